@@ -42,7 +42,7 @@ from impl.raft.observation import HiddenState, Observed
 from model_checks.conformance import client_replies, refinement_mapping
 from model_checks.conformance.shadow_state import NotRefined, ShadowState, chunk_message, is_contiguous
 from spec.raft import state
-from spec.raft.obligations import snapshots
+from spec.raft.obligations import detection, snapshots
 from spec.raft.rules import all_members, configuration_index, configuration_of, named_incarnation, stable_index
 from spec.raft.server_actions import apply_action
 from spec.raft.state import Action, Read, Server
@@ -360,9 +360,15 @@ class StepCheck:
             if one.index != released + 1:
                 raise self.problem(f"{one} is released after entry {released}")
             released = one.index
-        if released < durable and stable >= server.base_index:
+        if released < durable and stable >= server.base_index and not self._may_wait_for_term(durable):
             raise self.problem(f"entries up to {durable} are committed and durable, only {released} released")
         shadow.released[node_id] = released
+
+    def _may_wait_for_term(self, index: int) -> bool:
+        server = self.server
+        synced = server.disk[0]
+        is_synced = (synced.current_term, synced.voted_for) == (server.current_term, server.voted_for)
+        return not is_synced and detection.may_lack(server.log[index - 1].term, server.current_term)
 
     def check_snapshots(self) -> None:
         """Check that each snapshot that the core describes, sends or restores stands for the committed entries."""

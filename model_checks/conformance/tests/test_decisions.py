@@ -29,7 +29,7 @@ from impl import raft
 from impl.raft import divergence
 from impl.raft.core import Core
 from impl.raft.events import Effects, Event, ProtocolViolation, Reason, Receive
-from impl.raft.messages import NORMAL, Configuration, Entry, InstallSnapshot, Message
+from impl.raft.messages import NORMAL, AppendEntries, Configuration, Entry, InstallSnapshot, Message
 from impl.raft.observation import HiddenState, Observed, hidden_state, observed
 from impl.raft.progress import Progress
 from impl.raft.settings import Settings
@@ -435,6 +435,45 @@ def test_other_round_of_an_acknowledgment_is_rejected(change, monkeypatch):
 def test_false_alarm_about_a_message_of_the_run_is_rejected(monkeypatch):
     monkeypatch.setattr(divergence, "contradiction", lambda core, message: "it has another history")
     assert is_rejected([reads])
+
+
+def crash_before_the_term_is_synced(world):
+    """Tell node 2 in term 3 that its entry of term 1 is committed. Then it crashes, and hears the leader of term 2."""
+
+    def appends_to_node_2(source):
+        sent = (message for message in world.history if type(message) is AppendEntries)
+        return [append for append in sent if (append.source, append.target) == (source, 2)]
+
+    world.elect(1)
+    world.tick_all()
+    world.cut_between([1, 2], [3, 4, 5])
+    write(world, 1, 1)
+    world.win(5, [3, 4])
+
+    world.heal()
+    world.isolate(2)
+    world.isolate(5)
+    world.tick(1, 7)
+    world.elect(1, [1, 3, 4])
+    world.tick(1)
+    world.repeat(appends_to_node_2(1)[-1])
+    assert (world.core(2).term, world.core(2).commit_index) == (3, 2)
+
+    world.crash(2)
+    world.restart(2)
+    world.repeat(appends_to_node_2(5)[0])
+
+
+def test_deposed_leader_is_not_taken_for_another_history_after_a_crash():
+    world = LockstepWorld(5, **OPTIONS)
+    crash_before_the_term_is_synced(world)
+    assert world.core(2).leader_id == 5
+
+
+def test_applying_before_the_term_is_synced_is_rejected(monkeypatch):
+    monkeypatch.setattr(Core, "_waits_for_term", lambda core, index: False)
+    with pytest.raises(Violation, match="applies entry 2 of term 1 before its term 3 is synced"):
+        crash_before_the_term_is_synced(LockstepWorld(5, **OPTIONS))
 
 
 def test_campaign_probes_the_detectors(monkeypatch):

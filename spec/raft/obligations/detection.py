@@ -188,6 +188,21 @@ def check_stop(server: Server, claim: Claim, *, stops: bool) -> None:
     )
 
 
+def may_lack(entry_term: int, current_term: int) -> bool:
+    """Return whether a leader of an earlier term may lack a committed entry, although it came after it (figure 8)."""
+    return entry_term + 1 < current_term
+
+
+def check_apply(index: int, entry_term: int, current_term: int, durable_term: int) -> None:
+    """A server applies an entry only once its durable term rejects all leaders that may lack it.
+
+    After a crash, it would otherwise know the entry to be committed, and take such a leader for another history.
+    """
+    if durable_term < current_term and may_lack(entry_term, current_term):
+        detail = f"applies entry {index} of term {entry_term} before its term {current_term} is synced"
+        raise Breach("unsynced-promise", detail)
+
+
 class Witness(NamedTuple):
     """A server's committed log, and the indexes that it has applied itself and not as part of a snapshot."""
 

@@ -16,7 +16,7 @@ from impl.raft.messages import (
     RequestVote,
     RequestVoteResponse,
 )
-from spec.raft.obligations import flow_control
+from spec.raft.obligations import detection, flow_control
 from spec.raft.obligations.flow_control import Hint
 
 PROMISES = (AppendEntriesResponse, InstallSnapshotResponse, RequestVote, RequestVoteResponse)
@@ -58,6 +58,8 @@ class ReplicationRules:
             detail = f"applies entry {effects.apply[-1].index} before it is both committed and synced"
             raise history.violation("unsynced-promise", detail)
         if effects.apply:
+            last = effects.apply[-1]
+            detection.check_apply(last.index, last.term, core.term, history.durable_state.term)
             applied_bytes = core.log.bytes_between(core.log.evicted + 1, effects.apply[0].index - 1)
             flow_control.check_memory(applied_bytes, core.settings.max_log_memory_bytes)
         if effects.store and effects.store[0].base.index <= core.commit_index:
