@@ -6,8 +6,8 @@ exists, the command only restores, so it can be repeated after a failure and on 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from impl.chat.store.database import StateUnusable, check_sqlite_version
@@ -16,8 +16,8 @@ from impl.cli.ownership import keeping_owner
 from impl.cli.restore import restore_chat
 from impl.node.data_directory import check_owner
 from impl.node.environment import Environment
-from impl.node.integrity.copies import StoredState, ranked_copies
-from impl.node.integrity.offline_backup import CHOOSE_HISTORY
+from impl.node.integrity.copies import Copy, Inventory, StoredState, ranked_copies
+from impl.node.integrity.offline_backup import CHOOSE_HISTORY, known_loss
 from impl.node.restore import CannotRestore, check_backup
 from impl.runtime.config import ConfigError, NodeConfig, load_config
 from impl.runtime.output import print_confirmation, report_errors
@@ -96,15 +96,33 @@ def _source_of(config: NodeConfig) -> Path | None:
     with suppress(*NO_OWNER):
         count = last_quarantine_number(list_data_directory(RealDisk(), directory))
         folders = [directory, *(directory / f"damaged-{number}" for number in range(count, 0, -1))]
-        source = next(filter(_has_run, folders), directory)
+        source = next(filter(_has_run, folders), directory) if count else directory
         owner_of(RealDisk(), source)
+        if source != directory:
+            print_confirmation(f"{directory} has not run since its files were moved to {source}, which is used.")
         return source
     print_confirmation(f"{directory} holds no log, identity or database, and is not used as a source.")
     return None
 
 
 def _has_run(folder: Path) -> bool:
-    return any((folder / name).exists() for name in (IDENTITY_FILE + COPY_SUFFIX, PINS_FILE, SYNC_MARKER_FILE))
+    """Return whether a folder may hold more than a restore has put there."""
+    if any((folder / name).exists() for name in (IDENTITY_FILE + COPY_SUFFIX, PINS_FILE, SYNC_MARKER_FILE)):
+        return True
+
+    # Damage may have taken those files.
+    with suppress(*NO_OWNER):
+        owner_of(RealDisk(), folder)
+        with _inventory_of(folder) as inventory:
+            return bool(inventory.damage or inventory.spans)
+    return False
+
+
+@contextmanager
+def _inventory_of(directory: Path) -> Iterator[Inventory]:
+    # Nothing is written beside the backup, which may be on a read-only volume.
+    with chat_inventories([directory], directory / "recovery") as ((inventory,), _):
+        yield inventory
 
 
 def _save(file: Path, config: NodeConfig, directories: Sequence[Path]) -> None:
@@ -126,15 +144,19 @@ def _check_name(cluster: str, config: NodeConfig, source: Path) -> None:
 
 
 def _check_is_best(file: Path, config: NodeConfig, directories: Sequence[Path]) -> None:
-    """Raise ``CannotRestore`` if a directory holds more than an existing backup."""
+    """Raise ``CannotRestore`` if a directory holds more than an existing backup. Say what neither of them holds."""
     header = check_backup(RealDisk(), file)
     _check_name(header.cluster, config, file)
     end = Position.of(header.base)
+    saved = StoredState(end)
+    losses = []
     for directory in directories:
-        # Nothing is written beside the file, which may be on a read-only volume.
-        with chat_inventories([directory], directory / file.name) as ((inventory,), _):
-            best = ranked_copies([*inventory.states, StoredState(end)], inventory.spans)[0]
-        if inventory.contradicts(end) or (inventory.integrity.diverged and best.end != end):
+        with _inventory_of(directory) as inventory:
+            best = ranked_copies([*inventory.states, saved], inventory.spans)[0]
+
+        # The file does not show its history, so a node that has diverged accepts only its own.
+        is_other_history = inventory.integrity.diverged and inventory.copies()[0].end != end
+        if is_other_history or inventory.contradicts(Copy(saved, [])):
             raise CannotRestore(f"{directory} has committed entries that {file} lacks. {CHOOSE_HISTORY}")
         if best.end > end:
             raise CannotRestore(
@@ -142,7 +164,13 @@ def _check_is_best(file: Path, config: NodeConfig, directories: Sequence[Path]) 
                 f"{end.log_index} of term {end.term}. Nothing was changed. Recover into a new file, with this "
                 "directory among the sources; or, to give up those writes, move the directory away"
             )
+        if inventory.reached > end:
+            losses.append(known_loss(end, inventory))
+        elif inventory.may_lack_end:
+            losses.append(f"The end of the log in {directory} is unknown. Any later writes that only it had are lost.")
     print_confirmation(f"{file} exists, and holds the writes up to entry {end.log_index}. No directory here has more.")
+    for loss in losses:
+        print_confirmation(loss)
 
 
 def main(file: Path, config_paths: Sequence[Path], copies: Sequence[Path]) -> int:

@@ -54,7 +54,7 @@ def restore_chat(
     except SnapshotUnusable as error:
         raise CannotRestore(f"{backup} is not a backup that this release can use: {error}. {USE_ANOTHER}") from error
     except sqlite3.Error as error:
-        raise unwritable(config.data_dir, error) from error
+        raise unwritable(config.data_dir, error, replaces=replaces) from error
 
 
 def _import_variant(disk: Disk, backup: Path) -> bytes:

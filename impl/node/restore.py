@@ -104,16 +104,18 @@ def restore_directory(
                 move_aside(disk, target)
             move_into_place(disk, staging_folder, target)
     except (DiskFull, StorageFailed, OSError) as error:
-        raise unwritable(target, error) from error
+        raise unwritable(target, error, replaces=replaces) from error
     return header
 
 
-def unwritable(target: Path, error: Exception) -> CannotRestore:
+def unwritable(target: Path, error: Exception, *, replaces: bool = False) -> CannotRestore:
     """Return the error of a restore whose disk has failed or is full."""
     why = error.error if isinstance(error, DiskFull | StorageFailed) else error
+    outcome = "Its old files are kept, in place or in a folder damaged-N" if replaces else "Nothing was created"
+    remedy = "repeat the command" if replaces else "restore again"
     return CannotRestore(
-        f"{target} cannot be written ({why}). Nothing was created. Check that its disk has space for several times "
-        "the backup, and that you have write permission; then restore again"
+        f"{target} cannot be written ({why}). {outcome}. Check that its disk has space for several times "
+        f"the backup, and that you have write permission; then {remedy}"
     )
 
 

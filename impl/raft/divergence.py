@@ -17,7 +17,7 @@ from impl.raft.messages import NOBODY, AppendEntries, Entry, InstallSnapshot
 from impl.runtime.checksum import crc32c
 
 LANDMARKS_PER_TERM = 2
-"""Two leaders of one term begin at different indexes, or else differ in the entry after their no-op."""
+"""Two leaders of one term that begin at the same index have equal no-ops, and differ in the next entry."""
 
 MAX_LANDMARKS = 32
 

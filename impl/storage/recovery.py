@@ -52,7 +52,7 @@ from impl.storage.errors import FormatTooNew, FormatTooOld, LogDamaged, WrongIde
 from impl.storage.identity import Identity
 from impl.storage.record_validation import Discontinuity, LogEnd
 from impl.storage.segments import Extent, Segment, Segments
-from impl.storage.sync_marker import read_synced_sequence
+from impl.storage.sync_marker import read_sync_marker
 from impl.storage.torn_write import is_torn
 
 _ZEROS = bytes(64 * 1024)
@@ -125,7 +125,7 @@ class Recovery:
         """After ``run``, raise ``LogDamaged`` if the log ends before a frame that was written completely."""
         if self._tail_damage is not None:
             raise self._tail_damage
-        synced = read_synced_sequence(disk, self._directory, self._identity)
+        synced = read_sync_marker(disk, self._directory, self._identity).sequence
         if synced >= self.next_sequence:
             problem = f"the log ends after frame {self.next_sequence - 1}, but frame {synced} had been synced"
             raise self._damage(self._directory / self.tail.name, self.tail.size_bytes, problem)

@@ -31,7 +31,7 @@ from impl.storage.errors import FormatTooNew, FormatTooOld, WrongIdentity, disk_
 from impl.storage.identity import Identity
 from impl.storage.recovery import end_of_data
 from impl.storage.spans import Position, Span, spans_of
-from impl.storage.sync_marker import read_synced_sequence
+from impl.storage.sync_marker import read_sync_marker
 from impl.storage.torn_write import is_torn
 
 
@@ -49,6 +49,8 @@ class Salvage:
         """Whether a lost frame may have held a later term or vote."""
         self.is_cut = True
         """Whether the log has lost its end, and with it any number of frames."""
+        self.lost_end = Position()
+        """Where the log ended before it lost its last frames, if that is known."""
         self._runs: list[list[Entry]] = []
         self._header_end = Position()  # of the log before the last intact header
         self._is_after_gap = True
@@ -64,9 +66,11 @@ class Salvage:
                 data = disk.read_file(directory / name)
             self._read_segment(directory / name, data, first_sequence_of(successor or "") or math.inf)
 
-        lost_frames = read_synced_sequence(disk, directory, identity) + 1 - self._sequence
+        synced = read_sync_marker(disk, directory, identity)
+        lost_frames = synced.sequence + 1 - self._sequence
         if lost_frames > 0:
             self.may_lack_end = True
+            self.lost_end = synced.end
         if lost_frames > 1:
             self.is_cut = True
 

@@ -3,6 +3,8 @@
 The marker is written after the frame is durable, and so never names a frame that a crash could tear. It is not synced
 itself, because a second sync per write would double the latency. After a power loss it may therefore name an earlier
 frame, or be unreadable, which raises no false alarm.
+
+A second part, which version 0.5.0 did not write, names the log's last entry. It tells how much a damaged log has lost.
 """
 
 from __future__ import annotations
@@ -10,6 +12,7 @@ from __future__ import annotations
 import struct
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
 from impl.runtime.checksum import extend_crc32c
 from impl.storage.checksummed_file import read_if_exists
@@ -17,24 +20,41 @@ from impl.storage.codec import frame_seed
 from impl.storage.disk import Disk, DiskFile
 from impl.storage.errors import disk_operation, is_out_of_space
 from impl.storage.identity import Identity
+from impl.storage.spans import Position
 
 SYNC_MARKER_FILE = "log.synced"
 
 _SEQUENCE = struct.Struct("<Q")
-_MARKER = struct.Struct("<QI")  # the frame's sequence number, and the CRC of that number
+_END = struct.Struct("<QQ")  # term and index
+_CRC = struct.Struct("<I")  # follows each part, and covers the parts so far
+_END_OFFSET = _SEQUENCE.size + _CRC.size
 
 
-def _encode(seed: int, sequence: int) -> bytes:
-    return _MARKER.pack(sequence, extend_crc32c(seed, _SEQUENCE.pack(sequence)))
+class Synced(NamedTuple):
+    """A frame that is known to have been durable, and the log's last entry at that time. Zeros mean unknown."""
+
+    sequence: int = 0
+    end: Position = Position()
 
 
-def read_synced_sequence(disk: Disk, directory: Path, identity: Identity) -> int:
-    """Return the sequence number of a frame that is known to have been durable, or 0. Raises ``StorageFailed``."""
+def _encode(seed: int, sequence: int, end: Position) -> bytes:
+    first = _SEQUENCE.pack(sequence)
+    second = _END.pack(*end)
+    first_crc = extend_crc32c(seed, first)
+    return first + _CRC.pack(first_crc) + second + _CRC.pack(extend_crc32c(first_crc, second))
+
+
+def read_sync_marker(disk: Disk, directory: Path, identity: Identity) -> Synced:
+    """Return the intact parts of the marker. Raises ``StorageFailed``."""
     content = read_if_exists(disk, directory / SYNC_MARKER_FILE) or b""
-    if len(content) < _MARKER.size:
-        return 0
-    sequence: int = _SEQUENCE.unpack_from(content)[0]
-    return sequence if content.startswith(_encode(frame_seed(identity), sequence)) else 0
+    padded = content.ljust(_END_OFFSET + _END.size, b"\0")
+    (sequence,) = _SEQUENCE.unpack_from(padded)
+    end = Position(*_END.unpack_from(padded, _END_OFFSET))
+
+    intact = _encode(frame_seed(identity), sequence, end)
+    if content.startswith(intact):
+        return Synced(sequence, end)
+    return Synced(sequence) if content.startswith(intact[:_END_OFFSET]) else Synced()
 
 
 def remove_sync_marker(disk: Disk, directory: Path) -> None:
@@ -52,9 +72,9 @@ class SyncMarker:
         self._seed = frame_seed(identity)
         self._file: DiskFile | None = None
 
-    def write(self, sequence: int) -> None:
+    def write(self, sequence: int, end: Position) -> None:
         try:
-            (self._file or self._open()).write(0, _encode(self._seed, sequence))
+            (self._file or self._open()).write(0, _encode(self._seed, sequence, end))
         except OSError as error:
             if not is_out_of_space(error):
                 raise

@@ -1,7 +1,10 @@
 """The doctor, a backup and a recovery use all that a directory holds, and never call a partial copy whole."""
 
+import errno
+import os
 import sqlite3
-from contextlib import closing
+from contextlib import closing, suppress
+from itertools import count
 
 import pytest
 
@@ -10,16 +13,20 @@ from impl.cli.backup import save
 from impl.cli.doctor.inspection import examine
 from impl.cli.init import format_node
 from impl.cli.recover import NOTHING_LOST, recover
-from impl.cli.tests.stopped_nodes import config, stopped_follower, users_in
+from impl.cli.tests.stopped_nodes import MEMBERS, config, entry, stopped_follower, users_in
 from impl.node.integrity.offline_backup import PartialCopy
 from impl.node.restore import CannotRestore
-from impl.raft.messages import Entry, HardState
+from impl.raft.configuration import encode_configuration, initial_configuration
+from impl.raft.divergence import Landmark
+from impl.raft.messages import CONFIGURATION, Configuration, Entry, HardState, Member
 from impl.runtime.config import ConfigError
 from impl.storage.disk import RealDisk
-from impl.storage.errors import DirectoryInUse
+from impl.storage.errors import DirectoryInUse, StorageError
 from impl.storage.identity import lock_directory
 from impl.storage.integrity_file import Integrity, IntegrityFile, Mark
 from impl.storage.peer_pins import Pin, Pins
+from impl.storage.snapshots import SnapshotStore
+from impl.storage.sync_marker import SYNC_MARKER_FILE
 
 pytestmark = pytest.mark.long
 
@@ -139,17 +146,193 @@ def test_directory_that_was_formatted_again_vouches_for_nothing(tmp_path, capfd)
     assert "unknown for node 2, node 3" in capfd.readouterr().out
 
 
-def test_later_term_does_not_replace_committed_entries(tmp_path):
-    intact = member(tmp_path, applied=5)
-    rolled_back = member(tmp_path, 2, stored=2)
-    with closing(open_chat_directory(RealDisk(), rolled_back, rolled_back.data_dir / DATABASE)) as opened:
-        opened.wal.append(HardState(4), [Entry(3, 4, b"")])
-    with pytest.raises(ConfigError, match="different histories"):
-        recover([intact, rolled_back], tmp_path / "saved")
+def write(node, entries, *, applies=False):
+    with closing(open_chat_directory(RealDisk(), node, node.data_dir / DATABASE)) as opened:
+        opened.wal.append(HardState(entries[-1].term), entries)
+        if applies:
+            opened.machine.apply(entries)
 
-    recover([rolled_back], tmp_path / "saved")
+
+def other_history(tmp_path, last_index):
+    """Return a node that has only the first two entries of the others, and continues them in a later term."""
+    node = member(tmp_path, 2, stored=2)
+    write(node, [Entry(index, 4, b"") for index in range(3, last_index + 1)])
+    return node
+
+
+@pytest.mark.parametrize("last_index", [3, 5, 7])
+def test_later_term_does_not_replace_committed_entries(tmp_path, last_index):
+    with pytest.raises(ConfigError, match="different histories"):
+        recover([member(tmp_path, applied=5), other_history(tmp_path, last_index)], tmp_path / "saved")
+
+
+def test_later_term_replaces_uncommitted_entries(tmp_path, capfd):
+    recover([member(tmp_path, applied=2), other_history(tmp_path, 7)], tmp_path / "saved")
+    assert NOTHING_LOST in capfd.readouterr().out
+    assert users_in(tmp_path, tmp_path / "saved") == 2
+
+
+DIVERGED = Integrity(1, diverged="the leader has another history")
+
+
+@pytest.mark.parametrize(("last_index", "integrity"), [(3, Integrity(1)), (5, Integrity(1)), (7, DIVERGED)])
+def test_file_of_another_history_does_not_replace_committed_entries(tmp_path, last_index, integrity):
+    intact = member(tmp_path, applied=5)
+    IntegrityFile(RealDisk(), intact.data_dir).save(integrity)
+    recover([other_history(tmp_path, last_index)], tmp_path / "saved")
     with pytest.raises(CannotRestore, match="has committed entries"):
         recover([intact], tmp_path / "saved")
+
+    for _ in range(2):
+        recover([intact], tmp_path / "own")
+    assert users_in(tmp_path, tmp_path / "own") == 5
+
+
+@pytest.mark.parametrize(
+    ("first", "second"),
+    [(DIVERGED, Integrity(1)), [Integrity(1, landmarks=(Landmark(1, 3, checksum),)) for checksum in (1, 2)]],
+)
+def test_histories_that_differ_only_by_their_integrity_files_are_not_joined(tmp_path, first, second):
+    nodes = [member(tmp_path), other_history(tmp_path, 7)]
+    for node, integrity in zip(nodes, (first, second), strict=True):
+        IntegrityFile(RealDisk(), node.data_dir).save(integrity)
+    with pytest.raises(ConfigError, match="different histories"):
+        recover(nodes, tmp_path / "saved")
+
+
+def test_directories_of_two_clusters_are_not_joined(tmp_path):
+    stranger = stopped_follower(tmp_path, node_id=2)
+    with pytest.raises(ConfigError, match="different clusters"):
+        recover([member(tmp_path), stranger], tmp_path / "saved")
+
+
+def cut_log(node, index):
+    (segment,) = node.data_dir.glob("*.segment")
+    content = segment.read_bytes()
+    segment.write_bytes(content[: content.index(b"t-user-%d" % index)])
+
+
+@pytest.mark.parametrize("is_started", [False, True])
+@pytest.mark.parametrize("applied", [2, 5])
+def test_backup_of_a_truncated_log_succeeds_only_if_the_database_has_the_rest(tmp_path, applied, is_started):
+    node = member(tmp_path, applied=applied)
+    cut_log(node, 3)
+    if is_started:
+        open_chat_directory(RealDisk(), node, node.data_dir / DATABASE).close()
+    assert examine(node.data_dir).reached_index == 5
+
+    if applied == 5:
+        save(node, tmp_path / "saved")
+        assert users_in(tmp_path, tmp_path / "saved") == 5
+    else:
+        with pytest.raises(PartialCopy, match="after entry 2 are lost"):
+            save(node, tmp_path / "saved")
+
+
+@pytest.mark.parametrize(
+    ("marker_bytes", "loss"), [(32, "had reached entry 5"), (12, "is unknown"), (20, "is unknown"), (0, "is unknown")]
+)
+def test_recovery_from_an_existing_file_says_what_is_lost(tmp_path, capfd, marker_bytes, loss):
+    save(member(tmp_path, 2, stored=3), tmp_path / "saved")
+    node = member(tmp_path)
+    cut_log(node, 4)
+    os.truncate(node.data_dir / SYNC_MARKER_FILE, marker_bytes)  # version 0.5.0 wrote 12
+    recover([node], tmp_path / "saved")
+    assert loss in capfd.readouterr().out
+
+
+def test_files_of_an_earlier_recovery_do_not_hide_later_writes(tmp_path, capfd):
+    node = config(tmp_path, 1, "old").model_copy(update={"peers": {}})
+    format_node(node, join=False)
+    entries = [entry(index, f"user-{index}") for index in range(1, 10)]
+    write(node, entries[:5], applies=True)
+    recover([node], tmp_path / "first")
+    write(node, entries[5:], applies=True)
+    for file in (*node.data_dir.glob("log*"), *node.data_dir.glob("identity*")):
+        file.unlink()
+
+    capfd.readouterr()
+    recover([node], tmp_path / "second")
+    printed = capfd.readouterr().out
+    assert NOTHING_LOST not in printed
+    assert "has no checksums" in printed
+    assert users_in(tmp_path, tmp_path / "second") == 9
+
+
+class Crash(BaseException):
+    pass
+
+
+@pytest.mark.parametrize("stride", [7, pytest.param(1, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("error", [Crash(), OSError(errno.EIO, "Input/output error")], ids=["crash", "disk error"])
+def test_recovery_can_be_repeated_after_a_failed_rename(tmp_path, monkeypatch, error, stride):
+    rename = RealDisk.rename
+    left = 0
+
+    def fail_later(disk, source, target):
+        nonlocal left
+        left -= 1
+        if left < 0:
+            raise error
+        rename(disk, source, target)
+
+    for renames in count(step=stride):
+        folder = tmp_path / str(renames)
+        node = member(folder, applied=4)
+        damage_and_start(node, 2)
+        left = renames
+        with monkeypatch.context() as patched, suppress(Crash, CannotRestore, OSError, StorageError):
+            patched.setattr(RealDisk, "rename", fail_later)
+            recover([node], folder / "saved")
+            break
+
+        recover([node], folder / "saved")
+        assert (users_in(folder, folder / "saved"), examine(node.data_dir).verdict) == (5, "healthy")
+    assert renames > 10
+
+
+def test_old_files_stay_in_place_if_the_backup_cannot_be_imported(tmp_path, monkeypatch):
+    def fail(*_, **__):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    node = member(tmp_path)
+    save(node, tmp_path / "saved")
+    monkeypatch.setattr(SnapshotStore, "save", fail)
+    with pytest.raises(CannotRestore, match="old files are kept"):
+        recover([node], tmp_path / "saved")
+    assert (examine(node.data_dir).last_index, [*node.data_dir.glob("damaged-*")]) == (5, [])
+
+
+def test_damaged_snapshot_is_passed_over_for_the_database(tmp_path):
+    save(member(tmp_path / "earlier"), tmp_path / "saved")
+    node = config(tmp_path, 1, "old")
+    recover([node], tmp_path / "saved")
+    open_chat_directory(RealDisk(), node, node.data_dir / DATABASE).close()
+    (snapshot,) = node.data_dir.glob("snapshots/snapshot-*")
+    content = bytearray(snapshot.read_bytes())
+    content[-40] ^= 1
+    snapshot.write_bytes(content)
+
+    save(node, tmp_path / "again")
+    assert users_in(tmp_path, tmp_path / "again") == 5
+
+
+def changed_to(node, configuration):
+    write(node, [Entry(6, 3, encode_configuration(configuration), CONFIGURATION)])
+
+
+def test_another_directory_with_a_voters_id_vouches_for_nothing(tmp_path, capfd):
+    nodes = [member(tmp_path), member(tmp_path, 2)]
+    changed_to(nodes[0], Configuration((Member(1, 1), Member(2, 77), Member(3, 1)), MEMBERS))
+    recover(nodes, tmp_path / "saved")
+    assert "unknown for node 2, node 3" in capfd.readouterr().out
+
+
+def test_outgoing_voters_may_have_committed_more(tmp_path, capfd):
+    node = member(tmp_path)
+    changed_to(node, Configuration(initial_configuration(MEMBERS).members, (1,), MEMBERS))
+    recover([node], tmp_path / "saved")
+    assert "unknown for node 2, node 3" in capfd.readouterr().out
 
 
 def test_database_is_used_without_a_log_and_an_identity(tmp_path, capfd):

@@ -71,6 +71,17 @@ class Copy(NamedTuple):
         for span in self.spans:
             yield from span.read(span.first, span.last)
 
+    def excludes(self, position: Position) -> bool:
+        """Return whether this copy certainly belongs to another history than an entry."""
+        term, index = position
+        if index > self.end.log_index:
+            return term < self.end.term
+        if index < self.state.position.log_index:
+            return term > self.state.position.term
+        return term != next(
+            (span.term for span in self.spans if span.first <= index <= span.last), self.state.position.term
+        )
+
 
 def ranked_copies(states: Iterable[StoredState], spans: Sequence[Span], *, is_strict: bool = False) -> list[Copy]:
     """Continue each state as far as possible, and return the copies, the best first.
@@ -112,6 +123,7 @@ class Inventory:
         self.pins: tuple[Pin, ...] = ()
         """Its own and those of its peers, or none if they are unknown."""
         self.integrity = IntegrityFile(disk, directory).stored
+        self._lost_end = Position()
 
         self._read_identities()
         self._read_log()
@@ -122,7 +134,7 @@ class Inventory:
 
         ends = [state.position for state in self.states]
         ends += [Position(landmark.term, landmark.log_index) for landmark in self.integrity.landmarks]
-        self.reached = max(Position.of(self.end), Position(*self.integrity.damaged_end), *ends)
+        self.reached = max(Position.of(self.end), Position(*self.integrity.damaged_end), self._lost_end, *ends)
         """The last entry that the node is known to have had."""
         if self.reached > Position.of(self.end):
             self._note_lost_end(f"its log ends before entry {self.reached.log_index}")
@@ -139,11 +151,16 @@ class Inventory:
     def copies(self) -> list[Copy]:
         return ranked_copies(self.states, self.spans)
 
-    def contradicts(self, end: Position) -> bool:
-        """Return whether a log with this last entry has certainly dropped entries that this node has committed."""
-        committed = [state.position for state in self.states if state.position.log_index <= self.end.index]
+    def contradicts(self, copy: Copy) -> bool:
+        """Return whether a copy has certainly replaced entries that this node has committed."""
+        committed = [state.position for state in self.states if self._is_in_log(state.position)]
         committed += [Position(landmark.term, landmark.log_index) for landmark in self.integrity.landmarks]
-        return any(index >= end.log_index and term < end.term for term, index in committed)
+        return any(map(copy.excludes, committed))
+
+    def _is_in_log(self, position: Position) -> bool:
+        """Return whether the log allows for this entry. The position of a database has no checksum."""
+        terms = {span.term for span in self.spans if span.first <= position.log_index <= span.last}
+        return position.log_index <= self.end.index and (not terms or position.term in terms)
 
     def _note_lost_end(self, damage: str) -> None:
         self.damage = self.damage or damage
@@ -186,6 +203,7 @@ class Inventory:
             term, index = salvage.last_position()
             self.end = salvage.base_at(index, term, Base())
             self.may_lack_end = salvage.may_lack_end
+            self._lost_end = salvage.lost_end
             self.damage = f"{error.file.name} is damaged or missing"
         except OrphanedNodeFiles:
             self._note_lost_end("its log and its identity are missing")

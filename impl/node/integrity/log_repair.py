@@ -90,7 +90,7 @@ class LogRepair:
         else:
             # Even a seemingly sole voter gets here, because a lost entry may have made a peer a voter.
             # The fence comes first: the new log no longer shows that anything is missing.
-            self._integrity.fence(_summary(damage), self._reached)
+            self._integrity.fence(_summary(damage), max(self._reached, self._salvage.lost_end))
             self._replace_log(self._base, copy, damage)
         return True
 

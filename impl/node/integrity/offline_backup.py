@@ -83,9 +83,11 @@ def _check_one_cluster(inventories: Sequence[Inventory]) -> None:
 
 def _check_one_history(inventories: Sequence[Inventory]) -> None:
     """Raise ``ConfigError`` if the nodes have committed different entries. No rule can say which to give up."""
-    best_end = all_copies(inventories)[0].end
+    copies = all_copies(inventories)
+    best_end = copies[0].end
+    best = [copy for copy in copies if copy.end == best_end]  # one that starts from an earlier state shows more terms
     for one, other in permutations(inventories, 2):
-        would_lose = other.reached >= best_end and one.contradicts(best_end)
+        would_lose = other.reached >= best_end and any(map(one.contradicts, best))
         has_diverged = one.integrity.diverged and not other.integrity.diverged and other.reached > one.reached
         if would_lose or has_diverged or conflict(one.integrity.landmarks, other.integrity.landmarks):
             raise ConfigError(
@@ -117,7 +119,7 @@ def save_best_copy(
             break
         if copy.end < newest.reached and not accepts_partial:
             raise PartialCopy(
-                f"{places} holds only a partial copy. {_missing(copy.end, newest)} Back up another node, or recover "
+                f"{places} holds only a partial copy. {known_loss(copy.end, newest)} Back up another node, or recover "
                 "what is left: `telegraft recover`, or recover() for an embedded node"
             )
         with suppress(StateUnreadable):
@@ -126,7 +128,7 @@ def save_best_copy(
     raise PartialCopy(f"no usable copy of the state is left in {places}: use another node, or restore a backup")
 
 
-def _missing(end: Position, newest: Inventory) -> str:
+def known_loss(end: Position, newest: Inventory) -> str:
     return (
         f"The writes after entry {end.log_index} are lost: {newest.directory} had reached entry "
         f"{newest.reached.log_index}."
@@ -137,7 +139,7 @@ def _losses(copy: Copy, newest: Inventory, inventories: Sequence[Inventory]) -> 
     marks = [mark for inventory in inventories for mark in inventory.integrity.marks.values()]
     committed_index = max((mark.index for mark in marks), default=0)
     if copy.end < newest.reached:
-        yield _missing(copy.end, newest)
+        yield known_loss(copy.end, newest)
     elif copy.end.log_index < committed_index:
         yield f"The writes after entry {copy.end.log_index} are lost: a peer had committed entry {committed_index}."
     elif unaccounted := _unaccounted_majority(inventories):

@@ -104,7 +104,7 @@ def outcome_of(*faults, duration_s=1.0):
 
 @pytest.mark.long
 def test_ignored_disk_error_is_found(monkeypatch):
-    def write(self, sequence):
+    def write(self, sequence, end):
         with suppress(OSError):
             self._disk.read_file(self.path)
 

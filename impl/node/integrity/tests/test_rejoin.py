@@ -1,17 +1,20 @@
 """A fenced node returns as a new incarnation in its old role, with the help of a majority."""
 
+from functools import partial
 from random import Random
 
-import msgspec
 import pytest
 import trio
+from msgspec.structs import replace
 
 from harness.simulation.cluster.machines import DATA_DIR
 from harness.simulation.faults.file_damage import DirectoryCopy, segments_of, snapshots_of
 from impl.node.integrity.log_guard import LOG_REPORT_KIND, LOG_REQUEST_KIND
 from impl.node.tests.chatting import chatting
 from impl.node.tests.log_damage import alarms, assert_repaired, flip_text
+from impl.raft.events import Receive
 from impl.raft.messages import TimeoutNow
+from impl.storage.incarnation_file import IncarnationFile
 from impl.storage.integrity_file import IntegrityFile
 
 pytestmark = pytest.mark.long
@@ -42,7 +45,7 @@ async def test_bare_majority_replaces_the_incarnations_and_nothing_else(tmp_path
 
         after = await configuration_of(cluster)
         assert tuple(member.node_id for member in after.members if member.incarnation != 1) == damaged
-        assert tuple(msgspec.structs.replace(member, incarnation=1) for member in after.members) == before.members
+        assert tuple(replace(member, incarnation=1) for member in after.members) == before.members
         assert after.voters == before.voters
 
 
@@ -74,6 +77,72 @@ async def test_node_that_crashes_after_any_change_still_gets_its_vote_back(tmp_p
         await trio.sleep(3)
         await assert_repaired(chat, texts)
         assert (await configuration_of(cluster)).voters == (1, 2, 3)
+
+
+async def test_each_step_of_a_repair_waits_for_a_slow_disk(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        cluster = chat.cluster
+        node_id = chat.followers[0]
+        machine = cluster.machines[node_id]
+        copy = DirectoryCopy(machine, Random(1))
+        texts = await chat.send_many(chat.leader, "early", 6)
+        await trio.sleep(2)
+        await cluster.stop(node_id)
+        copy.restore()
+        machine.disk_delay_s = 0.3
+        raft = (await cluster.start(node_id)).raft
+        leader = chat.leader.raft.driver.core
+        seen = set()
+
+        def stored():
+            return IncarnationFile(machine.disk, DATA_DIR, raft.identity).stored
+
+        def note_message(core, event, *_):
+            if isinstance(event, Receive):
+                seen.add(("handles a message", stored().current == core.incarnation))
+
+        raft.driver.on_step.append(note_message)
+        with trio.fail_after(60):
+            while leader.configuration.member(node_id).incarnation == 1 or alarms(cluster):
+                if node_id not in leader.configuration.voters:
+                    seen.add(("has lost its vote", stored().reclaims_vote))
+                await trio.sleep(0.005)
+        assert seen == {("handles a message", True), ("has lost its vote", True)}
+        machine.disk_delay_s = 0
+        await assert_repaired(chat, texts)
+
+
+async def test_fence_stays_until_the_vote_is_committed(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        cluster = chat.cluster
+        await chat.send_many(chat.leader, "early", 6)
+        node_id, other_id = chat.followers
+        await damage(cluster, node_id)
+        core = cluster.nodes[node_id].raft.driver.core
+        for is_joint in (True, False):  # slow disks keep each of the two entries uncommitted for a while
+            for slow_id in (chat.leader_id, other_id):
+                cluster.machines[slow_id].disk_delay_s = 0.25
+            with trio.fail_after(20):
+                while not core.is_voter or core.configuration.joint != is_joint:
+                    await trio.sleep(0.001)
+            index = core.configuration_index
+            while core.commit_index < index:
+                assert "fenced" in alarms(cluster)[node_id]
+                await trio.sleep(0.001)
+
+
+async def test_fenced_directory_does_not_take_the_place_of_its_successor(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        cluster = chat.cluster
+        await chat.send_many(chat.leader, "early", 6)
+        node_id = chat.followers[0]
+        view = await chat.leader.raft.cluster(timeout_s=5)
+        await damage(cluster, node_id)
+
+        rejoiner = cluster.nodes[node_id].raft._rejoiner
+        for incarnation, is_requested in ((1, True), (77, False)):
+            learners = tuple(replace(member, incarnation=incarnation, role="learner") for member in view.members)
+            assert bool(rejoiner._next_change(replace(view, members=learners))) == is_requested
 
 
 async def test_every_leader_knows_that_a_dead_node_awaits_its_vote(tmp_path, virtual_clock):
@@ -142,6 +211,25 @@ async def test_fence_of_the_previous_release_is_lifted(tmp_path, virtual_clock, 
         node = await chat.cluster.start(1)
         await assert_repaired(chat, texts)
         assert (node.status().incarnation == 1) == (voters == 1)
+
+
+async def test_fenced_node_of_the_previous_release_gets_no_report_during_a_change(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat, trio.open_nursery() as nursery:
+        cluster = chat.cluster
+        leader = chat.leader.raft
+        node_id = chat.followers[0]
+        for follower in chat.followers:
+            cluster.machines[follower].disk_delay_s = 0.1
+        nursery.start_soon(partial(cluster.change, demote=[node_id]))
+        sent = []
+        cluster.observe_send = lambda source, message: sent.append(getattr(message, "kind", None))
+        for is_changing in (True, False):
+            with trio.fail_after(5):
+                while (leader.driver.core.configuration_index > leader.driver.core.commit_index) != is_changing:
+                    await trio.sleep(0.001)
+            leader.on_broadcast[LOG_REQUEST_KIND](node_id, b"id")
+            await trio.sleep(0.01)
+            assert (LOG_REPORT_KIND in sent) != is_changing
 
 
 async def test_fenced_node_of_the_previous_release_gets_no_report_from_a_fenced_peer(tmp_path, virtual_clock):
