@@ -112,23 +112,32 @@ async def test_each_step_of_a_repair_waits_for_a_slow_disk(tmp_path, virtual_clo
         await assert_repaired(chat, texts)
 
 
-async def test_fence_stays_until_the_vote_is_committed(tmp_path, virtual_clock):
+@pytest.mark.parametrize("is_joint", [True, False])
+async def test_fence_stays_until_the_vote_is_committed(tmp_path, virtual_clock, is_joint):
     async with chatting(tmp_path) as chat:
         cluster = chat.cluster
         await chat.send_many(chat.leader, "early", 6)
         node_id, other_id = chat.followers
         await damage(cluster, node_id)
-        core = cluster.nodes[node_id].raft.driver.core
-        for is_joint in (True, False):  # slow disks keep each of the two entries uncommitted for a while
-            for slow_id in (chat.leader_id, other_id):
-                cluster.machines[slow_id].disk_delay_s = 0.25
-            with trio.fail_after(20):
-                while not core.is_voter or core.configuration.joint != is_joint:
-                    await trio.sleep(0.001)
-            index = core.configuration_index
-            while core.commit_index < index:
-                assert "fenced" in alarms(cluster)[node_id]
-                await trio.sleep(0.001)
+        core = chat.leader.raft.driver.core
+
+        def is_promoted():
+            configuration = core.configuration
+            is_listed = configuration.member(node_id).incarnation != 1
+            return is_listed and node_id in configuration.voters and configuration.joint == is_joint
+
+        def stall_others(*_):
+            if is_promoted():
+                cluster.machines[core.node_id].disk_delay_s = cluster.machines[other_id].disk_delay_s = 5.0
+
+        chat.leader.raft.driver.on_step.append(stall_others)
+        await trio.sleep(1.5)
+        await cluster.crash(node_id)  # so that it no longer waits for the response
+        node = await cluster.start(node_id)
+        await trio.sleep(1)
+        assert node.raft.driver.core.is_voter
+        assert core.commit_index < core.configuration_index
+        assert "fenced" in node.status().alarms
 
 
 async def test_fenced_directory_does_not_take_the_place_of_its_successor(tmp_path, virtual_clock):
