@@ -317,10 +317,8 @@ def new_member(status: NodeStatus, cluster: str, url: str) -> Json:
 
 
 def runs_as(status: NodeStatus, member: Json) -> bool:
-    """Return whether a node has this member's id and data directory. In a repair, their incarnations may differ."""
-    if status.node_id != member["node_id"] or member["incarnation"] is None:
-        return False
-    return is_same_directory(status.incarnation, int(member["incarnation"]))
+    """Return whether a node has this member's data directory. During a repair, their incarnations may differ."""
+    return member["incarnation"] is not None and is_same_directory(status.incarnation, int(member["incarnation"]))
 
 
 def member_of(group: Json, node_id: int) -> Json | None:

@@ -506,9 +506,15 @@ async def test_bulk_work_pauses_only_after_a_long_turn_and_for_a_bounded_time(
     async def sleep(duration_s):
         slept_s.append(duration_s)
 
-    monkeypatch.setattr(trio, "sleep", sleep)
-    monkeypatch.setattr(event_loop, "current_time", iter([0.0, turn_s]).__next__)
-    await event_loop.give_way(-age_s)
+    async def next_turn():
+        times_s.append(turn_s)
+
+    times_s = [0.0]
+    with monkeypatch.context() as patched:  # the inner loop reads the same clock once this task yields
+        patched.setattr(trio, "sleep", sleep)
+        patched.setattr(event_loop, "next_turn", next_turn)
+        patched.setattr(event_loop, "current_time", lambda: times_s[-1])
+        await event_loop.give_way(-age_s)
     assert slept_s == pauses_s
 
 
