@@ -23,7 +23,7 @@ from typing import NamedTuple
 import httpx2
 
 from impl.chat.node.data_directory import DATABASE, origin_of, stored_databases
-from impl.chat.node.offline_check import is_disputed
+from impl.chat.node.offline_check import Agreement, check_replay
 from impl.chat.recovery import replayed
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import Origin, StateUnusable, check_sqlite_version, open_read_only
@@ -70,10 +70,13 @@ If you restore this backup:
 - Its last writes take effect, even if their clients got no acknowledgment or an error.
 If several nodes survive, `telegraft recover` uses the best copies of all of them."""
 
-PLUGIN_DIFFERS = (
-    "A replay of the log through the plug-in gives another state than chat.db, so the backup holds the state of "
-    "chat.db, unverified. See 'A snapshot that cannot be verified' in docs/recovery.md."
-)
+PLUGIN_DOUBTS = {
+    Agreement.OTHER_PROGRAM: "The plug-in is missing, fails or gives other results than before, so the backup holds "
+    "the state of chat.db, unverified.",
+    Agreement.UNCLEAR: "A replay of the log gives another state than chat.db, and the backup holds the replay. That is "
+    "right if chat.db is damaged. If the plug-in has changed instead, write a new file without the option "
+    "state_machine, which keeps the state of chat.db.",
+}
 
 CONFIRMED = "confirmed: a majority of the voters had the same state"
 UNCONFIRMED = "unconfirmed: no majority of several replicas is known to have had the same state"
@@ -202,8 +205,10 @@ def save(config: NodeConfig, file: Path, report: Report = lambda _: None) -> Sna
     if inventory.damage:
         warning = f"warning: {config.data_dir} is damaged: {inventory.damage}. The backup holds its intact parts."
         print(warning, *recovered.losses, sep="\n", file=sys.stderr)
-    elif PLUGIN_DIFFERS in recovered.losses:
-        print(f"warning: {PLUGIN_DIFFERS}", file=sys.stderr)
+    else:
+        for loss in recovered.losses:
+            if loss in PLUGIN_DOUBTS.values():
+                print(f"warning: {loss}", file=sys.stderr)
     return saved
 
 
@@ -250,7 +255,7 @@ def save_inventories(
     has_accounts = any(inventory.has_accounts for inventory in inventories)
     store = SnapshotStore(disk, folder, identity, has_accounts=has_accounts)
     states = [state for inventory in inventories for state in inventory.states]
-    was_disputed = False
+    agreement = Agreement.TRUSTED  # of the last copy that was replayed from checksummed data
 
     @contextmanager
     def replay(copy: Copy) -> Iterator[ChatStateMachine]:
@@ -270,17 +275,17 @@ def save_inventories(
     def proven_id(copy: Copy) -> int:
         """Return an id that a copy must have reached. It exposes a database with a damaged applied index."""
         checksummed = next(other for other in all_copies(inventories) if other.state.database is None)
-        if copy.state.database is None or checksummed.end.term != copy.end.term:
+        if copy.state.database is None or checksummed.end.term != copy.end.term or agreement is Agreement.OTHER_PROGRAM:
             return 0
         with replay(checksummed) as machine:
             return machine.last_id
 
     def check_plugin(copy: Copy) -> None:
-        nonlocal was_disputed
-        if config.state_machine is None or copy.state.database is not None:
+        nonlocal agreement
+        if copy.state.database is not None:
             return
-        if is_disputed(copy, states, origin_of(identity), config.state_machine, folder / DATABASE):
-            was_disputed = True
+        agreement = check_replay(copy, states, origin_of(identity), config.state_machine, folder / DATABASE)
+        if agreement is Agreement.OTHER_PROGRAM:
             raise StateUnreadable("the plug-in does not reproduce the database")
 
     def save_copy(copy: Copy, end: Base) -> None:
@@ -304,8 +309,8 @@ def save_inventories(
             f"the state of {config.data_dir} cannot be rebuilt in {file.parent}: {error}. Check the free space there, "
             "the option state_machine, and `telegraft doctor`"
         ) from error
-    if was_disputed:
-        recovered = recovered._replace(losses=(*recovered.losses, PLUGIN_DIFFERS))
+    if agreement in PLUGIN_DOUBTS:
+        recovered = recovered._replace(losses=(*recovered.losses, PLUGIN_DOUBTS[agreement]))
     saved = store.newest()
     assert saved is not None
     publish_backup(disk, saved.path, file)

@@ -144,7 +144,7 @@ class ClusterAdmin:
         new = int(new_member(await self.api.at(url).status(), group["cluster"], url)["node_id"])
         if new == old:
             raise OperatorError(f"{url} is node {old} itself: give the URL of the replacement node")
-        if new in voters_of(group):
+        if has_or_awaits_vote(group, new):
             raise OperatorError(
                 f"node {new} at {url} votes already, so the cluster would only lose node {old}: give the URL of "
                 f"a new node, or shrink the cluster with: telegraft member remove {old}"

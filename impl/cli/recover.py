@@ -155,8 +155,12 @@ def _check_is_best(file: Path, config: NodeConfig, directories: Sequence[Path]) 
             best = ranked_copies([*inventory.states, saved], inventory.spans)[0]
 
         # The file does not show its history, so a node that has diverged accepts only its own.
-        is_other_history = inventory.integrity.diverged and inventory.copies()[0].end != end
-        if is_other_history or inventory.contradicts(Copy(saved, [])):
+        if inventory.integrity.diverged and inventory.copies()[0].end != end:
+            raise CannotRestore(
+                f"{directory} has diverged, and {file} may lack its committed entries. {CHOOSE_HISTORY}. If the file "
+                "was written from this directory, move the directory away and repeat the command"
+            )
+        if inventory.contradicts(Copy(saved, [])):
             raise CannotRestore(f"{directory} has committed entries that {file} lacks. {CHOOSE_HISTORY}")
         if best.end > end:
             raise CannotRestore(

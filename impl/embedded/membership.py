@@ -84,14 +84,19 @@ async def add_member(
             _check_newcomer(member, hello)
             return Step(_admit(layout, new, replaces), is_last=False)
 
+        awaiting = {row.node_id for row in view.members if row.awaits_vote}  # their repairs promote them
+        seats = layout.voters | awaiting
         is_swap = replaces != node_id and replaces in layout.members
-        if is_swap and node_id in layout.voters:
+        if is_swap and node_id in seats:
             raise _bad_change(f"node {node_id} votes already, so the cluster would only lose node {replaces}")
+        if known.peer != address:  # it must be reachable before it can get a vote
+            return Step(
+                layout._replace(members=layout.members | {node_id: replace(known, peer=address)}), is_last=False
+            )
+
         # If the old member is gone, this is a repetition, which must not promote the successor of a learner.
-        seats = layout.voters | {row.node_id for row in view.members if row.awaits_vote}
         gets_vote = not learner if replaces in (NOBODY, node_id) else replaces in seats
-        voters = layout.voters | {node_id} if gets_vote else layout.voters
-        final = Layout(layout.members | {node_id: replace(new, incarnation=known.incarnation)}, voters)
+        final = layout._replace(voters=layout.voters | {node_id}) if gets_vote and node_id not in awaiting else layout
         return Step(final.without(replaces) if is_swap else final, is_last=True)
 
     await _converge(member, next_step, deadline)

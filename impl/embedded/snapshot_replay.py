@@ -46,7 +46,7 @@ def replay(
         raise ReplayDisputed("a command gives another result in a replay of the log")
     if _digest(restored) != _digest(state):
         raise ReplayDisputed("restore() does not give the state that snapshot() has saved")
-    yield Replayed(state, effects=None)
+    yield Replayed(state)
 
 
 def _new_machine(config: EmbeddedConfig) -> object:

@@ -27,11 +27,11 @@ class NotVerified(Exception):
 
 
 class CannotReplay(NotVerified):
-    """A snapshot and the entries after it give no state, because a part of them is missing or unusable."""
+    """A snapshot and the entries after it give no state, because a part of them, or their code, is gone."""
 
 
 class ReplayDisputed(NotVerified):
-    """The user's code does not reproduce the state from intact data. The message must not quote that data."""
+    """A replay gives no state or another one, and the user's code may be at fault. The message must quote no data."""
 
 
 class StateDigest(NamedTuple):
@@ -58,15 +58,20 @@ class SnapshotSource(Protocol):
 
 
 class Replayed(NamedTuple):
-    """A scratch state. It may replace a live state that differs only if ``Application.effects`` has all its effects."""
+    """A scratch state, and the evidence of whether the user's code did what ``Application.effects`` has recorded."""
 
     state: SnapshotSource
-    effects: frozenset[object] | None
-    """A record of what the user's code did for each replayed command. None if any is unknown."""
+    effects: frozenset[object] = frozenset()
+    """A record of what that code did for the last replayed commands."""
+    has_all_effects: bool = False
 
     def repeats(self, recorded: frozenset[object]) -> bool:
         """Return whether the user's code is known to have done the same as before."""
-        return self.effects is not None and self.effects <= recorded
+        return self.has_all_effects and self.effects <= recorded
+
+    def departs_from(self, recorded: frozenset[object]) -> bool:
+        """Return whether it is known to have done something else, so that the replay lacks acknowledged results."""
+        return bool(recorded) and not self.effects <= recorded
 
 
 class Replay(Protocol):

@@ -40,9 +40,17 @@ class Integrity(msgspec.Struct, frozen=True, omit_defaults=True):
     incarnation: int = 0  # as last seen in the incarnation file, so that its loss shows
     diverged: str = ""  # how a leader has contradicted its log
     unrepaired: str = ""  # the folder with a damaged log of which no other voter had a copy
+    lost_entries: int = 0  # how many entries of that log are known to be lost
     runs: int = 0  # the processes that have met a peer
     landmarks: tuple[Landmark, ...] = ()
     marks: dict[int, Mark] = {}  # the latest of each peer
+
+    @property
+    def unrepaired_loss(self) -> str:
+        if self.lost_entries:
+            last = "entry" if self.lost_entries == 1 else f"{self.lost_entries} entries"
+            return f"the writes in its last {last} are lost"
+        return "its last writes may be lost"
 
 
 class IntegrityFile:

@@ -5,39 +5,58 @@ from __future__ import annotations
 import hashlib
 import sqlite3
 from collections.abc import Iterable
+from enum import Enum, auto
 from itertools import groupby
 from pathlib import Path
 
 from impl.chat.commands import CustomDigest
 from impl.chat.node.snapshot_replay import scratch_state
 from impl.chat.store.database import Origin, open_read_only
+from impl.chat.store.logical_state import UnusableEntry
 from impl.node.integrity.copies import Copy, StateUnreadable, StoredState
 
 
-def is_disputed(copy: Copy, states: Iterable[StoredState], origin: Origin, program: Path, scratch: Path) -> bool:
-    """Return whether the replay of ``copy`` differs from the newest readable databases, and may be at fault.
+class Agreement(Enum):
+    """How a replay compares with the newest readable databases."""
 
-    Raises like ``impl.chat.recovery.replayed``.
-    """
+    TRUSTED = auto()  # they are equal, or the plug-in did the same as before
+    OTHER_PROGRAM = auto()  # the plug-in is missing, fails or gives other results, so only a database has the state
+    UNCLEAR = auto()  # they differ, and the records of the plug-in's effects do not show why
+
+
+def check_replay(
+    copy: Copy, states: Iterable[StoredState], origin: Origin, program: Path | None, scratch: Path
+) -> Agreement:
+    """Replay ``copy`` and compare it with ``states``, if a plug-in is involved. Raises ``sqlite3.Error``."""
     databases = [
         state
         for state in states
         if state.database and not state.is_set_aside and copy.state.position < state.position <= copy.end
     ]
+    if program is None and not any(map(_recorded_effects, databases)):
+        return Agreement.TRUSTED
     databases.sort(key=lambda state: state.position, reverse=True)
 
     for position, group in groupby(databases, key=lambda state: state.position):
         newest = list(group)
+        recorded = [_recorded_effects(state) for state in newest]
         replayed_hash = hashlib.sha256()
-        with scratch_state(origin, scratch, program, copy.state.read(), copy.entries(), position.log_index) as replayed:
-            if any(replayed.repeats(_recorded_effects(state)) for state in newest):
-                return False
-            replayed.state.write_to(replayed_hash.update)
+        try:
+            with scratch_state(
+                origin, scratch, program, copy.state.read(), copy.entries(), position.log_index
+            ) as again:
+                if any(map(again.repeats, recorded)):
+                    return Agreement.TRUSTED
+                again.state.write_to(replayed_hash.update)
+        except UnusableEntry:
+            return Agreement.OTHER_PROGRAM
 
         stored_hashes = set(filter(None, map(_hash_of, newest)))
+        if replayed_hash.digest() in stored_hashes:
+            return Agreement.TRUSTED
         if stored_hashes:
-            return replayed_hash.digest() not in stored_hashes
-    return False
+            return Agreement.OTHER_PROGRAM if all(map(again.departs_from, recorded)) else Agreement.UNCLEAR
+    return Agreement.TRUSTED
 
 
 def _recorded_effects(state: StoredState) -> frozenset[object]:

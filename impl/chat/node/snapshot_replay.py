@@ -71,7 +71,7 @@ def scratch_state(
         effects = recorded_effects(machine) if requests else frozenset()
         has_all_effects = len(effects) == requests  # later digests overwrite earlier ones
         with machine.open_snapshot() as state:
-            yield Replayed(state, effects if has_all_effects else None)
+            yield Replayed(state, effects, has_all_effects)
 
 
 @contextmanager
@@ -104,7 +104,9 @@ def replay(
         ) as scratch:
             yield scratch
     except UnusableEntry as error:
-        raise ReplayDisputed("the plug-in is missing or fails in a replay of the log") from error
+        if program is None:
+            raise CannotReplay("the log has commands of a plug-in that was removed") from error
+        raise ReplayDisputed("the plug-in fails in a replay of the log") from error
     except (SnapshotUnusable, sqlite3.IntegrityError) as error:
         raise CannotReplay(str(error)) from error
     except (sqlite3.Error, StateUnusable, OSError, MemoryError) as error:  # these say nothing about ``chat.db``

@@ -269,7 +269,7 @@ def _recorded_problem(disk: RealDisk, directory: Path, identity: Identity, last_
         return f"The log has lost committed entries after entry {last_index}. {REPAIR_ADVICE}"
     if integrity.unrepaired:
         return (
-            "The end of the log was damaged, so the last writes before that may be lost. Check them, and move "
+            f"The end of the log was damaged, so {integrity.unrepaired_loss}. Check them, and move "
             f"{integrity.unrepaired} out of the data directory."
         )
     if reason := read_marker(disk, directory):

@@ -109,8 +109,10 @@ async def test_member_under_repair_is_moved_with_its_listed_incarnation(played, 
     assert (moved["incarnation"], moved["peer"], moved["role"]) == ("1", "127.0.0.1:9104", "voter")
 
 
-async def test_existing_voter_cannot_replace_a_member(played, autojump_clock):
+@pytest.mark.parametrize("standing", [{}, {"role": "learner", "awaits_vote": True}])
+async def test_existing_voter_cannot_replace_a_member(played, standing, autojump_clock):
     """The cluster would only be smaller: three voters, and after "replacing" two."""
+    played.members[3] |= standing
     played.new_member |= {"node_id": 3, "incarnation": "1", "membership": "voter"}
     for old, words in ((1, r"node 3 .* votes already.*member remove 1"), (3, "itself")):
         with pytest.raises(OperatorError, match=words):

@@ -7,9 +7,10 @@ import pytest
 
 from impl.chat.commands import CustomQuery
 from impl.chat.node.data_directory import DATABASE, open_chat_directory
+from impl.chat.node.offline_check import Agreement
 from impl.chat.rules import plugin as plugin_rules
 from impl.chat.tests.custom import KV, entry
-from impl.cli.backup import PLUGIN_DIFFERS, CannotSave, save
+from impl.cli.backup import PLUGIN_DOUBTS, CannotSave, save
 from impl.cli.recover import NOTHING_LOST, recover
 from impl.cli.restore import restore
 from impl.cli.tests.stopped_nodes import config, stopped_follower
@@ -50,6 +51,10 @@ def change_program(node):
     node.state_machine.write_text(KV.read_text().replace("state[key] = value", changed, 1))
 
 
+def without_plugin(node):
+    return node.model_copy(update={"state_machine": None})
+
+
 def rows_in(tmp_path, backup):
     node = config(tmp_path / "inspected", 1).model_copy(update={"state_machine": KV})
     restore(node, backup)
@@ -63,14 +68,32 @@ def test_backup_omits_a_damaged_row(tmp_path, capfd):
     assert rows_in(tmp_path, tmp_path / "saved") == ACKNOWLEDGED
 
 
-@pytest.mark.parametrize("digests_kept", [2, 4096])
-def test_backup_with_a_changed_program_keeps_the_database_and_warns(tmp_path, capfd, monkeypatch, digests_kept):
-    monkeypatch.setattr(plugin_rules, "DIGESTS_KEPT", digests_kept)
+@pytest.mark.parametrize("change", ["changed", "failing", "removed"])
+def test_backup_with_another_program_keeps_the_database_and_warns(tmp_path, capfd, change):
     node = stopped_node(tmp_path)
     change_program(node)
-    save(node, tmp_path / "saved")
+    if change == "failing":
+        node.state_machine.write_text(KV.read_text().replace("state[key] = value", "raise SystemExit(1)", 1))
+    save(without_plugin(node) if change == "removed" else node, tmp_path / "saved")
     assert rows_in(tmp_path, tmp_path / "saved") == ACKNOWLEDGED
-    assert PLUGIN_DIFFERS in capfd.readouterr().err
+    assert PLUGIN_DOUBTS[Agreement.OTHER_PROGRAM] in capfd.readouterr().err
+
+
+def test_backup_prefers_the_log_if_the_recorded_effects_do_not_explain_a_difference(tmp_path, capfd, monkeypatch):
+    monkeypatch.setattr(plugin_rules, "DIGESTS_KEPT", 2)
+    save(stopped_node(tmp_path, is_damaged=True), tmp_path / "saved")
+    assert rows_in(tmp_path, tmp_path / "saved") == ACKNOWLEDGED
+    assert PLUGIN_DOUBTS[Agreement.UNCLEAR] in capfd.readouterr().err
+
+
+def test_second_recovery_without_the_plugin_keeps_the_database(tmp_path, capfd, monkeypatch):
+    monkeypatch.setattr(plugin_rules, "DIGESTS_KEPT", 2)
+    node = stopped_node(tmp_path)
+    change_program(node)
+    recover([node], tmp_path / "replayed")
+    assert PLUGIN_DOUBTS[Agreement.UNCLEAR] in capfd.readouterr().out
+    recover([without_plugin(node)], tmp_path / "saved")
+    assert rows_in(tmp_path, tmp_path / "saved") == ACKNOWLEDGED
 
 
 def test_recovery_with_a_changed_program_keeps_the_database_and_reports_that(tmp_path, capfd):
@@ -79,7 +102,7 @@ def test_recovery_with_a_changed_program_keeps_the_database_and_reports_that(tmp
     recover(nodes, tmp_path / "saved")
     assert rows_in(tmp_path, tmp_path / "saved") == ACKNOWLEDGED
     output = capfd.readouterr().out
-    assert PLUGIN_DIFFERS in output
+    assert PLUGIN_DOUBTS[Agreement.OTHER_PROGRAM] in output
     assert NOTHING_LOST not in output
 
 
@@ -91,11 +114,13 @@ def test_recovery_uses_the_log_if_any_newest_database_equals_its_replay(tmp_path
 
 
 @pytest.mark.parametrize("plugin", ["missing", "failing"])
-def test_recovery_without_a_working_plugin_changes_nothing(tmp_path, plugin):
+def test_recovery_without_a_working_plugin_and_a_database_changes_nothing(tmp_path, plugin):
     node = stopped_node(tmp_path)
+    for file in node.data_dir.glob(f"{DATABASE}*"):
+        file.unlink()
     node.state_machine.write_text("raise SystemExit(1)")
     if plugin == "missing":
-        node = node.model_copy(update={"state_machine": None})
+        node = without_plugin(node)
     before = sorted(node.data_dir.iterdir())
     with pytest.raises(CannotSave, match="the option state_machine"):
         recover([node], tmp_path / "saved")

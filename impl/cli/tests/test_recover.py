@@ -15,7 +15,7 @@ from impl.cli.init import format_node
 from impl.cli.recover import NOTHING_LOST, recover
 from impl.cli.tests.stopped_nodes import MEMBERS, config, entry, stopped_follower, users_in
 from impl.node.integrity.offline_backup import PartialCopy
-from impl.node.restore import CannotRestore
+from impl.node.restore import CannotRestore, check_backup
 from impl.raft.configuration import encode_configuration, initial_configuration
 from impl.raft.divergence import Landmark
 from impl.raft.messages import CONFIGURATION, Configuration, Entry, HardState, Member
@@ -180,7 +180,7 @@ def test_file_of_another_history_does_not_replace_committed_entries(tmp_path, la
     intact = member(tmp_path, applied=5)
     IntegrityFile(RealDisk(), intact.data_dir).save(integrity)
     recover([other_history(tmp_path, last_index)], tmp_path / "saved")
-    with pytest.raises(CannotRestore, match="has committed entries"):
+    with pytest.raises(CannotRestore, match="committed entries"):
         recover([intact], tmp_path / "saved")
 
     for _ in range(2):
@@ -239,6 +239,37 @@ def test_recovery_from_an_existing_file_says_what_is_lost(tmp_path, capfd, marke
     os.truncate(node.data_dir / SYNC_MARKER_FILE, marker_bytes)  # version 0.5.0 wrote 12
     recover([node], tmp_path / "saved")
     assert loss in capfd.readouterr().out
+
+
+def test_sole_voter_that_continues_after_a_loss_keeps_its_size(tmp_path, capfd):
+    node = config(tmp_path, 1, "old").model_copy(update={"peers": {}})
+    format_node(node, join=False)
+    for index in range(1, 10):
+        write(node, [entry(index, f"user-{index}")], applies=index <= 5)
+    cut_log(node, 4)
+    open_chat_directory(RealDisk(), node, node.data_dir / DATABASE).close()
+    save(node, tmp_path / "saved")
+    assert "the writes in its last 4 entries are lost" in capfd.readouterr().err
+
+
+def test_damaged_position_before_the_log_is_no_other_history(tmp_path):
+    save(member(tmp_path / "earlier"), tmp_path / "saved")
+    nodes = [config(tmp_path, node_id, "old") for node_id in (1, 2)]
+    recover(nodes, tmp_path / "saved")
+    for node in nodes:
+        write(node, [Entry(6, 4, entry(6, "user-6").payload)], applies=True)
+        Pins(RealDisk(), node.data_dir).add([Pin(3, 1, "a common peer")])
+    with closing(sqlite3.connect(nodes[0].data_dir / DATABASE)) as connection, connection:
+        connection.execute("UPDATE progress SET applied_index = 2")
+    recover(nodes, tmp_path / "again")
+    assert users_in(tmp_path, tmp_path / "again") == 6
+
+
+def test_emptied_log_does_not_give_the_backup_its_configuration(tmp_path):
+    nodes = [member(tmp_path, node_id) for node_id in (1, 2)]
+    os.truncate(next(nodes[0].data_dir.glob("*.segment")), 0)
+    recover(nodes, tmp_path / "saved")
+    assert check_backup(RealDisk(), tmp_path / "saved").base.configuration.voters == MEMBERS
 
 
 def test_files_of_an_earlier_recovery_do_not_hide_later_writes(tmp_path, capfd):

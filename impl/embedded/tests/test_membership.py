@@ -1,8 +1,10 @@
 """Adding, removing and replacing embedded nodes."""
 
+import os
 import shutil
 
 import pytest
+import trio
 
 from impl.embedded.tests.clusters import PATIENCE_S, retried, running
 from impl.transport.tests.endpoints import free_port
@@ -34,6 +36,32 @@ async def test_replacement_of_a_dead_node_gets_the_state_and_the_vote(tmp_path, 
         assert await retried(cluster.nodes[new_id].execute, "a", request_id="a") == 1
         assert await retried(cluster.nodes[new_id].execute, "d", request_id="d") == 4
         assert await retried((await cluster.start(2)).query) == list("abcd")  # with the original peers
+
+
+async def test_node_under_repair_can_move_but_cannot_replace_another(tmp_path):
+    async with running(tmp_path) as cluster:
+        leader_id = await cluster.leader()
+        leader = cluster.nodes[leader_id]
+        node_id, other_id = sorted(cluster.nodes.keys() - {leader_id})
+        for item in "abc":
+            await retried(cluster.nodes[node_id].execute, item, request_id=item)
+        await cluster.stop(node_id)
+        for segment in (tmp_path / str(node_id)).glob("*.segment"):
+            os.truncate(segment, 0)
+
+        await cluster.start(node_id)
+        with trio.fail_after(PATIENCE_S):
+            while (await roles(leader))[node_id] != "learner":
+                await trio.sleep(0.005)
+        await cluster.stop(node_id)
+        address = f"127.0.0.1:{free_port()}"
+        node = await cluster.start(node_id, peers=cluster.peers | {node_id: address})
+
+        with pytest.raises(NotDone, match="votes already"):
+            await leader.replace_member(other_id, node_id, address)
+        await leader.add_member(node_id, address, timeout_s=PATIENCE_S)
+        assert await retried(node.query) == list("abc")
+        assert (await roles(leader))[node_id] == "voter"
 
 
 async def test_cluster_moves_to_another_node_through_a_learner(tmp_path):

@@ -153,14 +153,15 @@ class Inventory:
 
     def contradicts(self, copy: Copy) -> bool:
         """Return whether a copy has certainly replaced entries that this node has committed."""
-        committed = [state.position for state in self.states if self._is_in_log(state.position)]
+        committed = [state.position for state in self.states if self._is_confirmed(state)]
         committed += [Position(landmark.term, landmark.log_index) for landmark in self.integrity.landmarks]
         return any(map(copy.excludes, committed))
 
-    def _is_in_log(self, position: Position) -> bool:
-        """Return whether the log allows for this entry. The position of a database has no checksum."""
-        terms = {span.term for span in self.spans if span.first <= position.log_index <= span.last}
-        return position.log_index <= self.end.index and (not terms or position.term in terms)
+    def _is_confirmed(self, state: StoredState) -> bool:
+        """Return whether checksummed data shows a state's position, which a database stores without a checksum."""
+        term, index = state.position
+        is_in_log = any(span.term == term and span.first <= index <= span.last for span in self.spans)
+        return state.database is None or is_in_log
 
     def _note_lost_end(self, damage: str) -> None:
         self.damage = self.damage or damage

@@ -128,7 +128,7 @@ class LogGuard:
         if stored.unrepaired:
             alarms.activate(
                 LOG_END_LOST,
-                "the end of the log was damaged and no other voter has a copy, so the last writes may be lost. Check "
+                f"the end of the log was damaged and no other voter has a copy, so {stored.unrepaired_loss}. Check "
                 f"them, move {stored.unrepaired} out of the data directory, and restart the node",
             )
 

@@ -126,7 +126,8 @@ class LogRepair:
 
         if salvage.may_lack_end:
             folder = folder_for_segments(self._disk, self._config.data_dir)
-            self._integrity.save(replace(self._integrity.stored, unrepaired=folder.name))
+            lost_entries = max(salvage.lost_end.log_index - copy.end.log_index, 0)
+            self._integrity.save(replace(self._integrity.stored, unrepaired=folder.name, lost_entries=lost_entries))
         self._replace_log(base, copy, damage)
 
     def _replace_log(self, base: Base, copy: Copy, damage: StorageError) -> None:

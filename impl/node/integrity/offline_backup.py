@@ -123,9 +123,13 @@ def save_best_copy(
                 "what is left: `telegraft recover`, or recover() for an embedded node"
             )
         with suppress(StateUnreadable):
-            save(copy, replace(newest.end, index=index, term=term))
+            save(copy, replace(_latest_end(inventories), index=index, term=term))
             return Recovered(term, index, tuple(_losses(copy, newest, inventories)))
     raise PartialCopy(f"no usable copy of the state is left in {places}: use another node, or restore a backup")
+
+
+def _latest_end(inventories: Sequence[Inventory]) -> Base:
+    return max((inventory.end for inventory in inventories), key=Position.of)
 
 
 def known_loss(end: Position, newest: Inventory) -> str:
@@ -156,7 +160,7 @@ def _losses(copy: Copy, newest: Inventory, inventories: Sequence[Inventory]) -> 
         )
     for inventory in inventories:
         if inventory.integrity.unrepaired:
-            yield f"The last writes before the damage in {inventory.integrity.unrepaired} may be lost."
+            yield f"The log in {inventory.integrity.unrepaired} was damaged, and {inventory.integrity.unrepaired_loss}."
 
 
 def _is_contradicted(inventory: Inventory, witnesses: Sequence[Inventory]) -> bool:
@@ -173,7 +177,7 @@ def _is_contradicted(inventory: Inventory, witnesses: Sequence[Inventory]) -> bo
 
 def _unaccounted_majority(inventories: Sequence[Inventory]) -> list[NodeId]:
     """Return the voters whose last entries are unknown, if they are enough to have committed more."""
-    configuration = max((inventory.end for inventory in inventories), key=Position.of).configuration
+    configuration = _latest_end(inventories).configuration
     if not configuration.voters:
         return sorted({inventory.identity.node_id for inventory in inventories})
 

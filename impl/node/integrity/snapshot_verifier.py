@@ -3,11 +3,12 @@
 The live state has no checksums, but the previous snapshot and the log do. So the application replays them into a
 scratch state, and the snapshot is written from that. The live state is only hashed, to find out whether it differs.
 
-The user's code may have changed, or may not be deterministic. So unless it provably did the same in the replay, a
-difference does not show which state is right. Then no snapshot is written, and the state and the log both stay.
+If the previous snapshot or the log is lost, or the user's code provably gives other results than were acknowledged, the
+live state is the best copy. It must then pass its full check, and its draft must be imported once, so that a node can
+start from it. That does not reveal a changed value.
 
-If the previous snapshot or the log is lost, the live state is the best copy. It must then pass its full check, and its
-draft must be imported once, so that a node can start from it. That does not reveal a changed value.
+If the states differ and nothing shows whether that code did the same, either may be right. Then no snapshot is written,
+and the state and the log both stay.
 
 Every draft is read back before it is published. That is the only check for an application without ``replay``.
 
@@ -221,6 +222,8 @@ class SnapshotVerifier:
             nonlocal exported, state_differs
             exported = self._export(replayed.state, write)
             state_differs = self.application.digest(replayed.state, exported) != live.digest
+            if state_differs and live.digest is not None and replayed.departs_from(live.effects):
+                raise CannotReplay("the program gives other results than before")
             if state_differs and not replayed.repeats(live.effects):
                 raise ReplayDisputed("a replay of the log gives another state, and either may be wrong")
 

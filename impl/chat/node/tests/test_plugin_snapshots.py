@@ -20,6 +20,7 @@ pytestmark = pytest.mark.long
 
 ORIGINAL = KV.read_text()
 CHANGED = ORIGINAL.replace("state[key] = value", 'state[key] = "other" if key == "first" else value', 1)
+FAILING = "raise SystemExit(1)"
 DAMAGE_ROW = "UPDATE custom_rows SET value = '\"damaged\"' WHERE key = 'first'"
 
 
@@ -67,16 +68,13 @@ async def test_snapshot_repairs_damage_if_the_log_has_plugin_commands(tmp_path, 
 
 
 @pytest.mark.parametrize("chat_process", ["none", "separate"])
-@pytest.mark.parametrize("source", [CHANGED, "raise SystemExit(1)"], ids=["changed", "failing"])
-async def test_other_program_replaces_neither_the_state_nor_the_log(
-    tmp_path, virtual_clock, program, source, chat_process
-):
+async def test_failing_program_replaces_neither_the_state_nor_the_log(tmp_path, virtual_clock, program, chat_process):
     async with chatting(tmp_path, 1, state_machine=program, keep_entries=0, chat_process=chat_process) as chat:
         node = chat.leader
         await download(node)
         await put(node, "first", "second")
         before = stored(chat)
-        program.write_text(source)
+        program.write_text(FAILING)
 
         with pytest.raises(NotDone, match="cannot verify a snapshot"):
             await download(node)
@@ -107,23 +105,28 @@ async def test_replay_does_not_replace_the_state_if_a_digest_is_overwritten(
         assert await chat.leader.raft.snapshotter.take() is not None
 
 
-async def test_damaged_row_that_a_command_has_read_is_repaired_by_the_operator(tmp_path, virtual_clock):
-    async with chatting(tmp_path, 1, state_machine=KV, keep_entries=0) as chat:
-        await put(chat.leader, "first")
-        alter(chat.cluster, 1, DAMAGE_ROW)
-        await ask(chat.leader, CustomCommand(0, "t", '{"compare": "first", "with": "acknowledged", "set": "next"}'))
-        assert await chat.leader.raft.snapshotter.take() is None
+@pytest.mark.parametrize("change", ["changed", "removed"])
+async def test_snapshot_keeps_the_results_of_an_earlier_program(tmp_path, virtual_clock, program, change):
+    async with chatting(tmp_path, 1, state_machine=program, keep_entries=0) as chat:
+        cluster = chat.cluster
+        await put(chat.leader, "first", "second")
+        await trio.sleep(2)  # so that chat.db has committed them
+        await cluster.stop(1)
+        program.write_text(CHANGED)
+        cluster.options["state_machine"] = program if change == "changed" else None
+        await cluster.start(1)
+        await download(await cluster.leader())
 
-        node = await restart_without_database(chat.cluster)
-        assert await first_value(node) == "next"
-        await download(node)
+        cluster.options["state_machine"] = program
+        node = await restart_without_database(cluster)
+        assert (await first_value(node), node.status().alarms) == ("acknowledged", {})
 
 
 async def test_disputed_replay_is_repeated_only_after_a_long_pause(tmp_path, virtual_clock, program):
     async with chatting(tmp_path, 1, state_machine=program, snapshot_entries=10) as chat:
         node = chat.leader
         await put(node, "first")
-        program.write_text(CHANGED)
+        program.write_text(FAILING)
         await chat.send_many(node, "text", 10)
         await until(lambda: node.status().alarms)
         await trio.sleep(3 * node.raft.limits.snapshot_pause_s)
