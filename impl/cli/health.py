@@ -15,6 +15,7 @@ import trio
 
 from impl.cli.members import CAUGHT_UP_ENTRIES, ClusterAdmin, runs_as, table
 from impl.client.operator import POLL_S, STATUS_TIMEOUT_S, Json, NodeApi, OperatorError
+from impl.node.integrity.log_guard import FENCED
 from impl.node.service import MemberHealth, NodeStatus, cluster_status
 
 EXIT_CODES = {"healthy": 0, "degraded": 1, "unavailable": 3}
@@ -149,7 +150,7 @@ def _view_from(statuses: Statuses) -> Json:
             "node_id": node_id,
             "incarnation": str(found[node_id].incarnation) if node_id in found else None,
             "url": url,
-            "role": found[node_id].membership if node_id in found else "unknown",
+            "role": _role_from(found.get(node_id)),
             **dict.fromkeys(("peer", "match_index", "behind")),
         }
         for node_id, url in sorted(urls.items())
@@ -157,6 +158,11 @@ def _view_from(statuses: Statuses) -> Json:
     shared = {name: getattr(best, name, None) for name in ("cluster", "configuration_index", "term", "commit_index")}
     leader_id = best.node_id if best and best.role == "leader" else 0
     return shared | {"leader_id": leader_id, "changing": False, "members": members}
+
+
+def _role_from(status: NodeStatus | None) -> str:
+    """Return the role that a node reports. A fenced one calls itself a learner, even if it is listed as a voter."""
+    return "unknown" if status is None or FENCED.name in status.alarms else status.membership
 
 
 def _health_from(statuses: Statuses, member: Json, view: Json) -> Json:

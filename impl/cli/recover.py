@@ -61,8 +61,9 @@ def recover(configs: Sequence[NodeConfig], file: Path, copies: Sequence[Path] = 
     others = sorted(set(voters) - {config.node_id for config in configs})
     if others and not is_repeated:
         print_confirmation(
-            f"Copy {file} to the machines of {_names(others)}, and run this command with it there. If you have "
-            "already recovered one of them, repeat the command here with that node's file instead."
+            f"Copy {file} to the machines of {_names(others)}, and run this command with it there, also where you "
+            "have used another file. If it refuses, that machine has more: write a new file there, and use it "
+            "everywhere."
         )
     print_confirmation("Start the nodes once all are restored from the same file. Never start one that is not.")
 
@@ -88,33 +89,36 @@ def _check_configs(configs: Sequence[NodeConfig]) -> None:
 def _source_of(config: NodeConfig) -> Path | None:
     """Return the folder with a node's data, if any. Raises ``WrongIdentity`` for another node's directory.
 
-    If the node has not started since its files were moved aside, as by an earlier recovery, they still count.
+    If the node has stored nothing since its files were moved aside, as by the doctor or a recovery, they still count.
     """
     directory = config.data_dir
     with suppress(*NO_OWNER):
         check_owner(RealDisk(), config)
     with suppress(*NO_OWNER):
-        count = last_quarantine_number(list_data_directory(RealDisk(), directory))
-        folders = [directory, *(directory / f"damaged-{number}" for number in range(count, 0, -1))]
-        source = next(filter(_has_run, folders), directory) if count else directory
+        folders = _set_aside_in(directory)
+        source = next(filter(_has_own_entries, [directory, *folders]), directory) if folders else directory
         owner_of(RealDisk(), source)
         if source != directory:
-            print_confirmation(f"{directory} has not run since its files were moved to {source}, which is used.")
+            print_confirmation(f"Node {config.node_id} has stored nothing since its files were moved to {source}.")
         return source
     print_confirmation(f"{directory} holds no log, identity or database, and is not used as a source.")
     return None
 
 
-def _has_run(folder: Path) -> bool:
-    """Return whether a folder may hold more than a restore has put there."""
-    if any((folder / name).exists() for name in (IDENTITY_FILE + COPY_SUFFIX, PINS_FILE, SYNC_MARKER_FILE)):
-        return True
+def _set_aside_in(directory: Path) -> list[Path]:
+    """Return the folders with a directory's earlier files, the newest first."""
+    count = last_quarantine_number(list_data_directory(RealDisk(), directory))
+    folders = (directory / f"damaged-{number}" for number in range(count, 0, -1))
+    return [folder for folder in folders if folder.is_dir()]
 
-    # Damage may have taken those files.
+
+def _has_own_entries(folder: Path) -> bool:
+    """Return whether a folder may hold more than formatting or a restore has put there."""
+    has_run = any((folder / name).exists() for name in (IDENTITY_FILE + COPY_SUFFIX, PINS_FILE, SYNC_MARKER_FILE))
     with suppress(*NO_OWNER):
         owner_of(RealDisk(), folder)
         with _inventory_of(folder) as inventory:
-            return bool(inventory.damage or inventory.spans)
+            return bool(inventory.damage or inventory.spans or (has_run and inventory.reached.log_index))
     return False
 
 
@@ -136,6 +140,14 @@ def _save(file: Path, config: NodeConfig, directories: Sequence[Path]) -> None:
         print_confirmation(f"{inventory.directory}: {state}")
     print_confirmation(f"{file}: the writes up to entry {recovered.last_index}, term {recovered.term}")
     print_confirmation("\n".join(recovered.losses) or NOTHING_LOST)
+
+    used = {directory.resolve() for directory in directories}
+    unused = [folder for one in directories for folder in _set_aside_in(one) if folder.resolve() not in used]
+    if recovered.losses and unused:
+        print_confirmation(
+            f"Not used: {', '.join(map(str, unused))}. If one may hold later writes of this cluster, recover into a "
+            "new file with --copy FOLDER."
+        )
 
 
 def _check_name(cluster: str, config: NodeConfig, source: Path) -> None:
@@ -171,7 +183,10 @@ def _check_is_best(file: Path, config: NodeConfig, directories: Sequence[Path]) 
         if inventory.reached > end:
             losses.append(known_loss(end, inventory))
         elif inventory.may_lack_end:
-            losses.append(f"The end of the log in {directory} is unknown. Any later writes that only it had are lost.")
+            losses.append(
+                f"The end of the log in {directory} is unknown. Later writes may be lost, unless the recovery that "
+                "wrote the file has ruled that out."
+            )
     print_confirmation(f"{file} exists, and holds the writes up to entry {end.log_index}. No directory here has more.")
     for loss in losses:
         print_confirmation(loss)

@@ -43,7 +43,8 @@ MAY_BE_APPLIED = "; the request may have been applied, or may still be: see `tel
 
 NO_MAJORITY = (
     f". No leader was elected for {LEADER_TIMEOUT_S:g} s: a majority of the voters may be down or cut off. Start them "
-    "again, with their own disks; until then membership cannot be changed. `telegraft backup` works without a leader"
+    "again, with their own disks; until then membership cannot be changed. `telegraft backup` works without a leader. "
+    "If they run but are fenced, use `telegraft recover`"
 )
 
 Json = dict[str, Any]

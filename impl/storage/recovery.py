@@ -191,7 +191,7 @@ class Recovery:
             self.end = LogEnd(header.hard_state, header.base, header.last_index, header.last_term)
             self.first_index = header.last_index + 1
         if len(data) < header.size_bytes:
-            raise self._damage(
+            raise LogDamaged(  # without counts, because this file's frames have not been read
                 path,
                 len(data),
                 f"the file ends here, but it was made with {header.size_bytes} bytes: it was truncated, and the lost "

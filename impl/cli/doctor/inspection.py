@@ -45,7 +45,7 @@ from impl.storage.incarnation_file import INCARNATION_FILE, IncarnationFile
 from impl.storage.initialization import SNAPSHOTS_FOLDER, STATE_FILE, check_formatted, last_quarantine_number
 from impl.storage.integrity_file import INTEGRITY_FILE, IntegrityFile
 from impl.storage.peer_pins import Pins
-from impl.storage.quarantine import NODE_FILE_PREFIXES
+from impl.storage.quarantine import NODE_FILE_PREFIXES, read_owner
 from impl.storage.recovery import Recovery
 from impl.storage.snapshot_file import intact_bytes, read_header, verify_snapshot
 from impl.storage.snapshots import PART_SUFFIX
@@ -95,6 +95,7 @@ class Report(msgspec.Struct):
     advice: str = ""
     identity: Identity | None = None
     directory_id: str = ""
+    incarnation: int = 0  # the current one, which a repair changes; 0 if unknown
     format: int = IDENTITY_FORMAT
     segments: list[SegmentReport] = []
     term: int = 0
@@ -176,8 +177,8 @@ def examine(directory: Path, *, compare_state: bool = False, program: Path | Non
         if compare_state and report.verdict in ("healthy", "torn tail"):
             _compare_state(disk, directory, program, report)
         _examine_spare_copies(disk, directory, report)
-        if report.verdict == "damaged" and report.identity is not None:
-            _examine_copies(disk, directory, report.identity, report)
+        if report.verdict == "damaged":
+            _examine_copies(disk, directory, report)
     except DirectoryInUse as error:
         report.verdict = "in use"
         report.advice = str(error)
@@ -215,6 +216,7 @@ def _examine_log(disk: RealDisk, directory: Path, report: Report) -> None:
     assert file is not None
     report.identity = file.identity
     report.directory_id = file.directory_id
+    report.incarnation = IncarnationFile(disk, directory, file.identity).stored.current
     report.format = file.format
     report.has_accounts = file.has_accounts
 
@@ -281,9 +283,10 @@ def _recorded_problem(disk: RealDisk, directory: Path, identity: Identity, last_
     return ""
 
 
-def _examine_copies(disk: RealDisk, directory: Path, identity: Identity, report: Report) -> None:
+def _examine_copies(disk: RealDisk, directory: Path, report: Report) -> None:
     database = directory / STATE_FILE
-    with suppress(StateUnusable):  # the report says already that the database cannot be read
+    with suppress(StateUnusable, LogDamaged):  # the report says already that the database or the owner is unreadable
+        identity = report.identity or read_owner(disk, directory)
         inventory = Inventory(disk, directory, identity, partial(stored_databases, database, database))
         report.recoverable_index = inventory.copies()[0].end.log_index
         report.reached_index = inventory.reached.log_index

@@ -57,6 +57,8 @@ def _log_lines(report: Report) -> Iterator[str]:
     if report.identity is not None:
         directory = report.directory_id or "without an id"
         yield f"  {report.identity}; identity file of format {report.format}; directory {directory}"
+        if report.incarnation not in (0, report.identity.incarnation):
+            yield f"  incarnation since its last repair: {report.incarnation}"
         vote = f"voted for node {report.voted_for}" if report.voted_for else "no vote"
         yield f"  hard state: term {report.term}, {vote}"
         if report.base is None:
@@ -67,7 +69,9 @@ def _log_lines(report: Report) -> Iterator[str]:
                 f"  base: entry {base.index}, term {base.term}; {describe_members(base.configuration)} (since entry "
                 f"{base.configuration_index})"
             )
-        yield f"  log: up to entry {report.last_index}, {len(report.segments)} segments"
+        is_cut_short = report.damaged_file.endswith(".segment")
+        extent = " (it is read no further than the damaged part)" if is_cut_short else ""
+        yield f"  log: up to entry {report.last_index}, {len(report.segments)} segments{extent}"
 
     for segment in report.segments:
         held = (
@@ -146,7 +150,9 @@ def _set_aside(directory: Path) -> int:
         f"  1. telegraft member remove {made.before.node_id} --cluster URL\n"
         "  2. start this node: telegraft node --config FILE\n"
         "  3. telegraft member add URL_OF_THIS_NODE --cluster URL\n"
-        "It then copies the state from its peers. Keep the folder until it has caught up (telegraft member list)."
+        "It then copies the state from its peers. Keep the folder until it has caught up (telegraft member list).\n"
+        "These steps need a majority of other voters. Without one, as for a sole voter, run `telegraft recover` "
+        "instead, which uses the folder."
     )
     return 0
 

@@ -25,6 +25,7 @@ from impl.storage.errors import DirectoryInUse, StorageError
 from impl.storage.identity import lock_directory
 from impl.storage.integrity_file import Integrity, IntegrityFile, Mark
 from impl.storage.peer_pins import Pin, Pins
+from impl.storage.quarantine import set_aside
 from impl.storage.snapshots import SnapshotStore
 from impl.storage.sync_marker import SYNC_MARKER_FILE
 
@@ -287,7 +288,24 @@ def test_files_of_an_earlier_recovery_do_not_hide_later_writes(tmp_path, capfd):
     printed = capfd.readouterr().out
     assert NOTHING_LOST not in printed
     assert "has no checksums" in printed
+    assert f"Not used: {node.data_dir / 'damaged-1'}" in printed
     assert users_in(tmp_path, tmp_path / "second") == 9
+
+
+def test_files_that_were_set_aside_still_count_after_a_start_that_stored_nothing(tmp_path):
+    node = member(tmp_path, applied=5)
+    damage_and_start(node, 2)
+    set_aside(RealDisk(), node.data_dir)
+    open_chat_directory(RealDisk(), node, node.data_dir / DATABASE).close()
+    recover([node], tmp_path / "saved")
+    assert users_in(tmp_path, tmp_path / "saved") == 5
+
+
+def test_doctor_names_the_best_copy_of_a_deleted_log(tmp_path):
+    node = member(tmp_path)
+    next(node.data_dir.glob("*.segment")).unlink()
+    report = examine(node.data_dir)
+    assert (report.verdict, report.recoverable_index, report.reached_index) == ("damaged", 2, 5)
 
 
 class Crash(BaseException):

@@ -28,7 +28,7 @@ NO_LEADER = (
     "all nodes and run `telegraft recover`, or recover() if they are embedded (docs/recovery.md)"
 )
 NOT_LISTED = "It is not a member: stop it. To add it again, format a new directory with `telegraft init --join`"
-IN_PROGRESS = "The leader is repairing it"
+IN_PROGRESS = "Its repair has begun, and goes on while it runs"
 
 
 class Rejoiner:
