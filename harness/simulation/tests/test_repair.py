@@ -30,15 +30,15 @@ def overwrite_urls(original, membership, change, deadline):
     return original(membership, replace(change, keeps_urls=False), deadline)
 
 
-def skipped(owner, name):
-    return wrap(owner, name, lambda *_, **__: None)
+def skipped(owner, name, result=None):
+    return wrap(owner, name, lambda *_, **__: result)
 
 
 BUGS = {
     "incarnation is kept": (wrap(Incarnations, "renewed", keep_incarnation), ALL_SEEDS, "unfenced"),
     "marks are ignored": (skipped(LogGuard, "_check_mark"), ALL_SEEDS, "unfenced"),
-    "vote is not reclaimed": (skipped(LogGuard, "reclaim_vote"), ALL_SEEDS, "wrong-repair"),
-    "successor gets no vote": (skipped(LogGuard, "claims_vote"), SUCCESSOR_SEEDS, "liveness"),
+    "vote is not reclaimed": (skipped(LogGuard, "reclaim_vote", True), ALL_SEEDS, "wrong-repair"),
+    "successor gets no vote": (skipped(LogGuard, "claims_vote", False), SUCCESSOR_SEEDS, "liveness"),
     "alarm stays": (skipped(LogGuard, "lift_fence"), ALL_SEEDS, "liveness"),
     "URLs are overwritten": (wrap(Membership, "change", overwrite_urls), ALL_SEEDS, "operator-response"),
     "announced address is not tried": (skipped(AddressBook, "check"), MOVE_SEEDS, "liveness"),

@@ -355,14 +355,14 @@ class LogGuard:
         self._check_incarnation(incarnation)
         self._is_listed = incarnation == self.incarnations.current
 
-    def reclaim_vote(self) -> None:
-        """Record that the fence lasts until the node is a voter again."""
+    def reclaim_vote(self) -> bool:
+        """Record that the fence lasts until the node is a voter again.
+
+        Return whether that is stored, and was sent to the peers, who must know it even if this node dies.
+        """
         self.incarnations = replace(self.incarnations, reclaims_vote=True)
         self._wake.set()
 
-    @property
-    def has_claimed_vote(self) -> bool:
-        """Whether that claim is stored, and was sent to the peers, who must know it even if this node dies."""
         is_sent = all(mark is not None and mark.reclaims_vote for mark in self._sent_marks.values())
         return is_sent and self._incarnation_file.stored.reclaims_vote
 

@@ -100,8 +100,7 @@ class Rejoiner:
                 return None
             voters.add(node_id)
         elif node_id in voters:
-            guard.reclaim_vote()
-            if not guard.has_claimed_vote:
+            if not guard.reclaim_vote():
                 return None
             voters.remove(node_id)
         else:

@@ -30,7 +30,7 @@ def saved(folder, **changes):
 
 @pytest.mark.long
 def test_a_failure_is_shrunk_replayed_byte_for_byte_and_reported_again(tmp_path):
-    shrunk = harness("shrink", saved(tmp_path, faults=FAULTS, bug="lost-vote"), "--out", tmp_path, "--json")
+    shrunk = harness("shrink", saved(tmp_path, seed=5, faults=FAULTS, bug="lost-vote"), "--out", tmp_path, "--json")
     summary = json.loads(shrunk.stdout)
     first = Path(summary["run_dir"])
     assert (shrunk.exit_code, summary["counterexample"]["failure"]["property"]) == (1, "vote-durability")

@@ -31,7 +31,7 @@ def skipped(owner, name, result=None):
 
 
 def test_a_correct_node_refuses_damaged_files():
-    outcome = outcome_with()
+    outcome = outcome_with(duration_s=3.0)  # most damage is repaired, so this needs many trials
     assert outcome.failure is None
     assert outcome.coverage["damaged directory refused"]
 

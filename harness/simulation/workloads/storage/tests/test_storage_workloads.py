@@ -36,7 +36,7 @@ BUGS = {
     "real-disk": (skipped(RealFile, "sync"), "nothing is synced"),
     "log-writer": (skipped(WatchedWorker, "count_check"), "no alarm"),
     "log-reader": (skipped(LogReader, "load"), "served members"),
-    "log-guard": (skipped(LogGuard, "reclaim_vote"), "voters after a repair"),
+    "log-guard": (skipped(LogGuard, "reclaim_vote", True), "voters after a repair"),
 }
 
 
