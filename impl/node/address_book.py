@@ -8,8 +8,8 @@ may be valid only on the node that gives it, and they are not stored. Earlier re
 An address that a member announced itself is stored, and dialed after a restart until a newer one is learned. If that
 member has lost its disk and formed a cluster of its own, it dials nobody, and only this tells it of the real cluster.
 
-A log that is outdated or damaged may have the address from which the leader has moved. The node then hears the leader
-but cannot answer, and would never get the entry with the new address. So it also tries the announced one.
+A log that is outdated or damaged may have the address from which a peer has moved. The node then hears that leader or
+candidate but cannot answer, and would never get the entry with the new address. So it also tries the announced one.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ ANSWER_KIND = 102
 ASK_INTERVAL_S = 0.5
 
 TRIAL_S = 1.5
-"""How long the link to the leader may be down before its other address is tried: time for several attempts."""
+"""How long the link to a peer may be down before its other address is tried: time for several attempts."""
 
 
 def _is_valid(address: str) -> bool:
@@ -88,8 +88,8 @@ class AddressBook:
                 peers[peer] = parse_address(known[peer])
         return peers
 
-    def check(self, leader_id: NodeId, *, may_be_outdated: bool) -> None:
-        """Alternate between the listed and the announced address of a leader that cannot be reached."""
+    def check(self, *, may_be_outdated: bool) -> None:
+        """Alternate between the listed and the announced address of each peer that cannot be reached."""
         if not may_be_outdated:
             self._trial_ends_s = math.inf
             self._set_moved(set())
@@ -97,12 +97,14 @@ class AddressBook:
 
         now_s = current_time()
         self._trial_ends_s = min(self._trial_ends_s, now_s + TRIAL_S)
-        if now_s < self._trial_ends_s or leader_id not in self._learned or leader_id in self._config.dial:
+        if now_s < self._trial_ends_s:
             return
         self._trial_ends_s = now_s + TRIAL_S
-        is_connected = self._requests.notify(leader_id, QUESTION_KIND, msgspec.msgpack.encode([]))
-        if not is_connected:
-            self._set_moved(self._moved ^ {leader_id})
+
+        probe = msgspec.msgpack.encode([])
+        announced = sorted(self._learned.keys() - self._config.dial.keys())
+        unreachable = {peer for peer in announced if not self._requests.notify(peer, QUESTION_KIND, probe)}
+        self._set_moved(self._moved ^ unreachable)
 
     def _set_moved(self, moved: set[NodeId]) -> None:
         if moved != self._moved:

@@ -67,6 +67,13 @@ def test_damage_waits_until_an_intact_majority_remains(voters, repairs):
     assert bool(outcome.coverage.get(OVERLAPPED)) == (voters == 5)
 
 
+def test_moved_voters_elect_a_leader_although_one_lacks_the_move_of_the_other():
+    plan = draw_plan(830464, theme="repair")  # the leader's disk is full during the first move, and then it moves too
+    assert run_plan(plan).failure is None
+    with injected(Bug("test", "announced address is not tried", (skipped(AddressBook, "check"),))):
+        assert run_plan(plan).failure.detail.endswith("there is no leader")
+
+
 def test_drawn_plans_can_be_replayed():
     for seed in range(200):
         check_plan(draw_plan(seed, theme="repair"))
