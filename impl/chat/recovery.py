@@ -176,7 +176,11 @@ def open_or_rebuild(
         if reason is None:
             return machine, None
         if str(path) == IN_MEMORY:
-            machine.install(prepare_state(IN_MEMORY, newest(), origin))
+            try:
+                machine.install(prepare_state(IN_MEMORY, newest(), origin))
+            except BaseException:
+                machine.close()
+                raise
             return machine, reason
         machine.close()
         is_damaged = machine.applied_index >= log.base_index  # a file that is only behind is not worth keeping
