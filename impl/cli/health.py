@@ -167,8 +167,8 @@ def _role_from(status: NodeStatus | None) -> str:
 
 def _health_from(statuses: Statuses, member: Json, view: Json) -> Json:
     """Return the fields of a member's health that its own status shows."""
-    namesakes = [one for one in _responding(statuses) if one.node_id == member["node_id"]]
-    status = next((one for one in namesakes if runs_as(one, member)), None)
+    with_its_id = [one for one in _responding(statuses) if one.node_id == member["node_id"]]
+    status = next((one for one in with_its_id if runs_as(one, member)), None)
     if status is None:
         is_down = isinstance(statuses.get(member["url"].rstrip("/")), OperatorError)
         return {"state": "unreachable", "reachable": False} if is_down else {}

@@ -187,6 +187,11 @@ def _check_is_best(file: Path, config: NodeConfig, directories: Sequence[Path]) 
                 f"The end of the log in {directory} is unknown. Later writes may be lost, unless the recovery that "
                 "wrote the file has ruled that out."
             )
+        if 0 < inventory.reached.term < end.term:
+            losses.append(
+                f"{file} ends in a later term than {directory}, so their histories cannot be compared. If the file "
+                "was written without that directory and a node had been rolled back, acknowledged writes may be lost."
+            )
     print_confirmation(f"{file} exists, and holds the writes up to entry {end.log_index}. No directory here has more.")
     for loss in losses:
         print_confirmation(loss)

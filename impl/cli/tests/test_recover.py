@@ -201,6 +201,15 @@ def test_histories_that_differ_only_by_their_integrity_files_are_not_joined(tmp_
         recover(nodes, tmp_path / "saved")
 
 
+def test_file_that_may_have_another_history_comes_with_a_warning(tmp_path, capfd):
+    intact = member(tmp_path, applied=5)
+    other = other_history(tmp_path, 7)
+    save(other, tmp_path / "saved")
+    for node, is_warned in ((other, False), (intact, True)):
+        recover([node], tmp_path / "saved")
+        assert ("histories cannot be compared" in capfd.readouterr().out) == is_warned
+
+
 def test_directories_of_two_clusters_are_not_joined(tmp_path):
     stranger = stopped_follower(tmp_path, node_id=2)
     with pytest.raises(ConfigError, match="different clusters"):

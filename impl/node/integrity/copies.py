@@ -78,9 +78,9 @@ class Copy(NamedTuple):
             return term < self.end.term
         if index < self.state.position.log_index:
             return term > self.state.position.term
-        return term != next(
-            (span.term for span in self.spans if span.first <= index <= span.last), self.state.position.term
-        )
+        if index == self.state.position.log_index:
+            return term != self.state.position.term
+        return any(span.term != term for span in self.spans if span.first <= index <= span.last)
 
 
 def ranked_copies(states: Iterable[StoredState], spans: Sequence[Span], *, is_strict: bool = False) -> list[Copy]:

@@ -410,16 +410,21 @@ class Snapshots(Episodes):
             world.deliver_all(successor, leader)
             world.flush(leader, 1)
 
-    def _receiver_in_the_quorum(self, leader: NodeId) -> None:
-        """Leave the leader with one voter, which answers only chunks or only heartbeats, and then nothing."""
+    def _leave_behind_snapshot(self, leader: NodeId, receiver: NodeId) -> None:
+        """Compact an entry that the receiver lacks, so that it needs the leader's snapshot."""
         world = self.world
-        receiver = self._random_voter(leader)
         world.isolate(receiver)
         self._write(leader)
         world.settle()
         world.compact(leader)
         world.unreachable(leader, receiver)
         world.heal()
+
+    def _receiver_in_the_quorum(self, leader: NodeId) -> None:
+        """Leave the leader with one voter, which answers only chunks or only heartbeats, and then nothing."""
+        world = self.world
+        receiver = self._random_voter(leader)
+        self._leave_behind_snapshot(leader, receiver)
         world.isolate(leader, receiver)
 
         lost = self.rng.choice([AppendEntries, InstallSnapshot])
@@ -439,13 +444,7 @@ class Snapshots(Episodes):
         world = self.world
         receiver = self._random_peer(leader)
         for _ in range(2):
-            world.isolate(receiver)
-            self._write(leader)
-            world.settle()
-            world.compact(leader)
-            world.unreachable(leader, receiver)
-
-            world.heal()
+            self._leave_behind_snapshot(leader, receiver)
             world.read(leader)
             for _ in range(4):
                 self._exchange_once()
