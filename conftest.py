@@ -7,6 +7,7 @@ and spread the cases of a parametrized test evenly.
 
 Hypothesis draws the same examples in every run and has no deadline, so a busy machine fails no test. It does not draw
 constants from the project's modules, which would make examples depend on the tests that ran earlier in the process.
+With ``--hypothesis-seed N``, it draws other examples, and more of them.
 Trio's scheduler is seeded too, so tests in virtual time are reproducible.
 
 Typer applications are converted to commands once, because the conversion takes longer than most calls.
@@ -40,6 +41,7 @@ DEFAULT_TIER = "not long and not smoke and not slow and not deploy"  # as in pyp
 OTHER_TIER = re.compile(rb"^pytestmark = \[?pytest\.mark\.(long|smoke|slow|deploy)\b", re.MULTILINE)
 
 settings.register_profile("telegraft", derandomize=True, database=None, deadline=None)
+settings.register_profile("fresh", derandomize=False, database=None, deadline=None)
 settings.load_profile("telegraft")
 providers.is_local_module_file = lambda path: False
 gc.set_threshold(10_000)  # at Python 3.11's default of 700, collections take 7% of a worker's CPU time
@@ -81,6 +83,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     _share(config)  # reject an invalid value before collection
     catch_ignored_signals()
+    if config.getoption("--hypothesis-seed") is not None:
+        settings.load_profile("fresh")  # a derandomized test would ignore the seed
 
 
 def catch_ignored_signals() -> None:

@@ -202,7 +202,7 @@ class NodeConfig(BaseModel):
     """Where the chat's state machine runs. ``none``: in the node's process; ``child``: in a process that the node
     starts; ``separate``: in one started with ``telegraft statemachine``, for which the node waits."""
     check_invariants: bool = False
-    """Check the core's invariants after every step, and stop if one is violated. This costs CPU time."""
+    """Also check the costly invariants of the Raft core and the other components, and stop if one is violated."""
     trace_file: Path | None = None
     """Record every step of the core in this file, for [trace validation](docs/conformance/trace_validation.md)."""
     trace_limit_bytes: Annotated[int, Field(ge=4096)] = 1024 * 1024 * 1024

@@ -28,11 +28,7 @@ from harness.simulation.cluster import dense_actions, nemesis, plugin_clients
 from harness.simulation.cluster.client_mix import route_events
 from harness.simulation.cluster.faults import FAULT_KINDS, PLUGIN_KINDS
 from harness.simulation.workloads.api import catalog
-from harness.simulation.workloads.connections import kinds as connections
-from harness.simulation.workloads.operations import kinds as operations
 from harness.simulation.workloads.snapshots import contents, steps
-from harness.simulation.workloads.state import machines
-from harness.simulation.workloads.storage import kinds as storage_workloads
 
 
 def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
@@ -56,25 +52,21 @@ def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
         *common,
         *attempts.COVERAGE,
         *audits.COVERAGE,
-        *machines.COVERAGE,
         *subscriptions.COVERAGE,
         *dispatcher.COVERAGE,
         *quotas.COVERAGE,
         *catalog.COVERAGE,
         *bounds.COVERAGE,
-        *connections.COVERAGE,
         *snapshots.COVERAGE,
         *contents.COVERAGE,
         *steps.COVERAGE,
         *node.COVERAGE,
         *timestamps.COVERAGE,
         *storage.COVERAGE,
-        *storage_workloads.COVERAGE,
         *traces.COVERAGE,
         *membership.COVERAGE,
         *repairs.COVERAGE,
         *dense_actions.COVERAGE,
-        *operations.COVERAGE,
         recovery.VERIFIED,
         plugin_clients.KILLED,
     )

@@ -14,8 +14,8 @@ from harness.randomness import substream
 from harness.simulation.cluster.client_mix import draw_key_value_clients
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.service.plans import draw_embedded, draw_service_plan
-from harness.simulation.themes import aimed, api, connections, disks, general, operations, raft, repair, storage, storm
-from harness.simulation.themes.state import draw_database, draw_replicas, draw_rules
+from harness.simulation.themes import aimed, api, connections, disks, general, operations, raft, repair, storm
+from harness.simulation.themes.state import draw_database
 
 THEMES: dict[str, Callable[[int, int], Plan]] = {
     # Raft and requests
@@ -27,21 +27,14 @@ THEMES: dict[str, Callable[[int, int], Plan]] = {
     # storage
     "disk-errors": disks.draw_disk_errors,
     "disk-outages": disks.draw_disk_outages,
-    "log": storage.draw_log,
-    "files": storage.draw_files,
     # connections
-    "links": connections.draw_links,
-    "handshakes": connections.draw_handshakes,
     "snapshots": connections.draw_snapshots,
     "transfers": connections.draw_transfers,
     # operations
     "calm": operations.draw_calm,
-    "lifecycle": operations.draw_lifecycle,
     "membership": operations.draw_membership,
     # the chat's state
-    "rules": draw_rules,
     "database": draw_database,
-    "replicas": draw_replicas,
     # the API
     "requests": api.draw_requests,
     "quotas": api.draw_quotas,

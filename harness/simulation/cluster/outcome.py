@@ -3,14 +3,21 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable
 from hashlib import blake2b
-from typing import Literal
+from traceback import format_exception
+from typing import Literal, ParamSpec
 
 import msgspec
 import trio
 
 from harness.simulation.code_coverage import BlockId
 from harness.simulation.runtime.scheduler import VirtualClock
+
+CHECK_FAILED = "check-failed"
+"""The property of a run that ended with an error in the simulator's own code. It says nothing about the nodes."""
+
+P = ParamSpec("P")
 
 
 class Event(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -92,6 +99,26 @@ class Journal:
         if self.failure is None:
             self.failure = Failure(name, detail, self._clock.now, evidence, traceback)
             self.cancel_scope.cancel()
+
+    def fail_check(self, error: BaseException) -> None:
+        """End the run without a verdict, because a check has raised an exception."""
+        detail = f"a check of the simulator failed with {type(error).__name__}: {error}"
+        self.fail(CHECK_FAILED, detail, traceback="".join(format_exception(error)))
+
+    def guarded(self, observer: Callable[P, object]) -> Callable[P, None]:
+        """Return an observer whose errors never reach its caller, which would be blamed for them or hide them."""
+
+        def call(*arguments: P.args, **keywords: P.kwargs) -> None:
+            try:
+                observer(*arguments, **keywords)
+            except Exception as error:
+                self.fail_check(error)
+
+        return call
+
+    def observe(self, hook: list[Callable[P, None]], observer: Callable[P, object]) -> None:
+        """Add a check's observer to a hook, such as ``Driver.on_step``."""
+        hook.append(self.guarded(observer))
 
     def fail_internally(self, name: str, detail: str, *nodes: int) -> None:
         """Record that a component has broken its contract, and let the run go on to show what harm that does.

@@ -46,6 +46,7 @@ from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.plugin_clients import KILLED, PluginClients
 from harness.simulation.cluster.small_limits import limits_of
 from harness.simulation.cluster.workloads import WORKLOADS
+from harness.simulation.retired import RETIRED
 from harness.simulation.runtime.guard import forbid_escapes
 from harness.simulation.runtime.network import LinkConditions, Socket
 from harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
@@ -227,7 +228,7 @@ class Simulation:
     async def _run_under_faults(self) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.clients.run)
-            for name in sorted(self.plan.workloads):
+            for name in sorted(self.plan.workloads.keys() - RETIRED.keys()):
                 nursery.start_soon(WORKLOADS[name], self._new_workload(name))
             self.cluster.kills_companion = self._kills_companion
             await self.nemesis.run(self.clients)

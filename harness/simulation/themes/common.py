@@ -41,7 +41,6 @@ NO_RETRIES = {"retry_pause_s": 0.6, "request_timeout_s": 0.6}
 
 RARE_OPTIONS: dict[str, tuple[Any, ...]] = {
     "priority": (1,),
-    "check_invariants": (True,),
     "user_writes_per_s": (0, 3),
     "erase_hours": (0, 1),
 }

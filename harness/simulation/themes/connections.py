@@ -7,8 +7,6 @@ from msgspec.structs import replace
 from harness.randomness import substream
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.themes.common import SLOW_RETRIES, TIMING_OPTIONS
-from harness.simulation.workloads.connections.kinds import SUITES
-from harness.simulation.workloads.connections.testbed import round_steps
 from harness.simulation.workloads.snapshots.steps import STEPS, quiet_plan
 
 TRANSFER_FAULTS = ("power-loss", "kill", "crash-in-rare-operation", "reset", "slow-disk", "pause", "transfer")
@@ -17,29 +15,6 @@ TRANSFER_FAULTS = ("power-loss", "kill", "crash-in-rare-operation", "reset", "sl
 TRANSFERS = 3
 TRANSFER_S = 1.1
 SOCKET_FAULT_S = 0.15
-
-
-def _on_testbeds(seed: int, snapshots: dict[str, int], *names: str) -> Plan:
-    """Return a plan that plays every step of these workloads, beside one node with these options for snapshots."""
-    return Plan(
-        seed=seed,
-        duration_s=0.1,
-        voters=1,
-        clients=1,
-        rate_per_client=0.1,
-        options={"tick_ms": 1000, "heartbeat_ticks": 2, "election_ticks": 3} | snapshots,
-        workloads={name: round_steps(SUITES[name]) for name in names} | {"snapshot-pace": 36},
-    )
-
-
-def draw_links(seed: int, turn: int) -> Plan:
-    large_state = {"snapshot_entries": 2 + turn % 3, "snapshot_bytes": 60 + turn % 40}
-    return _on_testbeds(seed, large_state, "links", "peer-streams", "addresses")
-
-
-def draw_handshakes(seed: int, turn: int) -> Plan:
-    by_size = {"snapshot_bytes": 200 + turn % 40, "keep_entries": turn % 5}
-    return _on_testbeds(seed, by_size, "peer-credentials", "renewals", "lineages", "http-clients")
 
 
 def draw_snapshots(seed: int, turn: int) -> Plan:

@@ -44,31 +44,6 @@ AIMED_SHARE = 0.3
 AIMED_LENGTHS_S = (0.005, 0.005, 0.05, 0.2, 0.2, 0.5, 0.8, 1.3)
 """On both sides of a heartbeat, of an election timeout, and of the time that members have to answer."""
 
-LIFECYCLE_STEPS = {
-    "bootstrap": 3,
-    "required-login": 1,
-    "restores": 3,
-    "health": 12,
-    "clocks": 11,
-    "upgrades": 5,
-    "downloads": 5,
-    "trace-files": 12,
-}
-"""Enough steps for each workload to meet each of its situations."""
-
-
-def draw_lifecycle(seed: int, turn: int) -> Plan:
-    """Return a plan whose workloads operate clusters of their own. The plan's cluster is one idle node."""
-    return Plan(
-        seed=seed,
-        duration_s=0.1,
-        voters=1,
-        options={"tick_ms": 500, "heartbeat_ticks": 2, "election_ticks": 3},
-        clients=1,
-        rate_per_client=1.0,
-        workloads=dict(LIFECYCLE_STEPS),
-    )
-
 
 def draw_calm(seed: int, turn: int) -> Plan:
     """Return a plan with only planned operations. Most of its time is waiting, which slow ticks make cheap."""
@@ -78,7 +53,6 @@ def draw_calm(seed: int, turn: int) -> Plan:
         options["lease_ms"] = 200
     if "keep_entries" in options:
         options |= {"snapshot_entries": 30, "snapshot_bytes": 2**20}  # a new member still needs a snapshot
-    options.pop("check_invariants", None)
     limits = {name: value for name, value in plan.limits.items() if name not in PERIODIC_WORK}
 
     # New machines come last, because each makes all later actions more expensive.

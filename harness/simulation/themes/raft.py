@@ -113,7 +113,7 @@ def _steps(plan: Plan, interval_s: float) -> int:
 def draw_consensus(seed: int, turn: int) -> Plan:
     """Return a plan full of elections and divergent logs, with old messages, beside campaigns of bare cores."""
     random = substream(seed, "consensus")
-    options = {"check_invariants": True, "snapshot_entries": 40, "keep_entries": 10}
+    options = {"snapshot_entries": 40, "keep_entries": 10}
     limits = QUEUE_LIMITS[2] | {"max_entries_per_append": 2, "max_log_memory_bytes": 1}
     plan = replace(_quiet_plan(seed, random, options, limits), voters=(3, 3, 4, 3, 3, 3, 5, 3)[turn % 8])
     rounds = 3 if plan.voters == 3 else 2
@@ -132,7 +132,7 @@ def draw_consensus(seed: int, turn: int) -> Plan:
 
 
 def draw_reads(seed: int, turn: int) -> Plan:
-    """Return a plan of reads of all kinds, with the longest lease that is allowed, beside appliers driven alone."""
+    """Return a plan of reads of all kinds, with the longest lease that is allowed."""
     random = substream(seed, "reads")
     options = {"lease_ms": LONGEST_LEASE_MS, "priority": (2, 2, 1)[turn % 3]}
     limits = QUEUE_LIMITS[1] | {"max_pending_reads": 4, "max_turn_queries": 2, "max_inbox": 1}
@@ -147,7 +147,6 @@ def draw_reads(seed: int, turn: int) -> Plan:
     workloads = {
         "direct-reads": _steps(plan, requests.INTERVAL_S),
         "old-messages": _steps(plan, old_messages.INTERVAL_S) // 2,
-        "applier": 16,
     }
     return replace(plan, workloads=workloads)
 

@@ -1,11 +1,10 @@
 """The workloads for the Raft core and for the path of a request through a node."""
 
-from harness.simulation.workloads.raft import applier, cores, old_messages, requests
+from harness.simulation.workloads.raft import cores, old_messages, requests
 from harness.simulation.workloads.workload import WorkloadKinds
 
 KINDS: WorkloadKinds = {
     "bare-cores": cores.run_campaigns,
     "old-messages": old_messages.repeat_old_messages,
-    "applier": applier.drive_appliers,
     **requests.KINDS,
 }

@@ -1,0 +1,48 @@
+"""Lists the workloads of released plans that tested one component, with the tests that do so today."""
+
+from __future__ import annotations
+
+RETIRED: dict[str, tuple[str, ...]] = {
+    # requests
+    "applier": ("impl/node/tests/test_applier.py",),
+    # storage
+    "write-ahead-log": ("impl/storage/tests/test_log_model.py",),
+    "log-rules": ("impl/storage/tests/test_log_model.py",),
+    "log-repair": ("impl/storage/tests/test_log_model.py",),
+    "snapshot-store": ("impl/storage/tests/test_snapshot_model.py",),
+    "data-directory": ("impl/storage/tests/test_directory_model.py",),
+    "real-disk": ("impl/storage/tests/test_real_disk.py",),
+    "log-writer": ("impl/node/tests/test_group_commit.py",),
+    "log-reader": ("impl/node/tests/test_log_reader.py",),
+    # connections
+    "links": ("impl/transport/tests/test_tcp.py",),
+    "peer-streams": ("impl/transport/tests/test_tcp.py",),
+    "peer-credentials": ("impl/transport/tests/test_peer_tls.py",),
+    "lineages": ("impl/node/tests/test_foreign_peers.py",),
+    "addresses": ("impl/transport/tests/test_tcp.py",),
+    "renewals": ("impl/transport/tests/test_peer_tls.py",),
+    "http-clients": ("impl/http/tests/test_server.py",),
+    # snapshots
+    "snapshot-pace": ("impl/node/tests/test_snapshots.py",),
+    # operations and the upkeep of replicas
+    "log-guard": (),
+    "bootstrap": (),
+    "required-login": (),
+    "restores": (),
+    "health": (),
+    "clocks": (),
+    "upgrades": (),
+    "downloads": (),
+    "trace-files": (),
+    "comparisons": (),
+    "lost-responses": (),
+    "maintenance": (),
+    # the chat's state
+    "chat-rules": (),
+    "ids": ("impl/chat/tests/test_snowflake.py",),
+    "state-machines": ("impl/chat/tests/test_replica_model.py",),
+}
+"""A plan that names one of these runs its cluster without it."""
+
+PARTLY_RETIRED: dict[str, tuple[str, ...]] = {}
+"""These still run, without the steps that the tests have taken over."""
