@@ -54,6 +54,7 @@ VERSIONS_FILE = "versions.json"
 class Summary(BaseSummary, kw_only=True):
     counterexample: Counterexample | None = None
     service: str = ""
+    theme: str = ""
     guided: bool = False
     code: CodeCoverage | None = None
     """None if the campaign did not have every theme, or ran a user's state machine."""
@@ -177,6 +178,7 @@ def run_campaign(
         bug=campaign.bug,
         state_machine=campaign.state_machine,
         service=campaign.service,
+        theme=campaign.theme,
         coverage=dict.fromkeys(campaign.required_events(), 0),
         run_dir=str(folder.path),
         guided=campaign.guided,

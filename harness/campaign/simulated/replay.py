@@ -6,6 +6,7 @@ history.jsonl       the clients' operations
 nodes.log           the log lines of all nodes, in virtual time
 events.txt          all events of the run, with those inside the nodes
 counterexample.txt  the events that lead to the failure
+traceback.txt       the exception that ended the run, if any
 """
 
 from __future__ import annotations
@@ -68,7 +69,12 @@ def load_campaign(path: Path, *, needs_plan: bool = False) -> Campaign:
         summary = load_summary(path, Summary)
         seeds = range(summary.first_seed, summary.first_seed + max(summary.seeds, 1))
         return Campaign(
-            seeds, bug=summary.bug, state_machine=summary.state_machine, guided=summary.guided, service=summary.service
+            seeds,
+            bug=summary.bug,
+            state_machine=summary.state_machine,
+            guided=summary.guided,
+            service=summary.service,
+            theme=summary.theme,
         )
     plan = load_plan(path)
     return Campaign(

@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 import math
 import sys
-import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import NoReturn
@@ -25,6 +24,7 @@ from impl.node.peer_verification import member_at
 from impl.raft import Core
 from impl.raft.messages import Configuration
 from impl.runtime import log_events
+from impl.runtime.output import leaf_exceptions
 from impl.storage.incarnation_file import is_same_directory
 
 UNEXPECTED_WARNINGS = (log_events.PEER_STREAM_REFUSED,)
@@ -55,7 +55,7 @@ class NodeLogs:
         self._incarnations: dict[int, set[int]] = {}  # by node id
         self._has_had_leader = False
         cluster.explanations += [call_errors.explains, file_damage.explains, sockets.explains, storage_outages.explains]
-        cluster.on_start.append(self._observe)
+        journal.observe(cluster.on_start, self._observe)
 
     def _observe(self, process: NodeProcess) -> None:
         def note(core: Core, *_: object) -> None:
@@ -67,7 +67,7 @@ class NodeLogs:
 
         UnloggedSteps(self._journal, process)
         self._incarnations.setdefault(process.node_id, set()).add(process.machine.incarnation)
-        process.node.raft.driver.on_step.append(note)
+        self._journal.observe(process.node.raft.driver.on_step, note)
 
     def _was_removed(self, node_id: int, incarnation: int) -> bool:
         """Return whether a configuration that lists this directory of a node was followed by one that does not."""
@@ -102,7 +102,7 @@ class NodeLogs:
         """Take a line as structlog's only processor, and keep it from being printed."""
         process = CURRENT_PROCESS.get(None)
         if isinstance(process, NodeProcess) and process.on_log is None and not process.has_ended:
-            self._check_line(process, level, fields)
+            self._journal.guarded(self._check_line)(process, level, fields)
         elif process is not None and process.on_log is not None and not process.has_ended:
             process.on_log(level, dict(fields))
         raise structlog.DropEvent
@@ -127,12 +127,13 @@ class NodeLogs:
         if explains_alarm(process, fields.get("alarm", "")):
             return
 
-        if has_traceback and isinstance(sys.exception(), InjectedBug):
+        error = sys.exception() if has_traceback else None
+        if isinstance(error, InjectedBug):
             return
-        if has_traceback:
-            trace = traceback.format_exc()
-            detail = f"node {process.node_id}: {message}: {trace.splitlines()[-1]}"
-            self._journal.fail("exception", detail, traceback=trace)
+        if error is not None:
+            cause = next(iter(leaf_exceptions(error)))
+            detail = f"node {process.node_id}: {message}: {type(cause).__name__}: {cause}"
+            self._journal.fail_with(cause, "exception", detail)
         elif self._is_unexpected(process, level, message, fields):
             self._journal.fail("logged-error", f"node {process.node_id} logs: {message}{details}")
         if message in COVERED_LINES:

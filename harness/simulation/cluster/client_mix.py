@@ -39,7 +39,7 @@ def route_events(*, has_state_machine: bool) -> tuple[str, ...]:
     return tuple(events)
 
 
-def _draw_mix(random: Random) -> dict[str, int]:
+def draw_mix(random: Random) -> dict[str, int]:
     """Choose a random subset of the clients' actions, and return their weights by name. Sends are always included."""
     mix = {}
     for name, weight in MIX.items():
@@ -86,7 +86,7 @@ def draw_clients(random: Random, duration_s: float, *, is_calm: bool = False, is
 
     clients = random.choice((2, 2, 3, 3, 4))
     visits = random.choice(VISITS)
-    mix = _draw_mix(random)
+    mix = draw_mix(random)
     calls = _draw_calls(random)
     attempt_timeout_s, operation_timeout_s = TIMEOUTS_S[-1] if is_calm else random.choice(TIMEOUTS_S)
     return {

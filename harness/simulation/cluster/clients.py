@@ -147,6 +147,8 @@ class Clients:
         result = check_history(file, 60.0, self.model)
         if result.verdict == "valid":
             return
+        if result.verdict == "unknown":
+            raise RuntimeError(f"the history could not be checked: {result.reason}")
 
         view = HistoryView(jsonl.read(file))
         conflicting = [operation for operation in view.operations if operation.index in result.core]

@@ -14,11 +14,12 @@ from harness.randomness import substream
 from harness.simulation.cluster.client_mix import draw_key_value_clients
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.service.plans import draw_embedded, draw_service_plan
-from harness.simulation.themes import aimed, api, connections, disks, general, operations, raft, repair, storm
+from harness.simulation.themes import aimed, api, busy, connections, disks, general, operations, raft, repair, storm
 from harness.simulation.themes.state import draw_database
 
 THEMES: dict[str, Callable[[int, int], Plan]] = {
     # Raft and requests
+    "busy": busy.draw_busy,
     "mixed": general.draw_mixed,
     "storm": storm.draw_storm,
     "consensus": raft.draw_consensus,
@@ -47,8 +48,8 @@ THEMES: dict[str, Callable[[int, int], Plan]] = {
 }
 """Each function takes the seed and its *turn*: the number of lower seeds that have the same theme."""
 
-CYCLE = tuple(THEMES)
-"""The theme of a seed, by its remainder."""
+CYCLE = (*THEMES, "busy", "mixed", "busy", "storm", "busy")
+"""The theme of a seed, by its remainder. The general themes come more than once."""
 
 ALL_THEMES = THEMES | {"aimed": aimed.draw_aimed}
 
@@ -64,8 +65,9 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "", service: str
     cycle = PLUGIN_CYCLE if state_machine else CYCLE
     if theme:
         cycle = (theme,)
-    turn, remainder = divmod(seed, len(cycle))
+    cycles, remainder = divmod(seed, len(cycle))
     theme = cycle[remainder]
+    turn = cycles * cycle.count(theme) + cycle[:remainder].count(theme)
     plan = replace(ALL_THEMES[theme](seed, turn), bug=bug, theme=theme)
     if not state_machine:
         return plan

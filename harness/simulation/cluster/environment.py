@@ -25,6 +25,10 @@ def _simulated_direct_socket(sock: Socket) -> DirectSocket:
     return sock
 
 
+class ThreadLimitReached(RuntimeError):
+    """An injected failure to start a thread."""
+
+
 class SimulatedThreads:
     """Runs a process's blocking calls without threads. Each takes ``latency_s()`` and runs in the middle of it."""
 
@@ -47,7 +51,7 @@ class SimulatedThreads:
     async def _run_on_new_thread(self, function: Callable[[], T]) -> T:
         await trio.lowlevel.checkpoint_if_cancelled()
         if self._call_sites.draw("thread.start", ("EAGAIN",)):
-            raise RuntimeError("can't start new thread")
+            raise ThreadLimitReached("can't start new thread")
         return await self.begin(function).result()
 
 

@@ -32,7 +32,7 @@ class UnloggedSteps:
         self._process = process
         driver = process.node.raft.driver
         self._last_index = driver.core.log.last_index
-        driver.on_step.insert(0, self._on_step)  # the journal takes no events once a check has failed
+        driver.on_step.insert(0, journal.guarded(self._on_step))  # the journal takes no events once a check has failed
 
     def _on_step(self, core: Core, _: Event, effects: Effects) -> None:
         if effects.restore is not None:

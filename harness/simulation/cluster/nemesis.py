@@ -22,6 +22,7 @@ from harness.simulation.cluster.operators import OPERATOR_ACTIONS, Operator
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import BURST_MARGIN_S, Fault, Plan
 from harness.simulation.cluster.supervisor import Supervisor
+from harness.simulation.faults import storage_outages
 from harness.simulation.faults.injection import Injection
 from harness.simulation.faults.state_damage import StateDamage
 from harness.simulation.runtime.scheduler import wait_out
@@ -58,6 +59,7 @@ class Nemesis:
         for _ in range(plan.learners):
             cluster.add_machine()
         self.supervisor = Supervisor(cluster, journal)
+        self.supervisor.exit_explanations.append(storage_outages.explains_exit)
         self._moments = Moments(cluster, self.supervisor)
         self._liveness = Liveness(cluster, journal)
         self._set_up_operator(plan, cluster, journal)

@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable
 from hashlib import blake2b
-from traceback import format_exception
+from pathlib import Path
+from traceback import extract_tb, format_exception
 from typing import Literal, ParamSpec
 
 import msgspec
 import trio
 
+from harness.simulation.cluster.blame import is_simulator_error
 from harness.simulation.code_coverage import BlockId
 from harness.simulation.runtime.scheduler import VirtualClock
 
@@ -100,9 +102,17 @@ class Journal:
             self.failure = Failure(name, detail, self._clock.now, evidence, traceback)
             self.cancel_scope.cancel()
 
+    def fail_with(self, error: BaseException, name: str, detail: str) -> None:
+        """Record an unexpected exception as a violation of ``name``, unless it is the simulator's own mistake."""
+        if is_simulator_error(error):
+            self.fail_check(error)
+        else:
+            self.fail(name, detail, traceback="".join(format_exception(error)))
+
     def fail_check(self, error: BaseException) -> None:
         """End the run without a verdict, because a check has raised an exception."""
-        detail = f"a check of the simulator failed with {type(error).__name__}: {error}"
+        place = extract_tb(error.__traceback__)[-1]
+        detail = f"{type(error).__name__} at {Path(place.filename).name}:{place.lineno}: {error}"
         self.fail(CHECK_FAILED, detail, traceback="".join(format_exception(error)))
 
     def guarded(self, observer: Callable[P, object]) -> Callable[P, None]:
@@ -132,6 +142,7 @@ class Journal:
 
     def conclude(self) -> None:
         """Settle the run's failure, once all checks are done."""
-        if self.failure is None and self.internal_failure is not None:
+        has_violation = self.failure is not None and self.failure.property != CHECK_FAILED
+        if not has_violation and self.internal_failure is not None:
             self.failure = self.internal_failure
             del self.events[self._events_before_it :]

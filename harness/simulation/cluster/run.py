@@ -10,7 +10,6 @@ import shutil
 import struct
 import tempfile
 import time
-import traceback
 from contextlib import nullcontext
 from io import BytesIO
 from pathlib import Path
@@ -89,9 +88,15 @@ def run_plan(plan: Plan, out: Path | None = None, *, scratch: Path | None = None
         injected(BUGS[plan.bug]) if plan.bug else nullcontext(),
     ):
         simulation = _new_simulation(plan, Path(folder))
-        simulation.run(out or Path(folder))
+        try:
+            simulation.run(out or Path(folder))
+        except Exception as error:  # the nodes have stopped, so only checks were running
+            simulation.journal.fail_check(error)
 
     journal = simulation.journal
+    journal.conclude()
+    if out is not None and journal.failure is not None and journal.failure.traceback:
+        (out / "traceback.txt").write_text(journal.failure.traceback, encoding="utf-8", errors="backslashreplace")
     return Outcome(
         seed=plan.seed,
         failure=journal.failure,
@@ -193,7 +198,6 @@ class Simulation:
         self.operations = self.clients.recorder.operations_completed
         if self.journal.failure is None:
             self.clients.check_history(out / "history.jsonl")
-        self.journal.conclude()
 
     def _simulate(self, out: Path, history: BytesIO) -> None:
         scheduling_seed = self.plan.seed + (self.plan.timing_seed << 32)
@@ -201,7 +205,7 @@ class Simulation:
             with self._logs.capturing():
                 run_deterministically(self._main, self.clock, scheduling_seed)
         except Exception as error:
-            self._fail_with(error, "exception", "a client or the simulation raised")
+            self._fail_with(error)
 
         (out / "nodes.log").write_text("".join(self._logs.lines), encoding="utf-8", errors="backslashreplace")
         (out / "history.jsonl").write_bytes(history.getvalue())
@@ -284,7 +288,8 @@ class Simulation:
         content = b"" if self.plan.tls else data  # ciphertext differs between runs of the same plan
         self.journal.digest.update(struct.pack("dI", self.clock.now, len(data)) + content)
 
-    def _fail_with(self, error: Exception, name: str, prefix: str) -> None:
+    def _fail_with(self, error: Exception) -> None:
         cause = next(iter(leaf_exceptions(error)))
-        trace = "".join(traceback.format_exception(cause))
-        self.journal.fail(name, f"{prefix} {type(cause).__name__}: {cause}", traceback=trace)
+        if isinstance(cause, trio.TrioInternalError) and cause.__cause__ is not None:  # from a callback of the clock
+            cause = cause.__cause__
+        self.journal.fail_with(cause, "exception", f"the run ends with {type(cause).__name__}: {cause}")

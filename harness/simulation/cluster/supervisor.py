@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import traceback
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -13,7 +12,6 @@ import trio
 
 from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
-from harness.simulation.faults import storage_outages
 from impl.cli.node_process import hand_over_timeout_s
 from impl.runtime.output import leaf_exceptions
 from impl.storage.errors import DiskFull, StorageFailed, is_out_of_space
@@ -45,9 +43,8 @@ class Supervisor:
         self._journal = journal
         self.on_disk_operation: list[Callable[[NodeProcess, str, Path], None]] = []
         """Observers of each change to a node's disk, also during recovery. They are called just before it."""
-        self.exit_explanations: list[Callable[[NodeProcess, BaseException], bool]] = [storage_outages.explains_exit]
+        self.exit_explanations: list[Callable[[NodeProcess, BaseException], bool]] = [_names_fatal_error]
         """Each returns whether an injected fault accounts for an error that has stopped a process."""
-        self.exit_explanations.append(_names_fatal_error)
         self._holds: Counter[int] = Counter()
         self._delayed_until_s: dict[int, float] = {}
         self._terminated: list[NodeProcess] = []
@@ -147,4 +144,4 @@ class Supervisor:
             return
 
         detail = f"node {process.node_id} stops with {type(cause).__name__}: {cause}"
-        self._journal.fail("unexpected-exit", detail, traceback="".join(traceback.format_exception(cause)))
+        self._journal.fail_with(cause, "unexpected-exit", detail)

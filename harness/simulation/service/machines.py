@@ -67,7 +67,8 @@ class ServiceMachine(Machine):
             "keep_response_bytes": KEEP_RESPONSE_BYTES,
         }
         peers = {member: peer_address(member) for member in members}
-        return configure(self.node_id, peers, DATA_DIR, self.cluster.options | options)
+        config = configure(self.node_id, peers, DATA_DIR, self.cluster.options | options)
+        return config.model_copy(update={"check_invariants": True})
 
     def restore(self, backup: bytes) -> None:
         """Give the stopped machine a new disk, with a data directory that is restored from a backup."""

@@ -58,7 +58,6 @@ class ServiceSimulation(Simulation):
                 self._run(out)
         except ServiceUnusable as error:
             self.journal.fail(UNUSABLE, str(error))
-        self.journal.conclude()
 
     def _run(self, out: Path) -> None:
         plan = self.plan

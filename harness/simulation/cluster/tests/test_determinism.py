@@ -20,7 +20,7 @@ CORPUS = sorted(Path(__file__).parents[2].glob("tests/corpus/*.json"))
 """Plans that a guided campaign kept, because they reach code that the seeds of ``telegraft verify`` do not."""
 
 GROUPS = {
-    "corpus 1": [*CORPUS[::2], CYCLE.index("handshakes")],  # OpenSSL's randomness must not reach the outcome
+    "corpus 1": [*CORPUS[::2], CYCLE.index("transfers")],  # OpenSSL's randomness must not reach the outcome
     "corpus 2": [*CORPUS[1::2], CYCLE.index("embedded")],
     **{f"themes {first}": pytest.param(range(first, len(CYCLE), 4), marks=pytest.mark.slow) for first in range(4)},
 }
