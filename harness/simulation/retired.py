@@ -38,7 +38,7 @@ RETIRED: dict[str, tuple[str, ...]] = {
     "lost-responses": (),
     "maintenance": (),
     # the chat's state
-    "chat-rules": (),
+    "chat-rules": ("model_checks/conformance/chat_rules/tests/test_check.py",),
     "ids": ("impl/chat/tests/test_snowflake.py",),
     "state-machines": ("impl/chat/tests/test_replica_model.py",),
 }

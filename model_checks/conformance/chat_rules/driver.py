@@ -28,6 +28,9 @@ class Driver:
         self.trace: list[Step] = []
         self.step_limit = 0
         self.rules_version = chat.RULES_V7
+        self.draw_interruption: Callable[[], Event | None] = lambda: None
+        """Returns the event that comes before the next write, if any."""
+        self._is_in_trial = False
         self._coverage = coverage
         self._counts = counts
         self._names = 0
@@ -61,6 +64,8 @@ class Driver:
 
     def write(self, *commands: Command) -> Any:
         """Execute writes with the stamps that they have."""
+        if not self._is_in_trial and (event := self.draw_interruption()):
+            self.take(event)
         return self.take(steps.Write(commands, self.step_limit, self.rules_version))
 
     def finish(self, command: Command) -> None:
@@ -80,7 +85,9 @@ class Driver:
         start = self.state
         length = len(self.trace)
 
+        self._is_in_trial = True
         yield
+        self._is_in_trial = False
 
         self.take(Event.COMPARE_STATES)
         self._executor.rewind(start)

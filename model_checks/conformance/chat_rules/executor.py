@@ -37,9 +37,8 @@ SMALL_LIMITS = Limits(
 class Executor:
     """Both sides of one trace. It must be closed."""
 
-    def __init__(self, machine: ChatStateMachine | None = None) -> None:
-        """Begin with an empty state machine, by default a new one."""
-        self.lockstep = Lockstep(machine or attempt("the start", "succeeds", lambda: ChatStateMachine.open(IN_MEMORY)))
+    def __init__(self) -> None:
+        self.lockstep = Lockstep(attempt("the start", "succeeds", lambda: ChatStateMachine.open(IN_MEMORY)))
         self.lockstep.machine.changes.is_enabled = True
         self._plugin_state = PluginState()
         self._epoch: Epoch | None = None
@@ -49,11 +48,6 @@ class Executor:
     def close(self) -> None:
         self._index.close()
         self.lockstep.machine.database.conn.close()  # without a commit, which may fail after a divergence
-
-    def release(self) -> ChatStateMachine:
-        """Close all but the state machine, and return that."""
-        self._index.close()
-        return self.lockstep.machine
 
     def execute(self, step: Step) -> object:
         """Return the response on which both sides agree, if the step has one. Raises ``Divergence``."""
@@ -213,11 +207,13 @@ class Executor:
         blocks: list[bytes] = []
         old.export_snapshot(blocks.append)
         digest = old.digest()
+        rows = side_effects.added_rows(old)
         old.close()
 
         self._use(ChatStateMachine.open(IN_MEMORY))
         self.lockstep.machine.restore(blocks)
         expect("the digest of the state after a snapshot", digest, self.lockstep.machine.digest())
+        side_effects.check_import(rows, blocks, self.lockstep.machine)
 
     def _use(self, machine: ChatStateMachine) -> None:
         machine.set_limits(self._limits)

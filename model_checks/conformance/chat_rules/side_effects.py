@@ -6,11 +6,15 @@ which releases can read it.
 
 from __future__ import annotations
 
+from collections import Counter
+
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store import derived
 from impl.chat.store.change_log import Change
-from impl.chat.store.database import FORMAT_2_USER_VERSION, VERSION_BY_TABLE, read_pragma
+from impl.chat.store.database import FORMAT_2_USER_VERSION, FORMAT_BY_TABLE, VERSION_BY_TABLE, read_pragma
 from impl.chat.store.logical_state import ADDED_TABLES, LOGICAL_TABLES, Progress
+from impl.chat.store.snapshots import decode_header, read_blocks
+from impl.runtime.formats import CHAT_VERSIONS
 from model_checks.conformance.chat_lockstep import Divergence, check_dates, expect, request_of, to_spec
 from spec import chat
 from spec.chat import account_types
@@ -51,6 +55,22 @@ def check_database(machine: ChatStateMachine) -> None:
     cached = {chat_id for chat_id, _after, _limit in machine.cache.pages} | machine.cache.timelines.chats.keys()
     stored = {chat_id for (chat_id,) in connection.execute("SELECT chat_id FROM chats")}
     expect("the deleted chats whose messages are still cached", [], sorted(cached - stored))
+
+
+def added_rows(machine: ChatStateMachine) -> dict[str, Counter[object]]:
+    """Return the rows of the tables that came after the first format, with columns that a digest may have missed."""
+    return {table.name: Counter(machine.database.conn.execute(f"SELECT * FROM {table.name}")) for table in ADDED_TABLES}
+
+
+def check_import(exported: dict[str, Counter[object]], blocks: list[bytes], machine: ChatStateMachine) -> None:
+    """Check that a snapshot has kept these ``added_rows``, and that exactly the releases which lack them refuse it."""
+    for name, rows in added_rows(machine).items():
+        expect(f"the table {name} after a snapshot", exported[name], rows)
+
+    needed_format = max((FORMAT_BY_TABLE.get(name, 2) for name, rows in exported.items() if rows), default=1)
+    needed = CHAT_VERSIONS[needed_format]
+    expect("the version of a snapshot", needed.snapshot, decode_header(next(read_blocks(blocks))).format)
+    expect("the version of an imported database", needed.database, read_pragma(machine.database.conn, "user_version"))
 
 
 def commit(machine: ChatStateMachine) -> None:
