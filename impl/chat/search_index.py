@@ -25,7 +25,6 @@ first serves searches. Both may be deleted while no node uses them, and are rebu
 
 from __future__ import annotations
 
-import shutil
 import sqlite3
 import time
 from collections.abc import Callable
@@ -42,6 +41,7 @@ from impl.chat.store.database import AUXILIARY_SUFFIXES, IN_MEMORY, SEARCH_SUFFI
 from impl.chat.text import has_terms, indexed_text
 from impl.chat.text import words_in as words_in
 from impl.runtime import formats
+from impl.runtime.free_space import FreeBytes, real_free_bytes
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 SUFFIX: Final = SEARCH_SUFFIX
@@ -135,12 +135,13 @@ class SearchIndex:
         limits: Limits = DEFAULT_LIMITS,
         connect: Connect = sqlite3.connect,
         timer_s: Callable[[], float] = time.monotonic,
+        free_bytes: FreeBytes = real_free_bytes,
     ) -> None:
         """Place the index next to the file ``database``, or in memory if that is None. It is opened on first use."""
 
         def index_file(suffix: str) -> _IndexFile:
             path = None if database is None else database.with_name(database.name + suffix)
-            return _IndexFile(path, limits, connect)
+            return _IndexFile(path, limits, connect, free_bytes)
 
         self._current = index_file(SUFFIX)
         self._next = index_file(NEXT_SUFFIX)
@@ -223,6 +224,7 @@ class SearchIndex:
 
         The index is searched in windows of consecutive messages, so that the search can stop when its time is up.
         """
+        assert not self._current.status.backlog, "only a complete index is searched"
         deadline = self._timer_s() + self._limits.search_page_time_s
         (users,) = state.execute("SELECT users FROM progress").fetchone()
         items: list[Found] = []
@@ -317,10 +319,11 @@ class _IndexFile:
 
     connection: sqlite3.Connection
 
-    def __init__(self, path: Path | None, limits: Limits, connect: Connect) -> None:
+    def __init__(self, path: Path | None, limits: Limits, connect: Connect, free_bytes: FreeBytes) -> None:
         self._path = path
         self._limits = limits
         self._connect_file = connect
+        self._free_bytes = free_bytes
         self._is_open = False
         self._is_building = False
         self.status = IndexStatus()
@@ -385,6 +388,7 @@ class _IndexFile:
 
     def replace_with(self, other: _IndexFile) -> None:
         """Close both files, and rename ``other`` to replace this one."""
+        assert not other.status.backlog, "only a complete index replaces another"
         other.connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()  # ``close`` would hide a failure
         other.close()
         self.remove()
@@ -403,6 +407,7 @@ class _IndexFile:
             "SELECT began_id, erasure, last_id, indexed, deleted_ms FROM progress"
         ).fetchone()
         batch = _read_batch(state, after, self._limits)
+        assert batch.messages <= self._limits.search_index_batch, "a step indexes at most one batch"
         _, stamp_ms, last_erasure = state.execute(_STATE_PROGRESS).fetchone()
         # A deletion or erasure since the file was created may have left deleted words in it.
         has_deletion = last_erasure != erasure or batch.last_deletion_id > began_id
@@ -413,7 +418,7 @@ class _IndexFile:
 
         if status.backlog or not keeps_view:
             state.rollback()
-        if status.backlog and self._path is not None and shutil.disk_usage(self._path.parent).free < MIN_FREE_BYTES:
+        if status.backlog and self._path is not None and self._free_bytes(self._path.parent) < MIN_FREE_BYTES:
             raise sqlite3.OperationalError(f"the disk has less than {MIN_FREE_BYTES >> 20} MiB free")
 
         with self.connection as index:  # writes nothing if nothing has changed

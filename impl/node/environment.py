@@ -21,6 +21,7 @@ import trio
 from impl.node.disk_io import RunBlocking, ThreadPool, run_detached
 from impl.node.low_priority_thread import run_at_low_priority
 from impl.node.worker_thread import Worker, WorkerThread
+from impl.runtime.free_space import FreeBytes, real_free_bytes
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.disk import Disk, RealDisk
 
@@ -49,6 +50,8 @@ class Environment:
     """The folder of SQLite's files, which do not go through ``disk``. None means the data directory."""
     connect_database: Callable[..., sqlite3.Connection] = sqlite3.connect
     """Opens a running node's SQLite connections."""
+    free_bytes: FreeBytes = real_free_bytes
+    """Returns the space that is left for SQLite's files in a folder."""
     process: Callable[[Path], Any] | None = None
     """Returns the process of an out-of-process state machine, given its database. None means a real process."""
     clock_ms: Callable[[], int] = unix_ms

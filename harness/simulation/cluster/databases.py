@@ -16,6 +16,7 @@ from typing import Any, Literal
 
 from harness.chat.faulty_disk import FaultyConnection, sqlite_error
 from harness.simulation.call_sites import CallSites
+from harness.simulation.cluster.database_files import DatabaseFiles
 from impl.chat.store.database import SEARCH_SUFFIX
 from impl.chat.store.snapshots import NEW_SUFFIX
 
@@ -82,11 +83,13 @@ class Databases:
         random: Random,
         is_full: Callable[[], bool] = lambda: False,
         excluded: Collection[str] = (),
+        files: DatabaseFiles | None = None,
     ) -> None:
         self.sites = sites
         self.random = random
         self.is_full = is_full
         self.excluded = excluded
+        self.files = files or DatabaseFiles()
         self.opened: Counter[str] = Counter()
         """The connections so far, by role."""
         self.connections: list[_Connection] = []
@@ -132,6 +135,13 @@ class _Connection(FaultyConnection):
         if may_roll_back and self._databases.random.random() < 0.5:
             super().rollback()
         raise sqlite_error(error)
+
+    def execute(self, sql: str, parameters: Any = (), /) -> sqlite3.Cursor:
+        self._before_statement(sql)
+        cursor = sqlite3.Connection.execute(self, sql, parameters)
+        if "synchronous" in sql and "=" in sql:
+            self._databases.files.record_setting(self)
+        return cursor
 
     def _before_statement(self, sql: str) -> None:
         super()._before_statement(sql)

@@ -23,7 +23,7 @@ import trio
 
 from harness.randomness import substream
 from harness.simulation.call_sites import CallSites
-from harness.simulation.cluster.database_files import lose_unsynced_commits
+from harness.simulation.cluster.database_files import PLENTY_BYTES, DatabaseFiles
 from harness.simulation.cluster.databases import NOT_IN_CLUSTERS, Databases
 from harness.simulation.cluster.environment import SimulatedSignals, SimulatedThreads, SimulatedWorker
 from harness.simulation.cluster.fault_model import FaultModel
@@ -165,6 +165,7 @@ class Machine:
             base = Base(configuration=initial_configuration(self.cluster.initial_members))
 
         self.disk = SimulatedDisk(self._random.getrandbits(32))
+        self._database_files = DatabaseFiles()
         self.database_dir = self._new_folder()
         format_directory(
             self.disk,
@@ -248,8 +249,13 @@ class Machine:
             disk=process.disk,
             database_dir=self.database_dir,
             connect_database=Databases(
-                self.cluster.call_sites, substream(self._random.getrandbits(64)), is_database_full, NOT_IN_CLUSTERS
+                self.cluster.call_sites,
+                substream(self._random.getrandbits(64)),
+                is_database_full,
+                NOT_IN_CLUSTERS,
+                self._database_files,
             ).connect,
+            free_bytes=lambda _: PLENTY_BYTES,
             wall_clock_s=lambda: (START_MS + self.clock_offset_ms) / 1000 + clock.now,
             timer_s=clock.current_time,
             clock_ms=lambda: START_MS + self.clock_offset_ms + int(clock.now * 1000),
@@ -344,7 +350,7 @@ class Machine:
             else:
                 tear_bytes = SECTOR_TEAR_BYTES
         self.disk = self.disk.crash(self._random, tear_bytes)
-        lose_unsynced_commits(self.database_dir, self._random)
+        self._database_files.lose_power(self.database_dir, self._random)
 
 
 def _raise_failure(process: NodeProcess, failure: Exception | None) -> None:

@@ -37,7 +37,6 @@ from harness.simulation.checks.storage import check_storage
 from harness.simulation.checks.timestamps import Timestamps
 from harness.simulation.checks.traces import Traces
 from harness.simulation.cluster.clients import ChatClients
-from harness.simulation.cluster.database_files import simulated_free_space
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.nemesis import Nemesis
 from harness.simulation.cluster.outcome import Journal, Outcome
@@ -218,7 +217,6 @@ class Simulation:
         guard = forbid_escapes(exempt=["impl.plugin.process"] if self.plan.state_machine else [])
         with (
             guard,
-            simulated_free_space(),
             self.journal.cancel_scope,
             trio.fail_after(self.plan.duration_s + MAX_OVERTIME_S),
         ):

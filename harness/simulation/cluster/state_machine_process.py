@@ -136,9 +136,13 @@ class SimulatedProcess(Process):
             def open(cls, *arguments: Any, **_: Any) -> Self:
                 machine = super().open(*arguments, connect=environment.connect_database)  # type: ignore[misc]
                 machine.set_limits(environment.limits)
+                machine.free_bytes = environment.free_bytes
+                machine.checks_invariants = True
                 return machine
 
-        index = SearchIndex(database, environment.limits, environment.connect_database, environment.timer_s)
+        index = SearchIndex(
+            database, environment.limits, environment.connect_database, environment.timer_s, environment.free_bytes
+        )
         self.server = StateMachineServer(database, Machine, index, _InlineExecutor())
         self.must_die = must_die
         self.sites = sites or CallSites()

@@ -112,6 +112,8 @@ class ChatNode:
         self._startup_rebuilds = int(opened.was_state_replaced)
         machine = opened.machine
         machine.auto_checkpoint = False  # ``run_checkpoints`` does them on a worker thread
+        machine.free_bytes = environment.free_bytes
+        machine.checks_invariants = config.check_invariants
         self.config = config
         self.subscriptions = Dispatcher(machine, self._query_for_subscriber, limits)
         self.certificate_days: Callable[[], int | None] = lambda: None

@@ -38,7 +38,13 @@ class SearchWorker:
         self._applier = applier
         self._limits = environment.limits
         self._run_blocking = environment.thread_pool(1)
-        self._index = SearchIndex(applier.machine.path, self._limits, environment.connect_database, environment.timer_s)
+        self._index = SearchIndex(
+            applier.machine.path,
+            self._limits,
+            environment.connect_database,
+            environment.timer_s,
+            environment.free_bytes,
+        )
         self._lock = trio.Lock()
         self._changed = trio.Event()
         self._expired_ms = 0  # the cutoff of the pending ``erase_before`` request; 0 if there is none

@@ -288,6 +288,7 @@ class StateMachineProxy(BaseStateMachine):
 
         Frames are sent without waiting for their responses, up to the limit on unacknowledged bytes.
         """
+        assert 0 <= self._applied <= self._replied <= len(self._entries), "applied entries are answered and kept"
         sent = self._applied
         credit_bytes = self._credit_bytes
         failed = None
@@ -316,6 +317,7 @@ class StateMachineProxy(BaseStateMachine):
                 assert isinstance(answer, protocol.Failed)
                 failed = answer
 
+        assert credit_bytes == self._credit_bytes, "every frame has had its response"
         if failed is not None:
             raise protocol.decode_error(failed)
 

@@ -151,6 +151,25 @@ class TableCache:
             buffered_bytes=self._buffered_bytes,
         )
 
+    def check_invariants(self) -> None:
+        """Assert that the limits hold, and that the cache agrees with the write buffer. Call it between batches."""
+        sizes = self.statistics()
+        limits = self.limits
+        assert sizes.memberships <= limits.max_cached_members + 1, "memberships are bounded"  # one may add a length
+        assert sizes.positions <= limits.max_cached_positions, "markers and targets are bounded"
+        assert len(self.sessions) <= limits.max_cached_sessions, "sessions are bounded"
+        if len(self.pages) + len(self.timelines.chats) + len(self.users) > 1:
+            assert sizes.page_characters <= limits.max_cached_page_characters, "only a single page exceeds the limit"
+        assert bool(self.pages) == bool(self._paged), "messages are discarded with their pages"
+        assert not self._responses, "stored responses are cached only during a batch"
+        assert not self.unused_scopes, "unused idempotency keys are cached only during a batch"
+
+        assert sizes.buffered_responses < limits.max_buffered_responses, "a buffer with too many rows is flushed"
+        assert sizes.buffered_bytes < limits.max_buffered_bytes, "a buffer with too many bytes is flushed"
+        assert len(self._to_derive) <= len(self._new_messages), "derived rows are written with their messages"
+        for key, seq in self._new_markers.items():
+            assert self._markers.get(key, seq) == seq, "a cached marker equals the buffered one"
+
     # --- members and lengths -----------------------------------------------------------------------------------
 
     def length_for(self, chat_id: int, user_id: int) -> int:
@@ -352,6 +371,10 @@ class TableCache:
         self._pages_characters = 0
 
     # --- the write buffer --------------------------------------------------------------------------------------
+
+    @property
+    def is_flushed(self) -> bool:
+        return not (self._new_responses or self._new_messages or self._new_markers or self._to_derive)
 
     @property
     def is_worth_flushing(self) -> bool:

@@ -655,6 +655,7 @@ class Checkpoints:
         self._begun += 1
 
     def committed(self) -> None:
+        assert self._begun > self._committed, "a commit is announced before it runs"
         self._committed = self._begun
 
     def is_due(self, wal_bytes: int, limits: Limits = DEFAULT_LIMITS) -> bool:

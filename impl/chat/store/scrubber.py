@@ -133,6 +133,7 @@ class Scrubber:
     def _advance(self, pages: int) -> bool:
         page_bytes = read_pragma(self._connection, "page_size")
         if self._last_page:
+            assert self._checkpoints.is_suspended, "no checkpoint hides a changed page from a pass"
             self._changed_pages.update(page for page in self._pages_in_wal(page_bytes) if 0 < page <= self._last_page)
         if not self._checkpoints.truncate(self._connection, self._wait_ms):
             self._wait_ms = min(2 * self._wait_ms, MAX_WAIT_MS)
@@ -171,6 +172,7 @@ class Scrubber:
             if len(page) < page_bytes:
                 raise sqlite3.OperationalError(f"page {number} of {self._path} cannot be read")
             for part in stale_ranges(page):
+                assert 0 < part.start < part.stop <= page_bytes, "a write stays inside its page"
                 file.write(offset + part.start, bytes(len(part)))
         _sync(file, self._path)
 

@@ -339,6 +339,7 @@ class StateSnapshot:
                     yield encode_block(ROWS, bytes((table_number,)), array_header, rows.data)
                 digest.update(END_OF_TABLE)
                 row_counts.append(count)
+            assert self.is_complete, "the footer follows the last table"
             yield encode_block(FOOTER, msgspec.msgpack.encode(Footer(tuple(row_counts), digest.hexdigest())))
         finally:
             self.close()

@@ -12,7 +12,6 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from impl.chat import state_machine
 from impl.chat.commands import CreateChat, CreateUser, Send
 from impl.chat.state_machine import ChatStateMachine, OutOfOrder, writes_of
 from impl.chat.store.database import Origin, StateUnusable
@@ -172,11 +171,11 @@ def test_under_constant_load_a_snapshot_comes_to_its_end(tmp_path: Path):
     machine.close()
 
 
-def test_a_snapshot_ends_before_it_fills_the_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+def test_a_snapshot_ends_before_it_fills_the_disk(tmp_path: Path):
     """What stands in the -wal file needs as much room again in the database, at worst."""
     machine = applied(tmp_path / "chat.db", the_log()[:40])
     disk = SimpleNamespace(free=10 * machine.statistics().wal_bytes)
-    monkeypatch.setattr(state_machine, "shutil", SimpleNamespace(disk_usage=lambda _: disk))
+    machine.free_bytes = lambda _: disk.free
     with machine.open_snapshot() as snapshot:
         machine.apply(the_log()[40:41])
         assert snapshot.is_open
