@@ -12,31 +12,40 @@ from harness.simulation.cluster.machines import START_MS
 from impl.chat.commands import (
     CreateChat,
     CreateUser,
+    LogIn,
     Posted,
     ReadMessages,
+    Register,
     Send,
+    WriteInSession,
     decode_command,
     decode_reply,
     encode_command,
     encode_reply,
 )
 from impl.chat.node.node import ChatNode
+from impl.chat.secrets import digest_of
 from impl.node.state_machine import Application
 from impl.node.tests.scripted_cluster import ScriptedCluster, ask
 
 OFTEN: dict[str, Any] = {"snapshot_entries": 40, "keep_entries": 5}
 """Settings under which a node takes snapshots all the time, and keeps next to nothing of its log."""
 
+SESSION_SECRET = "s" * 43
+
 
 @dataclass
 class Chat:
-    """One user and its chat. Every message has its text as transaction id."""
+    """One user and its chat. ``send`` uses a message's text as its transaction id."""
 
     cluster: ScriptedCluster
     leader: ChatNode
     """The one that led when the chat was made."""
     user: int
     chat: int
+    session: int = 0
+    """In which ``signed``, ``new_message`` and ``post`` write, if the user has logged in."""
+    messages: int = 0
 
     @property
     def leader_id(self):
@@ -51,6 +60,17 @@ class Chat:
     def query(self):
         """All messages but the first, which is the creation of the chat."""
         return ReadMessages(self.user, self.chat, after=1, limit=100_000)
+
+    def signed(self, write):
+        return WriteInSession(self.session, write) if self.session else write
+
+    def new_message(self, text="tea"):
+        self.messages += 1
+        return self.signed(Send(self.user, self.chat, f"t-new-{self.messages}", text))
+
+    async def post(self, text="tea"):
+        """Commit a new message through whichever node leads, and return its id."""
+        return (await self.cluster.commit(self.new_message(text))).message_id
 
     async def send(self, node, text, timeout_s=3.0):
         reply = await ask(node, Send(self.user, self.chat, text[:100], text), timeout_s)
@@ -92,11 +112,19 @@ async def open_chat(cluster):
     return Chat(cluster, leader, user, (await ask(leader, CreateChat(user, "t-chat", "tea"))).chat_id)
 
 
+async def open_chat_in_session(cluster):
+    """A user with a password, its session and its chat. The leader may change meanwhile."""
+    user = (await cluster.commit(Register("t-user", "ann", "hash"))).user_id
+    session = (await cluster.commit(LogIn(user, "hash", digest_of(SESSION_SECRET), ""))).session_id
+    created = await cluster.commit(WriteInSession(session, CreateChat(user, "t-chat", "tea")))
+    return Chat(cluster, await cluster.leader(), user, created.chat_id, session)
+
+
 @asynccontextmanager
-async def chatting(folder, count=3, seed=1, **settings):
+async def chatting(folder, count=3, seed=1, *, logs_in=False, **settings):
     """A cluster that runs until the block ends, at rest, with a chat."""
     async with ScriptedCluster(folder, count, seed, **settings).running() as cluster:
-        chat = await open_chat(cluster)
+        chat = await (open_chat_in_session if logs_in else open_chat)(cluster)
         await cluster.settled()
         yield chat
 

@@ -6,26 +6,46 @@ The tests call the nodes directly. Disks take no time unless a test slows them.
 from __future__ import annotations
 
 from collections import defaultdict
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import replace
 from itertools import product
 
+import httpx2
 import outcome
 import trio
+from msgspec import structs
+from structlog.testing import capture_logs
 
 from harness.simulation.cluster.environment import SimulatedThreads, SimulatedWorker
-from harness.simulation.cluster.machines import PEER_PORT, SIMULATED_LIMITS, Machine, SimulatedCluster, node_host
-from harness.simulation.runtime.scheduler import VirtualClock
+from harness.simulation.cluster.http_transport import SmallTransport
+from harness.simulation.cluster.machines import (
+    DATA_DIR,
+    PEER_PORT,
+    SIMULATED_LIMITS,
+    Machine,
+    SimulatedCluster,
+    node_host,
+)
+from harness.simulation.runtime.scheduler import CURRENT_PROCESS, VirtualClock, wait_out
 from impl.chat.node.node import ChatNode
+from impl.cli.node_process import NodeServer
 from impl.node.cluster_clock import CHECK_INTERVAL_MS
 from impl.node.environment import Environment
-from impl.node.service import OutcomeUnknown
+from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft.messages import Member
 from impl.runtime.output import leaf_exceptions
-from impl.transport.framing import FrameReader, Hello
+from impl.storage.identity import IDENTITY_FILE
+from impl.transport.framing import Forward, FrameReader, Hello
 
 OPTIONS = {"check_invariants": True, "tick_ms": 20, "heartbeat_ticks": 3, "election_ticks": 15}
 """The production timeouts with half as many ticks."""
+
+QUIET_LIMITS = replace(SIMULATED_LIMITS, retry_pause_s=0.1, comparison_period_s=1000.0, search_index_period_s=1000.0)
+QUIET = {"tick_ms": 100, "heartbeat_ticks": 3, "election_ticks": 9, "limits": QUIET_LIMITS}
+"""Settings for tests in which many seconds pass. Periodic work would be most of their cost."""
+
+BEHIND_PROXY = {"proxies": ["127.0.3.1"]}
+"""Options with which a new cluster requires login from its start."""
 
 MAX_NODES = 9
 
@@ -34,14 +54,62 @@ async def ask(node, command, timeout_s=3.0):
     return await node.execute(command, timeout_s=timeout_s)
 
 
+async def until(condition, within_s=20.0):
+    is_late = await wait_out(lambda: not condition(), within_s)
+    assert not is_late, f"still false after {within_s:g} s"
+
+
+def direct(message):
+    return [(0.0, message)]
+
+
+def altering(kinds, alter):
+    """Return a route that is ``alter`` for the requests and notices of these kinds, and direct for other messages."""
+    return lambda message: alter(message) if isinstance(message, Forward) and message.kind in kinds else direct(message)
+
+
+def delaying(kind, *delays_s):
+    """Return a route on which one copy of each message of a kind arrives after each delay."""
+    return altering([kind], lambda message: [(delay_s, message) for delay_s in delays_s])
+
+
+def losing(*kinds):
+    return altering(kinds, lambda _: [])
+
+
+def capture_node_logs():
+    """Capture log lines, each with the ``machine`` that wrote it."""
+    return capture_logs([lambda _, __, line: line | {"machine": getattr(CURRENT_PROCESS.get(None), "machine", None)}])
+
+
 class ScriptedMachine(Machine):
-    """A machine whose disk latency and wall clock a test can set exactly, while the node runs."""
+    """A machine whose disk, clocks and messages a test controls exactly, while the node runs."""
 
     disk_delay_s = 0.0
     """The duration of each blocking call."""
     clock_ahead_ms = 0
     suspended_ms = 0
     """Time that has passed on the wall clock and on the monotonic clock, but not for the node's timers."""
+    worked_s = 0.0
+    """Time that computations have taken. Only the node's stopwatch shows it."""
+    route = staticmethod(direct)
+    """Returns what arrives of a message that this node sends: any number of copies, each with its delay."""
+    release = None
+    """Fields that replace those of its handshakes, so that peers take it for another release."""
+    may_exit = False
+    """Whether an error that stops the node becomes ``exit_error`` instead of failing the test."""
+    exit_error = None
+
+    def __repr__(self):
+        return f"node {self.node_id}"
+
+    @property
+    def node(self):
+        return self.process.node
+
+    @property
+    def raft(self):
+        return self.node.raft
 
     @property
     def database(self):
@@ -60,14 +128,120 @@ class ScriptedMachine(Machine):
         parts = {
             "clock_ms": clock_ms,
             "monotonic_ms": lambda: environment.monotonic_ms() + self.suspended_ms,
+            "timer_s": lambda: environment.timer_s() + self.worked_s,
             "worker": lambda *_: SimulatedWorker(threads),
             "thread_pool": lambda _: threads,
         }
         return replace(environment, **parts | self.cluster.environment)
 
+    def open_server(self, environment):
+        return NodeServer(self.config(), environment, lambda *arguments: self.routed(ChatNode(*arguments)))
+
+    def routed(self, node):
+        """Subject a node that has no transport yet to ``route``, ``release`` and the cluster's ``dropped``."""
+        deliver = node.raft.deliver
+        introduce = node.raft.introduce
+
+        async def deliver_later(delay_s, message):
+            await trio.sleep(delay_s)
+            await deliver(message)
+
+        async def deliver_by_route(message):
+            if (message.source, message.target) in self.cluster.dropped:
+                return
+            sender = self.cluster.machines.get(message.source)
+            for delay_s, copy in sender.route(message) if sender else direct(message):
+                if delay_s:
+                    self._nursery.start_soon(deliver_later, delay_s, copy)
+                else:
+                    await deliver(copy)
+
+        node.raft.deliver = deliver_by_route
+        node.raft.introduce = lambda peer: structs.replace(introduce(peer), **self.release or {})
+        return node
+
+    async def _serve(self, process):
+        process.server = self.open_server(self._environment(process))
+        del process.node.raft.deliver  # only the transport keeps the routed one, so a test's own messages arrive
+        for observe in self.cluster.on_start:
+            observe(process)
+        async with trio.open_nursery() as self._nursery:
+            await self._nursery.start(process.server.run)
+            process.is_serving = True
+
+    async def call(self, function, *arguments, **options):
+        """Run a request in the node's process, and return its result, ``NotDone`` or ``OutcomeUnknown``."""
+        try:
+            return await self.cluster.while_up(self.node_id, lambda: function(*arguments, **options))
+        except (NotDone, OutcomeUnknown) as error:
+            return error
+
+    async def execute(self, command, timeout_s=2.0, **options):
+        return await self.call(self.node.execute, command, timeout_s=timeout_s, **options)
+
+    async def http(self, method, path, *, stream=False, **arguments):
+        """Send a request on a new connection. With ``stream``, the response's body is left unread."""
+        request = httpx2.Request(method, self.url + path, extensions={"timeout": {"read": 20.0}}, **arguments)
+        request.headers["Connection"] = "close"
+        response = await SmallTransport().handle_async_request(request)
+        if not stream:
+            await response.aread()
+        return response
+
+    # --- faults ------------------------------------------------------------------------------------------------------
+
+    def kill(self):
+        self.cluster.cancel_requests(self.process)
+        super().kill()
+
+    def restart(self, *, loses_power=False):
+        """Kill the node and start it again, without waiting for it."""
+        if loses_power:
+            self.power_off()
+        self.kill()
+        self.start()
+
+    def set_full(self, is_full):
+        """Take or return the space for all files but the database."""
+        self.disk.capacity_bytes = self.disk.used_bytes if is_full else None
+        self.disk.copies_on_write = is_full
+
+    @contextmanager
+    def down(self):
+        self.kill()
+        yield
+        self.start()
+
+    @contextmanager
+    def paused(self):
+        self.process.pause()
+        yield
+        self.process.resume()
+
+    @contextmanager
+    def isolated(self):
+        self.cluster.isolate(self.node_id)
+        yield
+        self.cluster.heal()
+
+    @contextmanager
+    def without_space(self):
+        self.set_full(True)
+        yield
+        self.set_full(False)
+
+    @contextmanager
+    def without_identity(self):
+        """Move an essential file away, which takes the node out of service."""
+        self.disk.rename(DATA_DIR / IDENTITY_FILE, DATA_DIR / "moved")
+        yield
+        self.disk.rename(DATA_DIR / "moved", DATA_DIR / IDENTITY_FILE)
+
 
 class ScriptedCluster(SimulatedCluster):
     """A cluster with ``count`` initial members. ``options`` go into the configuration of every node."""
+
+    machine_class = ScriptedMachine
 
     def __init__(self, folder, count, seed=1, limits=SIMULATED_LIMITS, **options):
         limits = replace(limits, segment_bytes=min(limits.segment_bytes, SIMULATED_LIMITS.segment_bytes))
@@ -75,7 +249,7 @@ class ScriptedCluster(SimulatedCluster):
         self.environment = {}
         """Fields of ``Environment`` that replace the simulated ones."""
         self.initial_members = tuple(range(1, count + 1))
-        self.machines = {node_id: ScriptedMachine(self, node_id) for node_id in self.initial_members}
+        self.machines = {node_id: self.machine_class(self, node_id) for node_id in self.initial_members}
         self.joiners_know_peers = False
         """Whether joining nodes are configured with the initial members' addresses."""
         self.dropped = set()
@@ -116,7 +290,7 @@ class ScriptedCluster(SimulatedCluster):
     def format(self, node_id, *, joins=True):
         """Give a stopped or new machine an empty data directory."""
         if node_id not in self.machines:
-            self.machines[node_id] = ScriptedMachine(self, node_id)
+            self.machines[node_id] = self.machine_class(self, node_id)
         self.machines[node_id].format(joins=joins)
 
     async def start(self, node_id):
@@ -128,13 +302,7 @@ class ScriptedCluster(SimulatedCluster):
         return (await self._starting[process][1].receive()).unwrap()
 
     def _prepare(self, process):
-        network = process.server.network
-        deliver = network._deliver
         run = process.server.run
-
-        async def deliver_or_drop(message):
-            if (message.source, message.target) not in self.dropped:
-                await deliver(message)
 
         async def run_and_report(task_status):
             async with trio.open_nursery() as nursery:
@@ -143,19 +311,26 @@ class ScriptedCluster(SimulatedCluster):
                 self._serving[process.node_id] = process
                 self._starting[process][0].send_nowait(outcome.Value(process.node))
 
-        network._deliver = deliver_or_drop
         process.server.run = run_and_report
 
     def _report_exit(self, process, error):
-        if error is not None and process.server is not None:
+        if error is None:
+            return
+        cause = next(iter(leaf_exceptions(error)))
+        if process.server is None:
+            self._starting[process][0].send_nowait(outcome.Error(cause))
+        elif process.machine.may_exit and not isinstance(cause, AssertionError):
+            process.machine.exit_error = cause
+        else:
             raise error
-        if error is not None:
-            self._starting[process][0].send_nowait(outcome.Error(next(iter(leaf_exceptions(error)))))
+
+    def cancel_requests(self, process):
+        for scope in self._requests.pop(process, ()):
+            scope.cancel()
 
     def _withdraw(self, node_id):
         process = self._serving.pop(node_id)
-        for scope in self._requests.pop(process, ()):
-            scope.cancel()
+        self.cancel_requests(process)
         return process
 
     async def stop(self, node_id):
@@ -229,6 +404,31 @@ class ScriptedCluster(SimulatedCluster):
     async def request(self, node_id, command, timeout_s):
         return await self.while_up(node_id, lambda: ask(self.nodes[node_id], command, timeout_s))
 
+    async def commit(self, command):
+        """Repeat a command on the current leader until it gets a reply, and return that."""
+        with trio.fail_after(20):
+            while True:
+                if self.leader_id() in self.nodes:
+                    reply = await self.machines[self.leader_id()].execute(command)
+                    if not isinstance(reply, Exception):
+                        return reply
+                await trio.sleep(0.05)
+
+    def on_proposal(self, observe):
+        """Call ``observe`` with each leader's machine and each entry that it appends, before it sends or writes it."""
+
+        def watch(process):
+            def step(core, _event, effects):
+                for accepted in effects.accepted:
+                    if not process.has_ended:
+                        observe(process.machine, *core.log.slice(accepted.index, accepted.index))
+
+            process.node.raft.driver.on_step.append(step)
+
+        self.on_start.append(watch)
+        for process in self.processes():
+            watch(process)
+
     def member(self, node_id):
         """Return the record that adds a node to a configuration."""
         machine = self.machines[node_id]
@@ -280,6 +480,13 @@ class ScriptedCluster(SimulatedCluster):
                 if len(leads) == 1 and progress == {(leads[0].node_id, leads[0].last_index)}:
                     return
                 await trio.sleep(0.02)
+
+    async def by_role(self):
+        """Wait until the started nodes have settled. Return the leader's machine, and then the others."""
+        started = [machine for machine in self.machines.values() if machine.process]
+        await until(lambda: len(self.nodes) == len(started))
+        await self.settled(within_s=20)
+        return sorted(started, key=lambda machine: machine.node_id != self.leader_id())
 
     def digests(self):
         """Return the digest of each node's state machine."""
