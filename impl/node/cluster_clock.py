@@ -108,6 +108,11 @@ class ClusterClock:
         self._next_retry_ms = -math.inf
         self._next_poll_ms = self._monotonic_ms() + POLL_INTERVAL_MS
 
+    def check_invariants(self) -> None:
+        assert abs(self.offset_ms - self._error_ms) <= MAX_SKEW_MS, "the time in use agrees with the median"
+        assert self._dispute_ms >= 0, "the two medians are in order"
+        assert self._undisputed_base is None or self._chosen_base is not None, "an undisputed time was chosen"
+
     # --- the time ----------------------------------------------------------------------------------------------------
 
     def now_ms(self) -> int:

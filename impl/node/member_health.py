@@ -26,6 +26,7 @@ from impl.node.service import LastComparison, MemberHealth, NotDone
 from impl.raft.leader import Leader
 from impl.raft.messages import NOBODY, NodeId
 from impl.raft.progress import Progress
+from impl.runtime import log_events
 from impl.runtime.config import NodeConfig
 from impl.runtime.event_loop import current_time
 
@@ -106,6 +107,11 @@ class HealthMonitor:
         self._due_index = 0  # and at the one before
         self._suspects: set[NodeId] = set()  # unreachable at the latest check; one lost message is not worth a log line
         self._logged_down: set[NodeId] = set()  # outlasts a term, so that a re-elected leader does not log them again
+
+    def check_invariants(self) -> None:
+        assert self._reports.keys() <= self._received_s.keys(), "each report has an age"
+        assert self._due_index <= self._checked_index, "entries are due only after a check has seen them"
+        assert self._config.node_id not in self._suspects, "a leader does not suspect itself"
 
     def members(self) -> dict[NodeId, MemberHealth]:
         """Return the health of all members, this node included. Empty unless this node is the leader."""
@@ -234,10 +240,10 @@ class HealthMonitor:
     def _log_changes(self, leader: Leader, down: set[NodeId]) -> None:
         """Log the peers that have become unreachable or reachable again. ``down`` holds those now unreachable."""
         for peer in sorted(down - self._logged_down):
-            log.warning("peer is unreachable", peer=peer, do="check that the node runs, its log, and the network")
+            log.warning(log_events.PEER_UNREACHABLE, peer=peer, do="check that the node runs, its log, and the network")
         for peer in sorted(self._logged_down - down):
             if peer in leader.progress and not leader.progress[peer].leaving:
-                log.info("peer is reachable again", peer=peer)
+                log.info(log_events.PEER_REACHABLE, peer=peer)
         self._logged_down = down
 
     def _request_reports(self, peers: Iterable[NodeId]) -> None:

@@ -41,6 +41,10 @@ class MemberVersions:
         self._members_of: Configuration | None = None  # the configuration for which ``_members`` is valid
         self._assume(LAST_UNRECORDED_SCHEMA)
 
+    def check_invariants(self) -> None:
+        if self._members_of is not None:
+            assert all(member in self._records.values() for member in self._members), "the cached records are current"
+
     def supports(self, format_number: int) -> bool:
         """Return whether every member can read a format. This changes back if a node of an earlier release connects."""
         return all(member.format >= format_number for member in self.members())
@@ -79,6 +83,7 @@ class MemberVersions:
         announced = known._replace(format=hello.format, schema=hello.schema, has_program=hello.has_program)
         if announced != known or known.revision == ASSUMED:
             self._records[known.key] = announced._replace(revision=known.revision + 1)
+        assert self._records[known.key].schema == hello.schema, "a peer's own announcement overrides any other record"
         self._connected[hello.source] = hello.incarnation
         self._members_of = None
 

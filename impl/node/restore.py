@@ -25,7 +25,15 @@ from impl.raft.messages import Base, Configuration, HardState, NodeId
 from impl.runtime.config import NodeConfig
 from impl.storage.disk import Disk
 from impl.storage.errors import DiskFull, SnapshotDamaged, StorageFailed
-from impl.storage.identity import IDENTITY_FILE, LOCK_FILE, Identity, lock_directory, new_directory_id, new_incarnation
+from impl.storage.identity import (
+    FIRST_INCARNATION,
+    IDENTITY_FILE,
+    LOCK_FILE,
+    Identity,
+    lock_directory,
+    new_directory_id,
+    new_incarnation,
+)
 from impl.storage.initialization import format_directory
 from impl.storage.quarantine import move_aside
 from impl.storage.snapshot_file import BLOCK_BYTES, Header, read_header, verify_snapshot
@@ -83,6 +91,7 @@ def restore_directory(
     configuration = members_of(environment, config, backup, import_variant())
     member = configuration.member(config.node_id)
     assert member is not None
+    assert member.incarnation != FIRST_INCARNATION, "a restored node differs from the old cluster's initial members"
     identity = Identity(config.cluster, config.node_id, header.group, member.incarnation)
     base = Base(header.base.index, header.base.term, configuration)
 

@@ -10,6 +10,8 @@ SNAPSHOT_LOST: Final = "the newest snapshot is lost; taking another one"
 STATE_REBUILT_FROM_LOG: Final = "rebuilt the state from the snapshot and the log"
 STATE_REBUILT_FROM_PEER: Final = "state set aside and rebuilt from a peer"
 LEADERSHIP_TRANSFERRED: Final = "leadership transferred"
+PEER_UNREACHABLE: Final = "peer is unreachable"
+PEER_REACHABLE: Final = "peer is reachable again"
 PEER_STREAM_REFUSED: Final = "peer stream refused"
 
 PEER_REFUSED: Final = "a peer is refused"

@@ -186,6 +186,20 @@ class Comparisons:
         self.progress_bytes = 0
         """A count that grows while a state is exported."""
 
+    def check_invariants(self) -> None:
+        assert len(self._running) <= MAX_RUNNING_ROUNDS, "the views of the state are bounded"
+        assert not any(part.done.is_set() for part in self._running), "a finished round is not running"
+        assert self._last_concluded_full <= self._last_concluded <= self._last_begun, "only begun rounds conclude"
+        assert self._counters.rounds <= self._last_begun, "a round is counted once"
+        assert (self._last is None) == (self._last_concluded == 0), "each conclusion is reported"
+        assert self._peer_delay_s >= 0, "fast peers do not shorten the timeout"
+
+        finished = [part for part in self._rounds.values() if part.done.is_set()]
+        assert len(finished) <= KEPT_ROUNDS + MAX_RUNNING_ROUNDS + 1, "old rounds are forgotten"
+        for part in finished:
+            assert part.state is None, "a finished round holds no view of the state"
+            assert part.was_read or part.result == "unconfirmed", "only a state that was read has a result"
+
     @property
     def is_possible(self) -> bool:
         """Whether this node is a member, and all members take part in comparisons."""
@@ -366,6 +380,7 @@ class Comparisons:
     def _announce(self, requester: NodeId, *, is_full: bool) -> None:
         """Begin a comparison round at the commit index, inviting the requester and all members that can take part."""
         core = self.driver.core
+        assert core.leader is not None, "only the leader begins a round"
         peers = [peer for peer, progress in core.progress.items() if _can_take_part(progress)]
         announced = Round(
             round_id=f"{self.run_id}-{self._last_begun}",
@@ -540,6 +555,7 @@ class Comparisons:
 
     def _conclude(self, part: Participation) -> None:
         """Act on this node's result: rebuild a diverged state, and update the alarms."""
+        assert part.was_read, "a node concludes only from a state that it has read"
         index = part.round.index
         has_odd_hint = part.tally.has_odd_hint(self._node_id)
         self._last = LastComparison("unconfirmed" if has_odd_hint else part.result, index, age_ms=0)
@@ -547,6 +563,7 @@ class Comparisons:
 
         if part.result == "diverged":
             self.on_diverged(part)
+            assert DIVERGED in self.alarms, "a wrong state is out of service"
         if part.result == "disputed":
             self._needs_check = True
             groups = " against ".join("+".join(map(str, group)) for group in part.tally.groups())

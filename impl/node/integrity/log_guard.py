@@ -132,6 +132,15 @@ class LogGuard:
                 f"them, move {stored.unrepaired} out of the data directory, and restart the node",
             )
 
+    def check_invariants(self) -> None:
+        assert self.incarnations.current not in self.incarnations.retired, "a retired incarnation never returns"
+        assert self.stored.runs <= self._runs, "the count of starts never falls"
+        if self._divergence:
+            assert LOG_DIVERGED in self._alarms, "a node with another history is out of service"
+            assert FENCED not in self._alarms, "a node with another history awaits no repair"
+        elif self.incarnations.fenced:
+            assert FENCED in self._alarms, "a fenced node is out of service"
+
     @property
     def stored(self) -> Integrity:
         return self._file.stored
@@ -372,6 +381,7 @@ class LogGuard:
         return mark is not None and mark.reclaims_vote and is_same_directory(mark.incarnation, member.incarnation)
 
     def lift_fence(self) -> None:
+        assert not self._divergence, "a node with another history stays fenced"
         self.incarnations = replace(self.incarnations, fenced="", reclaims_vote=False)
         self._is_listed = True
         self._wake.set()

@@ -124,6 +124,11 @@ class Rebuilder:
         elif self._reason is not None:
             self.leave_service(self._reason)
 
+    def check_invariants(self) -> None:
+        if self._evidence is not None:
+            assert DIVERGED in self.alarms, "a state that is known to differ is out of service"
+            assert self._reason == DIFFERED, "a state that is known to differ is not merely suspected"
+
     @property
     def _lacks_state(self) -> bool:
         """Whether neither the state nor a snapshot reaches the start of the log."""
@@ -225,6 +230,7 @@ class Rebuilder:
         snapshot = await self._copy_snapshot(source, index)
         if snapshot is None:
             return
+        assert DIVERGED in self.alarms, "a state is replaced only while it is out of service"
         with self.snapshotter.held(snapshot):
             self.snapshotter.adopt(snapshot, is_confirmed=not self._lacks_state)
             await self.applier.rebuild(snapshot.base)
@@ -238,6 +244,7 @@ class Rebuilder:
         core = self.driver.core
         await self.run_blocking(self._incoming.clear)
         newest_index = core.snapshot.index if core.snapshot else 0
+        assert self._source is None, "one snapshot is fetched at a time"
         self._source = source
         try:
             base = await self._fetch(source, max(index, newest_index))
