@@ -5,6 +5,7 @@ from __future__ import annotations
 RETIRED: dict[str, tuple[str, ...]] = {
     # requests
     "applier": ("impl/node/tests/test_applier.py",),
+    "shared-entries": ("impl/node/tests/test_writes.py",),
     # storage
     "write-ahead-log": ("impl/storage/tests/test_log_model.py",),
     "log-rules": ("impl/storage/tests/test_log_model.py",),
@@ -44,5 +45,7 @@ RETIRED: dict[str, tuple[str, ...]] = {
 }
 """A plan that names one of these runs its cluster without it."""
 
-PARTLY_RETIRED: dict[str, tuple[str, ...]] = {}
+PARTLY_RETIRED: dict[str, tuple[str, ...]] = {
+    "direct-forwards": ("impl/node/tests/test_request_routing.py",),
+}
 """These still run, without the steps that the tests have taken over."""

@@ -162,8 +162,9 @@ class Applier(Generic[M]):
         With ``may_delay``, they may wait briefly to form a larger batch. ``evicted`` is the last index that the Raft
         log has dropped from memory. If the queue falls that far behind, it is emptied and later refilled from disk.
         """
-        self._last_index = entries[-1].index
         first_index = entries[0].index
+        assert first_index > self._last_index, "committed entries arrive once and in order"
+        self._last_index = entries[-1].index
         if self._entries and self._entries[0].index <= evicted and first_index == self._queued_index + 1:
             # The queue must not keep in memory what the log has evicted.
             self._queued_index = self._entries[0].index - 1
@@ -531,6 +532,26 @@ class Applier(Generic[M]):
     def close(self) -> None:
         """Close the state machine, flushing all applied entries to its file."""
         self.machine.close()
+
+    def check_invariants(self) -> None:
+        """Assert that the queues are consistent, and that the applier sleeps only if nothing is due."""
+        entries = self._entries
+        if entries:
+            assert entries[-1].index == self._queued_index, "the next entry continues the queue"
+            assert entries[-1].index - entries[0].index == len(entries) - 1, "the queue has no gap or duplicate"
+        assert self._rebuilt is None or self._snapshot is not None, "a rebuild has its snapshot"
+        assert 0 <= self._counters.waiting_queries <= len(self._futures), "each waiting query has a future"
+        if not self._is_idle or self._disk_monitor.is_full_for(WRITER):
+            return
+
+        assert self._snapshot is None, "a snapshot is restored at once"
+        assert not self._has_due_job, "a due job runs at once"
+        assert not self._commit_is_due, "a due commit happens at once"
+        assert not entries or self._flush_alarm.at_s < math.inf, "entries wait for a batch only until the alarm"
+        for waiting in (*self._queries, *self._long_queries):
+            if waiting.future.is_open:
+                assert waiting.index > self.machine.applied_index, "a due query is answered at once"
+                assert not entries, "no entry waits for a batch while a query waits"
 
     def statistics(self) -> ApplierStatistics:
         backlog = len(self._entries) + max(self._last_index - self._queued_index, 0)

@@ -133,6 +133,11 @@ class Deadlines:
                 future.expire()
         return math.inf
 
+    def check_invariants(self) -> None:
+        if self._watched:
+            assert self._earliest_deadline <= self._watched[0][0], "the task wakes for the first deadline"
+            assert len(self._watched) - 1 <= self._prune_at, "ended requests are pruned"
+
     async def run(self) -> None:
         """Background task: time out expired requests."""
         while True:

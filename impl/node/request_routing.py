@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, Literal, TypeVar
 
 import msgspec
 import trio
@@ -26,7 +26,7 @@ import trio
 from impl.node import reasons
 from impl.node.driver import Driver
 from impl.node.futures import DeadlineExceeded, Futures, LeaderChanged, Tokens
-from impl.node.service import NotDone, OutcomeUnknown
+from impl.node.service import Consistency, NotDone, OutcomeUnknown
 from impl.raft.events import Token
 from impl.raft.messages import NOBODY, NodeId
 from impl.runtime.event_loop import current_time
@@ -90,6 +90,15 @@ class ForwardedRequest(msgspec.Struct, frozen=True):
     size: int  # see ``RequestKind.count``
 
 
+class ObservedRequest(msgspec.Struct, eq=False):
+    """A request of this node's own callers, across all of its attempts; see ``RequestRouter.on_request``."""
+
+    kind: Consistency | Literal["write", "other"]  # "other": any ``RequestKind``, such as that of a batch
+    deadline: float
+    has_ended: bool = False
+    outcome: object = None  # the response, ``NotDone`` or ``OutcomeUnknown``; None if it was cancelled
+
+
 class RequestRouterStatistics(msgspec.Struct):
     """Counters of failed, retried and forwarded requests since process start, and the number now open."""
 
@@ -130,6 +139,8 @@ class RequestRouter:
         self.open = 0
         """The requests in progress. ``Writes.execute`` counts its own here."""
         self.max_open = self._limits.max_open_requests
+        self.on_request: list[Callable[[ObservedRequest], None]] = []
+        """Called at the start and at the end of each ``Node.execute``, ``Node.query`` and ``run_on_leader``."""
 
     def register(self, kind: RequestKind[Any, Any]) -> None:
         """Accept forwarded requests of an application-defined kind. Kinds 0 to 3 and 101 to 104 are reserved."""
@@ -149,7 +160,7 @@ class RequestRouter:
         count = kind.count(request) if kind.count else 1
         hides = partial(kind.hides_outcome, request) if kind.hides_outcome else None
         may_repeat = kind.may_repeat is None or kind.may_repeat(request)
-        return self.retry(
+        call = self.retry(
             attempt,
             deadline,
             has_effect=kind.has_effect,
@@ -158,6 +169,26 @@ class RequestRouter:
             hides_outcome=hides,
             may_repeat=may_repeat,
         )
+        if self.on_request and failed is None:
+            return self.observed(ObservedRequest("other", deadline), call)
+        return call
+
+    async def observed(self, request: ObservedRequest, call: Awaitable[T]) -> T:
+        """Await a request, and report it to ``on_request``. Callers save this coroutine if there is no observer."""
+        for observe in self.on_request:
+            observe(request)
+        try:
+            response = await call
+        except (NotDone, OutcomeUnknown) as error:
+            request.outcome = error
+            raise
+        else:
+            request.outcome = response
+            return response
+        finally:
+            request.has_ended = True
+            for observe in self.on_request:
+                observe(request)
 
     async def retry(
         self,
@@ -393,6 +424,7 @@ class RequestRouter:
 
     def _respond(self, forwarded: ForwardedRequest, outcome: object) -> None:
         """End a forwarded request with its response or its exception."""
+        assert self.open >= forwarded.size, "a forwarded request ends once"
         self.open -= forwarded.size
         if not isinstance(outcome, Exception):
             self._reply(forwarded.message, "ok", reply=forwarded.kind.encode_response(outcome))
@@ -420,6 +452,13 @@ class RequestRouter:
             self._send(answer)
         except BadFrame as error:  # one reply that does not fit a frame must not end the node
             self._reply(message, "unknown", detail=f"the reply cannot be sent: {error}")
+
+    def check_invariants(self) -> None:
+        assert 0 <= self.open <= self.max_open, "open requests stay within their limit"
+        assert self._asked.keys() == self._futures.keys(), "each forwarded request has a future and a target"
+        for token, target in self._asked.items():
+            if self._futures[token].is_open:
+                assert self._driver.core.leader_id in (target, NOBODY), "no request waits for a replaced leader"
 
     def statistics(self) -> RequestRouterStatistics:
         awaited = self._futures.keys() | self._asked.keys()

@@ -85,8 +85,6 @@ class NodeProcess(Process):
         """None until the data directory is recovered."""
         self.is_serving = False
         """Whether both of its ports have begun to listen."""
-        self.nursery: trio.Nursery | None = None
-        """That of the node's own tasks, while its driver runs and is checked."""
         self.signals = SimulatedSignals()
         self.ended = trio.Event()
         self.companion: SimulatedProcess | None = None
@@ -99,9 +97,14 @@ class NodeProcess(Process):
             await trio.lowlevel.checkpoint_if_cancelled()
             await function()
 
-        if self.nursery is not None:
+        if self.is_running:
             with self.entered():
-                self.nursery.start_soon(run)
+                self.node.raft.start_task(run)
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the node's background tasks have started and are not ending. They may be paused."""
+        return not self.has_ended and self.server is not None and self.node.raft.driver.is_running
 
     @property
     def node(self) -> ChatNode:

@@ -108,8 +108,6 @@ class Process:
         """When its last pause ended."""
         self.blocking_calls = 0
         """Positive while one of its blocking calls is in progress."""
-        self.is_stopping = False
-        """Whether its background tasks are ending, so that they no longer owe any work."""
         self.has_ended = False
         """Whether it was killed. Its tasks may still be unwinding, but nothing that they do has an effect."""
         self.cancel_scope = trio.CancelScope()

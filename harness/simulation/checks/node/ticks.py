@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import math
 
-from harness.simulation.checks.node.watch import NodeWatch
+from harness.simulation.checks.node.watch import Watch
+from impl.node.driver import SLEEPS_PER_ELECTION_TIMEOUT
 from impl.raft import Core
 from impl.raft.events import Effects, Event, Read, Tick
 
@@ -15,10 +16,11 @@ MAX_EARLY_TICKS = 2
 
 
 class TickCheck:
-    def __init__(self, watch: NodeWatch) -> None:
+    def __init__(self, watch: Watch) -> None:
+        raft = watch.process.node.raft
         self._watch = watch
-        self._tick_s = watch.raft.config.tick_ms / 1000
-        self._longest_sleep = watch.raft.config.election_ticks // 3
+        self._tick_s = raft.config.tick_ms / 1000
+        self._longest_sleep = raft.config.election_ticks // SLEEPS_PER_ELECTION_TIMEOUT
         self._last_tick_s = -math.inf
         self._burst = 0  # the ticks of that instant
         self._lease_offset_ms: float | None = None
@@ -27,7 +29,7 @@ class TickCheck:
         self._since_s = watch.clock.now
         self._ticks = 0
         self._shift = 0
-        watch.raft.driver.on_step.append(self._on_step)
+        watch.journal.observe(raft.driver.on_step, self._on_step)
 
     def _on_step(self, _core: Core, event: Event, _effects: Effects) -> None:
         watch = self._watch
@@ -57,9 +59,7 @@ class TickCheck:
             if self._burst > self._longest_sleep + MAX_EARLY_TICKS:
                 watch.fail("wrong-ticks", f"counts {self._burst} ticks at once after a pause")
         elif is_repeated or self._burst > self._longest_sleep + 1:
-            watch.fail(
-                "wrong-ticks", f"sleeps for {self._burst} ticks, past a timer or a third of its election timeout"
-            )
+            watch.fail("wrong-ticks", f"sleeps for {self._burst} ticks, past a timer or its longest sleep")
 
     def _check_lease_clock(self, reading_ms: int) -> None:
         offset_ms = reading_ms - self._watch.clock.now * 1000

@@ -3,66 +3,25 @@
 from __future__ import annotations
 
 import math
-from collections import defaultdict
-from collections.abc import Awaitable, Callable
-from contextvars import ContextVar
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias
 
 from harness.simulation.cluster.machines import NodeProcess
 from harness.simulation.cluster.outcome import Journal
-from harness.simulation.runtime.scheduler import Process
-from impl.node.futures import DeadlineExceeded, LeaderChanged
-from impl.node.service import NotDone, OutcomeUnknown
 
 INSTANT_S = 1e-7
 """Longer than any rounding error, and shorter than any latency."""
 
-POLLING_S = 0.05
-"""The time by which an operator's request may miss its deadline, because it polls."""
-
 INSPECTIONS_PER_AUDIT = 16
 
 Original: TypeAlias = Callable[..., Any]
-T = TypeVar("T")
 
 
 def intercept(component: object, method: str, wrapper: Callable[..., Any]) -> None:
     """Route the calls of one object's method through ``wrapper``, which gets the original as its first argument."""
     setattr(component, method, partial(wrapper, getattr(component, method)))
-
-
-async def outcome_of(call: Awaitable[Any]) -> Any:
-    """Return the result of a request, or the error with which it ends."""
-    try:
-        return await call
-    except (NotDone, OutcomeUnknown, LeaderChanged, DeadlineExceeded) as error:
-        return error
-
-
-async def outcome_within(variable: ContextVar[T], value: T, call: Awaitable[Any]) -> Any:
-    """Like ``outcome_of``, with a context variable that tells the checks of inner calls whom they serve."""
-    token = variable.set(value)
-    try:
-        return await outcome_of(call)
-    finally:
-        variable.reset(token)
-
-
-def unwrap(outcome: Any) -> Any:
-    if isinstance(outcome, Exception):
-        raise outcome
-    return outcome
-
-
-def summary(outcome: object) -> str:
-    """Return what an outcome tells its caller, apart from the response."""
-    if isinstance(outcome, NotDone):
-        return f"not done ({outcome.reason})"
-    if isinstance(outcome, LeaderChanged):
-        return "interrupted"
-    return "unknown" if isinstance(outcome, Exception) else "done"
 
 
 @dataclass(eq=False)
@@ -82,9 +41,8 @@ class Wait:
 class Watch:
     """Schedules the checks of one process. The clock runs them only when no task can run."""
 
-    def __init__(self, name: str, process: Process, journal: Journal) -> None:
+    def __init__(self, name: str, process: NodeProcess, journal: Journal) -> None:
         self.name = name
-        self.node_ids: tuple[int, ...] = ()
         self.process = process
         self.clock = process.clock
         self.journal = journal
@@ -96,8 +54,8 @@ class Watch:
         self._inspected = 0
 
     def fail(self, name: str, detail: str) -> None:
-        if not self.process.is_stopping and not self.process.has_ended:
-            self.journal.fail_internally(name, f"{self.name} {detail}", *self.node_ids)
+        if self.process.is_running:
+            self.journal.fail_internally(name, f"{self.name} {detail}", self.process.node_id)
 
     def compare(self, name: str, reported: float, least: float, most: float | None = None) -> None:
         """Check a statistic against its true value, or against a range."""
@@ -112,12 +70,12 @@ class Watch:
 
     def _run(self, check: Callable[[], None], grace_s: float) -> None:
         process = self.process
-        if process.has_ended or process.is_stopping:
+        if not process.is_running:
             return
         if process.is_paused or process.resumed_s + grace_s >= self.clock.now:
             process.when_running(lambda: self.after(self.clock.now, check, grace_s))
         else:
-            check()
+            self.journal.guarded(check)()
 
     def require_end(self, wait: Wait, cause: str, time_s: float = 0.0, grace_s: float = 0.0) -> None:
         """Require that a wait ends in this instant, or by ``time_s``."""
@@ -142,27 +100,3 @@ class Watch:
         if self._inspected % INSPECTIONS_PER_AUDIT == 0:
             for audit in self.audits:
                 audit()
-
-
-class NodeWatch(Watch):
-    """The watch of a whole node, with what its checks tell each other."""
-
-    process: NodeProcess
-
-    def __init__(self, process: NodeProcess, journal: Journal) -> None:
-        super().__init__(f"node {process.node_id}", process, journal)
-        self.node_ids = (process.node_id,)
-        self.raft = process.node.raft
-        self.core = self.raft.driver.core
-        self.on_effect: defaultdict[str, list[Callable[..., None]]] = defaultdict(list)
-        """Observers of the driver's calls of its ``EffectHandlers``, by field. They run before the handler."""
-        self.open_requests = 0
-
-    def has_subscribers(self) -> bool:
-        if self.process.machine.cluster.runs_chat:
-            return self.process.node.subscriptions.has_subscribers()
-        return self.raft.application.has_subscribers()
-
-    def is_outsider(self) -> bool:
-        """Return whether the node cannot expect to find a leader, because it is not a member."""
-        return not self.core.leader_id and self.raft.status().membership not in ("voter", "learner")

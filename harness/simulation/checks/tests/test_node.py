@@ -1,35 +1,34 @@
-"""The checks of a node's components, each with a bug that no client notices."""
+"""The checks of a single node, each with a bug that no client notices."""
 
 from contextlib import suppress
 
 import pytest
 from msgspec.structs import replace
 
-from harness.simulation.checks.node.writes import SHARING_COVERAGE
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.runtime.scheduler import VirtualClock
-from harness.simulation.themes.raft import TIMING, draw_forwarding
-from impl.node import driver
+from harness.simulation.themes.raft import TIMING
 from impl.node.admission_control import WriteQueue
-from impl.node.applier import Applier
 from impl.node.catch_up import CatchUp
 from impl.node.driver import Driver, Ticks
+from impl.node.futures import Deadlines
 from impl.node.reads import Reads
 from impl.node.request_routing import RequestRouter
-from impl.node.service import NotDone
+from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.writes import Writes
+from impl.runtime.event_loop import Waiter
 from model_checks.mutants import Bug, injected, wrap
 from model_checks.mutants.core import BUGS
 
 pytestmark = pytest.mark.long
 
 ALONE = Plan(seed=1, duration_s=0.1, voters=1, clients=1, rate_per_client=0.01, options=TIMING)
-WRITES = replace(ALONE, disk_latency_s=0.02, limits={"max_unapplied_entries": 1}, workloads={"direct-forwards": 25})
-FORWARDS = replace(ALONE, voters=2, workloads={"direct-forwards": 25})
-SHARING = replace(ALONE, disk_latency_s=0.02, workloads={"direct-writes": 25})
-APPLIERS = replace(ALONE, workloads={"applier": 5})
+WRITES = replace(ALONE, disk_latency_s=0.02, workloads={"direct-writes": 25})
+SLOW_WRITES = replace(WRITES, disk_latency_s=0.06)
+PAIR = replace(ALONE, voters=2)
+LAGGING = replace(PAIR, workloads={"direct-reads": 25, "direct-forwards": 25})
 NO_MEMORY = replace(ALONE, voters=2, duration_s=0.3, faults=(Fault("out-of-memory", 0.0),))
 
 
@@ -38,68 +37,46 @@ def swallowing_errors(original, self, event):
         original(self, event)
 
 
-def overtaken_as_refused(original, self, reply):
-    original(self, replace(reply, outcome="not-done", reason="not-leader") if reply.outcome == "overtaken" else reply)
+def ignoring_deadline(original, self, command, deadline, requests):
+    return original(self, command, deadline + 1.0, requests)
 
 
-def timing_out_together(original, self, write):
-    groups = (group for _, group in self._by_index.values() if write in group)
-    for other in next(groups, [write]):
-        original(self, other)
+def timing_writes_out_early(original, self, future, deadline, now_s):
+    is_probe = getattr(future, "shared_bytes", 0) > 0
+    original(self, future, min(deadline, now_s + 0.001) if is_probe else deadline, now_s)
 
 
-def timing_out_only_the_first(original, self, write):
-    if not any(write in group[1:] for _, group in self._by_index.values()):
-        original(self, write)
+def reversing_replies(original, self, entries, replies):
+    original(self, entries, [reply[::-1] if type(reply) is tuple else reply for reply in replies])
+
+
+def without_lease(original, self, query, consistency, *more):
+    return original(self, query, "stale" if consistency == "lease" else consistency, *more)
+
+
+def refusing_timeouts(original, self, outcome, **options):
+    original(self, NotDone("overloaded", "late") if isinstance(outcome, OutcomeUnknown) else outcome, **options)
+
+
+async def without_retries(original, self, attempt, deadline, **options):
+    return await original(self, attempt, 0.0, **options)
 
 
 CASES = {
-    "wrong-term": (FORWARDS, BUGS["no-pre-vote"].replaces[0]),
+    "wrong-term": (PAIR, BUGS["no-pre-vote"].replaces[0]),
     "wrong-commit": (replace(ALONE, workloads={"bare-cores": 4}), BUGS["leader-counts-before-fsync"].replaces[0]),
     "wrong-ticks": (ALONE, wrap(Ticks, "passed", lambda original, *arguments: min(original(*arguments), 1))),
-    "wrong-effect": (FORWARDS, wrap(driver, "_with_backlog", lambda original, message, backlog: message)),
-    "wrong-readiness": (ALONE, wrap(CatchUp, "backlog", lambda *_: 0)),
-    "stale-read-index": (
-        ALONE,
-        wrap(Reads, "ready", lambda original, self, ready: original(self, replace(ready, index=0))),
-    ),
-    "needless-wait": (
-        WRITES,
-        wrap(Driver, "_room_in_log", lambda original, self: (0, 0) if len(self.write_queue) > 2 else original(self)),
-    ),
-    "needless-refusal": (
-        WRITES,
+    "wrong-readiness": (PAIR, wrap(CatchUp, "backlog", lambda *_: 0)),
+    "stale-read-index": (LAGGING, wrap(Reads, "query", without_lease)),
+    "needless-wait": (SLOW_WRITES, wrap(Writes, "execute", ignoring_deadline)),
+    "needless-refusal: queue": (
+        replace(WRITES, limits={"max_unapplied_entries": 1}),
         wrap(WriteQueue, "expired", lambda original, self, now_s: original(self, now_s + 1.495)),
     ),
-    "wrong-outcome: write": (WRITES, wrap(Writes, "_late", lambda *_: NotDone("overloaded", "late"))),
-    "wrong-outcome: earliest deadline of an entry": (SHARING, wrap(Writes, "_time_out", timing_out_together)),
-    "needless-wait: one deadline for an entry": (SHARING, wrap(Writes, "_time_out", timing_out_only_the_first)),
-    "wrong-outcome: reply of another write": (
-        SHARING,
-        wrap(Writes, "_answer", lambda original, self, group, reply: original(self, group[::-1], reply)),
-    ),
-    "wrong-sharing": (
-        SHARING,
-        wrap(WriteQueue, "next_group", lambda original, self, room, room_bytes: original(self, 1, room_bytes)),
-    ),
-    "wrong-outcome: forwarded": (FORWARDS, wrap(RequestRouter, "finish", overtaken_as_refused)),
-    "wrong-forward": (
-        FORWARDS,
-        wrap(
-            RequestRouter,
-            "_reply",
-            lambda original, *arguments, **fields: original(*arguments, **fields | {"detail": ""}),
-        ),
-    ),
-    "wrong-retry": (
-        WRITES,
-        wrap(
-            RequestRouter,
-            "retry",
-            lambda original, *arguments, **options: original(*arguments, **options | {"may_repeat": True}),
-        ),
-    ),
-    "state-machine-use": (APPLIERS, wrap(Applier, "_can_run_inline", lambda *_: True)),
+    "needless-refusal: retry": (replace(WRITES, voters=2), wrap(RequestRouter, "retry", without_retries)),
+    "wrong-outcome: early timeout": (WRITES, wrap(Deadlines, "watch", timing_writes_out_early)),
+    "wrong-outcome: reply of another write": (WRITES, wrap(Writes, "applied", reversing_replies)),
+    "false-not-done": (WRITES, wrap(Waiter, "wake", refusing_timeouts)),
     "survived-error": (NO_MEMORY, wrap(Driver, "_step", swallowing_errors)),
 }
 """A plan and a bug, by the property that must fail."""
@@ -121,11 +98,3 @@ def test_failure_that_a_client_sees_has_the_broken_contract_among_its_events():
     journal.conclude()
     assert journal.failure.property == "false-not-done"
     assert [event.text for event in journal.events] == ["node 1 ends a write as not done (wrong-outcome)"]
-
-
-def test_forwarding_theme_covers_shared_entries_without_its_faults_and_random_requests():
-    plan = draw_forwarding(seed=1, turn=0)
-    del plan.workloads["direct-forwards"]
-    outcome = run_plan(replace(plan, faults=(), duration_s=0.1))
-    assert outcome.failure is None
-    assert [event for event in SHARING_COVERAGE if not outcome.coverage.get(event)] == []

@@ -31,14 +31,14 @@ async def repeat_old_messages(workload: Workload) -> None:
             by_kind.setdefault(type(message), deque(maxlen=KEPT_PER_KIND)).append(message)
 
     def observe(process: NodeProcess) -> None:
-        process.node.raft.driver.on_step.append(partial(record, messages_of(process)))
+        workload.journal.observe(process.node.raft.driver.on_step, partial(record, messages_of(process)))
 
     async def repeat(process: NodeProcess, message: Message) -> None:
         assert process.server is not None
         process.server.network.send(message)
         workload.journal.coverage["old Raft message repeated"] += 1
 
-    cluster.on_start.append(observe)
+    workload.journal.observe(cluster.on_start, observe)
     for process in cluster.processes():
         observe(process)
 

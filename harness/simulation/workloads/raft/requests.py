@@ -6,25 +6,20 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Awaitable, Mapping
 from functools import partial
-from itertools import product
 from random import Random
 from typing import cast
 
 import trio
 
-from harness.simulation.checks.node.probes import PROBES, SENDS
-from harness.simulation.checks.node.watch import outcome_of
-from harness.simulation.checks.node.writes import SHARING_COVERAGE
+from harness.simulation.checks.node.probes import MARKER, Probes
 from harness.simulation.cluster.machines import NodeProcess
 from harness.simulation.runtime.scheduler import wait_out
-from harness.simulation.workloads.raft.scripted import ScriptedRequests
 from harness.simulation.workloads.workload import Workload, WorkloadKinds
-from impl.chat.commands import FindSession, ListMembers, UseSession, Write
+from impl.chat.commands import FindSession, ListMembers, UseSession
 from impl.chat.node.node import ChatNode
 from impl.chat.store.logical_state import NEVER_AN_ID
-from impl.node import reasons
 from impl.node.service import Consistency, NotDone, OutcomeUnknown
 
 INTERVAL_S = 0.04
@@ -36,32 +31,35 @@ BURSTS = (1, 1, 1, 2, 2, 3, 6)
 QUERIES = (FindSession(NEVER_AN_ID), FindSession(NEVER_AN_ID), ListMembers(1, 1))
 """The last is a long one."""
 
-WRITES = (*PROBES, *SENDS, UseSession(NEVER_AN_ID))
+OTHER_WRITES = (MARKER, UseSession(NEVER_AN_ID))
 """The last needs an entry of its own."""
 
 FLOOD = 18
 FLOOD_PERIOD = 70
 """The steps between two bursts of ``FLOOD`` requests, which exceed a small limit on open requests."""
 
-SHARING_STEP_S = 0.1
-BEFORE_COMMIT_S = 0.0001
-"""A timeout that is shorter than any round trip to a follower."""
+
+async def _outcome_of(call: Awaitable[object]) -> object:
+    try:
+        return await call
+    except (NotDone, OutcomeUnknown) as error:
+        return error
 
 
 class _Callers:
     def __init__(self, workload: Workload) -> None:
         self._workload = workload
-        self._scripted = ScriptedRequests(workload.journal)
+        self._probes = Probes(workload.log, workload.journal)
+        self._check_outcome = workload.journal.guarded(self._probes.check_outcome)
         self._is_running = True
         self._open = 0
 
-    async def run(self, weights: Mapping[str, float]) -> None:
+    async def run(self, weights: Mapping[str, float], *, has_floods: bool) -> None:
         cluster = self._workload.cluster
         random = self._workload.random
-        observers = [self._watch_alarms, self._greet] if "scripted" in weights else [self._watch_alarms]
-        cluster.on_start += observers
-        for observe, process in product(observers, cluster.processes()):
-            observe(process)
+        self._workload.journal.observe(cluster.on_start, self._watch_alarms)
+        for process in cluster.processes():
+            self._watch_alarms(process)
 
         for step in range(1, self._workload.steps + 1):
             await trio.sleep(random.expovariate(1 / INTERVAL_S))
@@ -71,8 +69,8 @@ class _Callers:
             if not processes:
                 continue
 
-            if "scripted" in weights and step % FLOOD_PERIOD == 0:
-                self._start(random.choice(processes), "scripted", FLOOD)
+            if has_floods and step % FLOOD_PERIOD == 0:
+                self._start(random.choice(processes), "write", FLOOD)
             else:
                 (kind,) = random.choices([*weights], [*weights.values()])
                 self._start(random.choice(processes), kind, 1 if kind == "transfer" else random.choice(BURSTS))
@@ -88,13 +86,7 @@ class _Callers:
                 for kind in ("write", "batch", "lease", "stale"):
                     process.clock.call_later(0.0, self._start, process, kind, 1)
 
-        process.node.raft.alarms.on_change.append(ask)
-
-    def _greet(self, process: NodeProcess) -> None:
-        """Begin each process with slow requests, so that a late reply finds another request with its number."""
-        self._scripted.register(process)
-        if self._is_running:
-            process.clock.call_later(0.001, self._start, process, "slow", 3)
+        self._workload.journal.observe(process.node.raft.alarms.on_change, ask)
 
     def _start(self, process: NodeProcess, kind: str, count: int) -> None:
         for _ in range(count):
@@ -115,71 +107,30 @@ class _Callers:
         deadline = now_s + random.choice(TIMEOUTS_S)
         match kind:
             case "batch" if random.random() < 0.5:  # the other requests of its burst are single writes
-                batch = random.choices(SENDS, k=random.randint(1, 3))
-                await ChatNode.execute_many(process.node, batch, timeout_s=deadline - now_s)  # not an HTTP request
+                batch = [self._probes.draw(random) for _ in range(random.randint(1, 3))]
+                outcomes = await ChatNode.execute_many(process.node, batch, timeout_s=deadline - now_s)
+                for send, outcome in zip(batch, outcomes, strict=True):
+                    self._check_outcome(process, send, outcome)
+            case "write" | "batch" if random.random() < 0.3:
+                await _outcome_of(raft.execute(random.choice(OTHER_WRITES), deadline))
             case "write" | "batch":
-                await self._write(process, random.choice(WRITES), deadline)
+                send = self._probes.draw(random)
+                self._check_outcome(process, send, await _outcome_of(raft.execute(send, deadline)))
             case "transfer":
                 target = random.choice((0, *raft.driver.core.configuration.voters))
-                await outcome_of(raft.transfer(target, timeout_s=0.5))
-            case "scripted":
-                await self._scripted.send(process, self._scripted.draw(random, random.choice((0.0, 0.03))), deadline)
-            case "slow":
-                await self._scripted.send(process, self._scripted.draw(random, random.uniform(0.3, 0.6)), now_s + 0.9)
+                await _outcome_of(raft.transfer(target, timeout_s=0.5))
             case _:
-                outcome = await outcome_of(raft.query(random.choice(QUERIES), cast("Consistency", kind), deadline))
-                if isinstance(outcome, OutcomeUnknown):
-                    self._fail(process, "calls the outcome of a read unknown")
-
-    async def _write(self, process: NodeProcess, write: Write, deadline: float) -> None:
-        """Write, and check that the node predicts an immediate refusal for overload, as the HTTP layer needs."""
-        raft = process.node.raft
-        now_s = trio.current_time()
-        is_full = raft.requests.open >= raft.limits.max_open_requests
-        is_slow = raft.driver.write_queue.wait_s(now_s) > raft.limits.long_wait_s
-        if (raft.overload(1) is not None) != (is_full or is_slow):
-            self._fail(process, "is wrong about whether it has room for a write")
-
-        outcome = await outcome_of(raft.execute(write, deadline))
-        if isinstance(outcome, NotDone) and outcome.reason == reasons.BAD_REQUEST:
-            self._fail(process, f"refuses a valid write: {outcome.detail}")
-
-    def _fail(self, process: NodeProcess, detail: str) -> None:
-        self._workload.journal.fail("wrong-outcome", f"node {process.node_id} {detail}")
+                await _outcome_of(raft.query(random.choice(QUERIES), cast("Consistency", kind), deadline))
 
 
-async def _make_requests(weights: Mapping[str, float], workload: Workload) -> None:
-    await _Callers(workload).run(weights)
-
-
-async def _share_entries(workload: Workload) -> None:
-    """After the faults, repeat simultaneous writes at all nodes until each case of a shared entry has occurred.
-
-    Random bursts miss one of these cases in some runs.
-    """
-
-    async def write(node: ChatNode, timeout_s: float) -> None:
-        await outcome_of(node.raft.execute(SENDS[0], trio.current_time() + timeout_s))
-
-    async def write_batch(node: ChatNode) -> None:
-        await ChatNode.execute_many(node, SENDS[1:], timeout_s=SHARING_STEP_S / 2)
-
-    await trio.sleep(workload.plan.duration_s)
-    for _ in range(workload.steps):
-        for process in workload.cluster.processes():
-            process.start_task(partial(write, process.node, BEFORE_COMMIT_S))
-            process.start_task(partial(write, process.node, SHARING_STEP_S / 2))
-            process.start_task(partial(write_batch, process.node))
-        await trio.sleep(SHARING_STEP_S)
-        if all(workload.journal.coverage[event] for event in SHARING_COVERAGE):
-            return
+async def _make_requests(weights: Mapping[str, float], workload: Workload, *, has_floods: bool = False) -> None:
+    await _Callers(workload).run(weights, has_floods=has_floods)
 
 
 KINDS: WorkloadKinds = {
-    "shared-entries": _share_entries,
     "direct-writes": partial(_make_requests, {"write": 5, "linearizable": 3, "transfer": 2}),
     "direct-reads": partial(_make_requests, {"linearizable": 6, "lease": 9, "stale": 1, "write": 3, "transfer": 0.7}),
     "direct-forwards": partial(
-        _make_requests, {"write": 6, "batch": 4.5, "scripted": 9, "linearizable": 1, "transfer": 0.4}
+        _make_requests, {"write": 6, "batch": 4.5, "linearizable": 2, "transfer": 0.25}, has_floods=True
     ),
 }
