@@ -170,6 +170,7 @@ def _open(
         begin = base or Base()
         if newest is not None and newest.base.index < begin.index:
             newest = None  # the log does not continue it
+        assert newest is None or newest.base.index <= last_index(base, entries), "the log reaches the snapshot"
 
         def read_snapshot() -> Iterable[bytes] | None:
             if newest is None and begin.index:

@@ -28,6 +28,7 @@ from impl.node.worker_thread import Worker
 from impl.raft.messages import Base
 from impl.runtime.config import NodeConfig
 from impl.runtime.event_loop import current_time
+from impl.runtime.limits import Limits
 from impl.storage.disk import find_file
 from impl.storage.errors import SnapshotMissing, StorageFailed, disk_operation, is_out_of_space
 from impl.storage.identity import IDENTITY_FILE, LOCK_FILE
@@ -45,6 +46,11 @@ HANG_CHECKS = 15
 
 CHECKS_PER_PROBE = 3
 """How many checks pass without a log write before the watchdog syncs a file itself."""
+
+
+def check_interval_s(config: NodeConfig, limits: Limits) -> float:
+    """Return the time between checks. An election timeout of several seconds says that long delays are expected."""
+    return limits.disk_check_s * max(config.election_ticks * config.tick_ms / 1000, 1)
 
 
 class WatchedWorker(Worker):
@@ -109,8 +115,7 @@ class DiskWatchdog:
         application: Application,
     ) -> None:
         self._disk = environment.disk
-        # An election timeout of several seconds says that the operator expects long delays.
-        self._interval_s = environment.limits.disk_check_s * max(config.election_ticks * config.tick_ms / 1000, 1)
+        self._interval_s = check_interval_s(config, environment.limits)
         self._directory = config.data_dir
         self._wal = wal
         self._alarms = alarms
@@ -145,6 +150,16 @@ class DiskWatchdog:
                 self._lock_file.close()
         self._is_closed = True
         self._thread.close()
+
+    def check_invariants(self) -> None:
+        for worker in self._watched:
+            if worker.checks:
+                assert worker.is_busy, "checks count against a running call only"
+                assert not (worker.hangs and self._is_healthy), "a hang withholds acknowledgments"
+        if self._is_healthy:
+            assert not self._missing, "a missing file withholds acknowledgments"
+        else:
+            assert self._alarms.blocking is not None, "a node that withholds acknowledgments is out of service"
 
     # --- hangs -------------------------------------------------------------------------------------------------------
 

@@ -80,6 +80,7 @@ class LogWriter:
 
     def take(self, batch: Persist) -> None:
         """Queue a batch of Raft state changes for writing to the log. The Raft core is notified once it is durable."""
+        assert not self._waiting or self._waiting[-1].sequence < batch.sequence, "batches arrive in order"
         self._waiting.append(batch)
         if self._is_idle:
             self._write_next()
@@ -138,6 +139,7 @@ class LogWriter:
 
     def _begin(self, batches: Sequence[Persist]) -> None:
         """Start writing these batches to the log as a single record (frame)."""
+        assert not self._is_writing, "one frame is written at a time"
         self._in_flight = batches
         self._disk_monitor.log_writes_since_s = current_time()
         self._disk.begin(self._write, *merged(batches))
@@ -180,6 +182,17 @@ class LogWriter:
         else:
             self._wal.close()
 
+    def check_invariants(self) -> None:
+        is_timed = self._disk_monitor.log_writes_since_s < math.inf
+        if self._is_idle:
+            assert not self._waiting, "no batch waits for an idle disk"
+            assert not self._wants_new_file, "no request for a new file waits for an idle disk"
+            assert not is_timed, "an idle disk cannot seem to hang"
+            assert not self._disk_monitor.is_full_for("log"), "an idle log waits for no space"
+            self._wal.check_invariants()  # only now, because its thread is at rest
+        elif is_timed:
+            assert self._in_flight == self._waiting[: len(self._in_flight)], "the oldest batches are written first"
+
     def statistics(self) -> LogWriterStatistics:
         return LogWriterStatistics(
             syncs=self._syncs,
@@ -204,6 +217,7 @@ def merged(batches: Sequence[Persist]) -> tuple[HardState | None, Sequence[Entry
     hard_state = None
     entries: list[Entry] = []
     for batch in batches:
+        assert batch.base is None or batch is batches[0], "a base begins its frame"
         hard_state = batch.hard_state or hard_state
         if batch.entries:
             # A later batch overwrites the entries of earlier batches from its first index on.

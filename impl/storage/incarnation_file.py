@@ -53,6 +53,7 @@ class Incarnations(msgspec.Struct, frozen=True, omit_defaults=True):
         current = self.current
         while current in retired:
             current = entropy.getrandbits(RANDOM_BITS) << DIRECTORY_BITS | directory_key(current)
+        assert is_same_directory(current, self.current), "peers recognize the directory of a repaired node"
         return msgspec.structs.replace(self, current=current, retired=retired, fenced=reason)
 
 

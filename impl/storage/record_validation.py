@@ -62,6 +62,23 @@ class LogEnd:
     def last_term(self) -> int:
         return self._run_terms[-1] if self._run_terms else self.base_term
 
+    def check_invariants(self) -> None:
+        """Assert that the terms cover the log. Only the ends of the lists change, so only those are checked."""
+        indexes = self._run_indexes
+        terms = self._run_terms
+        assert len(indexes) == len(terms), "each run has an index and a term"
+        if not indexes:
+            assert self.last_index == self.base_index, "a log without entries ends at its base"
+            return
+
+        assert self.base_index < indexes[0], "no run begins among the compacted entries"
+        assert indexes[-1] <= self.last_index, "no run begins after the last entry"
+        assert self.base_term <= terms[0], "no entry has an earlier term than the base"
+        if len(indexes) > 1:
+            assert indexes[0] < indexes[1], "a compaction leaves no empty run"
+            assert indexes[-2] < indexes[-1], "a replacement leaves no empty run"
+            assert terms[-2] < terms[-1], "each run has a later term"
+
     def term_at(self, index: int) -> int | None:
         """Return the term of the entry at ``index``, or None if the segment file that held it was removed.
 

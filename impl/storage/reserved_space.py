@@ -41,6 +41,11 @@ class Reserve:
         self.is_spent = False
         """Whether a write has used the reserve, and not all files are complete again."""
 
+    def check_invariants(self) -> None:
+        assert self._missing or not self.is_spent, "a spent reserve has a file to restore"
+        for path in self._missing:
+            assert path not in self._kept, "a file is either complete or missing"
+
     def open(self) -> None:
         """Find existing space-reserving files, and note if one was already emptied. Raises ``StorageFailed``."""
         for path in list(self._missing):

@@ -72,6 +72,25 @@ class Segments:
         self.newest: Segment
         """The last segment; unset before the first ``begin``."""
 
+    def check_invariants(self, base_index: int, last_index: int) -> None:
+        """Assert that the index fits a log with these bounds. Only its ends change, so only those are checked."""
+        newest = self.newest
+        assert newest is self.files[-1], "the newest segment is the last"
+        assert newest.used_bytes <= newest.size_bytes, "frames lie within their segment"
+        assert newest.last_index <= last_index, "no segment is kept for replaced entries"
+        if len(self.files) > 1:
+            previous = self.files[-2]
+            assert previous.frames, "only the newest segment can be empty"
+            assert previous.first_sequence + previous.frames == newest.first_sequence, "segments are contiguous"
+
+        extents = self._extents
+        if last_index > base_index:
+            assert extents[0].first_index <= base_index + 1, "the first entry can be read back"
+            assert extents[-1].last_index == last_index, "the last entry can be read back"
+            assert extents[0].name >= self.files[0].name, "no extent lies in a removed segment"
+        if len(extents) > 1:
+            assert extents[-2].last_index + 1 == extents[-1].first_index, "extents are contiguous"
+
     def begin(self, segment: Segment) -> None:
         """Add a new, empty segment to the list. If the last segment has no frames, the new one replaces it."""
         if self.files and not self.newest.frames:

@@ -64,6 +64,7 @@ class Encoder:
 
     def block(self, data: bytes) -> bytes:
         """Encode a block of 1 to ``BLOCK_BYTES`` bytes."""
+        assert 0 < len(data) <= BLOCK_BYTES, "a reader takes no block for the footer or for damage"
         self._crc = extend_crc32c(self._crc, data)
         self._blocks += 1
         self._payload_bytes += len(data)
