@@ -319,7 +319,7 @@ class SimulatedDisk:
         return bytes(self._file(path).current)
 
     def read_ahead(self, path: Path) -> None:
-        self._file(path)
+        self._check_power()  # a hint reports no error, not even for a missing file
 
     def read_at(self, path: Path, offset: int, size_bytes: int) -> bytes:
         return bytes(self._file(path).current[offset : offset + size_bytes])
@@ -328,7 +328,7 @@ class SimulatedDisk:
         return len(self._file(path).current)
 
     def file_id(self, path: Path) -> object:
-        return id(self._file(path))
+        return id(self._node(path))
 
     def open_file(self, path: Path, *, create: bool = False) -> SimulatedFile:
         if create:
@@ -498,10 +498,11 @@ class SimulatedFile:
         self._begin("truncate")
         if size_bytes == 0:
             self._file.copied_bytes = 0
-        self._file.change(_Truncate(size_bytes))
+        is_growing = size_bytes > len(self._file.current)
+        self._file.change(_Allocate(size_bytes) if is_growing else _Truncate(size_bytes))
 
     def allocate(self, size_bytes: int) -> None:
-        """Extend the file with zeros to at least ``size_bytes``. Raises ENOSPC if that exceeds the disk's capacity."""
+        """Make the first ``size_bytes`` of the file zeros. Raises ENOSPC if that exceeds the disk's capacity."""
         self._begin("allocate")
         disk = self._disk
         file = self._file
@@ -511,6 +512,8 @@ class SimulatedFile:
                 # A failed allocation may still have grown the file.
                 file.change(_Allocate(disk._random.randrange(max(max_size_bytes, 0) + 1)))
                 raise disk._failure(errno.ENOSPC, self._path)
+        if file.current:
+            file.change(_Write(0, bytes(min(size_bytes, len(file.current)))))
         file.change(_Allocate(size_bytes))
 
     def write_back(self) -> None:

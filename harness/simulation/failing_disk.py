@@ -97,6 +97,8 @@ class FailingDisk:
         self.random = random
         self.failed_calls: list[FailedCall] = []
         self.open_files: list[FailingFile] = []
+        self.on_failed_read: list[Callable[[Path, int], None]] = []
+        """Observers of the path and the offset of each ``read_at`` that gets an injected error."""
         self._call_sites = call_sites
 
     def list_directory(self, path: Path) -> list[str]:
@@ -112,7 +114,13 @@ class FailingDisk:
         self.disk.read_ahead(path)
 
     def read_at(self, path: Path, offset: int, size_bytes: int) -> bytes:
-        return self.call("read_at", path, self.disk.read_at, path, offset, size_bytes)
+        try:
+            return self.call("read_at", path, self.disk.read_at, path, offset, size_bytes)
+        except OSError as error:
+            if self.failed_calls and self.failed_calls[-1].error is error:
+                for observer in self.on_failed_read:
+                    observer(path, offset)
+            raise
 
     def file_size(self, path: Path) -> int:
         return self.call("file_size", path, self.disk.file_size, path)

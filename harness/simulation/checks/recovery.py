@@ -31,7 +31,7 @@ from impl.raft import Core
 from impl.raft.events import Effects, Event, Persisted
 from impl.raft.messages import Base, Entry, HardState
 from impl.storage.codec import first_sequence_of
-from impl.storage.errors import LogDamaged, SnapshotDamaged, SnapshotNeeded, StorageError
+from impl.storage.errors import LogDamaged, SnapshotDamaged, SnapshotNeeded
 from impl.storage.identity import IDENTITY_FILE, Identity
 from impl.storage.peer_pins import PINS_FILE
 from impl.storage.quarantine import set_aside
@@ -97,16 +97,24 @@ class RecoveryTrials:
         self._raft = raft
         self._journal = journal
         self._random = substream(cluster.seed, "recovery trials")
-        cluster.on_start.append(lambda process: process.node.raft.driver.on_step.append(partial(self._step, process)))
-        supervisor.on_disk_operation.append(lambda process, name, _: self._draw(process, name in RARE_OPERATIONS))
+        journal.observe(cluster.on_start, self._observe)
+        journal.observe(supervisor.on_disk_operation, self._before_disk_operation)
+
+    def _observe(self, process: NodeProcess) -> None:
+        self._journal.observe(process.node.raft.driver.on_step, partial(self._step, process))
+
+    def _before_disk_operation(self, process: NodeProcess, name: str, _path: object) -> None:
+        if name in RARE_OPERATIONS:
+            self._draw(process)
 
     def _step(self, process: NodeProcess, _core: Core, event: Event, _effects: Effects) -> None:
-        self._draw(process, type(event) is Persisted)
+        if type(event) is Persisted:
+            self._draw(process)
 
-    def _draw(self, process: NodeProcess, is_eligible: bool) -> None:
+    def _draw(self, process: NodeProcess) -> None:
         if process.machine.may_have_forgotten:
             return  # its real restarts are checked instead
-        if is_eligible and not process.has_ended and self._random.random() < TRIAL_RATE:
+        if not process.has_ended and self._random.random() < TRIAL_RATE:
             Context().run(self._try, process)  # an empty context keeps its messages out of the node's log
 
     def _try(self, process: NodeProcess) -> None:
@@ -119,11 +127,12 @@ class RecoveryTrials:
         disk.capacity_bytes = None  # the original disk may be full
         applied_index = process.node.raft.machine.applied_index if process.server else 0
         try:
-            with closing(_open(process, disk, applied_index)) as opened:
-                content = _Content.of(opened)
-        except StorageError as error:
+            opened = _open(process, disk, applied_index)
+        except Exception as error:  # of any kind: it comes from the node's code, not from this check
             self._journal.fail("log-durability", f"{name} cannot start: {error}")
             return
+        with closing(opened):
+            content = _Content.of(opened)
 
         incarnation = opened.incarnation.stored.current
         self._raft.check_promises(
@@ -140,14 +149,18 @@ class RecoveryTrials:
         # With a damaged file, the node must refuse to start, report a loss, or recover the same content.
         damage = self._damage(disk, opened)
         try:
-            with closing(_open(process, disk)) as damaged:
-                is_reported = damaged.integrity.stored.fenced or damaged.integrity.stored.unrepaired
-                if not is_reported and not _Content.of(damaged).is_equivalent_to(content, process.node_id):
-                    self._journal.fail("unnoticed-damage", f"{name} starts with other content if {damage}")
+            damaged = _open(process, disk)
         except (LogDamaged, SnapshotDamaged, SnapshotNeeded):
             self._journal.coverage[REFUSED] += 1
             if self._journal.coverage[REFUSED] <= REPAIRS:
                 self._repair(process, disk, opened.identity, f"node {process.node_id}, on which {damage},")
+        except Exception as error:
+            self._journal.fail("wrong-repair", f"{name} raises {error!r} if {damage}")
+        else:
+            with closing(damaged):
+                is_reported = damaged.integrity.stored.fenced or damaged.integrity.stored.unrepaired
+                if not is_reported and not _Content.of(damaged).is_equivalent_to(content, process.node_id):
+                    self._journal.fail("unnoticed-damage", f"{name} starts with other content if {damage}")
 
     def _repair(self, process: NodeProcess, disk: SimulatedDisk, owner: Identity, name: str) -> None:
         """Repair a damaged data directory with ``set_aside``, as an operator would, and check the result.
@@ -197,7 +210,8 @@ class RecoveryTrials:
 
         problems = await process.node.raft.applier.between_batches(compare)
         self._journal.coverage[VERIFIED] += 1
-        if is_changed and problems != ["the rows of its table users differ from the log"]:
+        names_only_users = len(problems) == 1 and "users" in problems[0]
+        if is_changed and not names_only_users:
             detail = f"the verification of a database with changed usernames reports {problems}"
             self._journal.fail("wrong-verification", detail)
         elif not is_changed and problems:

@@ -6,19 +6,18 @@ loss, with its name. Entries that are read back are those that were written. Fil
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from pathlib import Path
 
-from harness.simulation.checks.node.watch import Watch, intercept
+from harness.simulation.checks.node.watch import Watch
 from harness.simulation.checks.stored_log import LogState, Record, read_segments, state_of
 from harness.simulation.cluster.machines import DATA_DIR, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.supervisor import EXIT_S, Supervisor
-from impl.node.disk_watchdog import DISK_HUNG, HANG_CHECKS
+from impl.node.disk_watchdog import DISK_HUNG, HANG_CHECKS, check_interval_s
 from impl.raft import Core
 from impl.raft.events import ChunkStored, Compact, Effects, Event, Loaded, Persisted, Tick
 from impl.raft.leader import STALLED_ELECTION_TIMEOUTS
 from impl.raft.messages import Base, HardState
-from impl.storage.errors import StorageFailed
 from impl.storage.initialization import SNAPSHOTS_FOLDER
 from impl.storage.snapshots import snapshot_name
 
@@ -38,7 +37,7 @@ COVERAGE = (STEPPED_DOWN, HANG_NOTICED)
 
 def check_storage(cluster: SimulatedCluster, supervisor: Supervisor, journal: Journal) -> None:
     """Observe every process that starts from now on."""
-    cluster.on_start.append(lambda process: _NodeStorage(process, supervisor, journal).observe())
+    journal.observe(cluster.on_start, lambda process: _NodeStorage(process, supervisor, journal).observe())
 
 
 class _NodeStorage:
@@ -66,8 +65,8 @@ class _NodeStorage:
         if recovered != in_memory or any(log.term_at(entry.index) != entry.term for entry in stored.entries):
             detail = f"starts with {recovered}, but its disk durably holds {stored}"
             self._fail_durability(recovered, stored, detail)
-        self._raft.driver.on_step.append(self._step)
-        intercept(self._raft.log_reader.wal, "read", self._read)
+        self._journal.observe(self._raft.driver.on_step, self._step)
+        self._journal.observe(self._process.disk.on_failed_read, self._check_failed_read)
 
     def _fail(self, name: str, detail: str) -> None:
         self._journal.fail(name, f"node {self._process.node_id} {detail}")
@@ -131,23 +130,23 @@ class _NodeStorage:
         if self._disk.exists(path) and not self._disk.is_durable(path):
             self._fail("snapshot-durability", f"relies on its snapshot at entry {base.index}, which is not durable")
 
-    def _read(self, read: Callable[..., object], first: int, last: int, **options: object) -> object:
+    def _check_failed_read(self, path: Path, offset: int) -> None:
         """Require that a failed read of the log stops the node, unless its entries are compacted when it returns."""
+        segments = [segment for segment in read_segments(self._disk.files(path.parent)) if segment.name == path.name]
+        frames = [frame for segment in segments for frame in segment.frames if frame.offset == offset]
+        if not frames or not frames[0].record.entries:
+            return
+        first = frames[0].record.entries[0].index
         process = self._process
         machine = process.machine
 
-        def judge() -> None:
+        def check() -> None:
             if first > self._latest.base.index:
                 self._supervisor.require_exit(process, EXIT_S, "survived-disk-error", f"a failed read of entry {first}")
 
-        try:
-            return read(first, last, **options)
-        except StorageFailed as failure:
-            if any(failed.error is failure.error for failed in process.disk.failed_calls):
-                latency_s = machine.cluster.disk_latency_s + machine.extra_disk_latency_s
-                returned_s = max(process.clock.now, machine.disk_hangs_until_s) + latency_s
-                Watch(f"node {process.node_id}", process, self._journal).after(returned_s, judge)
-            raise
+        latency_s = machine.cluster.disk_latency_s + machine.extra_disk_latency_s
+        returned_s = max(process.clock.now, machine.disk_hangs_until_s) + latency_s
+        Watch(f"node {process.node_id}", process, self._journal).after(returned_s, self._journal.guarded(check))
 
     def _check_loaded(self, event: Loaded) -> None:
         needed = tuple(entry for entry in event.entries if entry.index > self._latest.base.index)
@@ -170,8 +169,7 @@ class _NodeStorage:
 
         now_s = self._process.clock.now
         if now_s >= self._next_check_s:
-            election_s = config.election_ticks * config.tick_ms / 1000
-            self._next_check_s = now_s + self._raft.limits.disk_check_s * max(election_s, 1)
+            self._next_check_s = now_s + check_interval_s(config, self._raft.limits)
             self._stalled_checks += 1
             self._journal.cover_if(HANG_NOTICED, DISK_HUNG in self._raft.alarms)
             if self._raft.alarms.blocking is not None:
