@@ -47,5 +47,16 @@ RETIRED: dict[str, tuple[str, ...]] = {
 
 PARTLY_RETIRED: dict[str, tuple[str, ...]] = {
     "direct-forwards": ("impl/node/tests/test_request_routing.py",),
+    "routes": (
+        "impl/api/tests/test_cross_site.py",
+        "impl/api/tests/test_openapi.py",
+        "impl/api/tests/test_slack.py",
+        "impl/api/tests/test_variants.py",
+        "impl/api/tests/test_webhooks.py",
+        "impl/api/tests/test_websocket.py",
+        "impl/chat/tests/test_markdown.py",
+    ),
+    "logins": ("impl/api/tests/test_logins.py", "impl/api/tests/test_passwords.py"),
+    "quotas": ("impl/api/tests/test_costs.py", "impl/api/tests/test_quotas.py"),
 }
 """These still run, without the steps that the tests have taken over."""

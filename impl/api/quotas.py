@@ -83,6 +83,16 @@ class Quota:
             greatest_in_flight=max(self._in_flight.values(), default=0),
         )
 
+    def check_invariants(self) -> None:
+        for weight in self._in_flight.values():
+            assert weight > 0, "an idle client takes no memory"
+        for client, count in self.paced.items():
+            assert 0 < count <= self._in_flight.get(client, 0), "a paced request keeps its turn"
+        for client, queue in self._waiting.items():
+            assert queue, "an empty queue is removed"
+            is_full = self._in_flight.get(client, 0) >= self.max_in_flight
+            assert is_full or queue[0].value, "the next request is woken as soon as there is room"
+
     def is_waiting(self, client: Key) -> bool:
         """Return whether a request of the client waits for its turn or for the rate limiter."""
         return client in self._waiting or client in self.paced
@@ -184,6 +194,7 @@ class Quota:
         """Subtract a weight from the client's work in flight, and wake its next request if there is room."""
         in_flight = self._in_flight.pop(client, 0) - weight
         if in_flight:
+            assert in_flight > 0, "a request releases no more than it has in flight"
             self._in_flight[client] = in_flight
         if client in self._waiting and in_flight < self.max_in_flight:
             self._waiting[client][0].wake(True)

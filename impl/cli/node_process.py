@@ -188,7 +188,7 @@ def make_application(
         return render()
 
     return create_app(
-        node,
+        node.service,
         authenticator=authenticator,
         quotas=quotas,
         cluster=node,
@@ -213,8 +213,9 @@ class NodeServer:
         self.network = node.raft.tcp_network(self._peer_security)
         self.counters = HttpCounters()
         timeout_s = environment.limits.request_timeout_s
-        self.authenticator = Authenticator(node, request_timeout_s=timeout_s, limits=environment.limits)
+        self.authenticator = Authenticator(node.service, request_timeout_s=timeout_s, limits=environment.limits)
         self.quotas = Quotas(config.user_writes_per_s, environment.limits)
+        node.raft.invariant_checks += [self.quotas.writes.check_invariants, self.quotas.reads.check_invariants]
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Serve until canceled or until a signal arrives. Reports to ``task_status`` once both ports listen."""

@@ -80,6 +80,8 @@ class Environment:
     """The limit on open files. None means the operating system's."""
     proc_dir: str = "/proc"
     """The source of the metrics of the process. They are omitted if it does not exist."""
+    wrap_service: Callable[[Any], Any] = lambda service: service
+    """Given a chat node, returns the ``ChatService`` that its HTTP API and its subscribers call."""
     limits: Limits = DEFAULT_LIMITS
 
     def new_random(self) -> Random:

@@ -7,7 +7,7 @@ Retries hide a false "not done", so each *attempt* is judged by itself, as it pa
 - A write that is answered is a committed entry with the requested fields and that reply.
 - Every committed write was asked for by an attempt that began before its proposal and was not told that it failed.
 - The response is as described, does not call a valid request invalid, has true leader headers, and comes in time.
-  Its refusals have causes and its work is paid for (``http_layer``).
+  Its refusals have causes (``http_layer``).
 
 Subscriptions and a user's state machine get only the last of these checks here; operators' requests also that of
 their authorization.
@@ -16,8 +16,7 @@ their authorization.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
@@ -39,13 +38,7 @@ from harness.simulation.cluster.outcome import Event, Journal
 from harness.simulation.runtime.network import Socket
 from harness.simulation.runtime.scheduler import CURRENT_PROCESS
 from impl.api.routing import Operation
-from impl.chat import commands
 from impl.client import outcomes
-from impl.client.client import Client
-from impl.client.coalescing import Result
-from impl.client.errors import NotDone, RequestInvalid, RequestRejected
-from impl.client.requests import Request
-from impl.client.retry_loop import SendOutcome
 from impl.http import header_formats, problems
 from impl.raft import Core
 from impl.runtime.limits import DEFAULT_LIMITS
@@ -55,7 +48,6 @@ from spec.chat.sessions import open_session
 COVERAGE = (
     *(f"attempt: {outcome}" for outcome in ("done", "refused", "not done", "unknown")),
     "retry answered from a stored response",
-    "sends coalesced by the client",
     "messages sent on a WebSocket",
     "write done in several steps",
     "unknown outcome that committed",
@@ -108,13 +100,13 @@ class _Attempt:
     begin_index: int  # the highest that any node had applied
     begin_leadership: int  # the position in its node's list of terms and leaders
     running: _Start | None = None  # its node's process, if one was running when it began
-    parts: list[_Part] = field(default_factory=list)
+    parts: list[AttemptPart] = field(default_factory=list)
     socket: Socket | None = None
     end_s: float = 0.0
 
 
 @dataclass(eq=False, kw_only=True)
-class _Part(Part):
+class AttemptPart(Part):
     """One operation of an HTTP request. A batch has a part per message; any other request has a single part."""
 
     attempt: _Attempt
@@ -127,11 +119,11 @@ class _Part(Part):
 
 
 _ATTEMPT: ContextVar[_Attempt | None] = ContextVar("attempt", default=None)
-_CALLS: ContextVar[tuple[list[_Part], ...]] = ContextVar("calls", default=())
-"""The attempts so far of each client call that the current task is in."""
+ON_ATTEMPT: ContextVar[Callable[[list[AttemptPart]], None] | None] = ContextVar("on attempt", default=None)
+"""Is given the parts of each request that the current task begins."""
 
 
-def _events(*parts: _Part) -> tuple[Event, ...]:
+def _events(*parts: AttemptPart) -> tuple[Event, ...]:
     return tuple(part.event for part in dict.fromkeys(parts))
 
 
@@ -159,7 +151,7 @@ class AttemptChecker:
         self._log = log
         self._cluster = cluster
         self._journal = journal
-        self._ledger = Ledger[_Part](log)
+        self._ledger = Ledger[AttemptPart](log)
         self._http_layer = HttpLayerCheck(cluster, journal)
         self._bodies: dict[str, Json] = {}  # by ETag
         self._request_ids: set[str] = set()
@@ -168,10 +160,10 @@ class AttemptChecker:
         self._starts: defaultdict[int, list[_Start]] = defaultdict(list)  # by node
         self._leaderships: defaultdict[int, list[_Leadership]] = defaultdict(list)  # by node
 
-        log.on_write.append(self._check_committed)
+        journal.observe(log.on_write, self._check_committed)
         log.requests_for = self._requests_for
-        cluster.on_start.append(self._observe)
-        cluster.network.on_send.append(self._note_socket)
+        journal.observe(cluster.on_start, self._observe)
+        journal.observe(cluster.network.on_send, self._note_socket)
 
     def install(self) -> None:
         """Judge the requests of the current task and of all that it starts from now on."""
@@ -194,7 +186,7 @@ class AttemptChecker:
                 leaderships.append(current)
 
         leaderships.append(leadership(raft.driver.core))
-        raft.driver.on_step.append(note_leadership)
+        self._journal.observe(raft.driver.on_step, note_leadership)
         self._starts[process.node_id].append(_Start(self._cluster.clock.now, process, raft.machine.applied_index))
 
     def _requests_for(self, writes: Sequence[CommittedWrite]) -> tuple[Event, ...]:
@@ -204,12 +196,12 @@ class AttemptChecker:
             parts += self._ledger.askers(write)[-2:]
         return _events(*parts)
 
-    def _fail(self, name: str, detail: str, *parts: _Part) -> None:
+    def _fail(self, name: str, detail: str, *parts: AttemptPart) -> None:
         """Fail the run with ``parts`` as evidence. If the last part is a retry, include its previous attempt."""
         earlier = self._ledger.earlier_attempts(parts[-1]) if parts else []
         self._journal.fail(name, detail, _events(*earlier[-1:], *parts))
 
-    def _latest_requests(self, writes: Iterable[CommittedWrite]) -> list[_Part]:
+    def _latest_requests(self, writes: Iterable[CommittedWrite]) -> list[AttemptPart]:
         return [part for write in writes for part in self._ledger.askers(write)[-1:]]
 
     # --- attempts ----------------------------------------------------------------------------------------------------
@@ -237,15 +229,18 @@ class AttemptChecker:
         finally:
             _ATTEMPT.reset(token)
 
+        self._journal.guarded(self._check_answered)(attempt, response, body, sock)
+        return response
+
+    def _check_answered(self, attempt: _Attempt, response: httpx2.Response, body: Json, sock: Socket | None) -> None:
         body["status"] = response.status_code
         set_responses(attempt.parts, body)
         self._end(attempt)
         self._check_headers(attempt, response)
         self._check_response(attempt, response, body)
-        if sock and sock.peer and header_formats.NODE_HEADER in response.headers and not uses_socket(request):
+        if sock and sock.peer and header_formats.NODE_HEADER in response.headers and not uses_socket(attempt.request):
             for name, text in self._http_layer.violations(attempt.question, response, body, sock.peer, attempt.begin_s):
                 self._fail(name, f"node {attempt.node_id} {text}", attempt.parts[0])
-        return response
 
     def _begin(self, request: httpx2.Request, question: Question) -> _Attempt:
         """Record a request that is about to be sent, with the current state of its node, and return that record."""
@@ -265,12 +260,12 @@ class AttemptChecker:
             attempt.begin_leadership -= 1  # the node's latest term and leader are still current
 
         for requested in parts_asked_by(question):
-            part = _Part(question, attempt.begin_s, requested, attempt=attempt)
+            part = AttemptPart(question, attempt.begin_s, requested, attempt=attempt)
             attempt.parts.append(part)
             self._ledger.add_request(part)
         self._http_layer.note_request(question)
-        for call in _CALLS.get():
-            call.extend(attempt.parts)
+        if observe := ON_ATTEMPT.get():
+            observe(attempt.parts)
 
         if self._has_fixed_timeout(request, question):
             has_token = "Authorization" in request.headers or question.operation.is_webhook
@@ -329,7 +324,7 @@ class AttemptChecker:
         if waited_s > limit_s + 3 * POLL_S:  # with a margin, because polling measures the wait only roughly
             detail = f"node {attempt.node_id} has not responded after {waited_s:.1f} s; its timeout is {limit_s:g} s"
             self._fail("request-timeout", detail, attempt.parts[0])
-        self._cluster.clock.call_later(POLL_S, self._check_in_time, attempt, limit_s, waited_s)
+        self._cluster.clock.call_later(POLL_S, self._journal.guarded(self._check_in_time), attempt, limit_s, waited_s)
 
     def _check_headers(self, attempt: _Attempt, response: httpx2.Response) -> None:
         """Check that a response's headers name the right node, and a term and leader that the node really had."""
@@ -433,7 +428,7 @@ class AttemptChecker:
         high = max(start.process.node.raft.machine.applied_index for start in starts)
         return low, high
 
-    def _check_query(self, part: _Part) -> None:
+    def _check_query(self, part: AttemptPart) -> None:
         """Check that the response is what the specification returns in one of the states that the query could read."""
         attempt = part.attempt
         try:
@@ -450,7 +445,7 @@ class AttemptChecker:
         name, text, causes = self._ledger.explain_query(part, low, high)
         self._fail(name, f"node {attempt.node_id} answers with {text}", *self._latest_requests(causes), part)
 
-    def _check_write(self, part: _Part, last_positions: dict[int, int]) -> None:
+    def _check_write(self, part: AttemptPart, last_positions: dict[int, int]) -> None:
         """Check that a response is the reply to a committed write, and that a batch is committed in order.
 
         ``last_positions`` maps each chat id to the position, among all committed writes, of the batch's previous write
@@ -492,7 +487,7 @@ class AttemptChecker:
         first = self._ledger.writes_like(write.command)[0]
         return first is not write and first.reply == write.reply and hasattr(first.command, "txn_id")
 
-    def _is_early_refusal(self, part: _Part) -> bool:
+    def _is_early_refusal(self, part: AttemptPart) -> bool:
         """Return whether a node could rightly refuse this write without proposing it, as for a wrong password."""
         states = self._log.states.since(part.attempt.begin_index)
         return any(self._ledger.is_early_refusal(part, state) for state in states)
@@ -524,111 +519,3 @@ class AttemptChecker:
                 self._journal.coverage["unknown outcome that committed"] += 1
             else:
                 self._journal.coverage["unknown outcome that did not commit"] += 1
-
-
-class CheckedClient(Client):
-    """A client that checks its own conclusions: it may report that a write failed only if every attempt did."""
-
-    def __init__(self, journal: Journal, *arguments: Any, **options: Any) -> None:
-        super().__init__(*arguments, **options)
-        self._journal = journal
-        self._batch_slots: dict[int, list[tuple[list[_Part], int]]] = {}
-        """For each request in progress, by its ``id``, the batches that carried it and its position in each."""
-
-    async def _retry(self, request: Request, timeout_s: float, only: str | None) -> tuple[outcomes.Attempt, int, int]:
-        """Run the client's retry loop, and check that the result of a write agrees with all of its attempts."""
-
-        def check(result: object) -> None:
-            if not request.is_write:
-                return
-
-            # The request may have been sent by itself, or coalesced with others into a batch.
-            attempts = list(parts)
-            for batch, position in self._batch_slots[id(request)]:
-                attempts += batch[position : position + 1]  # empty if the batch was never sent
-            self._check_conclusion(result, attempts)
-
-        self._batch_slots[id(request)] = []
-        with _collected_attempts(_CALLS.get()) as parts:
-            try:
-                result = await super()._retry(request, timeout_s, only)
-                last_attempt, _, _ = result
-                check(last_attempt.value)
-            except (NotDone, RequestInvalid) as error:
-                check(error)
-                raise
-            finally:
-                del self._batch_slots[id(request)]
-        return result
-
-    async def _exchange(self, url: str, requests: Sequence[Request], deadline: float) -> Result:
-        """Send requests to a node. If they are coalesced into a batch, record each request's position in it."""
-        if len(requests) == 1:
-            return await super()._exchange(url, requests, deadline)
-        self._journal.coverage["sends coalesced by the client"] += 1
-
-        # The batch carries the requests of several callers, so it must not count as the current caller's attempt.
-        with _collected_attempts(()) as parts:
-            for position, request in enumerate(requests):
-                self._batch_slots[id(request)].append((parts, position))
-            return await super()._exchange(url, requests, deadline)
-
-    async def _send_batch(self, sends: Sequence[commands.Send], request: Request) -> list[SendOutcome]:
-        """Send a batch of messages, and check each message's result against the HTTP attempts that carried it."""
-        with _collected_attempts(_CALLS.get()) as parts:
-            results = await super()._send_batch(sends, request)
-
-        for send, result in _conclusions(sends, results):
-            # ``[1:-1]`` omits a command's sender and proposed id, which leaves these three fields.
-            fields = send.chat_id, send.txn_id, send.text
-            attempts = [part for part in parts if part.commands and part.commands[0][1:-1] == fields]
-
-            if isinstance(result, commands.Posted) and not any(part.outcome == "done" for part in attempts):
-                detail = f"the client reports that {send.txn_id} is posted, but no node has responded so"
-                self._journal.fail("client-conclusion", detail, _events(*attempts[-1:], *parts[-1:]))
-            self._check_conclusion(result.reply if isinstance(result, RequestRejected) else result, attempts)
-        return results
-
-    def _check_conclusion(self, result: object, parts: Sequence[_Part]) -> None:
-        """Check that the client reports no failure if one of the attempts may have had an effect."""
-        effective = [part for part in parts if part.outcome in ("done", "unknown")]
-        if effective and _denies_effect(result, effective[0]):
-            detail = f"the client reports {shortened(repr(result), 60)}, but an attempt may have had an effect"
-            self._journal.fail("client-conclusion", detail, _events(effective[0], parts[-1]))
-
-
-def _denies_effect(result: object, part: _Part) -> bool:
-    """Return whether ``result`` reports a failure without ruling out that the earlier attempt ``part`` took effect.
-
-    The client has a rule of its own for this. It is not reused here, so that a bug in it is detected.
-    """
-    if not isinstance(result, commands.Rejected):
-        return isinstance(result, NotDone | RequestInvalid)
-
-    # A retry gets the stored response only if it has a transaction id and its session is still valid.
-    has_txn_id = all(hasattr(command, "txn_id") for command in part.commands)
-    return result.reason in api_model.SESSION_REASONS or not has_txn_id
-
-
-def _conclusions(
-    sends: Sequence[commands.Send], results: Sequence[SendOutcome]
-) -> list[tuple[commands.Send, SendOutcome]]:
-    """Pair each message of a batch with its result.
-
-    The attempts of identical messages cannot be told apart. A ``NotDone`` result is therefore omitted if an identical
-    message has a different result.
-    """
-    pairs = [*zip(sends, results, strict=True)]
-    answered = [send for send, result in pairs if not isinstance(result, NotDone)]
-    return [(send, result) for send, result in pairs if not (isinstance(result, NotDone) and send in answered)]
-
-
-@contextmanager
-def _collected_attempts(outer: tuple[list[_Part], ...]) -> Iterator[list[_Part]]:
-    """Collect the attempts that the current task makes during the block. The lists in ``outer`` get them too."""
-    parts: list[_Part] = []
-    token = _CALLS.set((*outer, parts))
-    try:
-        yield parts
-    finally:
-        _CALLS.reset(token)

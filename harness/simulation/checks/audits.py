@@ -40,8 +40,11 @@ class Audits:
         self._memberships: dict[tuple[int, int], None] = {}  # user and chat
         self._restores: dict[NodeProcess, int] = {}  # at the last audit
         if rate and log.is_specified:
-            log.on_write.append(self._note_write)
-            cluster.on_start.append(lambda process: process.node.raft.on_applied.append(partial(self._audit, process)))
+            journal.observe(log.on_write, self._note_write)
+            journal.observe(cluster.on_start, self._observe)
+
+    def _observe(self, process: NodeProcess) -> None:
+        self._journal.observe(process.node.raft.on_applied, partial(self._audit, process))
 
     def _note_write(self, write: CommittedWrite) -> None:
         if isinstance(write.reply, SessionOpened):

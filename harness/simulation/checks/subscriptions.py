@@ -10,6 +10,7 @@ read of its state or cannot reach the client, or the client is not reading.
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
@@ -26,7 +27,6 @@ from harness.chat.workloads.subscription import End, Notice, Page, Subscription
 from harness.chat.workloads.users import ChatUsers
 from harness.randomness import substream
 from harness.simulation.checks.committed_log import CommittedLog
-from harness.simulation.checks.dispatcher import events_after
 from harness.simulation.checks.idle import RELEASE_S
 from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster, client_host
 from harness.simulation.cluster.outcome import Event, Journal
@@ -43,6 +43,7 @@ from impl.client.credentials import session_of
 from impl.raft import Core
 from impl.storage.incarnation_file import is_same_directory
 from model_checks.conformance.chat_lockstep import to_spec
+from spec.chat import State as ChatState
 from spec.chat import affected_members, chat_of, id_ahead_ms, user_exists
 from spec.chat import subscriptions as spec
 from spec.chat.account_types import State
@@ -92,6 +93,7 @@ class _Watch:
     polled_at_s: float = 0.0  # a time by which the node had begun the wait of a poll
     is_accepted: bool = False
     notified_index: int = 0  # what the node had applied when the last notice of invitations arrived
+    expired_s: float = math.inf  # since when the node has been able to notice that the session has expired
     keep_alives: int = 0
     old_messages: int = 0  # those that it has received although they were posted before its request
     evidence: deque[Event] = field(default_factory=lambda: deque(maxlen=2))
@@ -103,7 +105,9 @@ class _Watch:
         return session_of(token) in (session.session_id for session in state.sessions)
 
     def events_after(self, state: State, position: int) -> tuple[spec.Event, ...]:
-        return events_after(state, self.user_id, position, self.subscription.only_chat)
+        """Return what the specification delivers. To save time, it is shown only the chats with later messages."""
+        chats = tuple(chat for chat in state.chat.chats if chat.messages and chat.messages[-1].message_id > position)
+        return spec.events_after(ChatState(chats=chats), self.user_id, position, self.subscription.only_chat or None)
 
     @property
     def user_id(self) -> int:
@@ -120,7 +124,7 @@ class _Leaderless:
     The node checks for a leader only every ``IDLE_CHECK_S``, so it can miss a leader that it had only briefly.
     """
 
-    def __init__(self, process: NodeProcess) -> None:
+    def __init__(self, process: NodeProcess, journal: Journal) -> None:
         self._clock = process.clock
         self._limit_s = process.node.raft.limits.leaderless_s
         self._leader_id = 0
@@ -129,9 +133,9 @@ class _Leaderless:
         self._leader_noticed_s = self._clock.now  # its periodic check has certainly found a leader since then
         self._may_end_streams_s = -1.0  # when it last had a reason to end its streams
 
-        process.node.raft.driver.on_step.append(self._step)
+        journal.observe(process.node.raft.driver.on_step, self._step)
         self._alarms = process.node.raft.alarms
-        self._alarms.on_change.append(self._alarms_changed)
+        journal.observe(self._alarms.on_change, self._alarms_changed)
 
     def _alarms_changed(self) -> None:
         if self._alarms.blocking is not None:
@@ -174,13 +178,17 @@ class SubscriptionChecks:
         self._watches: dict[Subscription, _Watch] = {}
         self._applied: dict[NodeProcess, int] = {}
         self._slow_until_s = 0.0  # when the last segment on a slow link will have arrived
-        cluster.network.on_send.append(self._observe_segment)
-        cluster.on_start.append(self._observe_node)
+        self.observe = journal.guarded(self._observe)
+        """The ``Observer`` for every ``Subscription``."""
+        journal.observe(cluster.network.on_send, self._observe_segment)
+        journal.observe(cluster.on_start, self._observe_node)
 
     def _observe_node(self, process: NodeProcess) -> None:
         self._applied[process] = 0
-        self._leaderless[process] = _Leaderless(process)
-        process.node.raft.on_applied.append(lambda entries, _: self._applied.update({process: entries[-1].index}))
+        self._leaderless[process] = _Leaderless(process, self._journal)
+        self._journal.observe(
+            process.node.raft.on_applied, lambda entries, _: self._applied.update({process: entries[-1].index})
+        )
 
     def _observe_segment(self, sock: Socket, _: bytes) -> None:
         extra_s = self._cluster.network.extra_latency_s
@@ -205,7 +213,7 @@ class SubscriptionChecks:
 
     # --- safety ------------------------------------------------------------------------------------------------------
 
-    def observe(self, subscription: Subscription, notice: Notice) -> None:
+    def _observe(self, subscription: Subscription, notice: Notice) -> None:
         """Check something that has happened to a subscription, such as its acceptance, a page or its end."""
         if notice == "requested":
             self._begin(subscription)
@@ -271,7 +279,7 @@ class SubscriptionChecks:
 
         self._watches[subscription] = watch
         self._move_to(watch, watch.first_index)
-        self._cluster.clock.call_later(self._tick_s, self._tick, watch)
+        self._cluster.clock.call_later(self._tick_s, self._journal.guarded(self._tick), watch)
 
     def _move_to(self, watch: _Watch, index: int) -> None:
         """Expect the messages of the state at ``index``. They are computed anew only if a chat has changed."""
@@ -489,7 +497,7 @@ class SubscriptionChecks:
         if watch.subscription not in self._watches or process is None or process.has_ended:
             return
 
-        self._cluster.clock.call_later(self._tick_s, self._tick, watch)
+        self._cluster.clock.call_later(self._tick_s, self._journal.guarded(self._tick), watch)
         if process.server is not None:
             self._sample_node(watch, process)
             self._check_timeliness(watch, process)
@@ -512,6 +520,7 @@ class SubscriptionChecks:
     def _check_timeliness(self, watch: _Watch, process: NodeProcess) -> None:
         """Fail the run if a node has had something to send to a subscriber for too long, without a valid excuse."""
         is_excused = self._is_excused(watch, process)
+        self._check_expiry(watch, process, is_excused=is_excused)
         if is_excused or not watch.polled_at_s:
             watch.polled_at_s = self._cluster.clock.now + self._tick_s
         owed = "" if is_excused else self._pending_delivery(watch, process)
@@ -526,6 +535,20 @@ class SubscriptionChecks:
             watch.owed_since_s = now
         elif now - watch.owed_since_s > PATIENCE_TICKS * self._tick_s + 4 * max_latency_s:
             self._fail(watch, "late-delivery", f"is still waiting for {owed}")
+
+    def _check_expiry(self, watch: _Watch, process: NodeProcess, *, is_excused: bool) -> None:
+        """Check that a stream ends soon after its session has expired, however busy it is."""
+        token = watch.subscription.client.token
+        index = self._applied[process]
+        may_have_noticed = token and not is_excused and index >= watch.first_index
+        if not may_have_noticed or open_session(self._log.states[index], session_of(token)) is not None:
+            watch.expired_s = math.inf
+            return
+
+        now = self._cluster.clock.now
+        watch.expired_s = min(watch.expired_s, now)
+        if now - watch.expired_s > self._cluster.limits.session_recheck_s + 2 * IDLE_CHECK_S:
+            self._fail(watch, "late-delivery", f"is served {now - watch.expired_s:.1f} s after its session has expired")
 
     def _is_excused(self, watch: _Watch, process: NodeProcess) -> bool:
         """Return whether the network, the client or the node's other work may delay a correct delivery now."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from contextlib import suppress
 from datetime import UTC, datetime
-from functools import partial
 from io import BytesIO
 from pathlib import Path
 from typing import NamedTuple
@@ -23,9 +22,8 @@ from harness.run.checker_process import check_history
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.params import RunParams
 from harness.run.recorder import Recorder
-from harness.simulation.checks.attempts import CheckedClient
+from harness.simulation.checks.client_conclusions import checked_client_class
 from harness.simulation.checks.committed_log import CommittedLog
-from harness.simulation.checks.dispatcher import check_dispatchers
 from harness.simulation.checks.subscriptions import SubscriptionChecks
 from harness.simulation.cluster.claims import first_claim, recover_administrator, request_claim
 from harness.simulation.cluster.http_transport import new_transport
@@ -96,7 +94,7 @@ class Clients:
             tls=cluster.tls,
             credentials=credentials,
             seed=plan.seed,
-            new_client=partial(CheckedClient, self._journal),
+            new_client=checked_client_class(self._journal),
             transports=[
                 new_transport(plan, self._journal, cluster.tls, Process(clock, client_host(lane)))
                 for lane in range(plan.clients)
@@ -177,7 +175,6 @@ class ChatClients(Clients):
         super().__init__(plan, cluster, journal)
         self._log = log
         self.subscriptions = SubscriptionChecks(cluster, log, journal, is_calm=plan.mode == "calm")
-        check_dispatchers(cluster, log, journal)
         self.users = ChatUsers(self._params, self.recorder)
         self.service = self._new_service(self.users.credentials)
 

@@ -5,9 +5,8 @@ runs therefore use a small HTTP/1.1 client that raises the same exceptions; the 
 
 Some batches travel on a WebSocket instead, one message per frame, so that the checks of HTTP attempts cover that too.
 
-A request's extensions can make the small client unusual: ``target`` and ``version`` replace parts of the request line,
-``half_closes`` ends the sending half after the request, ``on_body`` sees each piece of a response that may break off,
-and ``send_on_socket`` is a function that sends a batch in its own way.
+A request's extensions can make the small client unusual: ``half_closes`` ends the sending half after the request, and
+``on_body`` sees each piece of a response that may break off.
 """
 
 from __future__ import annotations
@@ -72,8 +71,6 @@ def new_transport(
 
 def uses_socket(request: httpx2.Request) -> bool:
     """Return whether a request is a batch that is sent on a WebSocket."""
-    if "send_on_socket" in request.extensions:
-        return True
     is_batch = request.method == "POST" and request.url.path == "/v1/messages"
     if not is_batch or "is_invalid" in request.extensions:
         return False
@@ -94,7 +91,6 @@ class ObservedTransport(httpx2.AsyncBaseTransport):
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         """Send a request, through ``INTERCEPTOR`` if it is an API operation, and count a success as route coverage."""
         send = self._send_on_socket if uses_socket(request) else self._inner.handle_async_request
-        send = request.extensions.get("send_on_socket", send)
         intercept = INTERCEPTOR.get()
         operation, path_parameters = find_operation(request.method, request.url.path)
 
@@ -174,8 +170,7 @@ class _Connection(httpx2.AsyncByteStream):
         """Send a request, and return the response as soon as its headers have arrived."""
         self._read_timeout_s = timeouts.get("read")
         self._extensions = request.extensions
-        target = request.extensions.get("target", request.url.raw_path)
-        lines = [b"%b %b HTTP/%b" % (request.method.encode(), target, request.extensions.get("version", b"1.1"))]
+        lines = [b"%b %b HTTP/1.1" % (request.method.encode(), request.url.raw_path)]
         lines += map(b": ".join, request.headers.raw)
         lines += [b"", request.content]
 

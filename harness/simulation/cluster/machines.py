@@ -272,6 +272,7 @@ class Machine:
             proc_dir=os.devnull,
             password_cost=CHEAPEST_PASSWORD_COST,
             signals=process.signals.receiver,
+            wrap_service=lambda node: self.cluster.wrap_service(process, node),
             limits=limits,
         )
         return environment
@@ -407,6 +408,8 @@ class SimulatedCluster:
         """Called when a process ends without being killed, with the error that stopped it, if any."""
         self.explanations: list[Callable[[NodeProcess, str, MutableMapping[str, Any]], bool]] = []
         """Each returns whether an injected fault accounts for a logged error, given its message and fields."""
+        self.wrap_service: Callable[[NodeProcess, ChatNode], object] = lambda _, node: node
+        """Returns the chat service that the HTTP API of a new process calls."""
         self.kills_companion: Callable[[NodeProcess], bool] = lambda _: False
         """Decides whether a separate state-machine process dies before it responds to a request that changes it."""
 

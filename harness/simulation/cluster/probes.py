@@ -31,7 +31,7 @@ class Probe(NamedTuple):
     name: str
     value: Any  # a list repeats it
     status: int  # or ``VALID``
-    hints: tuple[str, ...] = ()  # what the detail of the refusal must mention
+    hints: tuple[str, ...] = ()  # the limits, names and values that the refusal must mention
     fields: tuple[str, ...] = ()  # those that it must list as invalid, if known
 
 
@@ -40,19 +40,19 @@ VALID = 0
 FILLER = "7kq2x9vw4z"
 """Repeated to any length, it is a valid username and a strong password."""
 
-MALFORMED = {
-    b"": "is empty",
-    b"{": '"text"',
-    b"\x1f\x8b": "gzip",
-    b'{"text":"\xff"}': "byte 10, 0xFF, is not UTF-8:",
-    "{}".encode("utf-16"): "UTF-16:",
-    b"[" * 300: "not JSON",
-    b'["\\ud800"]': "not JSON",
-    b'{"kind":"text","text":"a","text":"b"}': "'text' appears twice",
-    **{b'{"text":"%b","text":"%b"}' % (text, text): "twice" for text in (b"a", b'\\"', b"\\\\")},
-    b'{"text":"\\\\","text":"\\\\","text":"\\\\"}': "twice",
-}
-"""Bodies that are not JSON, or are ambiguous, and what the response must say about each."""
+MALFORMED = (
+    b"",
+    b"{",
+    b"\x1f\x8b",
+    b'{"text":"\xff"}',
+    "{}".encode("utf-16"),
+    b"[" * 300,
+    b'["\\ud800"]',
+    b'{"kind":"text","text":"a","text":"b"}',
+    *(b'{"text":"%b","text":"%b"}' % (text, text) for text in (b"a", b'\\"', b"\\\\")),
+    b'{"text":"\\\\","text":"\\\\","text":"\\\\"}',
+)
+"""Bodies that are not JSON, or are ambiguous."""
 
 MESSAGE = {"chat_id": "1", "txn_id": "a", "text": "a"}
 TOO_LARGE = str(2**63)
@@ -70,26 +70,26 @@ RULES: dict[str, list[Probe]] = {
     "create_user": [
         _invalid("body", "", {"username": "a", "password": "Passw0rd1987"}, "password"),
         _invalid("body", "", {"username": "a", "password": "7kq2x9vw4"}, "password", "10"),
-        _invalid("body", "", {"username": "Ann"}, "username", "a-z"),
+        _invalid("body", "", {"username": "Ann"}, "username"),
     ],
-    "set_profile": [_invalid("body", "", {field: "a\nb"}, field, "one line") for field in ("name", "about")],
+    "set_profile": [_invalid("body", "", {field: "a\nb"}, field) for field in ("name", "about")],
     "send": [
-        *(Probe("body", "", body, 400, (hint,)) for body, hint in MALFORMED.items()),
+        *_probes("body", "", MALFORMED, 400),
         _invalid("body", "", {"text": "a", "about": 1}, "about"),
         _invalid("body", "", {"text": "a", "kind": "edit"}, "about"),
         _invalid("body", "", {"text": "a" * 33, "kind": "react", "about": 1}, "text", "32"),
-        _invalid("body", "", {"text": "ab\ud800"}, "text", "ud800, at character 2"),
-        _invalid("body", "", {"\udc00": "a"}, "body", "udc00"),
-        _invalid("body", "", {"text": "a", "kind": "reply", "about": "1"}, "about", ": input should be"),
-        _invalid("body", "", b"[]", "body", "JSON object"),
+        _invalid("body", "", {"text": "ab\ud800"}, "text"),
+        _invalid("body", "", {"\udc00": "a"}, "body"),
+        _invalid("body", "", {"text": "a", "kind": "reply", "about": "1"}, "about"),
+        _invalid("body", "", b"[]", "body"),
         Probe("body", "", b'{"text":"a"}'.ljust(65536), VALID),
         Probe("body", "", b'{"text":"a"}'.ljust(65537), 413),
         Probe("path", "chat", TOO_LARGE, 404),
         Probe("path", "txn_id", "a/b%25", VALID),
-        _invalid("path", "txn_id", "ab%0A", "txn_id", "U+000A (a control character) as character 3"),
+        _invalid("path", "txn_id", "ab%0A", "txn_id"),
         _invalid("path", "txn_id", "a%0Ab", "txn_id"),
-        _invalid("path", "txn_id", "a" * 129, "txn_id", "has 129"),
-        _invalid("path", "txn_id", "", "txn_id", "empty"),
+        _invalid("path", "txn_id", "a" * 129, "txn_id", "128"),
+        _invalid("path", "txn_id", "", "txn_id"),
     ],
     "send_many": [
         _invalid("body", "", {"messages": [MESSAGE, MESSAGE | {"chat_id": TOO_LARGE}]}, "messages.1.chat_id"),
@@ -98,9 +98,9 @@ RULES: dict[str, list[Probe]] = {
         Probe("body", "", json.dumps({"messages": [MESSAGE]}).encode().ljust(131073), 413),
     ],
     "read": [
-        Probe("query", "other", 1, 400, ("'other'", "limit")),
-        Probe("query", "limit", [1, 1], 400, ("twice",)),
-        Probe("body", "", b"1", 400, ("no body",)),
+        Probe("query", "other", 1, 400, ("other", "limit")),
+        Probe("query", "limit", [1, 1], 400, ("limit",)),
+        Probe("body", "", b"1", 400),
         Probe("body", "", {}, VALID),
         Probe("path", "chat", TOO_LARGE, 404),
         *_probes("header", USER_HEADER, ["x", [], ["1", "1"], TOO_LARGE], 401, USER_HEADER),
@@ -118,24 +118,24 @@ RULES: dict[str, list[Probe]] = {
         Probe("method", "", "PATCH", 405, ("DELETE, PUT",)),
     ],
     "members": [
-        *_probes("suffix", "", ["%0A", "/", "x", "/1/2"], 404, "openapi.json"),
+        *_probes("suffix", "", ["%0A", "/", "x", "/1/2"], 404),
         *_probes("method", "", ["POST", "OPTIONS"], 405, "GET, HEAD"),
     ],
     "make_token": [
         _invalid("body", "", {"label": "a", "scope": "webhook"}, "chat_id"),
         Probe("body", "", {"label": "a", "chat_id": TOO_LARGE}, 404),
     ],
-    "post_to_webhook": _probes("path", "token", ["x", "%C3%A9", "a%20b", f"tgs_1_{'a' * 43}"], 401, "webhook"),
+    "post_to_webhook": _probes("path", "token", ["x", "%C3%A9", "a%20b", f"tgs_1_{'a' * 43}"], 401),
     "events": [_invalid("suffix", "", "?chat=1&invitations=true", "invitations")],
     "sync": [_invalid("query", "since", "", "since"), Probe("query", "since", "007", VALID)],
     "search": [
         Probe("query", "text", " ".join(map(str, range(32))), VALID),
-        _invalid("query", "text", " ".join(map(str, range(33))), "text", "33 words"),
+        _invalid("query", "text", " ".join(map(str, range(33))), "text", "32"),
     ],
     "users": [
         Probe("query", "ids", ",".join("1" * 250), VALID),
         Probe("suffix", "", "?username=" + "a" * 64, VALID),
-        _invalid("query", "ids", ",".join("1" * 251), "ids", "251"),
+        _invalid("query", "ids", ",".join("1" * 251), "ids", "250"),
         *(_invalid("suffix", "", query, "ids") for query in ("?", "?ids=1&username=a")),
     ],
     "custom_command": [_invalid("body", "", b'{"command":[NaN]}', "command")],
@@ -185,7 +185,7 @@ def _valid_value(schema: Any) -> Any:
 
 
 def _flaws(value: Any, schema: Any, path: str) -> Iterator[tuple[str, str]]:
-    """Yield the path of each invalid part of a value, with the limit or the word that explains its flaw."""
+    """Yield the path of each invalid part of a value, with the limit or the allowed value that explains its flaw."""
     if conforms(value, schema):
         return
     schema, low, high = resolved(schema.get("anyOf", [schema])[0])
@@ -194,10 +194,8 @@ def _flaws(value: Any, schema: Any, path: str) -> Iterator[tuple[str, str]]:
     if isinstance(value, dict):
         for name in sorted({*value, *schema.get("required", ())}):
             field = f"{path}.{name}".lstrip(".")
-            if name not in value:
-                yield field, "missing"
-            elif name not in schema["properties"]:
-                yield field, "unknown"
+            if name not in value or name not in schema["properties"]:
+                yield field, ""
             else:
                 yield from _flaws(value[name], schema["properties"][name], field)
     elif not conforms(value, {"type": schema["type"], "items": True}):

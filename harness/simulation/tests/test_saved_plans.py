@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from harness.campaign.simulated.replay import load_plan
-from harness.simulation.checks import attempts, liveness
+from harness.simulation.checks import client_conclusions, liveness
 from harness.simulation.checks.subscriptions import SubscriptionChecks
 from harness.simulation.cluster import nemesis, probes
 from harness.simulation.cluster.run import run_plan
@@ -39,7 +39,7 @@ BUGS = {
         "calm-request-failed",
     ),
     "checker_confused_two_copies_of_a_message": (
-        attempts._conclusions,
+        client_conclusions._conclusions,
         "send in answered",
         "False",
         "client-conclusion",

@@ -47,7 +47,7 @@ def _one_node(seed: int, workload: str) -> Plan:
 def draw_requests(seed: int, turn: int) -> Plan:
     """Return a plan with valid and invalid requests of every form. Nothing else can make them fail."""
     random = substream(seed, "requests")
-    options = {"allowed_origins": ["http://allowed.test"], "user_writes_per_s": random.choice((2020, 2040))}
+    options = {"user_writes_per_s": random.choice((2020, 2040))}
     return replace(
         _one_node(seed, "routes"),
         options=SLOW_TICKS | options,
@@ -67,7 +67,7 @@ def draw_quotas(seed: int, _turn: int) -> Plan:
         "max_cost_in_flight": random.choice((6, 9)),
         "max_entry_cost": 3,
         "request_timeout_s": random.choice((1.5, 2.0)),
-        "address_streams_max": random.randint(1, 3),
+        "address_streams_max": random.randint(2, 3),
         "step_units": 4,
         "session_recheck_s": 1.5,
         "catch_up_rows": 2,
@@ -78,7 +78,7 @@ def draw_quotas(seed: int, _turn: int) -> Plan:
 
 
 def draw_tour(seed: int, turn: int) -> Plan:
-    """Return a plan behind a proxy, in which logins are guessed while the client library tours the API under faults."""
+    """Return a plan behind a proxy, in which accounts change while the client library tours the API under faults."""
     random = substream(seed, "tour")
     faults = [draw_fault(random, kind, random.uniform(0, 0.3), 1) for kind in TOUR_FAULTS]
     limits = SLOW_RETRIES | {"token_cache_size": random.choice((2, 4))}

@@ -88,6 +88,7 @@ class Authenticator:
         if len(self._cache) > self._limits.token_cache_size:
             oldest = next(iter(self._cache))
             del self._cache[oldest]
+        assert len(self._cache) <= self._limits.token_cache_size, "the token cache is bounded"
         return caller
 
     async def authenticate_webhook(self, token: str) -> Caller:

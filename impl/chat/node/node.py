@@ -60,7 +60,7 @@ from impl.chat.node.stamps import Stamper
 from impl.chat.node.version_gate import VersionGate
 from impl.chat.rules.dispatch import is_short
 from impl.chat.search_index import SearchQuery
-from impl.chat.service import Outcome, execute_each
+from impl.chat.service import ChatService, Outcome, execute_each
 from impl.chat.state_machine import ChatStateMachine, StateMachineStatistics
 from impl.chat.store.database import is_corruption
 from impl.chat.subscriptions.dispatcher import Dispatcher, SubscriptionStatistics
@@ -115,6 +115,8 @@ class ChatNode:
         machine.free_bytes = environment.free_bytes
         machine.checks_invariants = config.check_invariants
         self.config = config
+        self.service: ChatService = environment.wrap_service(self)
+        """What the HTTP API and the subscribers call: this node, unless its environment puts a proxy in between."""
         self.subscriptions = Dispatcher(machine, self._query_for_subscriber, limits)
         self.certificate_days: Callable[[], int | None] = lambda: None
         """Returns the days until this node's first certificate expires; None without TLS."""
@@ -174,6 +176,7 @@ class ChatNode:
 
         raft.requests.register(self._batches)
         raft.alarms.on_change.append(self._on_alarms_changed)
+        raft.invariant_checks.append(self.subscriptions.check_invariants)
         raft.on_broadcast[PRESENCE_KIND] = self.subscriptions.presence.receive_report
         self.subscriptions.presence.broadcast = partial(raft.requests.broadcast, PRESENCE_KIND)
 
@@ -357,7 +360,7 @@ class ChatNode:
         self, query: CatchUp | ListMembers, session_id: int, is_linearizable: bool
     ) -> Reply:
         """Run a subscriber's query in its login session (0 for none), and return the reply."""
-        reply = await self.execute(
+        reply = await self.service.execute(
             QueryInSession(session_id, query) if session_id else query,
             timeout_s=self.raft.limits.request_timeout_s,
             consistency="linearizable" if is_linearizable else "stale",

@@ -254,6 +254,7 @@ class Dispatcher:
                 break
             change = self._pending.popleft()
             self._pending_messages -= len(change.events)
+            assert self._pending_messages >= 0, "a pending message was counted when it was queued"
             if 0 < change.index <= self._dispatched_index:  # a change queued by ``resync`` has the index 0
                 continue  # the entry was applied again after a rollback
 
@@ -427,6 +428,27 @@ class Dispatcher:
     def followers_of(self, chat_id: int) -> Iterable[Subscriber]:
         """Return the subscribers that follow a chat."""
         return [subscriber for subscriber in self._by_chat.get(chat_id, ()) if chat_id in subscriber.chats]
+
+    def check_invariants(self) -> None:
+        assert self._machine.changes.is_enabled == bool(self._subscribers), "changes are recorded for subscribers only"
+        assert self._pending_messages == sum(len(change.events) for change in self._pending), "pending are counted"
+        assert self._pending_messages <= MAX_PENDING_MESSAGES, "undispatched messages are bounded"
+        assert len(self._recent) * EVENT_BYTES <= self._recent_bytes, "every recent message is counted"
+        assert self._recent_bytes <= self.limits.recent_bytes, "recent messages are bounded"
+
+        assert all(self._by_user.values()), "only subscribed users are indexed"
+        assert sum(map(len, self._by_user.values())) == len(self._subscribers), "only open subscribers are indexed"
+        for subscriber in self._subscribers:
+            subscriber.check_invariants()
+            assert subscriber.end_reason or not self.close_reason, "a closed dispatcher serves nobody"
+            assert subscriber in self._by_user.get(subscriber.user_id, ()), "a subscriber is indexed by its user"
+            for chat_id in subscriber.chats:
+                assert subscriber in self._by_chat.get(chat_id, ()), "a subscriber is indexed by each of its chats"
+
+        assert all(self._by_chat.values()), "only followed chats are indexed"
+        if not self._unfollowed:
+            followed = sum(len(subscriber.chats) for subscriber in self._subscribers)
+            assert sum(map(len, self._by_chat.values())) == followed, "every outdated entry is due for removal"
 
     def statistics(self) -> SubscriptionStatistics:
         return SubscriptionStatistics(len(self._subscribers), self._delivered, self._fallen_behind)

@@ -234,6 +234,14 @@ class Subscriber:
         """Whether nothing has been written to the client for ``stream_keep_alive_s``, so that a keep-alive is due."""
         return current_time() - self.last_write_at >= self._limits.stream_keep_alive_s
 
+    def check_invariants(self) -> None:
+        assert self.is_live or not self._queue, "only a live subscriber has a queue"
+        assert len(self._queue) <= self._limits.queue_events, "a subscriber whose queue overflows falls behind"
+        if self._queue:
+            assert self.position < self._queue[0].message_id, "queued messages are unread"
+        if self.only_chat and self.is_live:
+            assert self.chats == {self.only_chat}, "a live subscriber of one chat follows exactly that chat"
+
     # --- called by the dispatcher ------------------------------------------------------------------------------------
 
     def put(self, events: Sequence[SharedMessage]) -> bool:

@@ -76,6 +76,7 @@ async def test_pages_of_the_origins_in_the_configuration_may_write():
     config = NodeConfig(cluster="tea", node_id=1, data_dir=Path("data"), **addresses, allowed_origins=(ours,))
     node = FakeService()
     node.config, node.statistics = config, None
+    node.service = node
     app = node_process.make_application(
         node, Authenticator(node, request_timeout_s=1.0), SimpleNamespace(statistics=None), HttpCounters()
     )

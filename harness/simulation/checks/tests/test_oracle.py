@@ -10,7 +10,8 @@ import pytest
 import trio
 
 from harness.chat.replay.differences import contrast, shortened
-from harness.simulation.checks.attempts import AttemptChecker, CheckedClient
+from harness.simulation.checks.attempts import AttemptChecker
+from harness.simulation.checks.client_conclusions import checked_client_class
 from harness.simulation.checks.committed_log import CommittedLog
 from harness.simulation.cluster.http_transport import new_transport
 from harness.simulation.cluster.machines import SimulatedCluster
@@ -110,7 +111,7 @@ def run(tmp_path, *replacements, voters=1, script=script, seed=0):
                 await trio.sleep(2)
                 urls = [cluster.machines[cluster.leader_id()].url]
                 transport = new_transport(plan, journal)
-                async with CheckedClient(journal, urls, transport=transport, rng=Random(0)) as client:
+                async with checked_client_class(journal)(urls, transport=transport, rng=Random(0)) as client:
                     try:
                         await script(client, open_http(5, transport), cluster)
                     except ERRORS:

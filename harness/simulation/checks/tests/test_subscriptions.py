@@ -5,7 +5,6 @@ import pytest
 import trio
 
 from harness.chat.workloads.subscribers import Behavior
-from harness.simulation.cluster import clients
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from impl.api import schemas
@@ -22,12 +21,6 @@ pytestmark = pytest.mark.long
 
 STREAM = Behavior(transport="events", connection_s=8.0)
 PRESENCE = Behavior(transport="events", connection_s=8.0, presence=True)
-
-
-@pytest.fixture(autouse=True)
-def without_the_check_of_the_dispatcher(monkeypatch):
-    """It would find several of these bugs before a client sees them."""
-    monkeypatch.setattr(clients, "check_dispatchers", nothing)
 
 
 def outcome_with(behaviors, replacements=(), **fields):

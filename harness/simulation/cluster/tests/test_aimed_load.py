@@ -33,7 +33,7 @@ def _keep_pages(original, machine, *arguments):
 @pytest.mark.parametrize(
     ("patch", "audit_rate", "expected"),
     [
-        (wrap(Dispatcher, "resync", lambda *_: None), 0.0, "dispatcher"),
+        (wrap(Dispatcher, "resync", lambda *_: None), 0.0, "-delivery"),
         (wrap(ChatStateMachine, "install", _keep_pages), 1.0, "answers ReadMessages"),
     ],
     ids=["subscribers are not told", "cached pages are wrong"],

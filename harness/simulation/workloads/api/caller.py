@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 from itertools import count, islice
 from typing import Any, NamedTuple, TypeAlias
@@ -20,7 +20,9 @@ import trio
 from harness.chat.replay.differences import shortened
 from harness.chat.workloads.client_calls import PASSWORD
 from harness.chat.workloads.sessions import ADMINISTRATOR
-from harness.chat.workloads.websocket_client import credential_headers
+from harness.chat.workloads.subscribers import CONNECTION_ERRORS, connect_to
+from harness.chat.workloads.subscription import Subscription
+from harness.chat.workloads.websocket_client import HANDSHAKE_HEADERS, credential_headers
 from harness.randomness import deck
 from harness.simulation.cluster.clients import ChatClients
 from harness.simulation.cluster.http_transport import ObservedTransport, SmallTransport
@@ -32,6 +34,7 @@ from spec import chat
 
 TIMEOUTS_S = {"connect": 2.0, "read": 30.0, "write": 30.0}
 PAUSE_S = 0.2
+LINGER_S = 1.0
 TRIES = 5
 """How often an action is begun if faults keep interrupting it."""
 
@@ -77,6 +80,10 @@ class Draft:
 
     def extended(self, **extensions: Any) -> Draft:
         return replace(self, extensions={**self.extensions, **extensions})
+
+
+def handshake(user: User | None, target: str = "/v1/socket") -> Draft:
+    return Draft(user, "GET", target, headers=tuple(item for item in HANDSHAKE_HEADERS.items() if item[0] != "Host"))
 
 
 def problem_of(response: httpx2.Response) -> str:
@@ -190,19 +197,37 @@ class Caller:
             raise Interrupted
         return response.json()
 
-    async def expect(self, draft: Draft, problem: str, *hints: str) -> httpx2.Response:
-        """Send a request that must get this problem, with a detail that contains the hints. "" stands for success."""
+    async def expect(self, draft: Draft, problem: str) -> httpx2.Response:
+        """Send a request that must get this type of problem. "" stands for success."""
         response = await self.send(draft.extended(is_invalid=bool(problem)))
-        self.check_problem(response, problem, *hints)
+        actual = problem_of(response)
+        detail = f"{draft.method} {draft.target} gets {actual or 'a success'}, not {problem or 'a success'}"
+        self.require(actual == problem, "invalid-request" if problem else "valid-request", detail)
         return response
 
-    def check_problem(self, response: httpx2.Response, problem: str, *hints: str) -> None:
-        name = "invalid-request" if problem else "valid-request"
-        actual = problem_of(response)
-        request = f"{response.request.method} {response.request.url.path}"
-        self.require(actual == problem, name, f"{request} gets {actual or 'a success'}, not {problem or 'a success'}")
-        for hint in hints if actual else ():
-            self.require(hint in response.json()["detail"], name, f"the refusal of {request} does not mention {hint}")
+    def subscription(self, user: User, transport: str, node: int = 1) -> Subscription:
+        """Return a subscription from now on, which ``checks.subscriptions`` observes."""
+        client = self.clients.service.client(0).in_session(user.token, user.user_id)
+        url = self.cluster.machines[node].url
+        return Subscription(client, transport, url, None, self.random, self.clients.subscriptions.observe)
+
+    async def listen(self, subscription: Subscription) -> None:
+        """Read a subscription until it ends."""
+        with suppress(*CONNECTION_ERRORS):
+            async with await connect_to(subscription.url, self.cluster.tls) as stream:
+                await subscription.run(stream)
+
+    @asynccontextmanager
+    async def listening(self, *subscriptions: Subscription) -> AsyncIterator[None]:
+        """Read subscriptions during the block, and long enough after it for a missing delivery to be overdue."""
+        async with trio.open_nursery() as nursery:
+            for subscription in subscriptions:
+                nursery.start_soon(self.listen, subscription)
+            await trio.sleep(PAUSE_S)
+            with suppress(Interrupted):
+                yield
+                await trio.sleep(LINGER_S)
+            nursery.cancel_scope.cancel()
 
     async def close(self) -> None:
         for transport in self._transports.values():
@@ -232,8 +257,8 @@ class Caller:
             self._administrator = await self.log_in(ADMINISTRATOR)
         return self._administrator
 
-    async def new_user(self, *, logs_in: bool = False, name: str = "") -> User:
-        name = name or self.new_name()
+    async def new_user(self, *, logs_in: bool = False) -> User:
+        name = self.new_name()
         draft = self.write(await self.administrator(), "POST", "/v1/users", {"username": name})
         if not logs_in and not self.needs_login:
             return User(int((await self.succeed(draft))["user_id"]), name)

@@ -4,18 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from harness.simulation.workloads.api import (
-    description,
-    frames,
-    logins,
-    markdown,
-    presence,
-    pressure,
-    routes,
-    streams,
-    variants,
-    webhooks,
-)
+from harness.simulation.workloads.api import presence, pressure, routes, streams
 from harness.simulation.workloads.api.caller import Action, event_of, run_actions
 from harness.simulation.workloads.workload import WorkloadKinds
 
@@ -23,25 +12,13 @@ ACTIONS: dict[str, tuple[Action, ...]] = {
     "routes": (
         routes.read_lists,
         routes.read_long_chat,
-        routes.vary_frequent_requests,
+        routes.send_messages,
         routes.change_chat,
         routes.send_untidy_texts,
-        variants.call_from_browsers,
-        frames.shake_hands,
-        frames.send_frames,
-        markdown.parse_markdown,
-        webhooks.post_to_webhooks,
-        description.read_description,
+        routes.open_streams,
+        routes.call_without_login,
     ),
-    "logins": (
-        routes.use_tokens,
-        routes.manage_accounts,
-        logins.guess_at_account,
-        logins.guess_in_session,
-        logins.guess_from_address,
-        logins.choose_passwords,
-        logins.return_after_hours,
-    ),
+    "logins": (routes.use_tokens, routes.manage_accounts, pressure.return_after_hours),
     "quotas": (
         pressure.read_too_much,
         pressure.write_too_much,
@@ -54,7 +31,7 @@ ACTIONS: dict[str, tuple[Action, ...]] = {
         streams.outlive_token,
     ),
 }
-"""A step of these workloads is one action, so each needs as many steps as it has actions."""
+"""A step of these workloads is one action, so each needs as many steps as it has actions. More repeat them."""
 
 API_WORKLOADS: WorkloadKinds = {
     **{name: partial(run_actions, name, actions) for name, actions in ACTIONS.items()},

@@ -6,7 +6,7 @@ Random faults seldom do all that in the seconds before the follower ends its str
 from __future__ import annotations
 
 import math
-from contextlib import AsyncExitStack, suppress
+from contextlib import suppress
 from dataclasses import replace
 
 import trio
@@ -18,7 +18,7 @@ from harness.simulation.runtime.scheduler import wait_out
 from harness.simulation.workloads.api.caller import PAUSE_S, Caller, Draft, Interrupted, User
 from impl.client.credentials import session_of
 
-CUTOFF_S = 2.0
+CUTOFF_S = 3.0
 """About the time that it takes without other faults."""
 
 
@@ -39,11 +39,7 @@ async def cut_off_follower(caller: Caller, owner: User, user: User, chat_id: int
         Draft(await caller.administrator(), "HEAD", "/v1/cluster/snapshot?fresh=true"),
     )
 
-    async with AsyncExitStack() as streams:
-        for reader in (owner, program):
-            response = await caller.open(Draft(reader, "GET", "/v1/events", node=follower))
-            streams.push_async_callback(response.aclose)
-
+    async with caller.listening(*(caller.subscription(reader, "events", follower) for reader in (owner, program))):
         async with trio.open_nursery() as cut:
             cut.start_soon(_sever, caller, follower)
             for draft in missed:
@@ -54,7 +50,7 @@ async def cut_off_follower(caller: Caller, owner: User, user: User, chat_id: int
 
         index = caller.workload.log.last_index
         await wait_out(lambda: any(node.raft.machine.applied_index < index for node in cluster.nodes.values()), 1.5)
-        await trio.sleep(PAUSE_S)  # the subscribers read what they have missed
+        await caller.attempt(replace(caller.message(owner, chat_id), node=leader))  # it must follow what they missed
 
 
 async def _sever(caller: Caller, node: int) -> None:

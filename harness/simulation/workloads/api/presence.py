@@ -12,7 +12,6 @@ from typing import Any
 
 import trio
 
-from harness.chat.workloads.subscribers import CONNECTION_ERRORS, connect_to
 from harness.chat.workloads.subscription import Subscription
 from harness.randomness import deck
 from harness.simulation.faults.service_errors import Effect, disturbing
@@ -51,10 +50,7 @@ class _Room:
 
     async def stay(self, user: User, node: int, transport: str, duration_s: float) -> None:
         """Keep a stream open. One that stays for ever watches the others."""
-        caller = self._caller
-        client = caller.clients.service.client(0).in_session(user.token, user.user_id)
-        url = caller.cluster.machines[node].url
-        subscription = Subscription(client, transport, url, None, caller.random, caller.clients.subscriptions.observe)
+        subscription = self._caller.subscription(user, transport, node)
         if duration_s == math.inf:
             subscription.wants_presence = True
             self._watchers[node] = subscription
@@ -62,9 +58,7 @@ class _Room:
         now_s = trio.current_time()
         self._periods.append(_Period("here", user.user_id, now_s, now_s + duration_s + GRACE_S))
         with trio.move_on_after(duration_s):
-            with suppress(*CONNECTION_ERRORS):
-                async with await connect_to(url, caller.cluster.tls) as stream:
-                    await subscription.run(stream)
+            await self._caller.listen(subscription)
             self._scope.cancel()
 
     async def type(self, user: User, node: int, sends_after_s: float) -> None:

@@ -1,6 +1,6 @@
 """Drives clients over their quotas, and makes requests fail at each of their steps.
 
-``checks.quotas`` and ``checks.http_layer`` judge the delays and refusals.
+``checks.http_layer`` judges the refusals.
 """
 
 from __future__ import annotations
@@ -14,15 +14,15 @@ from typing import Any
 import trio
 
 from harness.randomness import deck
-from harness.simulation.checks.http_layer import MAX_WAITING_HASHES
 from harness.simulation.faults.service_errors import Effect, disturbing
-from harness.simulation.workloads.api.caller import PAUSE_S, Caller, Draft, Interrupted, User
-from harness.simulation.workloads.api.variants import handshake
+from harness.simulation.workloads.api.caller import PAUSE_S, Caller, Draft, Interrupted, User, handshake
+from impl.api.auth.passwords import MAX_WAITING
+from impl.api.endpoints.exports import PAGE_RETRIES
+from impl.chat.commands import UseSession
 from impl.client.credentials import session_of
+from impl.http.limits import BODY_DRAIN_MAX_BYTES, BODY_TIMEOUT_S, RETRY_AFTER_S
 
-EXPORT_RETRIES = 3
-BODY_TIMEOUT_S = 10.0
-MIB = 1024 * 1024
+HOUR_MS = 3_600_000
 
 
 def _disturbing_user(caller: Caller, user: User, effects: Iterable[Effect]) -> AbstractContextManager[None]:
@@ -131,7 +131,7 @@ async def write_too_much(caller: Caller) -> None:
 
 async def log_in_at_once(caller: Caller) -> None:
     """Send more logins than may wait for the thread that verifies passwords."""
-    served = 1 + MAX_WAITING_HASHES
+    served = 1 + MAX_WAITING
     names = [caller.new_name() for _ in range(served + 2)]
     together_s = trio.current_time() + PAUSE_S
 
@@ -147,7 +147,7 @@ async def log_in_at_once(caller: Caller) -> None:
     is_alone = plan.auth == "header" and len(plan.workloads) == 1 and not plan.visits
     is_quick = max(*plan.latency_s, plan.disk_latency_s) <= 0.001 and plan.voters == 1
     if caller.is_undisturbed and is_alone and is_quick and "max_open_requests" not in plan.limits:
-        detail = f"node 1 serves {statuses.count(401)} of {len(names)} logins, of which {MAX_WAITING_HASHES} may wait"
+        detail = f"node 1 serves {statuses.count(401)} of {len(names)} logins, of which {MAX_WAITING} may wait"
         caller.require(statuses.count(401) == served, "http-refusal", detail)
 
 
@@ -213,9 +213,11 @@ async def overtake_subscribers(caller: Caller) -> None:
         caller.write(owner, "PUT", f"/v1/users/{user.user_id}/chat"),
         caller.write(owner, "DELETE", f"/v1/chats/{chat_id}/members/{user.user_id}"),
     ):
-        streams = [Draft(user, "GET", "/v1/events"), handshake(user)]
-        with _disturbing_user(caller, user, [0.3] * len(streams)):
-            await _volley(caller, [*(replace(draft, address=caller.new_address()) for draft in streams), change], 0.05)
+        with _disturbing_user(caller, user, [2 * PAUSE_S] * 2):
+            async with caller.listening(caller.subscription(user, "events"), caller.subscription(user, "socket")):
+                await caller.attempt(change)
+                await trio.sleep(2 * PAUSE_S)
+                await caller.attempt(caller.message(owner, chat_id))
 
 
 async def interrupt_exports(caller: Caller) -> None:
@@ -223,8 +225,8 @@ async def interrupt_exports(caller: Caller) -> None:
     user = await caller.new_user()
     export = Draft(user, "GET", f"/v1/chats/{await caller.new_chat(user)}/export")
     cases: tuple[tuple[list[Effect], str], ...] = (
-        (["refuse"] * EXPORT_RETRIES, "end"),
-        (["refuse"] * (EXPORT_RETRIES + 1), "error"),
+        (["refuse"] * PAGE_RETRIES, "end"),
+        (["refuse"] * (PAGE_RETRIES + 1), "error"),
         (["raise"], "chat"),
     )
     for effects, last_record in cases:
@@ -241,7 +243,7 @@ async def interrupt_exports(caller: Caller) -> None:
         detail = f"after {len(effects)} failed calls, an export ends with the record {last}, not {last_record}"
         caller.require(last == last_record, "export", detail)
         caller.require(is_complete == (last == "end"), "export", "an export that has failed ends like a complete one")
-        has_paused = trio.current_time() - begin_s >= len(effects) - 1
+        has_paused = "refuse" not in effects or trio.current_time() - begin_s >= RETRY_AFTER_S
         caller.require(has_paused, "export", "an export retries a page too fast to outlast an election")
 
 
@@ -263,8 +265,38 @@ async def send_unfinished_bodies(caller: Caller) -> None:
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(expect, message, 100, "body-timeout", BODY_TIMEOUT_S)
-        nursery.start_soon(expect, message, MIB, "body-timeout", BODY_TIMEOUT_S)
+        nursery.start_soon(expect, message, BODY_DRAIN_MAX_BYTES, "body-timeout", BODY_TIMEOUT_S)
         nursery.start_soon(expect, bodiless, 100, "unexpected-body", BODY_TIMEOUT_S)
-        nursery.start_soon(expect, message, MIB + 1, "body-too-large")
+        nursery.start_soon(expect, message, BODY_DRAIN_MAX_BYTES + 1, "body-too-large")
         nursery.start_soon(expect, replace(message, body=message.content.ljust(300_000)), 300_000, "body-too-large")
-        nursery.start_soon(expect, message.extended(half_closes=True, may_break=True), MIB, "no response")
+        nursery.start_soon(
+            expect, message.extended(half_closes=True, may_break=True), BODY_DRAIN_MAX_BYTES, "no response"
+        )
+
+
+async def return_after_hours(caller: Caller) -> None:
+    """Stop the cluster for hours, and then use tokens that were idle or have expired meanwhile."""
+    if caller.workload.plan.mode != "faults":
+        return
+    user = await caller.new_user(logs_in=True)
+    idle = [await caller.log_in(user.name) for _ in range(3)]
+    expiring = await caller.new_token(user, "read", lasts_s=1800)
+    await caller.send(Draft(expiring, "GET", "/v1/users/me"))
+
+    caller.workload.journal.note(
+        "fault", "all nodes are killed for two hours, by their clocks", *caller.cluster.machines
+    )
+    for machine in caller.cluster.machines.values():
+        with caller.workload.supervisor.holding(machine):
+            machine.kill()
+            machine.set_clock(machine.clock_offset_ms + 2 * HOUR_MS)
+    for _ in range(2):  # one entry advances the log's time by an hour at most
+        await trio.sleep(0.5)
+        await caller.succeed(Draft(user, "PUT", "/v1/users/me/profile", {}))
+    await caller.send(Draft(user, "GET", "/v1/sessions"))
+
+    # A failure to record the use of a session must not fail the request.
+    effects: dict[int, Effect] = {session_of(idle[0].token): "refuse", session_of(idle[1].token): "lose reply"}
+    with disturbing(caller.cluster, lambda call: effects.get(call.session_id, "") if type(call) is UseSession else ""):
+        for session in (*idle, expiring):
+            await caller.send(Draft(session, "GET", "/v1/users/me"))

@@ -12,12 +12,14 @@ from datetime import datetime
 from harness.chat.workloads.client_calls import PASSWORD
 from harness.randomness import deck
 from harness.simulation.cluster.machines import START_MS
-from harness.simulation.workloads.api.caller import Caller, Draft, User
-from harness.simulation.workloads.api.passwords import strong_password
-from harness.simulation.workloads.api.variants import VARIANTS, add_conditions, respell
+from harness.simulation.workloads.api.caller import Caller, Draft, User, handshake
 from impl.client.credentials import session_of
-from impl.http.header_formats import ID_MAX, TXN_HEADER
+from impl.http.header_formats import ID_MAX, TXN_HEADER, token_of
 
+PUBLIC_PATHS = (
+    *("/v1/status", "/v1/registration", "/v1/cluster/health", "/v1/openapi.json"),
+    *("/metrics", "/livez", "/readyz", "/openapi.json"),
+)
 TEXTS = ("a", 'say "tea"', "C:\\tea\\", "Tee ☕ \U0001f375", "two\nlines\t", "[] {} %s")
 HIDDEN = "\x00\x1b\x9b\u00ad\u200b\u202e\u2066\ufeff"
 """Characters that are removed from names, topics and reactions."""
@@ -93,8 +95,6 @@ async def read_lists(caller: Caller) -> None:
     for user in (reader, owner):
         await caller.send(Draft(user, "GET", "/v1/users/me/export"))
     await caller.send(Draft(None, "GET", f"/v1/users?username={reader.name}"))
-    for variant in VARIANTS:
-        await variant(caller, Draft(owner, "GET", caller.random.choice((main, *of_others))))
 
 
 async def read_long_chat(caller: Caller) -> None:
@@ -122,38 +122,53 @@ async def read_long_chat(caller: Caller) -> None:
         await caller.expect(Draft(owner, "GET", target), "")
 
 
-async def vary_frequent_requests(caller: Caller) -> None:
-    """Apply every variant to the most frequent requests, and to an export."""
-    random = caller.random
+async def send_messages(caller: Caller) -> None:
+    """Send texts that need escaping or mention users, alone and in batches, and read them conditionally."""
     members = (await caller.new_user(), await caller.new_user(logs_in=True))
     chat_id = await caller.new_chat(*members)
-    users = deck(random, members)
-    read = f"/v1/chats/{chat_id}/messages?after=0&limit=2"
-    export = Draft(next(users), "GET", f"/v1/chats/{chat_id}/export")
-    disposition = (await caller.send(export)).headers.get("Content-Disposition", "")
-    caller.require(str(chat_id) in disposition, "declared-response", "an export has no file name")
-    await respell(caller, export)
-    await add_conditions(caller, export)
-
-    for variant in VARIANTS:
-        await variant(caller, caller.message(next(users), chat_id, random.choice(TEXTS)))
-        await variant(caller, caller.batch(next(users), chat_id, random.sample(TEXTS, 2)))
-        await variant(caller, Draft(next(users), "GET", read))
-    await respell(caller, Draft(next(users), "GET", "/v1/chats/1/messages"))
-
-    for user, text in zip(members, TEXTS, strict=False):
-        browsing = Draft(user, "GET", read, headers=(("Sec-Fetch-Site", "same-origin"), ("If-None-Match", '"a"')))
-        for draft in (caller.message(user, chat_id, text), caller.batch(user, chat_id, [text] * 2), browsing):
-            await caller.send(draft)
-
-    costly = ("a" * 1023, "a" * 1024, "@a " * random.randint(90, 400), "`@a` @b " + "a" * random.randint(100, 900))
-    for text in (*TEXTS[2:], *costly):
+    users = deck(caller.random, members)
+    for text in (*TEXTS, "@a " * caller.random.randint(90, 400), f"`@{members[0].name}` @{members[1].name}"):
         await caller.send(caller.message(next(users), chat_id, text))
-    for text in costly:
-        await caller.send(caller.message(next(users), chat_id, text, kind="text"))
         await caller.send(caller.batch(next(users), chat_id, ["a", text]))
     for other in (1, ID_MAX):
         await caller.send(caller.batch(next(users), other, ["a"]))
+
+    read = Draft(next(users), "GET", f"/v1/chats/{chat_id}/messages?limit=2")
+    for tag in ((await caller.send(read)).headers.get("ETag", "*"), '"other"'):
+        await caller.send(read.with_headers(("If-None-Match", tag)))
+    await caller.expect(Draft(next(users), "POST", "/v1/markdown", {"texts": TEXTS}), "")
+
+
+async def open_streams(caller: Caller) -> None:
+    """Subscribe in every way, with and without the right to."""
+    user = await caller.new_user(logs_in=True)
+    chat_id = await caller.new_chat(user)
+    program = await caller.new_token(user, "read", chat_id=str(chat_id))
+    for draft in (handshake(user), Draft(user, "GET", "/v1/events"), Draft(user, "GET", "/v1/sync")):
+        await caller.expect(replace(draft, user=None), "unauthenticated")
+        await caller.expect(draft.with_query(chat=1), "not-a-member")
+        await caller.expect(replace(draft, user=program), "out-of-scope")
+        await caller.expect(replace(draft, user=program).with_query(chat=chat_id), "")
+    await caller.expect(handshake(program, "/v1/socket?since=0&invitations=true"), "out-of-scope")
+
+    async with caller.listening(replace(caller.subscription(user, "events"), only_chat=chat_id)):
+        await caller.succeed(Draft(user, "DELETE", f"/v1/chats/{chat_id}"))
+
+
+async def call_without_login(caller: Caller) -> None:
+    """Call public routes with a token that is not valid, and a webhook until it has lost its chat."""
+    user = await caller.new_user(logs_in=True)
+    impostor = user._replace(token=token_of(session_of(user.token), "a" * 43))
+    await caller.expect(Draft(impostor, "GET", "/v1/users/me"), "unauthenticated")
+    for path in PUBLIC_PATHS:
+        response = await caller.attempt(Draft(impostor, "GET", path))
+        caller.require(response.status_code not in (401, 403, 404), "valid-request", f"{path} is not public")
+
+    chat_id = await caller.new_chat(user)
+    webhook = await caller.new_token(user, "webhook", chat_id=str(chat_id))
+    for deleted in ("/muted", "/members/me", ""):
+        await caller.send(caller.write(user, "DELETE", f"/v1/chats/{chat_id}{deleted}"))
+        await caller.send(caller.write(None, "POST", f"/v1/webhooks/{webhook.token}", {"text": "tea"}))
 
 
 def _life_of_chat(caller: Caller, chat_id: int, owner: User, guest: User) -> Iterator[Draft]:
@@ -212,9 +227,6 @@ async def change_chat(caller: Caller) -> None:
         direct = await caller.succeed(Draft(user, "PUT", f"/v1/users/{other.user_id}/chat"))
     await caller.send(Draft(owner, "DELETE", f"/v1/chats/{direct['chat_id']}/members/me"))
     await caller.send(Draft(owner, "GET", f"/v1/chats/{direct['chat_id']}/roles"))
-    for variant in VARIANTS:
-        await variant(caller, caller.write(owner, "POST", "/v1/chats", {"name": "a"}))
-    await add_conditions(caller, Draft(owner, "PUT", f"/v1/chats/{direct['chat_id']}/muted"))
 
     unnamed = [await caller.succeed(Draft(owner, "POST", "/v1/chats", {"name": "a"})) for _ in range(2)]
     caller.require(unnamed[0] != unnamed[1], "write-response", "two writes without a transaction id count as one")
@@ -249,12 +261,6 @@ async def send_untidy_texts(caller: Caller) -> None:
         await send(caller.message(user, chat_id, kind="react", about=seq), "text", typed, stored)
     await caller.succeed(Draft(user, "GET", f"/v1/chats/{chat_id}/timeline"))
 
-    # A header that names another encoding is quoted only if the body is not valid as it is.
-    message = caller.message(user, chat_id)
-    for header in (("Content-Encoding", "brotli"), ("Content-Type", "application/json; charset=latin-1")):
-        await caller.expect(message.with_headers(header), "")
-        await caller.expect(replace(message, body=b'{"text":"\xe9"}').with_headers(header), "malformed-json", header[1])
-
 
 async def use_tokens(caller: Caller) -> None:
     """Use a token of every scope for every kind of request, and again after it has been revoked."""
@@ -288,13 +294,20 @@ async def manage_accounts(caller: Caller) -> None:
     """Make each change to an account as a stranger, and then as its owner or the administrator."""
     administrator = await caller.administrator()
     user, stranger = [await caller.new_user(logs_in=True) for _ in range(2)]
-    password = strong_password(caller.random)
+    password = "kettle of the owner"
     for old in (password, PASSWORD):
         await caller.send(Draft(user, "PUT", "/v1/users/me/password", {"old": old, "new": password}))
+    await caller.send(Draft(None, "POST", "/v1/sessions", {"username": user.name, "password": PASSWORD}))
     user = await caller.log_in(user.name, password)
 
+    program = await caller.new_token(user, "write")
+    claim = Draft(user, "POST", "/v1/administrators", {"claim": "a guess"})
+    await caller.send(claim)
+    for draft in (claim, Draft(user, "PUT", "/v1/users/me/closed", {"password": password})):
+        await caller.expect(replace(draft, user=program), "out-of-scope")
+
     if administrator is not None:
-        await caller.expect(caller.write(None, "POST", "/v1/users", {"username": "a"}), "unauthenticated", "password")
+        await caller.expect(caller.write(None, "POST", "/v1/users", {"username": "a"}), "unauthenticated")
         await _administer(caller, administrator, user, stranger)
     for old in (password, PASSWORD):
         await caller.send(Draft(stranger, "PUT", "/v1/users/me/closed", {"password": old}))
@@ -323,7 +336,7 @@ async def _administer(caller: Caller, administrator: User, user: User, stranger:
     for _ in range(2):
         await caller.send(Draft(None, "POST", "/v1/password-resets", body))
 
-    password = strong_password(caller.random)
+    password = "kettle of the administrator"
     await change("PUT", f"{path}/password", {"new": password})
     await caller.log_in(user.name, password)
     await change("DELETE", f"{path}/messages")

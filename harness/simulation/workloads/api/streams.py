@@ -1,11 +1,11 @@
 """Keeps subscribers of every kind on every node while chats, memberships, invitations and tokens keep changing.
 
-``checks.subscriptions`` and ``checks.dispatcher`` judge what they receive.
+``checks.subscriptions`` judges what they receive.
 """
 
 from __future__ import annotations
 
-from contextlib import AsyncExitStack, suppress
+from contextlib import suppress
 from dataclasses import replace
 from itertools import chain, islice
 from random import Random
@@ -19,7 +19,6 @@ from harness.randomness import deck
 from harness.simulation.faults.service_errors import Effect, disturbing
 from harness.simulation.workloads.api.caller import PAUSE_S, Caller, Draft, Interrupted, User, calling
 from harness.simulation.workloads.api.cutoff import cut_off_follower
-from harness.simulation.workloads.api.variants import handshake
 from harness.simulation.workloads.workload import Workload
 from impl.chat.commands import CatchUp, ListMembers
 from impl.client.credentials import session_of
@@ -166,14 +165,11 @@ class _Streams:
 
 
 async def outlive_token(caller: Caller) -> None:
-    """Keep streams too busy for a keep-alive while their token expires. ``checks.dispatcher`` requires their end."""
+    """Keep streams too busy for a keep-alive while their token expires. They must end nevertheless."""
     user = await caller.new_user()
     chat_id = await caller.new_chat(user)
     program = await caller.new_token(user, "read", lasts_s=1)
-    async with AsyncExitStack() as streams:
-        for draft in (Draft(program, "GET", "/v1/events"), handshake(program)):
-            response = await caller.open(replace(draft, address=caller.new_address()))
-            streams.push_async_callback(response.aclose)
+    async with caller.listening(caller.subscription(program, "events"), caller.subscription(program, "socket")):
         for _ in range(6):
             await trio.sleep(1.1)
             await caller.succeed(caller.message(user, chat_id))
