@@ -134,6 +134,8 @@ class Replica:
         self._disk = disk
         self._log_end = log_end
         self._logged_hash = logged_hash if config.check_results else None
+        self.on_batch: list[Callable[[Sequence[Entry]], None]] = []
+        """Observers of the entries that are about to be applied. They run on the state machine's thread."""
 
         # The replicated state, besides the user's.
         self.applied_index = 0
@@ -172,6 +174,9 @@ class Replica:
     # --- entries -----------------------------------------------------------------------------------------------------
 
     def apply(self, entries: Sequence[Entry], *, commit: bool) -> list[Response | None]:
+        for observe in self.on_batch:
+            observe(entries)
+
         responses: list[Response | None] = []
         with self._fatal(lambda: f"apply log entry {self.applied_index + 1}"):
             for entry in entries:

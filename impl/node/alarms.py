@@ -58,6 +58,10 @@ class Alarms:
         for observe in self.on_change:
             observe()
 
+    def check_invariants(self) -> None:
+        assert self.blocking == next(iter(self.all_blocking()), None), "the oldest alarm that stops service blocks"
+        assert len(self.details()) == len(self._active), "alarms have distinct names"
+
     def __contains__(self, kind: AlarmKind) -> bool:
         return kind in self._active
 

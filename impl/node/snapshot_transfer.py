@@ -82,6 +82,13 @@ class SnapshotTransfers:
         self._store_wake = trio.Event()
         self._counters = SnapshotTransferStatistics()
 
+    def check_invariants(self) -> None:
+        assert len(self._received) <= self._limits.max_queued_chunks, "the received chunks fit their queue"
+        for peer, request in self._requests.items():
+            assert request.target == peer, "a chunk goes to the member for which it was requested"
+        for transfer in self._transfers.values():
+            assert transfer.progressed_s <= transfer.requested_s, "a transfer advances only by a request"
+
     # --- sending -----------------------------------------------------------------------------------------------------
 
     def sends_until_s(self) -> float:
@@ -148,6 +155,8 @@ class SnapshotTransfers:
             self._missing(request.base, error)
             self._driver.post(Unreachable(peer))
             return
+
+        assert len(data) <= request.limit_bytes, "a chunk is no larger than requested"
 
         # After the last chunk, a request for offset 0 is a restart, even if the snapshot has only one chunk.
         is_last = request.offset + len(data) == total_bytes

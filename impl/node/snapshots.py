@@ -208,6 +208,13 @@ class Snapshotter:
         """
         return base == self._confirmed or DIVERGED not in self._comparisons.alarms
 
+    def check_invariants(self) -> None:
+        assert self.newest is None or not self._is_lost, "a lost snapshot is not offered"
+        assert self._is_lost or SNAPSHOT_LOST not in self._comparisons.alarms, "the alarm ends with the loss"
+        assert self._requests >= 0, "a request for a snapshot ends once"
+        assert all(count > 0 for count in self._readers.values()), "only a snapshot with readers is held"
+        assert self._has_backup_failed.is_set() == (self._backup_failure is not None), "a failure stops the node"
+
     # --- taking ------------------------------------------------------------------------------------------------------
 
     def applied(self, entries: Sequence[Entry]) -> None:
@@ -463,6 +470,7 @@ class Snapshotter:
 
     async def _write(self, store: SnapshotStore, *, by_replay: bool) -> Written | None:
         """Write a snapshot of the last applied entry. Return None if no newer snapshot is possible."""
+        assert store is self._store or self._unconfirmed_lock.locked(), "no cleanup removes a backup as it is written"
         needs_check = self._verifier.can_verify and not by_replay
 
         def capture(machine: Any) -> tuple[SnapshotSource, frozenset[object]]:
@@ -494,6 +502,7 @@ class Snapshotter:
 
     async def _keep(self, snapshot: Snapshot, started_s: float, *, is_confirmed: bool) -> None:
         """Make a finished snapshot the newest one, compact the log, and remove the older snapshots."""
+        assert self._taking.locked(), "one snapshot is taken at a time"
         self._counters.taken += 1
         seconds = trio.current_time() - started_s
         self._counters.last_seconds = seconds
@@ -511,6 +520,7 @@ class Snapshotter:
 
     def adopt(self, snapshot: Snapshot, *, is_confirmed: bool) -> None:
         """Make a stored snapshot of an applied entry the newest, and compact the log."""
+        assert self._store.owns(snapshot), "an unconfirmed backup never replaces the log"
         base = snapshot.base
         self._confirmed = base if is_confirmed else None
         self._set_newest(snapshot)
@@ -531,6 +541,7 @@ class Snapshotter:
 
     def shorten_log(self, snapshot: Snapshot, index: int) -> None:
         """Discard the log up to ``index``, which ``snapshot`` must cover, regardless of the ``keep_entries`` option."""
+        assert index <= snapshot.base.index, "only entries that a snapshot covers are discarded"
         self._driver.post(Compact(snapshot.base, self._compaction_limit(index)))
 
     def _last_discardable(self, last: int) -> int:
@@ -709,6 +720,7 @@ class Snapshotter:
             self._replace_lost(base.index, str(error))
 
     def _replace_lost(self, index: int, problem: str) -> None:
+        assert self.newest is None, "a lost snapshot is not offered"
         self._counters.lost += 1
         self._is_lost = True
         self._due.set()
