@@ -24,6 +24,7 @@ RETIRED: dict[str, tuple[str, ...]] = {
     "renewals": ("impl/transport/tests/test_peer_tls.py",),
     "http-clients": ("impl/http/tests/test_server.py",),
     # snapshots
+    "snapshots": ("impl/node/tests/test_snapshots.py", "impl/node/tests/test_backups.py"),
     "snapshot-pace": ("impl/node/tests/test_snapshots.py",),
     # operations and the upkeep of replicas
     "log-guard": (),

@@ -55,7 +55,7 @@ class CommittedLog(SpecifiedLog):
         self._specified_replies: dict[int, Any] = {}
         self._proposed_s: dict[tuple[int, int], float] = {}  # by index and term
         self._positions: dict[NodeProcess, tuple[int, int]] = {}  # the last index, and the snapshots restored by then
-        cluster.on_start.append(self._observe)
+        journal.observe(cluster.on_start, self._observe)
 
     def _fail(self, name: str, node_id: int, step: str, detail: str, writes: Sequence[CommittedWrite]) -> None:
         last = Event(self._cluster.clock.now, "node", f"node {node_id} {step}", (node_id,))
@@ -64,8 +64,8 @@ class CommittedLog(SpecifiedLog):
     def _observe(self, process: NodeProcess) -> None:
         """Start following the entries that a newly started node proposes and applies."""
         raft = process.node.raft
-        raft.on_applied.append(partial(self._check_applied, process))
-        raft.driver.on_step.append(self._note_proposals)
+        self._journal.observe(raft.on_applied, partial(self._check_applied, process))
+        self._journal.observe(raft.driver.on_step, self._note_proposals)
 
         applied = raft.machine.applied_index
         self._positions[process] = (applied, 0)

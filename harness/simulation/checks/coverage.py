@@ -28,7 +28,7 @@ from harness.simulation.cluster import dense_actions, nemesis, plugin_clients
 from harness.simulation.cluster.client_mix import route_events
 from harness.simulation.cluster.faults import FAULT_KINDS, PLUGIN_KINDS
 from harness.simulation.workloads.api import catalog
-from harness.simulation.workloads.snapshots import contents, steps
+from harness.simulation.workloads.snapshots import contents
 
 
 def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
@@ -59,7 +59,6 @@ def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
         *bounds.COVERAGE,
         *snapshots.COVERAGE,
         *contents.COVERAGE,
-        *steps.COVERAGE,
         *node.COVERAGE,
         *timestamps.COVERAGE,
         *storage.COVERAGE,

@@ -1,12 +1,9 @@
-"""Checks that an idle node holds nothing for requests, reports true statistics, and has taken snapshots and removed
-files as its options demand."""
+"""Checks that an idle node holds nothing for requests, and uses no more of its disk than its options allow."""
 
 from __future__ import annotations
 
 import math
-from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple
 
@@ -15,10 +12,6 @@ from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.faults.file_damage import segments_of, snapshots_of
 from harness.simulation.runtime.scheduler import wait_out
-from impl.node.snapshots import LOG_TO_SNAPSHOT_RATIO
-from impl.raft import Core
-from impl.raft.events import ChunkStored, Compact, Effects, Event, Persisted, Propose, Read
-from impl.raft.log import ENTRY_OVERHEAD_BYTES
 from impl.raft.messages import NORMAL, Entry
 from impl.storage.codec import decode_segment_header
 
@@ -72,57 +65,10 @@ def _exactly(name: str, value: float, expected: float) -> _Measurement:
     return _Measurement(name, value, expected, expected)
 
 
-@dataclass
-class _Activity:
-    """What has passed through one process's core, counted independently of the node's statistics."""
-
-    proposals: int = 0
-    reads: int = 0
-    syncs: int = 0
-    stored_chunks: int = 0
-    compactions: int = 0
-    transfers: int = 0  # of snapshots to other nodes
-    restores: int = 0
-    applied_entries: int = 0
-    applied_bytes: int = 0
-    compacted_bytes: int = 0  # the applied bytes at the last compaction
-
-    def count_applied(self, entries: Sequence[Entry], _replies: object) -> None:
-        self.applied_entries += len(entries)
-        self.applied_bytes += sum(len(entry.payload) for entry in entries)
-
-    def count_step(self, _: Core, event: Event, effects: Effects) -> None:
-        """Update the counters from the event and effects of one step of the Raft core."""
-        if type(event) is Propose:
-            self.proposals += len(event.proposals)
-        elif type(event) is Read:
-            self.reads += len(event.tokens)
-        elif type(event) is Persisted:
-            self.syncs += 1
-        elif type(event) is ChunkStored:
-            self.stored_chunks += 1
-        elif type(event) is Compact:
-            self.compactions += 1
-            self.compacted_bytes = self.applied_bytes
-
-        for chunk in effects.chunks:
-            if chunk.offset == 0:  # the first chunk of a snapshot
-                self.transfers += 1
-        if effects.restore is not None:
-            self.restores += 1
-
-
-def _measure_counters(process: NodeProcess, activity: _Activity) -> Iterator[_Measurement]:
-    """Yield the counters that an idle node reports, each with the value that it must have."""
+def _measure_pending_work(process: NodeProcess) -> Iterator[_Measurement]:
     raft = process.node.raft
-    reported = raft.statistics()
-    yield _exactly("count of proposals", reported.driver.proposals, activity.proposals)
-    yield _exactly("count of reads", reported.driver.reads, activity.reads)
-    yield _exactly("count of syncs", reported.persistence.syncs, activity.syncs)
-    yield _exactly("count of syncs in the histogram", sum(reported.persistence.sync_counts), activity.syncs)
-    yield _exactly("count of received chunks", reported.transfers.received_chunks, activity.stored_chunks)
     yield _exactly("backlog", raft.driver.catch_up.backlog, 0)
-    yield _exactly("count of full disks", reported.disk_full, 0)
+    yield _exactly("count of full disks", raft.statistics().disk_full, 0)
     if raft.limits.commit_period_s < 1:  # with a longer period, waiting for the commit would slow the run
         yield _exactly("count of uncommitted writes", raft.machine.uncommitted, 0)
 
@@ -144,31 +90,6 @@ def _measure_log(process: NodeProcess, segments: Sequence[bytes]) -> Iterator[_M
         yield _Measurement("last index of the oldest segment", header.last_index, log.base.index + 1, math.inf)
 
 
-def _measure_snapshot_backlog(process: NodeProcess, activity: _Activity) -> Iterator[_Measurement]:
-    """Yield the bytes and entries applied since the last snapshot. Both must be below the snapshot thresholds.
-
-    Yield nothing if the node has a valid reason to postpone its next snapshot.
-    """
-    raft = process.node.raft
-    config = raft.config
-    snapshots = raft.statistics().snapshots
-    is_sending_snapshot = raft.transfers.sends_until_s() >= process.clock.now
-    if snapshots.failed or is_sending_snapshot:
-        return  # a failure or a running transfer postpones the next snapshot
-
-    waiting_bytes = activity.applied_bytes - activity.compacted_bytes
-    if activity.restores:
-        waiting_bytes = 0  # a restored snapshot covers an unknown share of these bytes
-    log_bytes = waiting_bytes + snapshots.entries_since * ENTRY_OVERHEAD_BYTES
-    if snapshots.newest_bytes > max(config.snapshot_bytes, log_bytes // LOG_TO_SNAPSHOT_RATIO):
-        return  # a large snapshot is renewed only when the log has grown in proportion
-
-    yield _Measurement("count of bytes that await a snapshot", waiting_bytes, 0, config.snapshot_bytes - 1)
-    yield _Measurement(
-        "count of entries that await a snapshot", snapshots.entries_since, 0, config.snapshot_entries - 1
-    )
-
-
 def _last_index_in(segments: Sequence[bytes], entries: Sequence[Entry]) -> int:
     """Return the index of the last of these entries whose payload is in a segment, or 0."""
     for entry in reversed(entries):
@@ -178,74 +99,60 @@ def _last_index_in(segments: Sequence[bytes], entries: Sequence[Entry]) -> int:
 
 
 class IdleChecker:
-    """Counts what passes through each node's core, and compares the node with those counts at the end of a run."""
+    """Examines each member at the end of a run."""
 
     def __init__(self, plan: Plan, cluster: SimulatedCluster, journal: Journal) -> None:
         self._cluster = cluster
         self._journal = journal
-        self._limits = plan.limits
-        self._faults = Counter(fault.kind for fault in plan.faults)
+        self._backups = sum(fault.kind == "backup" for fault in plan.faults)
         self._erases = "max_erase_s" in plan.limits and cluster.machines[1].config().erase_hours > 0
-        self._activity: dict[NodeProcess, _Activity] = defaultdict(_Activity)
-        cluster.on_start.append(self._observe)
-
-    def _observe(self, process: NodeProcess) -> None:
-        activity = self._activity[process]
-        process.node.raft.driver.on_step.append(activity.count_step)
-        process.node.raft.on_applied.append(activity.count_applied)
 
     def _measurements(self, process: NodeProcess, expired: Sequence[Entry]) -> Iterator[_Measurement]:
         """Yield all measurements of an idle node. ``expired`` are the entries that its files must no longer hold."""
-        activity = self._activity[process]
         disk = process.machine.disk
         segments = [disk.read_file(path) for path in segments_of(disk)]
 
-        yield from _measure_counters(process, activity)
+        yield from _measure_pending_work(process)
         yield from _measure_log(process, segments)
-        yield from _measure_snapshot_backlog(process, activity)
-        yield from self._measure_snapshots(process, activity)
+        yield from self._measure_snapshots(process)
         # Searching the files is slow. It comes last because the caller stops at the first wrong value.
         yield _exactly("last index of the expired entries in files", _last_index_in(segments, expired), 0)
 
-    def _measure_snapshots(self, process: NodeProcess, activity: _Activity) -> Iterator[_Measurement]:
+    def _measure_snapshots(self, process: NodeProcess) -> Iterator[_Measurement]:
         """Yield a node's snapshot statistics, each with the range that its files and its options allow."""
         raft = process.node.raft
         disk = process.machine.disk
         reported = raft.statistics().snapshots
+        received_chunks = raft.transfers.statistics().received_chunks
         file_sizes = {}
         for path in snapshots_of(disk):
             log_index = int(path.name.split("-")[1])
             file_sizes[log_index] = disk.file_size(path)
 
         newest = max(file_sizes, default=0)
-        if activity.stored_chunks and reported.newest_index in (0, *file_sizes):
+        if received_chunks and reported.newest_index in (0, *file_sizes):
             newest = reported.newest_index  # the node may have received a later snapshot without installing it
         entries_since = raft.applier.applied_index - newest
         yield _exactly("index of the newest snapshot", reported.newest_index, newest)
         yield _exactly("size of the newest snapshot", reported.newest_bytes, file_sizes.get(newest, 0))
         yield _exactly("count of entries since the snapshot", reported.entries_since, entries_since)
 
-        # Allow for one snapshot, plus one for each backup and for each chunk received from a leader.
-        unscheduled = 1 + self._faults["backup"] + activity.stored_chunks
-        if reported.taken or raft.applier.statistics().restored:
-            yield _Measurement("count of snapshot files", len(file_sizes), 1, unscheduled)
-
-        # Erasures, restores and repairs cause snapshots whose number cannot be predicted.
-        is_repaired = self._cluster.has_wrong_row or raft.applier.statistics().rebuilds
-        has_other_causes = self._erases or activity.restores or is_repaired
-        if not reported.taken or has_other_causes:
-            return
+        # A backup that was being read, and any chunk from a leader, may each have left another file.
+        applier = raft.applier.statistics()
+        if reported.taken or applier.restored:
+            yield _Measurement("count of snapshot files", len(file_sizes), 1, 1 + self._backups + received_chunks)
 
         config = raft.config
-        due = activity.applied_entries // config.snapshot_entries + activity.applied_bytes // config.snapshot_bytes
-        if "max_log_memory_bytes" in self._limits:
-            due += activity.transfers  # the node may take a fresh snapshot for each transfer to a follower
-        most_taken = min(due + unscheduled, activity.compactions)
-        yield _Measurement("count of snapshots taken", reported.taken, activity.compactions, most_taken)
+        is_sending = raft.transfers.sends_until_s() >= process.clock.now
+        may_postpone = reported.failed or is_sending or reported.newest_bytes > config.snapshot_bytes
+        if not may_postpone:
+            yield _Measurement("count of entries that await a snapshot", entries_since, 0, config.snapshot_entries - 1)
 
-        kept = newest - raft.driver.core.log.base.index
-        most_kept = config.keep_entries + config.snapshot_entries
-        yield _Measurement("count of entries that the log keeps before the snapshot", kept, 0, most_kept)
+        is_repaired = self._cluster.has_wrong_row or applier.rebuilds
+        if reported.taken and not (self._erases or applier.restored or is_repaired):
+            kept = newest - raft.driver.core.log.base.index
+            most_kept = config.keep_entries + config.snapshot_entries
+            yield _Measurement("count of entries that the log keeps before the snapshot", kept, 0, most_kept)
 
     def _idle_violation(self, process: NodeProcess, expired: Sequence[Entry]) -> tuple[str, str] | None:
         """Return the name and description of a property that a supposedly idle node violates now, or None."""

@@ -178,7 +178,10 @@ class CalmChecks:
         self.has_begun = False
         self.may_hand_over = False
         """Whether the current action may move leadership."""
-        cluster.on_start.append(lambda process: process.node.raft.driver.on_step.append(partial(self._step, process)))
+        journal.observe(cluster.on_start, self._observe)
+
+    def _observe(self, process: NodeProcess) -> None:
+        self._journal.observe(process.node.raft.driver.on_step, partial(self._step, process))
 
     def _step(self, process: NodeProcess, core: Core, event: Event, effects: Effects) -> None:
         """Fail the run if a node starts an election that is not part of a planned leadership transfer."""

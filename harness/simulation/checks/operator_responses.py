@@ -24,6 +24,7 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import IN_MEMORY, Origin
 from impl.chat.store.snapshots import prepare_state
 from impl.client.operator import Json, OperatorError
+from impl.node import reasons
 from impl.node.member_health import answer_timeout_s
 from impl.raft import Core
 from impl.raft.configuration import configuration_of, final, initial_configuration
@@ -98,6 +99,7 @@ def _true_state(process: NodeProcess, core: Core) -> Json:
         "commit_index": core.commit_index,
         "last_index": core.log.last_index,
         "configuration_index": core.configuration_index,
+        "configuration_term": core.log.configuration_term,
         "changing": core.configuration.joint or core.configuration_index > core.commit_index,
         "members": _true_members(core, process.node.config),
     }
@@ -152,11 +154,11 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
         self._repairs = Repairs(cluster, journal)
         self._repair_steps: set[int] = set()  # the committed changes that need no request
         cluster.fault_model.requested_voters = self.possible_voters
-        cluster.on_start.append(self._observe)
+        journal.observe(cluster.on_start, self._observe)
 
     def _observe(self, process: NodeProcess) -> None:
         driver = process.node.raft.driver
-        driver.on_step.append(lambda core, *_: self._step(process, core))
+        self._journal.observe(driver.on_step, lambda core, *_: self._step(process, core))
         self._step(process, driver.core)
 
     def _step(self, process: NodeProcess, core: Core) -> None:
@@ -244,6 +246,8 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
 
     def _check_change_response(self, change: _Change, response: httpx2.Response, answer: Json) -> None:
         change.status = response.status_code
+        if answer.get("reason") in (reasons.NO_QUORUM, reasons.NOT_CAUGHT_UP):  # these may never reach a core
+            self._journal.coverage[f"change or transfer: {answer['reason']}"] += 1
         self._check_changes()
         if response.is_success and self._configurations.get(answer["configuration_index"]) != change.wanted:
             self._fail(f"a change to the voters {change.wanted.voters} is reported as done, but is not committed")
@@ -262,7 +266,7 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
             self._fail(f"GET {url} must call the cluster {overall_health(answer)}: {answer}")
 
         for member in answer.get("members", ()):
-            # The Raft core does not know these fields. The workload ``health`` checks them.
+            # The Raft core does not know these fields.
             del member["url"], member["version"], member["comparison"], member["alarms"]
             del member["awaits_vote"]  # a replacement that gives no vote shows a wrong one
             health = member.pop("state")
@@ -271,6 +275,9 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
             is_shown_as_reachable = health != "unreachable"
             if member["reachable"] != is_shown_as_reachable:
                 self._fail(f"GET {url} returns a state that contradicts the reachability: {member}")
+            has_backlog = member["behind"] > answer["last_index"] - member["match_index"]
+            if health == "healthy" and (has_backlog or not member["match_index"]):
+                self._fail(f"GET {url} calls a member healthy while it is catching up: {member}")
             if applied_index > len(self._entries):
                 self._fail(f"GET {url} returns an applied index that is not committed: {member}")
 

@@ -47,7 +47,7 @@ class RaftInvariants:
         self._committed: dict[int, int] = {}  # the term of each committed entry, by index
         self.commit_index = 0  # the highest of any node
         self._commit_term = 0  # in which that index was first seen committed
-        cluster.on_start.append(self._check_recovered)
+        journal.observe(cluster.on_start, self._check_recovered)
 
     def _check_recovered(self, process: NodeProcess) -> None:
         """Check that a starting node remembers its votes and acknowledged entries, and observe its later steps."""
@@ -57,7 +57,7 @@ class RaftInvariants:
 
         # A harmless torn write can raise this alarm too. ``check_promises`` detects any real loss.
         raft.alarms.clear(LOG_END_LOST)
-        raft.driver.on_step.append(partial(self._check_step, process))
+        self._journal.observe(raft.driver.on_step, partial(self._check_step, process))
         self.check_promises(
             process.machine, core.incarnation, name, HardState(core.term, core.voted_for), core.log.last_index
         )

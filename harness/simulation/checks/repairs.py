@@ -32,7 +32,7 @@ class Repairs:
         self._journal = journal
         self._former_voters: set[int] = set()
         self._demoted: set[int] = set()  # by their repairs
-        cluster.fault_model.on_repaired.append(self._check_role)
+        journal.observe(cluster.fault_model.on_repaired, self._check_role)
 
     def is_step(self, old: Configuration, new: Configuration) -> bool:
         """Return whether a repair may make this change now."""

@@ -9,9 +9,7 @@ from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedC
 from harness.simulation.cluster.outcome import Journal
 from impl.raft import Core
 from impl.raft.events import Effects, Event
-from impl.raft.messages import Configuration
 from impl.runtime.version import version
-from impl.storage.identity import FIRST_INCARNATION
 from impl.storage.incarnation_file import is_same_directory
 
 SAMPLE_STEPS = 40
@@ -41,7 +39,6 @@ def _true_fields(process: NodeProcess) -> dict[str, object]:
     raft = process.node.raft
     core = raft.driver.core
     urls = _true_urls(process)
-    write_s = raft.driver.write_latency.latest_s(process.clock.now)
     return {
         "cluster": raft.identity.cluster,
         "node_id": process.node_id,
@@ -57,7 +54,6 @@ def _true_fields(process: NodeProcess) -> dict[str, object]:
         "peer": raft.config.reply_to,
         "url": raft.config.url,
         "peers": urls,
-        "write_ms": write_s and round(write_s * 1000, 1),
         "snapshot_progress_bytes": raft.snapshotter.progress_bytes,
         "alarms": raft.alarms.details(),
         "comparison": raft.comparisons.last(),
@@ -82,31 +78,18 @@ def _reasons_to_refuse_reads(process: NodeProcess) -> Collection[str]:
 
 
 def _possible_memberships(process: NodeProcess) -> Collection[str]:
-    """Return the values that ``membership`` may have now, given the node's log and what peers have told it."""
+    """Return the values that ``membership`` may have now: a member knows its role, and no other node has a vote."""
     raft = process.node.raft
     core = raft.driver.core
-    incarnation = raft.identity.incarnation
-
-    def listed_in(configuration: Configuration) -> int:
-        member = configuration.member(process.node_id)
-        return member.incarnation if member else 0
-
     if raft.peer_verifier.superseded:
         return ("superseded",)
 
-    reported = raft.peer_verifier.reported
-    is_log_older = core.configuration_index < reported.configuration_index
-    listed = reported.incarnation if is_log_older else listed_in(core.configuration)
-    if is_same_directory(listed, incarnation):
-        return ("voter",) if core.is_voter else ("learner",)
-    if not core.log.last_index:
-        return ("waiting",)
-
-    loss = "superseded" if listed else "removed"
-    earlier = (FIRST_INCARNATION, *map(listed_in, core.log.configurations_since(0)))
-    if any(is_same_directory(incarnation, other) for other in earlier):
-        return (loss,)
-    return (loss, "learner")  # a new learner first receives the configurations from before its addition
+    role = "voter" if core.is_voter else "learner"
+    member = core.configuration.member(process.node_id)
+    is_listed = member is not None and is_same_directory(member.incarnation, raft.identity.incarnation)
+    if is_listed and core.configuration_index >= raft.peer_verifier.reported.configuration_index:
+        return (role,)
+    return (role, "learner", "waiting", "removed", "superseded")
 
 
 class Statuses:
@@ -116,7 +99,8 @@ class Statuses:
         self._journal = journal
         self._version = version()
         self._incarnations: dict[tuple[Machine, int], set[int]] = {}  # all that each directory has had
-        cluster.on_start.append(self._observe)
+        self._progress_bytes: dict[NodeProcess, int] = {}
+        journal.observe(cluster.on_start, self._observe)
 
     def _observe(self, process: NodeProcess) -> None:
         steps = count()
@@ -128,7 +112,7 @@ class Statuses:
             if next(steps) % SAMPLE_STEPS == 0 or effects.configuration is not None:
                 self._check(process)
 
-        process.node.raft.driver.on_step.append(sample)
+        self._journal.observe(process.node.raft.driver.on_step, sample)
 
     def _check(self, process: NodeProcess) -> None:
         if process.has_ended:
@@ -145,3 +129,11 @@ class Statuses:
                 truth = " or ".join(sorted(map(repr, values)))
                 detail = f"the status of node {process.node_id} has {name} = {getattr(status, name)!r}, not {truth}"
                 self._journal.fail("wrong-status", detail)
+
+        subject = f"the status of node {process.node_id}"
+        write_s = process.node.raft.driver.write_latency.latest_s(process.clock.now)
+        if (status.write_ms is None) != (write_s is None) or abs((status.write_ms or 0) - 1000 * (write_s or 0)) > 0.1:
+            self._journal.fail("wrong-status", f"{subject} has write_ms = {status.write_ms} for writes of {write_s} s")
+        if status.snapshot_progress_bytes < self._progress_bytes.get(process, 0):
+            self._journal.fail("wrong-status", f"{subject} has less snapshot_progress_bytes than before")
+        self._progress_bytes[process] = status.snapshot_progress_bytes

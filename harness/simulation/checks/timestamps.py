@@ -12,6 +12,7 @@ from impl.chat.commands import UseSession
 from impl.chat.snowflake import EPOCH_MS
 from impl.chat.store.logical_state import NEVER_AN_ID
 from impl.node.service import NotDone, OutcomeUnknown
+from impl.raft import Core
 from spec import chat
 from spec.chat.account_types import CorrectClock
 
@@ -42,17 +43,15 @@ class Timestamps:
         self._log = log
         self._journal = journal
         self._had_sole_voter = False
-        log.on_write.append(self._check_write)
-        cluster.on_start.append(self._observe)
+        journal.observe(log.on_write, self._check_write)
+        journal.observe(cluster.on_start, self._observe)
 
     def _observe(self, process: NodeProcess) -> None:
-        driver = process.node.raft.driver
+        self._journal.observe(process.node.raft.driver.on_step, self._note_voters)
 
-        def note_voters(*_: object) -> None:
-            if len(driver.core.configuration.voters) == 1:
-                self._had_sole_voter = True
-
-        driver.on_step.append(note_voters)
+    def _note_voters(self, core: Core, *_: object) -> None:
+        if len(core.configuration.voters) == 1:
+            self._had_sole_voter = True
 
     def _error_ms(self, write: CommittedWrite) -> int:
         """Return by how much a write is dated after the true time of its proposal."""

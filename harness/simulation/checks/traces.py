@@ -24,7 +24,7 @@ class Traces:
         self._cluster = cluster
         self._journal = journal
         self._steps_s: dict[tuple[Machine, int], dict[str, list[float]]] = defaultdict(dict)  # by disk, then by run id
-        cluster.on_start.append(self._observe)
+        journal.observe(cluster.on_start, self._observe)
 
     def _observe(self, process: NodeProcess) -> None:
         """If a newly started node writes a trace file, record the time of each of its Raft steps for comparison."""
@@ -39,7 +39,7 @@ class Traces:
                 steps_s.append(process.clock.now)
 
         self._steps_s[machine, machine.incarnation][raft.run_id] = steps_s
-        raft.driver.on_step.append(note_step)
+        self._journal.observe(raft.driver.on_step, note_step)
 
     def check(self) -> None:
         """Check the trace on each machine's current disk."""

@@ -4,7 +4,16 @@ from __future__ import annotations
 
 from functools import partial
 
-from harness.simulation.faults import call_errors, database_errors, disks, file_damage, network, processes, sockets
+from harness.simulation.faults import (
+    call_errors,
+    database_errors,
+    disks,
+    file_damage,
+    network,
+    processes,
+    snapshots,
+    sockets,
+)
 from harness.simulation.faults.injection import FaultKinds
 
 GENERAL_KINDS: FaultKinds = network.KINDS | processes.KINDS | disks.KINDS
@@ -17,6 +26,7 @@ FAULT_KINDS: FaultKinds = {
     **GENERAL_KINDS,
     **call_errors.KINDS,
     **database_errors.KINDS,
+    **snapshots.KINDS,
     **sockets.KINDS,
     "lost-state": partial(file_damage.damage_snapshot, loses_database=True),
 }

@@ -21,6 +21,7 @@ from harness.simulation.cluster.machines import Machine, SimulatedCluster
 from harness.simulation.cluster.supervisor import Supervisor
 from harness.simulation.faults.damaged_node import damaged_node
 from harness.simulation.faults.injection import Injection
+from harness.simulation.faults.snapshots import SPOILED
 from impl.cli.backup import BackupDamaged, download
 from impl.cli.members import ClusterAdmin, member_of, members_except, voters_of
 from impl.client.operator import NodeApi, OperatorError
@@ -253,7 +254,9 @@ async def _back_up(injection: Injection, operator: Operator) -> None:
     try:
         index, _, is_confirmed = await download(NodeApi(target.url, operator.http), file, fresh=is_fresh)
     except BackupDamaged as error:
-        journal.fail("operator-response", f"{target_name} sends a backup that does not verify: {error}")
+        may_be_spoiled = journal.faults[SPOILED] and target.may_have_forgotten  # after the node has verified it
+        if not may_be_spoiled:
+            journal.fail("operator-response", f"{target_name} sends a backup that does not verify: {error}")
         raise
     if target.process is not process:
         min_index = 0

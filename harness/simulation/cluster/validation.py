@@ -14,7 +14,7 @@ from harness.simulation.cluster.moments import MOMENTS
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.plugin_clients import program_problem
 from harness.simulation.cluster.small_limits import limits_of
-from harness.simulation.cluster.workloads import PLAN_CHECKS, WORKLOADS
+from harness.simulation.cluster.workloads import WORKLOADS
 from harness.simulation.retired import RETIRED
 from harness.simulation.service.plans import check_service_plan
 from impl.runtime.config import NodeConfig
@@ -55,9 +55,6 @@ def check_plan(plan: Plan) -> None:
 
     _check_ranges(plan)
     _check_faults(plan)
-    for name, check in PLAN_CHECKS.items():
-        if name in plan.workloads:
-            check(plan)
 
     # This starts a process, so it comes last.
     if plan.state_machine and (problem := program_problem(Path(plan.state_machine))):

@@ -5,18 +5,13 @@ from __future__ import annotations
 from harness.simulation.workloads import raft
 from harness.simulation.workloads.api.catalog import API_WORKLOADS
 from harness.simulation.workloads.snapshots.contents import compare_contents
-from harness.simulation.workloads.snapshots.steps import check_quiet_plan, disturb_snapshots
 from harness.simulation.workloads.workload import WorkloadKinds
 
 WORKLOADS: WorkloadKinds = {
     # Raft and requests
     **raft.KINDS,
     # snapshots
-    "snapshots": disturb_snapshots,
     "snapshot-contents": compare_contents,
     # the API
     **API_WORKLOADS,
 }
-
-PLAN_CHECKS = {"snapshots": check_quiet_plan}
-"""For the workloads that cannot run in every plan: a function that raises ``ValueError`` for an unsuitable one."""

@@ -1,7 +1,7 @@
 """Defines the faults that damage a node's log or snapshot, or roll its data directory back.
 
 Each waits until the cluster can spare the node. The cluster must then repair it unaided, so all ordinary checks apply.
-The cases in which that is impossible are in ``checks.lost_history`` and ``workloads.storage.log_guard``.
+``checks.lost_history`` has a case in which that is impossible.
 """
 
 from __future__ import annotations
@@ -138,7 +138,7 @@ def _is_repairable(injection: Injection) -> bool:
     return injection.target.node_id in injection.cluster.nodes and not injection.cluster.had_sole_voter
 
 
-async def _choose_target(injection: Injection, *, may_fence: bool) -> bool:
+async def choose_target(injection: Injection, *, may_fence: bool) -> bool:
     """Aim a fault, and wait until the cluster can spare its target. Return whether the fault may strike."""
     model = injection.cluster.fault_model
     if not model.spreads_damage:
@@ -150,7 +150,7 @@ async def _choose_target(injection: Injection, *, may_fence: bool) -> bool:
 
 async def damage_log(injection: Injection) -> None:
     """Crash a node and damage its log, if the other nodes can repair that."""
-    if not await _choose_target(injection, may_fence=True):
+    if not await choose_target(injection, may_fence=True):
         return
 
     target = injection.target
@@ -179,7 +179,7 @@ async def damage_log(injection: Injection) -> None:
 
 async def damage_snapshot(injection: Injection, *, loses_database: bool = False) -> None:
     """Kill a node and damage its newest snapshot, if the other nodes can repair that."""
-    if not await _choose_target(injection, may_fence=False) or not snapshots_of(injection.target.disk):
+    if not await choose_target(injection, may_fence=False) or not snapshots_of(injection.target.disk):
         return
 
     target = injection.target
@@ -195,7 +195,7 @@ async def damage_snapshot(injection: Injection, *, loses_database: bool = False)
 
 async def roll_back(injection: Injection) -> None:
     """Copy a node's files, let the node run on, and then restore the outdated copy."""
-    if not await _choose_target(injection, may_fence=False):
+    if not await choose_target(injection, may_fence=False):
         return
 
     machine = injection.target

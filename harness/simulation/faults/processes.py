@@ -22,7 +22,8 @@ from harness.simulation.faults.injection import (
     stop_target,
 )
 from harness.simulation.faults.second_bootstrap import bootstrap_again
-from impl.raft.messages import Message
+from impl.raft import Core
+from impl.raft.events import Effects, Event, Receive
 from impl.storage.codec import first_sequence_of
 
 HOUR_MS = 3_600_000
@@ -131,27 +132,28 @@ async def _out_of_memory(injection: Injection) -> None:
         return
     driver = process.node.raft.driver
     error = MemoryError("injected")
-    accepts = driver.accepts
+    has_struck = False
 
-    def forbid_step(*_: object) -> None:
-        injection.journal.fail("survived-error", f"{injection.target_name} steps its core after a failed turn")
+    def strike(_core: Core, event: Event, _effects: Effects) -> None:
+        nonlocal has_struck
+        if has_struck:
+            injection.journal.fail("survived-error", f"{injection.target_name} steps its core after a failed turn")
+        if has_struck or type(event) is not Receive:
+            return
 
-    def fail_if_armed(message: Message) -> bool:
-        if not is_armed:
-            return accepts(message)
+        has_struck = True
         injection.supervisor.exit_explanations.append(lambda _, cause: cause is error)
         injection.supervisor.require_exit(process, EXIT_S, "survived-error", "a failed turn")
         injection.journal.note("fault", f"{injection.target_name} runs out of memory", process.node_id)
         injection.count()
-        driver.on_step.append(forbid_step)
         raise error
 
-    is_armed = True
-    driver.accepts = fail_if_armed
+    driver.on_step.append(strike)  # not guarded, because its error must reach the node
     try:
         await process.ended.wait()
     finally:
-        is_armed = False
+        if not has_struck:
+            driver.on_step.remove(strike)
 
 
 async def _wrong_clock(injection: Injection) -> None:

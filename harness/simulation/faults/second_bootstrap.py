@@ -82,10 +82,10 @@ async def bootstrap_again(injection: Injection) -> None:
             journal.fail("mixed-clusters", f"the new {target_name} takes a message from node {event.message.source}")
 
     def observe(process: NodeProcess) -> None:
-        process.node.raft.driver.on_step.append(partial(check_step, process))
+        journal.observe(process.node.raft.driver.on_step, partial(check_step, process))
         stray_directories.append(process.node.raft.peer_verifier.directory_id)
 
-    stray.cluster.on_start.append(observe)
+    journal.observe(stray.cluster.on_start, observe)
     journal.coverage[STARTED] += 1
     with injection.supervisor.holding(injection.target):
         injection.target.kill()

@@ -154,7 +154,10 @@ class StateDamage:
     def __init__(self, cluster: SimulatedCluster, journal: Journal) -> None:
         self._cluster = cluster
         self._journal = journal
-        cluster.on_start.append(lambda process: process.node.raft.on_applied.append(partial(self._check, process)))
+        journal.observe(cluster.on_start, self._observe)
+
+    def _observe(self, process: NodeProcess) -> None:
+        self._journal.observe(process.node.raft.on_applied, partial(self._check, process))
 
     def _check(self, process: NodeProcess, *_batch: object) -> None:
         if not self._cluster.has_wrong_row or process.has_ended or process.node_id == damaged_node(self._cluster):

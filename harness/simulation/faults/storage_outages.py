@@ -30,6 +30,7 @@ async def move_directory(injection: Injection) -> None:
     if process is None or process.server is None or disk.hides_paths is not None:
         return
 
+    @injection.journal.guarded
     def forbid_durable_write(_core: Core, event: Event, _effects: Effects) -> None:
         if type(event) is Persisted and not process.has_ended:
             injection.journal.fail(

@@ -16,7 +16,7 @@ from harness.simulation.cluster.machines import START_MS, NodeProcess
 from harness.simulation.cluster.outcome import Event, Journal
 from harness.simulation.runtime.scheduler import VirtualClock
 from harness.simulation.service.definition import Service
-from harness.simulation.service.diagnosis import Diagnosis
+from harness.simulation.service.diagnosis import Diagnosis, user_traceback
 from harness.simulation.service.instance import Instance, Result, Step
 from harness.simulation.service.reference import Reference, reduce_steps
 from impl.embedded.machine import Context
@@ -143,23 +143,27 @@ class ObservedMachine:
     def observe(self, replica: Replica) -> None:
         """Check that the replica passes on exactly the commands that the log demands."""
         self._replica = replica
-        apply = replica.apply
+        replica.on_batch.append(self._begin_batch)
+        self._commands.journal.observe(self._process.node.raft.on_applied, self._check_batch)
 
-        def checked_apply(entries: Sequence[Entry], *, commit: bool) -> Any:
-            if not self._is_judged:
-                return apply(entries, commit=commit)
-            if entries[0].index != replica.applied_index + 1:
-                self._fail("apply-order", f"applies entry {entries[0].index} after entry {replica.applied_index}")
+    def _begin_batch(self, entries: Sequence[Entry]) -> None:
+        if not self._is_judged:
+            return
+        if entries[0].index != self._replica.applied_index + 1:
+            self._fail("apply-order", f"applies entry {entries[0].index} after entry {self._replica.applied_index}")
 
+        self._applied = []
+        try:
             self._commands.follow(entries)
-            self._applied = []
-            responses = apply(entries, commit=commit)
-            expected = [entry.index for entry in entries if entry.index in self._commands.by_index]
-            if self._applied != expected:
-                self._fail("exactly-once", f"applies the commands at {self._applied}, but the new ones are {expected}")
-            return responses
+        except Exception as error:
+            if user_traceback(error):
+                raise  # the reference runs the user's code, whose errors are not those of a check
+            self._commands.journal.fail_check(error)
 
-        replica.apply = checked_apply  # type: ignore[method-assign]
+    def _check_batch(self, entries: Sequence[Entry], _responses: object) -> None:
+        expected = [entry.index for entry in entries if entry.index in self._commands.by_index]
+        if self._is_judged and self._applied != expected:
+            self._fail("exactly-once", f"applies the commands at {self._applied}, but the new ones are {expected}")
 
     @property
     def _is_judged(self) -> bool:

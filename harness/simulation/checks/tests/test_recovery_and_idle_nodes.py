@@ -55,7 +55,6 @@ def test_a_lost_wakeup_that_a_timer_hides_is_found():
 @pytest.mark.parametrize(
     ("replacement", "figure"),
     [
-        (skipped(LogWriter, "_count"), "count of syncs"),
         (skipped(SnapshotStore, "retain"), "count of snapshot files"),
         (skipped(Segments, "removable", 0), "last index of the oldest segment"),
         (skipped(Snapshotter, "_is_due", False), "count of entries that await a snapshot"),

@@ -22,8 +22,8 @@ def test_a_cluster_recovers_from_a_moved_directory_and_a_hung_disk(tmp_path):
     plan = plan_of(MOVE, Fault("hung-disk", 0.8, 2.0), duration_s=3.0, limits={"disk_check_s": 0.1})
     assert run_plan(plan, tmp_path).failure is None
     log = (tmp_path / "nodes.log").read_text()
-    assert "alarm raised alarm=files-missing" in log
-    assert "alarm raised alarm=disk-hung" in log
+    assert "alarm=files-missing" in log
+    assert "alarm=disk-hung" in log
 
 
 def test_a_node_that_ignores_its_moved_directory_fails_the_simulation(monkeypatch):
