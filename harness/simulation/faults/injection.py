@@ -61,6 +61,11 @@ class Injection:
         if self.fault.trigger:
             self.journal.coverage[f"aimed: {self.fault.trigger}"] += 1
 
+    def strike(self, text: str) -> None:
+        """Record and count a fault that takes effect at once."""
+        self.journal.note("fault", text + self.occasion, self.target.node_id)
+        self.count()
+
     async def sustain(self, begins: str, ends: str = "", has_effect: Callable[[], object] = lambda: True) -> None:
         """Wait for the fault's duration, and then count the fault if ``has_effect()`` is true.
 

@@ -46,16 +46,12 @@ async def _isolate(injection: Injection) -> None:
     await _cut(injection, [injection.target.host], _hosts(injection.others()), text, outbound=True, inbound=True)
 
 
-def reset_peer_connections(injection: Injection) -> None:
+async def _sever(injection: Injection) -> None:
+    """Isolate a node and reset its connections to the others, so that what they send meanwhile never arrives."""
     for sock in injection.cluster.network.connections_of(injection.target.host):
         _, remote_host = sock.route
         if remote_host in _hosts(injection.cluster.machines.values()):
             sock.reset()
-
-
-async def _sever(injection: Injection) -> None:
-    """Isolate a node and reset its connections to the others, so that what they send meanwhile never arrives."""
-    reset_peer_connections(injection)
     await _isolate(injection)
 
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import trio
-
 from harness.simulation.cluster.machines import DATA_DIR
 from harness.simulation.faults import network
 from harness.simulation.faults.file_damage import choose_target
@@ -16,7 +14,7 @@ SPOILED = "spoiled-snapshot"
 
 
 async def _leave_behind(injection: Injection) -> None:
-    """Isolate a node until the leader has discarded entries that it lacks, but no longer than the fault's duration."""
+    """Keep a node down until the leader has discarded entries that it lacks, or for the fault's duration."""
     cluster = injection.cluster
     node = cluster.nodes.get(injection.target.node_id)
     if node is None:
@@ -26,11 +24,10 @@ async def _leave_behind(injection: Injection) -> None:
         leader = cluster.leader()
         return leader is None or leader.raft.driver.core.log.base.index <= node.raft.driver.core.log.last_index
 
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(network.KINDS["isolate"], injection)
+    with injection.supervisor.holding(injection.target):
+        injection.target.kill()
+        injection.strike(f"{injection.target_name} is killed")
         await wait_out(can_follow, injection.fault.duration_s)
-        network.reset_peer_connections(injection)  # or those entries would still arrive
-        nursery.cancel_scope.cancel()
 
 
 async def _sever_bystander(injection: Injection) -> None:
@@ -61,8 +58,7 @@ async def _damage_received_part(injection: Injection) -> None:
     for name, content in disk.files(folder).items():
         if name.endswith(PART_SUFFIX) and content:
             disk.flip_bit(folder / name, injection.random.randrange(len(content)), 0)
-            await injection.sustain(f"{injection.target_name} gets a flipped bit in the snapshot that it receives")
-            return
+            injection.strike(f"{injection.target_name} gets a flipped bit in the snapshot that it receives")
 
 
 async def _spoil_snapshot(injection: Injection) -> None:
@@ -85,10 +81,7 @@ async def _spoil_snapshot(injection: Injection) -> None:
     else:
         target.disk.flip_bit(snapshot.path, injection.random.randrange(target.disk.file_size(snapshot.path)), 0)
         damage = "gets a flipped bit in"
-    injection.journal.note(
-        "fault", f"{injection.target_name} {damage} its snapshot{injection.occasion}", target.node_id
-    )
-    injection.count()
+    injection.strike(f"{injection.target_name} {damage} its snapshot")
 
 
 KINDS: FaultKinds = {

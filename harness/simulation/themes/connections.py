@@ -11,10 +11,10 @@ from harness.randomness import substream
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.themes.common import SLOW_RETRIES, TIMING_OPTIONS
 
-EPISODE_S = 1.0
+EPISODE_S = 0.8
 SOCKET_FAULT_S = 0.15
 
-LEFT_BEHIND = Fault("left-behind", 0.0, EPISODE_S, hits_peer=True)
+LEFT_BEHIND = Fault("left-behind", 0.0, 1.0, hits_peer=True)
 
 Episode = Sequence[Fault]
 """Faults with times from a common start. They get one seed, so those that hit a follower hit the same one."""
@@ -50,7 +50,7 @@ def _busy_plan(seed: int, random: Random, episodes: Sequence[Episode], keep_entr
         faults += [replace(fault, at_s=round(number * EPISODE_S + fault.at_s, 3), seed=fault_seed) for fault in episode]
 
     limits = {
-        "snapshot_chunk_bytes": 2000,
+        "snapshot_chunk_bytes": 1000,
         "snapshot_block_bytes": 700,
         "snapshot_pause_s": 0.3,
         "transfer_active_s": random.choice((0.1, 0.3)),
@@ -62,11 +62,10 @@ def _busy_plan(seed: int, random: Random, episodes: Sequence[Episode], keep_entr
     return Plan(
         seed=seed,
         duration_s=len(episodes) * EPISODE_S + 0.4,
-        options=TIMING_OPTIONS[-1] | {"snapshot_entries": 9, "keep_entries": keep_entries},
+        options=TIMING_OPTIONS[-1] | {"snapshot_entries": 10, "keep_entries": keep_entries},
         limits=SLOW_RETRIES | limits,
-        disk_latency_s=random.choice((0.001, 0.003)),
         clients=4,
-        rate_per_client=8.0,
+        rate_per_client=7.0,
         mix={"send": 6, "send_and_read": 2, "resend": 1},
         attempt_timeout_s=random.choice((0.15, 0.3)),
         workloads={"snapshot-contents": 100},
@@ -96,7 +95,7 @@ def draw_transfers(seed: int, turn: int) -> Plan:
         _during_transfer(kind, delay_s=random.choice((0.0, 0.005, 0.015)), hits_leader=random.random() < 0.25)
         for kind in random.sample(INTERRUPTIONS, 2)
     )
-    hindrance = _during_transfer("slow-link" if turn % 2 else "no-snapshot-space", 0.7)
+    hindrance = _during_transfer("slow-link" if turn % 2 else "no-snapshot-space", 0.6)
     socket_faults = [
         _on_follower("corrupt-bytes", 0.0, SOCKET_FAULT_S),
         _on_follower("socket-errors", SOCKET_FAULT_S, SOCKET_FAULT_S),
@@ -104,13 +103,13 @@ def draw_transfers(seed: int, turn: int) -> Plan:
     on_leader = [Fault(fault.kind, random.uniform(0, EPISODE_S), SOCKET_FAULT_S) for fault in socket_faults]
 
     episodes = [
-        # The sockets fail first, while all streams are certainly open.
-        [*socket_faults, replace(LEFT_BEHIND, at_s=2 * SOCKET_FAULT_S), _during_transfer("kill", 0.0, delay_s=0.006)],
-        [replace(fault, at_s=2 * SOCKET_FAULT_S) for fault in (LEFT_BEHIND, hindrance)],
-        [LEFT_BEHIND, first, _on_follower("change-role", random.uniform(0, EPISODE_S), 0.1)],
+        socket_faults,  # while all streams are certainly open
+        [LEFT_BEHIND, _during_transfer("kill", 0.0, delay_s=0.006)],
+        [LEFT_BEHIND, hindrance, _on_follower("change-role", random.uniform(0, EPISODE_S), 0.1)],
+        [LEFT_BEHIND, first],
         # A leader is cut off with writes pending, and later gets a snapshot that covers their indexes.
         # That comes late, because an interrupted comparison delays all snapshots for seconds.
-        [Fault("left-behind", 0.0, 2 * EPISODE_S, trigger="write"), second],
+        [Fault("sever", 0.0, 0.9, trigger="write"), second],
         on_leader,
     ]
     return replace(_busy_plan(seed, random, episodes, keep_entries=0), tls=True)
