@@ -168,6 +168,7 @@ class Simulation:
         self._raft = RaftInvariants(cluster, self.journal)
         check_components(cluster, self._raft, self.journal)
         self._peer_links = PeerLinks(cluster, self.journal)
+        cluster.network.on_unsupported.append(self.journal.fail_check)
         SnapshotChecks(cluster, self.journal)
         check_storage(cluster, self.nemesis.supervisor, self.journal)
         self._trials = RecoveryTrials(cluster, self.nemesis.supervisor, self._raft, self.journal)

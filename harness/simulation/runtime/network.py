@@ -8,6 +8,7 @@ A *cut* from one host to another holds the bytes in that direction until it heal
 and keepalive depend only on the direction from the dialing host, so a one-way cut can last, as behind a firewall or a
 proxy. A host that is powered off sends nothing, not even a FIN.
 
+The backlog of a listener and the options in ``socket_options`` work as on Linux. Any other option is an error.
 ``Network.draw_error`` can make any call of a socket fail, with the errors that ``ERRORS`` lists for it.
 """
 
@@ -19,16 +20,17 @@ import os
 import socket
 from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from random import Random
-from typing import Any, Self, TypeAlias
+from typing import Any, NoReturn, Self, TypeAlias
 
 import outcome
 import trio
 from trio.lowlevel import Abort, Task, checkpoint, current_task, reschedule, wait_task_rescheduled
 
 from harness.simulation.runtime.scheduler import CURRENT_PROCESS, Process, VirtualClock
+from harness.simulation.runtime.socket_options import SocketOptions, UnsupportedOption
 
 Route: TypeAlias = tuple[str, str]
 """The IP addresses of a sender and a receiver."""
@@ -41,10 +43,13 @@ FIN = b""
 SYN_RETRY_S = 1.0
 """Linux retransmits an unanswered SYN after a second."""
 
-PROBE_INTERVAL_S = 1.0
-"""How often a socket with keepalive looks for its peer. Its options say after how much silence it fails."""
+DELAYED_ACK_S = 0.04
+"""How long a receiver waits for data of its own to carry an acknowledgment."""
 
-KEEPALIVE_DEFAULTS = {"TCP_KEEPIDLE": 7200, "TCP_KEEPINTVL": 75, "TCP_KEEPCNT": 9}
+FULL_SEGMENT_BYTES = 1448
+
+TIME_WAIT_S = 60.0
+"""How long the side that closes a connection first keeps its port."""
 
 _BROKEN = ("ECONNRESET", "ETIMEDOUT", "EHOSTUNREACH", "ENETUNREACH")
 _EXHAUSTED = ("EMFILE", "ENFILE", "ENOBUFS", "ENOMEM")
@@ -91,6 +96,8 @@ class Network(trio.abc.SocketFactory):
         """Observers of the data that sockets send."""
         self.on_connect: list[Callable[[Socket], None]] = []
         """Observers of each socket that begins to connect."""
+        self.on_unsupported: list[Callable[[UnsupportedOption], None]] = []
+        """Observers of each use of an option that is not simulated, since the caller may catch the exception."""
         self.draw_error: Callable[[str, Sequence[str]], str] = lambda _call, _errors: ""
         """Returns which of its ``ERRORS`` a call fails with, or "" if it succeeds."""
         self._seed = seed
@@ -98,6 +105,7 @@ class Network(trio.abc.SocketFactory):
         self._cuts: Counter[Route] = Counter()
         self._powered_off: set[str] = set()
         self._listeners: dict[tuple[str, int], Socket] = {}
+        self._time_wait_until_s: dict[str, dict[int, float]] = {}  # by host and port
         self._open: dict[Socket, None] = {}
         self._holding: dict[Socket, None] = {}  # the sockets with segments that wait for a cut to heal
         self._numbers = count(1)
@@ -133,6 +141,7 @@ class Network(trio.abc.SocketFactory):
     def power_off(self, host: str) -> None:
         """Drop a host's sockets without telling their peers, and hold traffic for it until ``power_on``."""
         self._powered_off.add(host)
+        self._time_wait_until_s.pop(host, None)
         sockets = [sock for sock in (*self._open, *self._holding) if sock.process.host == host]
         # Silence all sockets before closing any: a listener would otherwise reset its unaccepted connections.
         for sock in sockets:
@@ -143,6 +152,12 @@ class Network(trio.abc.SocketFactory):
     def power_on(self, host: str) -> None:
         self._powered_off.discard(host)
         self._retransmit()
+
+    def _has_connections(self, host: str, port: int) -> bool:
+        """Return whether a local port has connections, counting those in TIME-WAIT."""
+        if self.clock.now < self._time_wait_until_s.get(host, {}).get(port, 0.0):
+            return True
+        return any(sock.getsockname() == (host, port) for sock in self.connections_of(host))
 
     def _retransmit(self) -> None:
         for sock in [sock for sock in self._holding if not self.is_cut(sock.route)]:
@@ -175,6 +190,8 @@ class Socket(trio.socket.SocketType):
     connected_s = math.inf
     """When ``connect`` succeeded."""
     closed_s = math.inf
+    held_since_s = math.inf
+    """Since when a cut has kept its oldest segment from being acknowledged."""
     written_bytes = 0
     flips_bit: int | None = None
     """The bit that is corrupted in transit in its next write, modulo the length of that write."""
@@ -189,16 +206,20 @@ class Socket(trio.socket.SocketType):
         self._address = (process.host, EPHEMERAL_PORTS[self._number % len(EPHEMERAL_PORTS)])
         self._dialed_route = self.route
         self._backlog: deque[Socket] | None = None  # of a listening socket
+        self._backlog_limit = 0
         self._received = bytearray()
         self._held: list[Segment] = []
         self.unread_bytes = 0  # sent, and not yet read by the peer
         self._last_arrival_s = 0.0
-        self._options: dict[tuple[int, int], Any] = {}
+        self._options = SocketOptions()
+        self._extra_buffer_bytes = self._options.extra_buffer_bytes
+        self._probe_due_s = math.inf
+        self._small_segment_s = -math.inf  # when the last unacknowledged one leaves; only without TCP_NODELAY
         self._errno = 0
         self._has_fin = False
         self._is_forgotten = False  # its host has dropped the connection without telling the peer
         self._has_lost_data = False
-        self._resets_on_close = False
+        self._has_discarded_data = False
         self._is_closed = process.has_ended
         self._reader: Task | None = None
         self._writer: Task | None = None
@@ -225,7 +246,9 @@ class Socket(trio.socket.SocketType):
         return self.peer._address
 
     def getsockopt(self, *option: Any) -> Any:
-        return self._backlog is not None  # trio asks only for SO_ACCEPTCONN
+        if option != (socket.SOL_SOCKET, socket.SO_ACCEPTCONN):
+            self._reject(UnsupportedOption(f"reading the socket option {option} is not simulated"))
+        return self._backlog is not None
 
     def setsockopt(self, level: int, optname: int, *value: Any, **length: Any) -> None:
         if self._errno:  # as on macOS
@@ -233,11 +256,25 @@ class Socket(trio.socket.SocketType):
         if self.peer is not None:
             self._inject_error("socket.setsockopt")
 
-        self._options[level, optname] = value[0]
-        if (level, optname) == (socket.SOL_SOCKET, socket.SO_KEEPALIVE) and value[0]:
-            self._network.clock.call_later(PROBE_INTERVAL_S, self._probe, 0)
-        elif (level, optname) == (socket.SOL_SOCKET, socket.SO_LINGER):
-            self._resets_on_close = True
+        try:
+            self._options.set(level, optname, value[0])
+        except UnsupportedOption as error:
+            self._reject(error)
+        self._apply_options()
+
+    def _apply_options(self) -> None:
+        self._extra_buffer_bytes = self._options.extra_buffer_bytes
+        if self._options.keeps_alive:
+            self._schedule_probe(self._options.idle_s, unanswered=0)
+        else:
+            self._probe_due_s = math.inf
+        if self._held:
+            self._schedule_timeout()
+
+    def _reject(self, error: UnsupportedOption) -> NoReturn:
+        for observe in self._network.on_unsupported:
+            observe(error)
+        raise error
 
     def _inject_error(self, call: str) -> None:
         """Raise the error that is drawn for this call, if any. Most errors of a connection mean that it has ended."""
@@ -253,14 +290,22 @@ class Socket(trio.socket.SocketType):
     async def bind(self, address: Any) -> None:
         await checkpoint()
         self._inject_error("listener.bind")
+        if not self._options.reuses_address and self._network._has_connections(self.process.host, address[1]):
+            raise _error(errno.EADDRINUSE)
         self._address = (self.process.host, address[1] or self._address[1])
 
-    def listen(self, backlog: int = 0, /) -> None:
+    def listen(self, backlog: int = 128, /) -> None:
         self._check_open()
         owner = self._network._listeners.setdefault(self._address, self)
         if owner is not self:
             raise _error(errno.EADDRINUSE)
         self._backlog = deque()
+        self._backlog_limit = max(backlog, 0)
+
+    def _drops_syn(self, address: tuple[str, int]) -> bool:
+        listener = self._network._listeners.get(address)
+        is_full = listener is not None and len(listener._backlog or ()) > listener._backlog_limit
+        return is_full or self._network.is_cut(self.route)
 
     def accept_now(self) -> Socket:
         self._check_open()
@@ -276,7 +321,7 @@ class Socket(trio.socket.SocketType):
         return accepted, accepted.peer.getsockname()
 
     async def connect(self, address: Any) -> None:
-        """Simulate the TCP handshake with ``address``. Wait while the route is cut, and fail if nothing listens."""
+        """Simulate the TCP handshake. Wait while the route is cut or the backlog is full; fail if nothing listens."""
         network = self._network
         route = (self.process.host, address[0])
         self.route = route
@@ -288,7 +333,7 @@ class Socket(trio.socket.SocketType):
 
         # The SYN travels to the listener.
         await trio.sleep(network._latency_s(route))
-        while network.is_cut(route):  # noqa: ASYNC110 - retransmission is periodic
+        while self._drops_syn(address[:2]):  # noqa: ASYNC110 - retransmission is periodic
             await trio.sleep(SYN_RETRY_S)
         self._check_open()
         listener = network._listeners.get(address[:2])
@@ -302,10 +347,13 @@ class Socket(trio.socket.SocketType):
         peer._address = listener._address
         peer.route = route[::-1]
         peer._dialed_route = route
+        peer._options = replace(listener._options)
+        peer._apply_options()
         listener._backlog.append(peer)
         listener._wake_reader()
         await trio.sleep(network._latency_s(peer.route))
         self.connected_s = network.clock.now
+        self._apply_options()
 
     # --- reading and writing -----------------------------------------------------------------------------------------
 
@@ -359,7 +407,7 @@ class Socket(trio.socket.SocketType):
             return 0
 
         network = self._network
-        data = bytes(offered[: network.conditions.window_bytes - self.unread_bytes])
+        data = bytes(offered[: self._room_bytes()])
         if not data:
             raise BlockingIOError
         self.unread_bytes += len(data)
@@ -372,6 +420,11 @@ class Socket(trio.socket.SocketType):
             data = data[:offset] + bytes([data[offset] ^ 1 << bit]) + data[offset + 1 :]
             self.flips_bit = None
 
+        assert self.peer is not None
+        self.peer._small_segment_s = -math.inf  # this data carries the acknowledgment
+        if not self._options.has_no_delay and len(data) % FULL_SEGMENT_BYTES:
+            self._delay_small_segment()
+
         # TCP does not preserve write boundaries, so sometimes deliver the data in two segments.
         rest = data
         if network.conditions.split_rate and len(data) > 1:
@@ -382,6 +435,16 @@ class Socket(trio.socket.SocketType):
                 rest = data[length:]
         self._send(rest)
         return len(data)
+
+    def _room_bytes(self) -> int:
+        return max(self._network.conditions.window_bytes + self._extra_buffer_bytes - self.unread_bytes, 0)
+
+    def _delay_small_segment(self) -> None:
+        """Apply Nagle's algorithm: small writes wait together until the previous small segment is acknowledged."""
+        now_s = self._network.clock.now
+        if self._small_segment_s <= now_s:
+            self._small_segment_s = max(now_s, self._small_segment_s + DELAYED_ACK_S)
+        self._last_arrival_s = max(self._last_arrival_s, self._small_segment_s)
 
     def wait(self) -> Awaitable[bool]:
         """Wait until the socket is readable. The result is False if ``end_wait`` interrupted the wait."""
@@ -413,7 +476,7 @@ class Socket(trio.socket.SocketType):
 
     async def wait_writable(self) -> None:
         await checkpoint()
-        while self.unread_bytes >= self._network.conditions.window_bytes and not (self._errno or self._is_closed):
+        while not (self._room_bytes() or self._errno or self._is_closed):
             self._writer = current_task()
             await wait_task_rescheduled(self._abort_write)
 
@@ -456,6 +519,8 @@ class Socket(trio.socket.SocketType):
         network = self._network
         peer = self.peer
         assert peer is not None
+        if self._has_discarded_data and not isinstance(segment, int):
+            return
 
         # To keep the stream in order, a segment also waits behind any earlier one that is held or lost.
         is_cut = network.is_cut(self.route)
@@ -464,6 +529,9 @@ class Socket(trio.socket.SocketType):
                 self._has_lost_data = True  # nothing retransmits it, so later segments cannot be delivered either
                 return
             self._held.append(segment)
+            if self.held_since_s == math.inf:
+                self.held_since_s = network.clock.now
+                self._schedule_timeout()
             if is_cut:
                 network._holding[self] = None
             return
@@ -487,34 +555,42 @@ class Socket(trio.socket.SocketType):
         self._held = []
         for segment in held:
             self._arrive(segment)
+        if not self._held:
+            self.held_since_s = math.inf
 
-    def _probe(self, missed: int) -> None:
-        """Send a keepalive probe, and fail the connection if the peer is gone. Otherwise schedule the next probe.
+    # --- detecting a silent peer -------------------------------------------------------------------------------------
 
-        ``missed`` is the number of consecutive probes that have gone unanswered so far.
-        """
-        if self._is_closed or self._errno or self.peer is None:
+    def _schedule_timeout(self) -> None:
+        self._network.clock.call_at(self.held_since_s + self._options.acknowledgment_timeout_s, self._time_out)
+
+    def _time_out(self) -> None:
+        if self._held and self._network.clock.now >= self.held_since_s + self._options.acknowledgment_timeout_s:
+            self._fail(errno.ETIMEDOUT)
+
+    def _schedule_probe(self, delay_s: float, *, unanswered: int) -> None:
+        """Set the keepalive timer, in place of any earlier one."""
+        due_s = self._network.clock.now + delay_s
+        if due_s != self._probe_due_s:
+            self._probe_due_s = due_s
+            self._network.clock.call_at(due_s, self._probe, due_s, unanswered)
+
+    def _probe(self, due_s: float, unanswered: int) -> None:
+        """Send a keepalive probe after ``unanswered`` others, and fail the connection if the peer is gone."""
+        if due_s != self._probe_due_s or self._is_closed or self._errno or self.peer is None:
             return
         network = self._network
-        if network.is_cut(self._dialed_route) or self.peer.process.host in network._powered_off:
-            missed += 1
-        else:
-            missed = 0
+        is_silent = network.is_cut(self._dialed_route) or self.peer.process.host in network._powered_off
 
-        if missed and missed * PROBE_INTERVAL_S >= self._keepalive_limit_s():
+        if self._held:  # the kernel sends no probes while it retransmits
+            self._schedule_probe(self._options.idle_s, unanswered=0)
+        elif is_silent and self._options.gives_up_after(unanswered):
             self._fail(errno.ETIMEDOUT)
-        elif not missed and self.peer._is_forgotten:
+        elif is_silent:
+            self._schedule_probe(self._options.probe_interval_s, unanswered=unanswered + 1)
+        elif self.peer._is_forgotten:
             self._fail(errno.ECONNRESET)
         else:
-            network.clock.call_later(PROBE_INTERVAL_S, self._probe, missed)
-
-    def _keepalive_limit_s(self) -> int:
-        """Return the silence after which keepalive ends the connection. An option that this system lacks is 1."""
-        idle_s, interval_s, probes = (
-            self._options.get((socket.IPPROTO_TCP, getattr(socket, name)), default) if hasattr(socket, name) else 1
-            for name, default in KEEPALIVE_DEFAULTS.items()
-        )
-        return int(idle_s + interval_s * probes)
+            self._schedule_probe(self._options.idle_s, unanswered=0)
 
     # --- ending ------------------------------------------------------------------------------------------------------
 
@@ -544,6 +620,18 @@ class Socket(trio.socket.SocketType):
         if not self._is_forgotten:
             self._send(FIN)
 
+    def _send_end(self) -> None:
+        if self._options.resets_on_close and self._held:
+            self._has_discarded_data = True  # nothing retransmits it
+        if self._received or self._options.resets_on_close:
+            self._send(errno.ECONNRESET)
+            return
+
+        self._send(FIN)
+        if not self._has_fin or self.did_shutdown_SHUT_WR:
+            host, port = self._address
+            self._network._time_wait_until_s.setdefault(host, {})[port] = self.closed_s + TIME_WAIT_S
+
     def close(self) -> None:
         """Close the socket, tell its peer, and wake the tasks that are waiting on it."""
         if self._is_closed:
@@ -556,11 +644,10 @@ class Socket(trio.socket.SocketType):
             # This is a listening socket. The connections that it has not accepted yet are reset.
             del self._network._listeners[self._address]
             for pending in self._backlog:
-                pending._resets_on_close = True
+                pending._options.resets_on_close = True
                 pending.close()
         elif self.peer is not None and not self._is_forgotten:
-            # As in TCP, closing with unread data resets the connection.
-            self._send(errno.ECONNRESET if self._received or self._resets_on_close else FIN)
+            self._send_end()
 
         self._received.clear()
         self.end_wait()

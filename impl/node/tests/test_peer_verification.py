@@ -187,7 +187,7 @@ async def test_a_restored_cluster_refuses_the_nodes_of_its_predecessor(tmp_path,
 @pytest.mark.long
 async def test_nodes_that_were_removed_while_they_were_cut_off_learn_it(tmp_path, virtual_clock, monkeypatch):
     """Their streams outlast it, so nobody dials anew: the leader, a follower, and a learner, which asks nobody."""
-    monkeypatch.setattr("harness.simulation.runtime.network.PROBE_INTERVAL_S", 1000)
+    monkeypatch.setattr("impl.transport.tcp.KEEPALIVE_OPTIONS", ())
     async with ScriptedCluster(tmp_path, 5, seed=1).running() as cluster:
         cluster.joiners_know_peers = True
         leader = (await cluster.leader()).config.node_id

@@ -1,8 +1,9 @@
 """Simulated TCP. The tests that take ``run`` also run on the operating system's loopback sockets."""
 
-import errno
+import math
 import socket
 import struct
+import sys
 from contextlib import ExitStack
 from random import Random
 
@@ -11,12 +12,20 @@ import trio
 
 from harness.simulation.runtime.network import LinkConditions, Network
 from harness.simulation.runtime.scheduler import Process, VirtualClock, run_deterministically
+from harness.simulation.runtime.socket_options import UnsupportedOption
 
 CLIENT, SERVER = "127.0.0.2", "127.0.0.1"
 TO_SERVER, TO_CLIENT = [(CLIENT, SERVER)], [(SERVER, CLIENT)]
 CONDITIONS = LinkConditions(latency_s=(0.001, 0.01), window_bytes=4096, split_rate=0.5)
 SETTLE_S = 0.05
 """Longer than a round trip."""
+
+
+def set_options(sock, **options):
+    for name, value in options.items():
+        sock.setsockopt(
+            socket.SOL_SOCKET if name.startswith("SO_") else socket.IPPROTO_TCP, getattr(socket, name), value
+        )
 
 
 class Hosts(ExitStack):
@@ -29,10 +38,13 @@ class Hosts(ExitStack):
 
     def socket(self, host):
         with self.processes[host].entered():
-            return self.enter_context(trio.socket.socket())
+            sock = self.enter_context(trio.socket.socket())
+        set_options(sock, TCP_NODELAY=1, TCP_NOTSENT_LOWAT=2**14)  # as trio's streams do
+        return sock
 
     async def listen(self):
         self.listener = self.socket(SERVER)
+        set_options(self.listener, SO_REUSEADDR=1)
         await self.listener.bind((SERVER, 0))
         self.listener.listen()
 
@@ -49,7 +61,7 @@ class Hosts(ExitStack):
 async def with_hosts(test, network):
     if network is not None:
         network.install()
-    with Hosts(network) as hosts, trio.fail_after(60):
+    with Hosts(network) as hosts, trio.fail_after(60 if network is None else 10_000):
         await hosts.listen()
         await test(hosts)
 
@@ -217,23 +229,6 @@ def test_a_reset_does_not_overtake_the_response_before_it():
         assert await read_to_end(client) == b"response"
 
 
-@pytest.mark.parametrize(("cut_s", "survives"), [(1.5, True), (5.0, False)])
-def test_keepalive_ends_a_connection_during_a_long_cut(cut_s, survives):
-    @simulated
-    async def _(hosts):
-        client, _ = await hosts.pair()
-        client.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        for name, value in ("TCP_KEEPIDLE", 1), ("TCP_KEEPINTVL", 1), ("TCP_KEEPCNT", 2):
-            client.setsockopt(socket.IPPROTO_TCP, getattr(socket, name, 0), value)
-        hosts.network.cut(TO_SERVER)
-        hosts.network.clock.call_later(cut_s, hosts.network.heal, TO_SERVER)
-        if survives:
-            assert await read_for(client, 10) == b""
-        else:
-            with pytest.raises(OSError, match=f"Errno {errno.ETIMEDOUT}"):
-                await client.recv(1)
-
-
 @pytest.mark.parametrize("is_accepted", [True, False])
 def test_a_host_without_power_is_silent_and_resets_after_its_restart(is_accepted):
     @simulated
@@ -288,3 +283,127 @@ def test_a_firewall_resets_both_ends():
         for end in ends:
             with pytest.raises(ConnectionResetError):
                 await end.recv(1)
+
+
+# --- options ---------------------------------------------------------------------------------------------------------
+
+KEEPALIVE = {"SO_KEEPALIVE": 1, "TCP_KEEPIDLE": 2, "TCP_KEEPINTVL": 3, "TCP_KEEPCNT": 4}
+
+if sys.platform == "linux":  # other systems lack some of the options, and count a backlog differently
+
+    @pytest.mark.parametrize(
+        ("options", "data", "cut_s", "ends_s"),
+        [
+            ({"TCP_USER_TIMEOUT": 6000}, b"", 9000, math.inf),
+            (KEEPALIVE | {"SO_KEEPALIVE": 0}, b"", 9000, math.inf),
+            ({"SO_KEEPALIVE": 1}, b"", 9000, 7875),
+            (KEEPALIVE, b"", 9000, 14),
+            (KEEPALIVE, b"", 10, math.inf),
+            (KEEPALIVE, b"x", 9000, 924.6),
+            (KEEPALIVE | {"TCP_USER_TIMEOUT": 6000}, b"", 9000, 8),
+            (KEEPALIVE | {"TCP_USER_TIMEOUT": 1}, b"", 9000, 5),
+            ({"TCP_USER_TIMEOUT": 6000}, b"x", 9000, 6),
+            ({"TCP_USER_TIMEOUT": 6000}, b"x", 5, math.inf),
+        ],
+    )
+    def test_the_options_decide_when_a_cut_ends_a_connection(options, data, cut_s, ends_s):
+        @simulated
+        async def _(hosts):
+            client, _ = await hosts.pair()
+            set_options(client, **options)
+            hosts.network.cut(TO_SERVER)
+            hosts.network.clock.call_later(cut_s, hosts.network.heal, TO_SERVER)
+            await client.send(data)
+
+            with trio.move_on_after(cut_s + 100) as waiting, pytest.raises(TimeoutError):
+                await client.recv(1)
+            ended_s = math.inf if waiting.cancelled_caught else trio.current_time()
+            assert ended_s == pytest.approx(ends_s, abs=SETTLE_S)
+
+    @pytest.mark.parametrize("options", [{"TCP_KEEPIDLE": 0}, {"TCP_KEEPCNT": 128}, {"TCP_USER_TIMEOUT": -1}])
+    def test_a_value_out_of_range_is_rejected(run, options):
+        @run
+        async def _(hosts):
+            with pytest.raises(OSError, match="Invalid argument"):
+                set_options(hosts.listener, **options)
+
+    def test_a_full_backlog_delays_connecting(run):
+        @run
+        async def _(hosts):
+            hosts.listener.listen(1)
+            for _ in range(2):
+                await hosts.connect()
+            await trio.sleep(SETTLE_S)
+            with pytest.raises(trio.TooSlowError), trio.fail_after(SETTLE_S):
+                await hosts.connect()
+
+            hosts.enter_context((await hosts.listener.accept())[0])
+            await hosts.connect()
+
+
+def test_a_port_with_a_closed_connection_can_be_bound_only_with_reuse(run):
+    @run
+    async def _(hosts):
+        address = hosts.listener.getsockname()
+        client, server = await hosts.pair()
+        hosts.listener.close()
+        server.close()
+        assert await client.recv(1) == b""
+        client.close()
+
+        successor = hosts.socket(SERVER)
+        with pytest.raises(OSError, match="in use"):
+            await successor.bind(address)
+        set_options(successor, SO_REUSEADDR=1)
+        await successor.bind(address)
+
+
+@pytest.mark.parametrize(("no_delay", "at_once", "later"), [(1, b"abc", b""), (0, b"a", b"bc")])
+def test_small_writes_wait_for_an_acknowledgment_without_no_delay(no_delay, at_once, later):
+    @simulated
+    async def _(hosts):
+        client, server = await hosts.pair()
+        set_options(client, TCP_NODELAY=no_delay)
+        for data in (b"a", b"b", b"c"):
+            await client.send(data)
+        assert await read_for(server, 0.03) == at_once
+        assert await read_for(server, 0.03) == later
+
+
+@pytest.mark.parametrize(("mark_bytes", "taken_bytes"), [(2**14, 4096), (2**15, 4096 + 2**14), (0, 2**20)])
+def test_the_low_water_mark_limits_what_the_kernel_takes(mark_bytes, taken_bytes):
+    @simulated
+    async def _(hosts):
+        client, _ = await hosts.pair()
+        set_options(client, TCP_NOTSENT_LOWAT=mark_bytes)
+        assert await client.send(bytes(2**20)) == taken_bytes
+
+
+@pytest.mark.parametrize("is_on", [True, False])
+def test_closing_with_a_linger_time_of_zero_discards_unsent_data(is_on):
+    @simulated
+    async def _(hosts):
+        client, server = await hosts.pair()
+        set_options(server, SO_LINGER=struct.pack("ii", is_on, 0))
+        hosts.network.cut(TO_CLIENT)
+        await server.send(b"response")
+        await trio.sleep(SETTLE_S)
+        server.close()
+        hosts.network.heal(TO_CLIENT)
+
+        if is_on:
+            with pytest.raises(ConnectionResetError):
+                await client.recv(1)
+        else:
+            assert await read_to_end(client) == b"response"
+
+
+@pytest.mark.parametrize("options", [{"SO_SNDBUF": 4096}, {"SO_REUSEPORT": 1}, {"SO_LINGER": struct.pack("ii", 1, 5)}])
+def test_an_option_that_is_not_simulated_is_raised_and_reported(options):
+    @simulated
+    async def _(hosts):
+        reported = []
+        hosts.network.on_unsupported.append(reported.append)
+        with pytest.raises(UnsupportedOption) as raised:
+            set_options(hosts.listener, **options)
+        assert reported == [raised.value]
