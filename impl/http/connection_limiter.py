@@ -117,7 +117,12 @@ class ConnectionLimiter:
         slot = Slot(stream, address, self, proxy=peer if address is None else "")
         self._taken[slot] = None
         self._addresses[address] += 1
+        self._check_limits(address)
         return slot
+
+    def _check_limits(self, address: str | None) -> None:
+        assert len(self._taken) <= self._count, "the connections are within their limit"
+        assert address is None or self._addresses[address] <= self._for_address, "an address is within its limit"
 
     def assign(self, slot: Slot, headers: Iterable[tuple[bytes, bytes]]) -> None:
         """Count a proxy's connection against the client of the request with these headers. Raises ``NoFreeSlot``."""
@@ -138,6 +143,7 @@ class ConnectionLimiter:
             slot.address = address
             self._taken[slot] = None
             self._addresses[address] += 1
+            self._check_limits(address)
 
     def convert_to_stream(self, slot: Slot) -> str:
         """Count a connection against the stream limits instead. Return "", or else which of those limits is reached."""
@@ -151,16 +157,21 @@ class ConnectionLimiter:
         self._streams[slot] = None
         self._stream_addresses[slot.address] += 1
         self.peak_streams_per_address = max(self.peak_streams_per_address, self._stream_addresses[slot.address])
+        assert slot not in self._taken, "a connection counts against one pool"
+        assert len(self._streams) <= self._streams_max, "the streams are within their limit"
+        assert self.peak_streams_per_address <= self._streams_for_address, "an address's streams are within their limit"
         return ""
 
     def release(self, slot: Slot) -> None:
         """Stop counting a connection against the limits. Idempotent."""
         for taken, addresses in (self._taken, self._addresses), (self._streams, self._stream_addresses):
             if slot in taken:
+                assert 0 < addresses[slot.address] <= len(taken), "each slot counts once against its address"
                 del taken[slot]
                 addresses[slot.address] -= 1
                 if not addresses[slot.address]:
                     del addresses[slot.address]
+                assert len(addresses) <= len(taken), "an address without slots is forgotten"
 
     async def evict_longest_idle(self) -> None:
         """Close the connection that has been idle for longest, if there is one."""
@@ -204,6 +215,7 @@ class ConnectionLimiter:
         return min(idle, key=lambda slot: slot.since, default=None)
 
     async def _evict(self, slot: Slot) -> None:
+        assert slot.is_idle, "a request in progress is never evicted"
         self.release(slot)
         self.evicted += 1
         await trio.aclose_forcefully(slot.stream)

@@ -106,6 +106,13 @@ class AddressBook:
         unreachable = {peer for peer in announced if not self._requests.notify(peer, QUESTION_KIND, probe)}
         self._set_moved(self._moved ^ unreachable)
 
+    def check_invariants(self) -> None:
+        assert self._config.node_id not in self._unlisted, "a node does not look for its own address"
+        for peer in self._moved:
+            assert peer in self._learned, "only a peer that has announced an address is tried there"
+            assert peer not in self._config.dial, "an address in `dial` is never replaced"
+            assert self._trial_ends_s < math.inf, "an announced address is tried for a limited time"
+
     def _set_moved(self, moved: set[NodeId]) -> None:
         if moved != self._moved:
             self._moved = moved

@@ -69,6 +69,10 @@ class ForeignPeers:
     def is_superseded(self) -> bool:
         return SUPERSEDED in self._alarms
 
+    def check_invariants(self) -> None:
+        assert not self._contacts or FOREIGN_PEER in self._alarms, "a foreign peer raises an alarm"
+        assert not self._pins.is_superseded or self.is_superseded, "an outvoted node stays out of service"
+
     def is_related(self, hello: Hello) -> bool:
         """Whether a peer that is not foreign is known to be of this cluster. A node that waits to be added is not."""
         return is_related(self._introduce(hello.source), hello)

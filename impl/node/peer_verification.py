@@ -197,6 +197,7 @@ class PeerVerifier:
 
     async def _remember(self, presented: Pin, new_pins: list[Pin]) -> None:
         """Durably record the data directories that a peer's handshake has made known."""
+        assert self._lock.locked(), "one handshake at a time changes the pins"
         await self._write(presented, self._run_blocking(self._pins.add, new_pins))
         for pin in new_pins:
             log.info("peer recorded", peer=pin.node_id, incarnation=pin.incarnation, directory_id=pin.directory_id)
@@ -220,6 +221,7 @@ class PeerVerifier:
         self._refused[presented.node_id] += 1
         if presented not in self._warned and len(self._warned) < MAX_REMEMBERED_WARNINGS:
             self._warned.add(presented)
+            assert len(self._warned) <= MAX_REMEMBERED_WARNINGS, "the remembered refusals are bounded"
             log.error(
                 f"{log_events.PEER_REFUSED}: {problem}",
                 peer=presented.node_id,

@@ -153,6 +153,7 @@ class FrameReader:
 
         if data is self._buffer:
             del self._buffer[:start]
+            assert len(self._buffer) < HEADER_BYTES + MAX_FRAME_BYTES, "less than one frame stays buffered"
         elif start < size:
             self._buffer += data[start:]
         return messages

@@ -57,6 +57,7 @@ class Links(Generic[L]):
                     self._end(entry[1])
                     entry = None
                 self._peers[peer] = entry or (address, self._make(peer, address))
+        assert len(self._peers) == len(peers), "exactly the peers have a permanent link"
 
     def add_stranger(self, stranger: NodeId, address: Address) -> None:
         """Open a link to a node that is not a peer, replacing any existing link to it."""
@@ -64,6 +65,7 @@ class Links(Generic[L]):
         self._put(stranger, address, self._make(stranger, address))
 
     def _put(self, node_id: NodeId, address: Address, link: L) -> None:
+        assert self.to(node_id) is None, "a link is closed before another takes its place"
         while len(self._others) >= MAX_STRANGERS:
             self.forget(next(iter(self._others)))
         self._others[node_id] = address, link
@@ -77,6 +79,10 @@ class Links(Generic[L]):
         """Close the link to a non-peer, if there is one."""
         if node_id in self._others:
             self._end(self._others.pop(node_id)[1])
+
+    def check_invariants(self) -> None:
+        assert self._peers.keys().isdisjoint(self._others), "there is at most one link to a node"
+        assert len(self._others) <= MAX_STRANGERS, "the links to non-peers are bounded"
 
     @property
     def peers(self) -> set[NodeId]:

@@ -227,6 +227,14 @@ class _Link:
         if not stream.send_now(data):
             self._wake.notify()
 
+    def check_invariants(self) -> None:
+        assert not self.cancel_scope.cancel_called, "a link that was closed is no longer in use"
+        assert self._queued_bytes == sum(map(len, self._frames)), "the queue's size is that of its frames"
+        is_within_limit = self._queued_bytes <= self._limits.peer_queue_bytes
+        assert is_within_limit or len(self._frames) == 1, "only a single frame may exceed the queue's limit"
+        assert self._queued_bytes <= self._sent_bytes, "every queued frame is counted"
+        assert self._stream is None or self._connections, "every connection is counted"
+
     def statistics(self) -> LinkStatistics:
         return LinkStatistics(
             connected=self._stream is not None,
@@ -297,6 +305,8 @@ class _Link:
 
     async def _use(self, stream: DirectStream) -> None:
         """Send queued messages on one stream until it breaks."""
+        assert self._stream is None, "a link has one stream at a time"
+        assert not self._frames, "no message outlives the stream for which it was accepted"
         with self._isolated():
             async with stream, trio.open_nursery() as nursery:
                 _enable_keepalive(stream)
@@ -369,6 +379,8 @@ class TcpNetwork:
         """Create the network. ``peers`` is the initial peer set. ``known`` has addresses of possible strangers and
         overrides those in a ``Hello``. ``admit`` raises ``NotAdmitted`` to reject a node (default: accept all).
         ``introduce`` builds each stream's ``Hello`` (default: from ``identity`` alone). ``security`` enables TLS."""
+        self.on_send: list[Callable[[WireMessage], None]] = []
+        """Observers of each message that was queued for a peer, and so may arrive."""
         self._identity = identity
         self._listen = listen
         self._deliver = deliver
@@ -416,7 +428,11 @@ class TcpNetwork:
     def send(self, message: WireMessage) -> bool:
         """Send to ``message.target`` without blocking. Return False if the message was certainly not sent."""
         link = self._links.to(message.target)
-        return link is not None and link.send(message)
+        if link is None or not link.send(message):
+            return False
+        for observe in self.on_send:
+            observe(message)
+        return True
 
     def send_together(self, messages: Sequence[WireMessage]) -> None:
         """Send several messages, with one write per target."""
@@ -425,8 +441,17 @@ class TcpNetwork:
             link = self._links.to(message.target)
             if link is not None and link.queue(message):
                 links[message.target] = link
+                for observe in self.on_send:
+                    observe(message)
         for link in links.values():
             link.push()
+
+    def check_invariants(self) -> None:
+        self._links.check_invariants()
+        for link in self._links.all().values():
+            link.check_invariants()
+        assert self._identity.node_id not in self._inbound, "no stream is accepted under this node's own id"
+        assert self._inbound.keys() <= self._received_bytes.keys(), "the bytes of every accepted stream are counted"
 
     def statistics(self) -> NetworkStatistics:
         return NetworkStatistics(
@@ -587,6 +612,7 @@ class TcpNetwork:
             link.reconnect_now()
         if not self._links.is_peer(source):
             self._link_to_stranger(hello)
+        assert self._links.to(source) is not None, "a node that is heard can be answered"
         if source in self._inbound:
             self._inbound[source].cancel_scope.cancel()
         self._inbound[source] = inbound

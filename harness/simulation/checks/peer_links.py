@@ -1,13 +1,12 @@
-"""Checks the transport as whole nodes have wired it. The workloads of connections check it by itself, in more detail.
+"""Checks the connections between nodes.
 
 A core gets only the messages that another core of its cluster has sent to it, each at most once. With TLS, no stream
-begins in plain text. At rest, all members are connected with each other.
+begins in plain text. A stream to a silent peer is given up within seconds. At rest, all members are connected.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
 from functools import partial
 
 import msgspec
@@ -23,6 +22,9 @@ from impl.transport.framing import WireMessage
 CONNECT_S = 8.0
 """Enough to notice a dead stream, give up an attempt to connect, learn an address and connect again."""
 
+SILENCE_S = 3.5
+"""A node must detect a vanished peer in about three seconds."""
+
 TLS_HANDSHAKE = b"\x16"
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -35,30 +37,16 @@ class PeerLinks:
         self._cluster = cluster
         self._journal = journal
         self._in_transit: Counter[bytes] = Counter()
-        cluster.on_start.append(self._observe)
-        if cluster.tls:
-            cluster.network.on_send.append(self._check_encrypted)
+        journal.observe(cluster.on_start, self._observe)
+        journal.observe(cluster.network.on_send, self._check_write)
 
     def _observe(self, process: NodeProcess) -> None:
         assert process.server is not None
-        network = process.server.network
-        send = network.send
-        send_together = network.send_together
+        self._journal.observe(process.server.network.on_send, self._note_sent)
+        self._journal.observe(process.node.raft.driver.on_step, partial(self._check_step, process))
 
-        def note_one(message: WireMessage) -> bool:
-            may_arrive = send(message)
-            if may_arrive:
-                self._in_transit[_encode(message)] += 1
-            return may_arrive
-
-        def note_several(messages: Sequence[WireMessage]) -> None:
-            for message in messages:
-                self._in_transit[_encode(message)] += 1
-            send_together(messages)
-
-        network.send = note_one  # type: ignore[method-assign]
-        network.send_together = note_several  # type: ignore[method-assign]
-        process.node.raft.driver.on_step.append(partial(self._check_step, process))
+    def _note_sent(self, message: WireMessage) -> None:
+        self._in_transit[_encode(message)] += 1
 
     def _check_step(self, process: NodeProcess, core: Core, event: Event, _: Effects) -> None:
         if type(event) is not Receive or process.has_ended:
@@ -71,10 +59,16 @@ class PeerLinks:
             received = f"node {core.node_id} receives {type(message).__name__} from node {message.source}"
             self._journal.fail("peer-delivery", f"{received} more often than that was sent to it")
 
-    def _check_encrypted(self, sock: Socket, data: bytes) -> None:
-        begins_stream = sock.written_bytes == len(data) and sock.dialed[1] >= PEER_PORT
-        may_be_plain = self._cluster.options.get("peer_allow_plain")
-        if begins_stream and not data.startswith(TLS_HANDSHAKE) and not may_be_plain:
+    def _check_write(self, sock: Socket, data: bytes) -> None:
+        if sock.dialed[1] < PEER_PORT:
+            return
+
+        if sock.process.clock.now - sock.held_since_s > SILENCE_S:
+            stream = f"a stream on which nothing was acknowledged for {SILENCE_S:g} s"
+            self._journal.fail("peer-timeout", f"the node at {sock.process.host} still uses {stream}")
+
+        begins_plain = sock.written_bytes == len(data) and not data.startswith(TLS_HANDSHAKE)
+        if begins_plain and self._cluster.tls and not self._cluster.options.get("peer_allow_plain"):
             self._journal.fail("peer-encryption", f"the node at {sock.process.host} dials a peer without TLS")
 
     async def check_at_rest(self) -> None:
