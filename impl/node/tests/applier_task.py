@@ -7,8 +7,10 @@ from collections.abc import Sequence
 from functools import partial
 
 from impl.chat.commands import (
+    CreateUser,
     Query,
     Reply,
+    encode_command,
 )
 from impl.chat.node.data_directory import is_disk_full
 from impl.chat.rules.dispatch import is_short
@@ -24,6 +26,8 @@ from impl.node.tests.inline_workers import InlineRunner
 from impl.raft.events import Event
 from impl.raft.messages import Base, Entry
 from impl.tests.cleanup import closed_after_test
+
+ANN = Entry(1, 1, encode_command(CreateUser("t", "ann", proposed_id=1 << 22)))
 
 
 def sqlite_error(code: int) -> sqlite3.OperationalError:

@@ -1,496 +1,314 @@
-"""The applier: batching, threads and disk failures that tests of complete nodes do not reach."""
-
-from __future__ import annotations
+"""An applier under entries, snapshots, queries, jobs, cancellations and disk errors in any order."""
 
 import errno
-import os
-import resource
-import sqlite3
-from itertools import pairwise
+import math
+from itertools import count
+from random import Random
 
 import pytest
 import trio
-import trio.testing
+from hypothesis import given, settings
+from hypothesis import strategies as st
 
-from impl.chat.commands import (
-    CatchUp,
-    Chats,
-    CreateUser,
-    Cursor,
-    FindUser,
-    ListChats,
-    ListCustomDigests,
-    ListMembers,
-    ListRoles,
-    LookUpUsers,
-    Page,
-    ReadMessages,
-    User,
-    UserCreated,
-    Users,
-    encode_command,
-)
-from impl.chat.node.data_directory import is_disk_full
-from impl.chat.out_of_process.tests.in_thread import InThread, opened, served
-from impl.chat.rules.dispatch import is_short
-from impl.chat.state_machine import ChatStateMachine
-from impl.node.disk_io import HANGS_AFTER_S
-from impl.node.futures import Future
+from impl.node.applier import Applier
+from impl.node.disk_io import HANGS_AFTER_S, RETRY_S, DiskMonitor
+from impl.node.futures import DeadlineExceeded, Tokens
 from impl.node.service import NotDone
-from impl.node.tests.applier_task import FullDiskStateMachine, Task, in_memory, sqlite_error
-from impl.node.tests.inline_workers import InlineRunner
-from impl.raft.events import DiskSpace
-from impl.raft.messages import NO_OP, NORMAL, Base, Entry
-from impl.runtime.limits import DEFAULT_LIMITS
+from impl.node.tests.chatting import application
+from impl.node.tests.counting_machine import CountingMachine, EngineError, Query
+from impl.node.tests.steps import MS, outcome_of, play, settle, step, step_lists
+from impl.raft.messages import Base, Entry
+from impl.runtime.limits import Limits
+from impl.tests.budget import examples
+
+BOTH = (False, True)
+PATIENCE_S = (1.0, 0.5, 100 * MS, 0.0, MS, 4 * MS)
+AHEAD = (0, None, -2, 1, 4)
+"""The index that a caller waits for, relative to the last committed one. None accepts any state."""
+
+STEPS = step_lists(
+    {
+        step("release", length=(1, 2, 4, 7), may_delay=BOTH): 9,
+        step("query", ahead=AHEAD, is_short=BOTH, needs_space=BOTH, timeout_s=PATIENCE_S, patience_s=PATIENCE_S): 6,
+        step("query_together", ahead=(0, 1), is_short=BOTH): 1,
+        step("run_job", ahead=AHEAD, patience_s=PATIENCE_S, leaves_at_result=BOTH): 3,
+        step("install", ahead=(1, 5, 0)): 1,
+        step("rebuild", behind=(0, 1, 7)): 1,
+        step("fill_disk", duration_s=(2 * MS, 20 * MS, 1.2 * RETRY_S)): 1,
+        step("stall_log", age_s=(0.0, HANGS_AFTER_S)): 1,
+    },
+    pauses_s=(0, None, None, MS, 2 * MS, 4 * MS, 10 * MS, 60 * MS, RETRY_S),
+    min_size=30,
+)
+LIMITS = st.builds(
+    Limits,
+    max_apply_entries=st.sampled_from((64, 3, 1)),
+    max_apply_bytes=st.sampled_from((1000, 8)),
+    max_inline_entries=st.sampled_from((4, 1)),
+    max_batch_delay_s=st.sampled_from((4 * MS, 50 * MS)),
+    max_turn_queries=st.sampled_from((2, 1, 32)),
+    commit_entries=st.sampled_from((1000, 4)),
+    commit_period_s=st.sampled_from((0.25, 20 * MS)),
+    min_watched_deadlines=st.just(2),
+)
 
 
-@pytest.fixture(params=["in the node", "apart"])
-def places(request, tmp_path):
-    """Opens the state machine in this process, or as if it were in another one."""
-    if request.param == "in the node":
-        yield in_memory
-        return
-    path = tmp_path / "chat.db"
-    machine = opened(InThread(path, machine_class=FullDiskStateMachine), path)
-    yield lambda: machine
-    machine.close()
+def entries(first, last):
+    return [Entry(index, 1, bytes(index % 7)) for index in range(first, last + 1)]
 
 
-ANN = Entry(1, 1, encode_command(CreateUser("t", "ann", proposed_id=1 << 22)), NORMAL)
+class Model:
+    """An applier, its callers, and a log that keeps ``in_memory`` entries and begins with ``on_disk`` evicted ones."""
 
+    def __init__(self, limits, *, in_memory=1000, on_disk=0, is_remote=False, seed=0):
+        self.limits = limits
+        self.in_memory = in_memory
+        self.is_remote = is_remote
+        self.latencies = Random(seed)
+        self.blocking_calls = 0
 
-async def test_a_batch_that_hit_a_full_disk_is_applied_once_after_space_is_freed(places, autojump_clock):
-    task = Task(places=places)
-    served(task.machine).full_batches = 3
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applier.run)
-        task.applier.take([ANN])
-        with pytest.raises(NotDone) as refused:
-            await task.applier.query(ListChats(1), 1)
-        assert refused.value.reason == "disk-full"
-        assert task.applier.is_blocked_by_full_disk
-        await trio.sleep(10.0)
-        assert not task.applier.is_blocked_by_full_disk
-        (created,) = task.replies
-        assert isinstance(created, UserCreated)
-        assert await task.applier.query(ListChats(created.user_id), 1) == Chats((), 1)
-        assert task.posted == [DiskSpace(True), DiskSpace(False)]
-        nursery.cancel_scope.cancel()
+        self.base = 0  # of the log; beyond ``released`` while a snapshot is on its way
+        self.released = on_disk
+        self.announced = 0
+        self.due_s = {}  # by when each released index must be announced
+        self.is_rebuilding = False
+        self.commits_heard = 0
 
+        self.numbers = count()
+        self.queries = {}  # the index that each waits for
+        self.jobs = {}  # likewise
+        self.unclaimed = set()  # the jobs whose results were neither returned nor released
 
-async def test_entries_stay_visible_while_their_commit_waits_for_disk_space(places, autojump_clock):
-    """Their replies have been given. Entries behind them wait for room."""
-    task = Task(places=places)
-    served(task.machine).full_commits = 3
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applier.run)
-        task.applier.take([ANN])
-        await trio.sleep(DEFAULT_LIMITS.commit_period_s * 2)
-        assert task.posted == [DiskSpace(True)]
-        (ann,) = task.replies
-        assert await task.applier.query(FindUser("ann"), 1) == Users((User(ann.user_id, "ann"),), 1)
-        assert not task.applier.is_blocked_by_full_disk, "nothing waits for it"
-        task.applier.take([Entry(2, 1, encode_command(CreateUser("t", "bob", proposed_id=2 << 22)), NORMAL)])
-        with pytest.raises(NotDone):
-            await task.applier.query(FindUser("bob"), 2)
-        assert task.applier.is_blocked_by_full_disk
-        await trio.sleep(10.0)
-        assert task.posted == [DiskSpace(True), DiskSpace(False)]
-        assert [reply.as_of for reply in task.replies] == [1, 2]
-        assert (task.machine.applied_index, task.machine.uncommitted) == (2, 0)
-        nursery.cancel_scope.cancel()
-
-
-async def test_a_query_that_finds_no_space_is_refused_and_its_batch_not_applied_again(places, autojump_clock):
-    task = Task(places=places)
-    served(task.machine).full_queries = 1
-    async with trio.open_nursery() as nursery:
-        task.applier.take([ANN])
-        nursery.start_soon(task.applier.run)
-        with pytest.raises(NotDone) as refused:
-            await task.applier.query(ListChats(1), 1)
-        assert refused.value.reason == "disk-full"
-        assert len(task.replies) == 1
-        assert task.applier.applied_index == 1
-        nursery.cancel_scope.cancel()
-
-
-class Worker(InlineRunner):
-    """Says which functions ran in it."""
-
-    def __init__(self):
-        super().__init__()
-        self.names = []
-
-    async def __call__(self, function, /, *arguments):
-        self.names.append(function.__name__)
-        return await super().__call__(function, *arguments)
-
-
-async def test_calls_that_may_wait_for_the_disk_run_in_a_worker(autojump_clock):
-    """Commits and long answers always; anything that reads the file, once the log waits for a disk that may hang."""
-    task = Task(worker := Worker())
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applier.run)
-        task.applier.take([ANN])
-        await task.applier.query(FindUser("ann"), 1)
-        await task.applier.query(FindUser("ann"), 1)
-        assert worker.names == []
-        await trio.sleep(DEFAULT_LIMITS.commit_period_s * 2)
-        assert worker.names == ["commit"]
-        await task.applier.query(ListChats(1), 1)  # all of them, however many
-        task.room.log_writes_since_s = trio.current_time()
-        await task.applier.query(FindUser("ann"), 1)
-        assert worker.names == ["commit", "_apply_and_query"]
-        await trio.sleep(HANGS_AFTER_S * 2)
-        await task.applier.query(FindUser("ann"), 1)
-        task.applier.take([Entry(2, 1, NO_OP, NORMAL)])
-        await task.applier.query(FindUser("ann"), 2)
-        assert worker.names == ["commit", *["_apply_and_query"] * 3]
-        nursery.cancel_scope.cancel()
-
-
-async def test_many_entries_are_applied_in_chunks_without_a_worker(autojump_clock):
-    task = Task(worker := Worker())
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applier.run)
-        task.applier.take(
-            [ANN, *(Entry(index, 1, NO_OP, NORMAL) for index in range(2, 3 * DEFAULT_LIMITS.max_apply_entries + 1))]
+        self.monitor = DiskMonitor(lambda _: None)
+        self.machine = CountingMachine(limits, self.work, self.may_block)
+        self.tokens = Tokens(limits)
+        self.applier = Applier(
+            machine=self.machine,
+            read_snapshot=lambda base: [b"%d" % base.index],
+            run_blocking=self.machine.run_blocking,
+            disk_monitor=self.monitor,
+            tokens=self.tokens,
+            on_applied=self.on_applied,
+            on_restored=lambda base: self.announce(base.index),
+            application=application(
+                may_block=is_remote, is_short=lambda query: query.is_short, storage_errors=(EngineError,)
+            ),
+            read_log=self.read_log,
+            limits=limits,
         )
-        await task.applier.query(FindUser("ann"), 3 * DEFAULT_LIMITS.max_apply_entries)
-        assert task.machine.statistics().batches == 3
-        assert worker.names == []
-        nursery.cancel_scope.cancel()
 
+    async def start(self, nursery):
+        nursery.start_soon(self.applier.run)
+        nursery.start_soon(self.tokens.deadlines.run)
+        nursery.start_soon(self.hear_commits)
+        await self.release(1, may_delay=False)
 
-async def test_a_few_entries_are_applied_at_once_and_more_when_the_task_has_its_turn(autojump_clock):
-    task = Task()
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applier.run)
-        await trio.testing.wait_all_tasks_blocked()
-        task.applier.take(no_ops(1, DEFAULT_LIMITS.max_inline_entries))
-        assert len(task.replies) == task.applier.applied_index == DEFAULT_LIMITS.max_inline_entries
-        task.applier.take(no_ops(DEFAULT_LIMITS.max_inline_entries + 1, 2 * DEFAULT_LIMITS.max_inline_entries + 1))
-        assert task.applier.statistics().backlog == DEFAULT_LIMITS.max_inline_entries + 1
-        await trio.testing.wait_all_tasks_blocked()
-        assert len(task.replies) == task.applier.applied_index == 2 * DEFAULT_LIMITS.max_inline_entries + 1
-        nursery.cancel_scope.cancel()
+    # --- the applier's surroundings ----------------------------------------------------------------------------------
 
+    async def work(self):
+        self.blocking_calls += 1
+        with trio.CancelScope(shield=True):
+            await trio.sleep(self.latencies.choice((0, MS, 2 * MS)))
+        self.blocking_calls -= 1
 
-async def test_entries_without_waiting_clients_are_applied_in_one_batch(autojump_clock):
-    """After a moment, when there are many, when a query asks for them, or before others that somebody waits for."""
-    task = Task()
-    log = [ANN, *(Entry(index, 1, NO_OP, NORMAL) for index in range(2, DEFAULT_LIMITS.max_apply_entries + 10))]
+    def may_block(self):
+        is_log_stalled = trio.current_time() > self.monitor.log_writes_since_s + HANGS_AFTER_S
+        return self.is_remote or self.monitor.is_full or is_log_stalled
 
-    async def applied_after(seconds):
-        await trio.sleep(seconds)
-        await trio.testing.wait_all_tasks_blocked()
-        return task.machine.applied_index
+    async def read_log(self, first, last):
+        assert first <= last <= self.released
+        self.machine.counts["log reads"] += 1
+        await self.work()
+        is_compacted = first <= self.base
+        await self.work()
+        return () if is_compacted else entries(first, min(last, first + 4))
 
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applier.run)
-        await trio.testing.wait_all_tasks_blocked()
-        task.applier.take(log[:1], may_delay=True)
-        task.applier.take(log[1:2], may_delay=True)
-        assert [
-            await applied_after(0.9 * DEFAULT_LIMITS.max_batch_delay_s),
-            await applied_after(0.2 * DEFAULT_LIMITS.max_batch_delay_s),
-        ] == [0, 2]
-        task.applier.take(log[2:3], may_delay=True)
-        assert await task.applier.query(FindUser("ann"), 3)
-        assert task.machine.applied_index == 3
-        task.applier.take(log[3:4], may_delay=True)
-        task.applier.take(log[4:5])
-        assert await applied_after(0) == 5
-        task.applier.take(log[5 : 5 + DEFAULT_LIMITS.max_apply_entries], may_delay=True)
-        assert await applied_after(0) == 5 + DEFAULT_LIMITS.max_apply_entries
-        assert task.machine.statistics().batches == 4
-        task.applier.take([Entry(6 + DEFAULT_LIMITS.max_apply_entries, 1, NO_OP, NORMAL)], may_delay=True)
-        assert await task.applier.query(FindUser("ann"), 0)
-        assert task.machine.applied_index == 6 + DEFAULT_LIMITS.max_apply_entries, (
-            "a stale read ends the wait for a batch"
-        )
-        nursery.cancel_scope.cancel()
+    def on_applied(self, batch, replies):
+        assert batch[0].index == self.announced + 1
+        assert replies == [entry.index for entry in batch]
+        self.announce(batch[-1].index)
+        self.machine.note_announced()
 
+    def announce(self, index):
+        assert index == self.applier.applied_index
+        self.announced = index
 
-async def test_entries_that_wait_when_a_snapshot_arrives_are_in_it_and_not_applied_again(
-    places, autojump_clock, monkeypatch
-):
-    task = Task(places=places)
-    log = [ANN, *(Entry(index, 1, NO_OP, NORMAL) for index in range(2, 8))]
-    monkeypatch.setattr(task.applier, "_read_snapshot", lambda base: base)
-    monkeypatch.setattr(task.machine, "restore", lambda base: task.machine.apply(log[: base.index]))
-    async with trio.open_nursery() as nursery:
-        task.applier.take(log[:3])
-        task.applier.take_snapshot(Base(5, 1))
-        task.applier.take(log[5:])
-        nursery.start_soon(task.applier.run)
-        assert await task.applier.query(ListChats(1), 7)
-        assert task.replies == [None, None], "of the two entries behind the snapshot"
-        nursery.cancel_scope.cancel()
-
-
-def no_ops(first, last):
-    return [Entry(index, 1, NO_OP, NORMAL) for index in range(first, last + 1)]
-
-
-async def until_answered(task, query, index, answered):
-    await task.applier.query(query, index)
-    answered.append((index, trio.current_time()))
-
-
-async def test_queries_are_answered_as_soon_as_their_entry_is_applied(places, autojump_clock):
-    """Whichever wait beside them, and when some of those are given up."""
-    task = Task(places=places)
-    answered = []
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applier.run)
-        for index in (1, 5, 2, 7, 6, 3, 4):
-            nursery.start_soon(until_answered, task, FindUser("ann"), index, answered)
-            await trio.testing.wait_all_tasks_blocked()
-            if index == 1:
-                with trio.move_on_after(1.0):  # a client that leaves
-                    await task.applier.query(FindUser("ann"), 1)
-        assert task.applier.statistics().waiting_queries == 7
-        for index in range(1, 8):
-            task.applier.take(no_ops(index, index))
-            await trio.testing.wait_all_tasks_blocked()
-            await trio.sleep(DEFAULT_LIMITS.commit_period_s / 100)
-        assert answered == [
-            (index, pytest.approx(1.0 + (index - 1) * DEFAULT_LIMITS.commit_period_s / 100)) for index in range(1, 8)
-        ]
-        nursery.cancel_scope.cancel()
-
-
-async def test_a_cancelled_client_withdraws_only_its_own_query(places, autojump_clock):
-    task = Task(places=places)
-    answered = []
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applier.run)
-        async with trio.open_nursery() as clients:
-            for index in (1, 5, 2, 6, 7, 3):
-                clients.start_soon(until_answered, task, FindUser("ann"), index, answered)
-                await trio.testing.wait_all_tasks_blocked()
-            clients.cancel_scope.cancel()
-        assert (answered, task.applier.statistics().waiting_queries) == ([], 0)
-        nursery.cancel_scope.cancel()
-
-
-async def test_an_entry_or_a_short_query_waits_for_at_most_one_long_query(autojump_clock):
-    step_s, answered = 0.01, []
-    task = Task(InlineRunner(step_s))
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applier.run)
-        for _ in range(20):
-            nursery.start_soon(until_answered, task, ListChats(1), 0, answered)
-        await trio.sleep(2.5 * step_s)
-        task.applier.take([ANN])
-        await task.applier.query(FindUser("ann"), 1)
-        assert len(answered) <= 3
-        await task.applier.query(ListChats(1), 1)
-        assert len(answered) == 20, "long queries are answered in order"
-        nursery.cancel_scope.cancel()
-
-
-async def test_stale_long_queries_do_not_starve_a_linearizable_one(autojump_clock):
-    task = Task(InlineRunner(0.01))
-
-    async def keep_asking():
+    async def hear_commits(self):
         while True:
-            await task.applier.query(ListChats(1), 0)
+            await self.applier.wait_for_commit()
+            self.commits_heard += 1
+            assert self.commits_heard <= self.machine.counts["commits"]
 
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applier.run)
-        task.applier.take([ANN])
-        for _ in range(3):
-            nursery.start_soon(keep_asking)
-        await trio.sleep(0.1)
-        with trio.fail_after(0.1):
-            await task.applier.query(ListChats(1), 1)
-        nursery.cancel_scope.cancel()
+    # --- steps -------------------------------------------------------------------------------------------------------
 
+    async def release(self, length, may_delay):
+        if self.base > self.released:
+            return
+        first = self.released + 1
+        self.released += length
+        self.due_s[self.released] = trio.current_time() + (self.limits.max_batch_delay_s if may_delay else 0)
 
-async def test_queries_that_become_due_together_are_answered_over_several_turns(autojump_clock):
-    task, count, totals = Task(), 4 * DEFAULT_LIMITS.max_turn_queries, [0]
+        evicted = max(first - 1 - self.in_memory, 0)
+        self.applier.take(entries(first, self.released), may_delay=may_delay, evicted=evicted)
+        if may_delay or length > self.limits.max_inline_entries:
+            assert self.announced < first, "the core waits only for a small and urgent batch"
 
-    class Totals(trio.abc.Instrument):
-        def after_task_step(self, _):
-            totals.append(task.applier.statistics().queries)
+    async def install(self, ahead):
+        if self.base > self.released:
+            return
+        self.base = self.released + ahead
+        if ahead:
+            await trio.sleep(self.latencies.choice((0, MS, 4 * MS)))
+        self.released = self.base
+        self.due_s[self.base] = trio.current_time()
+        self.applier.take_snapshot(Base(self.base))
 
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applier.run)
-        for _ in range(count):
-            nursery.start_soon(task.applier.query, FindUser("ann"), 1)
-        await trio.testing.wait_all_tasks_blocked()
-        trio.lowlevel.add_instrument(Totals())
-        task.applier.take([ANN])
-        await trio.testing.wait_all_tasks_blocked()
-        nursery.cancel_scope.cancel()
-    assert totals[-1] == count
-    assert max(after - before for before, after in pairwise(totals)) == DEFAULT_LIMITS.max_turn_queries
+    async def rebuild(self, behind):
+        if self.is_rebuilding or self.announced < self.base:
+            return
+        before = self.machine.counts["rebuilds"]
+        self.is_rebuilding = True
+        await self.applier.rebuild(Base(max(self.base, self.announced - behind)))
+        self.is_rebuilding = False
+        assert self.machine.counts["rebuilds"] == before + 1
+
+    async def fill_disk(self, duration_s, error=errno.ENOSPC):
+        self.machine.error = error
+        await trio.sleep(duration_s)
+        self.machine.error = 0
+
+    async def stall_log(self, age_s):
+        self.monitor.log_writes_since_s = trio.current_time() - age_s
+        await trio.sleep(HANGS_AFTER_S / 2)
+        self.monitor.log_writes_since_s = math.inf
+
+    def index_at(self, ahead):
+        return 0 if ahead is None else max(self.released + ahead, 0)
+
+    async def query(self, ahead, is_short, needs_space=False, timeout_s=1.0, patience_s=2.0):
+        query = Query(next(self.numbers), is_short, needs_space)
+        index = self.index_at(ahead)
+        deadline = trio.current_time() + timeout_s
+        before = self.machine.counts.copy()
+
+        self.queries[query] = index
+        with trio.move_on_after(patience_s) as patience:
+            outcome = await outcome_of(self.applier.query(query, index, deadline))
+        del self.queries[query]
+        assert trio.current_time() <= deadline
+        if patience.cancelled_caught:
+            return
+
+        if isinstance(outcome, DeadlineExceeded):
+            assert trio.current_time() == deadline
+        elif isinstance(outcome, NotDone):
+            since = self.machine.counts - before
+            is_behind = index > self.announced or since["replacements"]
+            assert outcome.reason == "disk-full"
+            assert (needs_space and since["errors"]) or (is_behind and self.monitor.is_full)
+        else:
+            assert outcome[0] == query
+            assert outcome[1] >= index
+
+    async def query_together(self, ahead, is_short):
+        async with trio.open_nursery() as callers:
+            for _ in range(3):
+                callers.start_soon(self.query, ahead, is_short)
+
+    async def run_job(self, ahead, patience_s, leaves_at_result):
+        number = next(self.numbers)
+        index = self.index_at(ahead)
+        is_in_time = index >= self.released and not self.is_rebuilding
+        replacements = self.machine.counts["replacements"]
+        self.machine.counts["jobs"] += 1
+
+        def job(machine):
+            machine.enter(needs_space=False)
+            assert not machine.uncommitted
+            assert machine.applied_index >= index
+            if is_in_time and machine.counts["replacements"] == replacements:
+                assert machine.applied_index == index
+            self.unclaimed.add(number)
+            if leaves_at_result:
+                machine.on_return.append(patience.cancel)
+            return number
+
+        def claim(result):
+            assert result == number
+            self.unclaimed.remove(number)
+
+        self.jobs[number] = index
+        with trio.move_on_after(patience_s) as patience:
+            if index:
+                claim(await self.applier.schedule(job, claim, index)())
+            else:
+                claim(await self.applier.between_batches(job, claim))
+        del self.jobs[number]
+
+    # --- checks ------------------------------------------------------------------------------------------------------
+
+    def check(self):
+        self.applier.check_invariants()
+        self.tokens.deadlines.check_invariants()
+        reported = self.applier.statistics()
+        assert reported.waiting_queries == len(self.queries)
+        assert reported.open_requests == len(self.queries) + len(self.jobs)
+        if self.blocking_calls:
+            return
+
+        counts = self.machine.counts
+        assert not self.unclaimed
+        assert self.commits_heard == counts["commits"]
+        assert reported.queries == counts["queries"]
+        assert (reported.restored, reported.rebuilds) == (counts["replacements"], counts["rebuilds"])
+        assert self.applier.is_blocked_by_full_disk == (self.monitor.is_full and self.announced < self.released)
+        if self.monitor.is_full:
+            assert not self.queries, "no query waits for disk space"
+        elif self.base <= self.released:
+            assert reported.backlog == self.released - self.announced
+            self.check_nothing_is_due()
+
+    def check_nothing_is_due(self):
+        now_s = trio.current_time()
+        assert not self.is_rebuilding
+        assert now_s < self.machine.commit_due_s
+        assert self.machine.uncommitted < self.limits.commit_entries
+        assert all(now_s < due_s for index, due_s in self.due_s.items() if index > self.announced)
+        assert all(index > self.released for index in (*self.queries.values(), *self.jobs.values()))
+
+    async def finish(self):
+        periods = trio.current_time() / self.limits.commit_period_s
+        counts = self.machine.counts
+        assert counts["small commits"] <= periods + counts["jobs"] + counts["replacements"]
+
+        await settle(60.0)
+        self.check()
+        assert not self.blocking_calls
+        assert not self.monitor.is_full
+        assert self.announced == self.released
 
 
 @pytest.mark.long
-async def test_abandoned_queries_are_dropped_in_linear_time(autojump_clock, monkeypatch):
-    task, count, looks, is_open = Task(), 500, [], Future.is_open.fget
-    monkeypatch.setattr(Future, "is_open", property(lambda future: looks.append(1) or is_open(future)))
-    with trio.move_on_after(1):
-        async with trio.open_nursery() as clients:
-            for index in range(count):
-                clients.start_soon(task.applier.query, FindUser("ann"), 1 + index)
-    assert task.applier._queries == []
-    assert len(looks) <= 3 * count
+@settings(max_examples=examples(120))
+@given(LIMITS, st.sampled_from((1000, 3, 0)), st.sampled_from((0, 12)), st.booleans(), st.integers(0, 255), STEPS)
+def test_applier_does_all_work_once_in_order_and_when_it_is_due(limits, in_memory, on_disk, is_remote, seed, steps):
+    play(Model(limits, in_memory=in_memory, on_disk=on_disk, is_remote=is_remote, seed=seed), steps, seed)
 
 
-class AloneInTheWorker(InlineRunner):
-    """Work takes a while here, and nobody else may touch the state machine meanwhile: SQLite would refuse it."""
-
-    def __init__(self):
-        super().__init__(0.01)
-        self.busy = False
-
-    async def __call__(self, function, /, *arguments):
-        def alone(*arguments):
-            self.busy = False
-            result = function(*arguments)
-            self.busy = True
-            return result
-
-        assert not self.busy
-        self.busy = True
-        try:
-            return await super().__call__(alone, *arguments)
-        finally:
-            self.busy = False
-
-    def unless_busy(self, method):
-        def checked(*arguments, **named):
-            assert not self.busy
-            return method(*arguments, **named)
-
-        return checked
-
-
-async def test_a_worker_has_exclusive_access_to_the_state_machine(autojump_clock, monkeypatch):
-    task = Task(worker := AloneInTheWorker())
-    for name in ("apply", "query", "commit"):
-        monkeypatch.setattr(task.machine, name, worker.unless_busy(getattr(task.machine, name)))
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applier.run)
-        async with trio.open_nursery() as clients:
-            for index in range(1, 60):
-                task.applier.take(no_ops(index, index))
-                clients.start_soon(task.applier.query, FindUser("ann"), 0)
-                clients.start_soon(task.applier.query, FindUser("ann"), index)
-                clients.start_soon(task.applier.query, LookUpUsers(1, tuple(range(1, 200))), index - 1)
-                if index % 10 == 0:
-                    clients.start_soon(task.applier.between_batches, lambda machine: machine.applied_index)
-                await trio.sleep(0.004)
-        assert task.applier.statistics().queries == 3 * 59
-        nursery.cancel_scope.cancel()
-
-
-async def test_many_entries_are_committed_before_the_commit_period_ends(places, autojump_clock):
-    task = Task(places=places)
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applier.run)
-        task.applier.take(no_ops(1, DEFAULT_LIMITS.commit_entries))
-        await trio.testing.wait_all_tasks_blocked()
-        await trio.sleep(DEFAULT_LIMITS.commit_period_s / 2)
-        assert (task.machine.applied_index, task.machine.uncommitted) == (DEFAULT_LIMITS.commit_entries, 0)
-        nursery.cancel_scope.cancel()
-
-
-async def test_a_restore_on_a_full_disk_is_retried_until_it_succeeds(autojump_clock, monkeypatch):
-    task = Task()
-    restored = []
-
-    def restore(base):
-        if trio.current_time() < 2.0:
-            raise OSError(errno.ENOSPC, "No space left on device")
-        task.machine.apply(no_ops(1, base.index))
-
-    monkeypatch.setattr(task.applier, "_read_snapshot", lambda base: base)
-    monkeypatch.setattr(task.machine, "restore", restore)
-    monkeypatch.setattr(task.applier, "_on_restored", restored.append)
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applier.run)
-        task.applier.take_snapshot(Base(5, 1))
-        await trio.sleep(1.0)
-        assert task.applier.is_blocked_by_full_disk
-        assert restored == []
-        await trio.sleep(2.0)
-        assert not task.applier.is_blocked_by_full_disk
-        task.applier.take_snapshot(Base(5, 1))  # the machine holds that much already
-        await trio.sleep(1.0)
-        assert restored == [Base(5, 1)]
-        assert task.applier.statistics().restored == 1
-        nursery.cancel_scope.cancel()
-
-
-MANY = DEFAULT_LIMITS.max_items_in_place + 1
-
-
+@pytest.mark.parametrize("is_remote", BOTH)
 @pytest.mark.parametrize(
-    ("short", "long"),
-    [
-        (ReadMessages(1, 1, 0, MANY - 1), ReadMessages(1, 1, 0, MANY)),
-        (ListMembers(1, 1, Page(0, MANY - 1)), ListMembers(1, 1, Page(0, MANY))),
-        (ListChats(1, Page(0, MANY - 1)), ListChats(1, Page(0, MANY))),
-        (ListChats(1, Page(0, 1)), ListChats(1)),
-        (ListRoles(1, 1, Page(0, 1)), ListRoles(1, 1)),
-        (CatchUp(1, 0, 1), CatchUp(1, 0, 1, cursor=Cursor())),
-        (FindUser("ann"), ListCustomDigests()),
-        (LookUpUsers(1, tuple(range(1, MANY))), LookUpUsers(1, tuple(range(1, MANY + 1)))),
-    ],
-    ids=lambda query: type(query).__name__,
+    "use",
+    [("release", {"length": 1, "may_delay": False}), ("query", {"ahead": 0, "is_short": True, "needs_space": True})],
 )
-def test_only_short_queries_run_inline(short, long):
-    assert is_short(short)
-    assert not is_short(long)
+def test_io_error_of_the_state_machine_stops_the_applier(use, is_remote):
+    steps = [(use, 1.0), (("fill_disk", {"duration_s": 1.0, "error": errno.EIO}), 0), (use, 0)]
+    with pytest.RaisesGroup(EngineError, flatten_subgroups=True):
+        play(Model(Limits(), is_remote=is_remote), steps, 0)
 
 
-@pytest.mark.parametrize(
-    ("error", "full"),
-    [
-        (sqlite_error(sqlite3.SQLITE_FULL), True),
-        (sqlite_error(sqlite3.SQLITE_IOERR_SHMSIZE), True),
-        (sqlite_error(sqlite3.SQLITE_IOERR), False),
-        (sqlite_error(sqlite3.SQLITE_IOERR_WRITE), False),
-        (sqlite3.OperationalError("no such table: users"), False),
-        (OSError(errno.ENOSPC, "No space left on device"), True),
-        (OSError(errno.EDQUOT, "Disk quota exceeded"), True),
-        (OSError(errno.EFBIG, "File too large"), True),
-        (OSError(errno.EIO, "Input/output error"), False),
-    ],
-    ids=str,
-)
-def test_a_full_disk_is_distinguished_from_a_broken_one(error, full):
-    assert is_disk_full(error) is full
-
-
-def test_a_file_that_may_not_grow_is_distinguished_from_a_broken_disk(tmp_path, monkeypatch):
-    """SQLite says the same of both, and of an exhausted quota."""
-    machine = ChatStateMachine.open(tmp_path / "chat.db")
-    soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
-    resource.setrlimit(resource.RLIMIT_FSIZE, ((tmp_path / "chat.db-wal").stat().st_size, hard))
-    try:
-        with pytest.raises(sqlite3.OperationalError) as failed:
-            machine.apply([ANN])
-        assert failed.value.sqlite_errorcode == sqlite3.SQLITE_IOERR_WRITE
-        assert is_disk_full(failed.value, machine.path)
-        assert is_disk_full(sqlite_error(sqlite3.SQLITE_CANTOPEN), machine.path)
-        assert not is_disk_full(sqlite_error(sqlite3.SQLITE_CORRUPT), machine.path), "room would not help"
-    finally:
-        resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
-    assert not is_disk_full(failed.value, machine.path), "there is room, so the disk is broken"
-    assert not list(tmp_path.glob("*.probe"))
-
-    def sync(_):
-        raise OSError(errno.EDQUOT, "Disk quota exceeded")
-
-    with monkeypatch.context() as late:
-        late.setattr(os, "fsync", sync)
-        assert is_disk_full(failed.value, machine.path), "some file systems say so at the sync"
-    assert isinstance(machine.apply([ANN])[0], UserCreated)
-    machine.close()
+@pytest.mark.parametrize(("in_memory", "log_reads"), [(0, 1), (1, 0)])
+def test_queued_entry_is_dropped_and_read_again_only_if_the_log_evicts_it(in_memory, log_reads):
+    model = Model(Limits(), in_memory=in_memory)
+    delayed = ("release", {"length": 1, "may_delay": True})
+    play(model, [(("query", {"ahead": 0, "is_short": True}), 1.0), (delayed, 0), (delayed, 0)], 0)
+    assert model.machine.counts["log reads"] == log_reads

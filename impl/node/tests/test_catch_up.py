@@ -3,10 +3,11 @@
 from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
 from impl.node.catch_up import CatchUp
 from impl.raft.log import RaftLog
-from impl.raft.messages import AppendEntries, Base, InstallSnapshot
+from impl.raft.messages import AppendEntries, Base, Entry, InstallSnapshot
 
 MAX_LAG = 5
 
@@ -55,3 +56,40 @@ def test_a_snapshot_ends_readiness_until_it_is_applied(catch_up):
     assert catch_up.backlog == 1
     catch_up.applied_index = 20
     assert catch_up.backlog == 0
+
+
+def test_the_target_includes_the_entries_of_the_first_append_and_the_backlog_all_unapplied_ones(core, catch_up):
+    core.log = SimpleNamespace(last_index=14, evicted=0)
+    catch_up.note_append(replace(heartbeat(2, 10, 10), entries=(Entry(11, 2, b"a"), Entry(12, 2, b"b"))))
+    catch_up.applied_index = 11
+    assert catch_up.backlog == 3
+    catch_up.applied_index = 12
+    assert catch_up.backlog == 0
+
+
+@pytest.mark.parametrize(("lag", "writes", "backlog"), [(1, (4, 7), 0), (1, (5, 7), 1), (2, (2, 3), 0), (2, (3, 3), 1)])
+def test_missing_entries_count_with_as_many_writes_as_the_received_ones(catch_up, lag, writes, backlog):
+    catch_up.count_writes = len
+    catch_up.note_append(heartbeat(2, 10, 10))
+    entries = tuple(Entry(index, 2, bytes(count)) for index, count in enumerate(writes, 9))
+    catch_up.note_append(replace(heartbeat(2, 8, 10 + lag), entries=entries))
+    assert catch_up.backlog == backlog
+
+
+def test_a_ready_node_stays_ready_under_a_new_leader_and_as_the_leader(core, catch_up):
+    catch_up.note_append(heartbeat(2, 10, 10))
+    core.term = 3
+    core.log = SimpleNamespace(last_index=12, evicted=0)
+    catch_up.note_append(heartbeat(3, 12, 12))
+    catch_up.note_elected()
+    assert catch_up.backlog == 0
+
+
+@pytest.mark.parametrize(("evicted", "is_out_of_service", "backlog"), [(10, False, 0), (11, False, 2), (10, True, 2)])
+def test_a_node_that_applies_from_disk_or_is_out_of_service_is_not_ready(
+    core, catch_up, evicted, is_out_of_service, backlog
+):
+    catch_up.note_elected()
+    core.log = SimpleNamespace(last_index=12, evicted=evicted)
+    catch_up.is_out_of_service = is_out_of_service
+    assert catch_up.backlog == backlog

@@ -1,20 +1,29 @@
-"""When the driver steps the core."""
+"""When the driver steps the core, and what it does with the effects."""
 
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 import trio
 import trio.testing
+from msgspec.structs import replace
 
-from impl.node.driver import Driver, EffectHandlers
+from impl.node.driver import Driver
+from impl.node.tests.effect_handlers import handlers
 from impl.raft import Core, Settings
-from impl.raft.events import Effects, Persist, Persisted, Read, Tick, Unreachable
-from impl.raft.messages import AppendEntries, Entry
+from impl.raft.events import Effects, Persist, Persisted, Propose, Read, Receive, Tick, Unreachable
+from impl.raft.messages import (
+    AppendEntries,
+    AppendEntriesResponse,
+    Base,
+    Entry,
+    InstallSnapshot,
+    InstallSnapshotResponse,
+    RequestVoteResponse,
+    TimeoutNow,
+)
+from impl.runtime.checksum import crc32c
 from impl.runtime.limits import Limits
-
-
-def handlers(**some):
-    return EffectHandlers(**{name: some.get(name, lambda *_: None) for name in EffectHandlers.__dataclass_fields__})
 
 
 class Recorded(Core):
@@ -126,3 +135,94 @@ async def test_a_full_inbox_blocks_peer_streams(autojump_clock):
             nursery.start_soon(driver.run, handlers())
         nursery.cancel_scope.cancel()
     assert driver.core.events[-2:] == [Unreachable(2), Unreachable(3)]
+
+
+async def test_each_effect_reaches_its_handler_once_and_dependent_ones_in_order(driver, nursery, autojump_clock):
+    base, batch = Base(5, 1), Persist(1, None, ())
+    ordered = {"persist": batch, "accepted": ["write"], "restore": base, "apply": ["entry"], "store": ["chunk"]}
+    names = {
+        "refused": "refused",
+        "reads": "read_ready",
+        "completed": "completed",
+        "store": "store_chunk",
+        "chunks": "send_chunk",
+        "load": "load",
+    }
+    calls = Mock()
+    observed = {name: getattr(calls, name) for name in ("persist", "accepted", "restore", "apply", *names.values())}
+    nursery.start_soon(driver.run, handlers(**observed))
+
+    async def calls_for(**effects):
+        calls.reset_mock()
+        driver.core.step = lambda _: Effects(**effects)
+        driver.post(Unreachable(2))
+        await trio.testing.wait_all_tasks_blocked()
+        return [(name, *arguments) for name, arguments, _ in calls.mock_calls]
+
+    assert await calls_for(**ordered) == [
+        ("persist", batch),
+        ("accepted", "write"),
+        ("restore", base),
+        ("apply", ["entry"]),
+        ("store_chunk", "chunk"),
+    ]
+    for field, name in names.items():
+        assert await calls_for(**{field: [1, 2]}) == [(name, 1), (name, 2)]
+
+
+async def test_responses_carry_the_backlog_and_follow_a_new_configuration(driver, nursery, autojump_clock):
+    responses = [
+        AppendEntriesResponse(0, 1, 2, 1, True, 0, 0, 0, 1),
+        InstallSnapshotResponse(0, 1, 2, 1, 5, 0, False, 1),
+    ]
+    other = TimeoutNow(0, 1, 2, 1)
+    driver.core.step = lambda _: Effects(send=[*responses, other], configuration=driver.core.configuration)
+    done = []
+    nursery.start_soon(driver.run, handlers(send=done.extend, configured=lambda: done.append("configured")))
+    driver.post(Unreachable(2))
+    await trio.testing.wait_all_tasks_blocked()
+    assert done == ["configured", "configured", *(replace(response, backlog=1) for response in responses), other]
+
+
+async def test_only_appends_that_probe_a_log_carry_a_checksum(driver, nursery, autojump_clock):
+    sent = []
+    nursery.start_soon(
+        driver.run, handlers(send=sent.extend, persist=lambda batch: driver.post(Persisted(batch.sequence)))
+    )
+    for event in (
+        Receive(AppendEntries(0, 2, 1, 1, 0, 0, (Entry(1, 1, b"x"),), 0, 1)),
+        Receive(TimeoutNow(0, 2, 1, 1)),
+        Receive(RequestVoteResponse(0, 2, 1, 2, 2, True)),
+        Receive(AppendEntriesResponse(0, 2, 1, 2, True, 2, 0, 0, 1)),
+        Propose(((1, b"y"),)),
+    ):
+        driver.post(event)
+        await trio.testing.wait_all_tasks_blocked()
+    appends = [message for message in sent if type(message) is AppendEntries]
+    assert {(append.prev_log_index, append.prev_log_checksum) for append in appends} == {(1, crc32c(b"x")), (2, None)}
+
+
+async def test_each_new_term_or_leader_and_each_tick_is_announced_once(driver, nursery, autojump_clock):
+    changed, ticked = Mock(), Mock()
+    nursery.start_soon(driver.run, handlers(leadership_changed=changed, ticked=ticked))
+    await trio.sleep(0.15)
+    for message, changes, leaders in (
+        (AppendEntries(0, 2, 1, 1, 0, 0, (), 0, 1), 1, 1),
+        (AppendEntries(0, 2, 1, 1, 0, 0, (), 0, 2), 1, 1),
+        (AppendEntries(0, 2, 1, 2, 0, 0, (), 0, 1), 2, 2),
+        (TimeoutNow(0, 2, 1, 2), 3, 2),
+    ):
+        driver.take(Receive(message))
+        driver.check_invariants()
+        assert (changed.call_count, driver.statistics().leader_changes, ticked.call_count) == (changes, leaders, 1)
+
+
+async def test_appends_and_snapshots_of_the_leader_decide_readiness(driver, nursery, autojump_clock):
+    nursery.start_soon(driver.run, handlers())
+    await trio.testing.wait_all_tasks_blocked()
+    driver.take(Receive(AppendEntries(0, 2, 1, 1, 0, 0, (), 0, 1)))
+    assert not driver.catch_up.backlog
+    driver.take(Receive(InstallSnapshot(0, 2, 1, 1, Base(20, 1), offset=0, data=b"", total_bytes=1, round=2)))
+    assert driver.catch_up.backlog
+    driver.applied(20)
+    assert not driver.catch_up.backlog

@@ -8,10 +8,9 @@ from trio.testing import wait_all_tasks_blocked
 
 from impl.chat.commands import FindUser, Send
 from impl.chat.store import cache
-from impl.node.tests.applier_task import Task, sqlite_error
+from impl.node.tests.applier_task import ANN, Task, sqlite_error
 from impl.node.tests.chatting import chatting
 from impl.node.tests.scripted_cluster import ask
-from impl.node.tests.test_applier import ANN
 
 
 @pytest.fixture

@@ -1,0 +1,8 @@
+"""Handlers for a driver that runs without a node."""
+
+from impl.node.driver import EffectHandlers
+
+
+def handlers(**some):
+    """Return these handlers, and others that do nothing."""
+    return EffectHandlers(**{name: some.get(name, lambda *_: None) for name in EffectHandlers.__dataclass_fields__})
