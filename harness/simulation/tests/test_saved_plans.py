@@ -11,11 +11,13 @@ from harness.simulation.checks import client_conclusions, liveness
 from harness.simulation.checks.subscriptions import SubscriptionChecks
 from harness.simulation.cluster import nemesis, probes
 from harness.simulation.cluster.run import run_plan
+from harness.simulation.retired import RETIRED
 from impl.api import costs
 from impl.api.auth import sessions
 from impl.api.endpoints import subscriptions
 from impl.chat.commands import replies
 from impl.chat.node import auth_bootstrap
+from impl.chat.node.tests import test_auth_bootstrap as successor
 from impl.client import retry_loop
 from impl.node import address_book, snapshots
 from impl.transport import tcp
@@ -81,12 +83,6 @@ BUGS = {
         "suppress()",
         "declared-response",
     ),
-    "restarted_node_trusted_user_ids_again": (
-        auth_bootstrap._may_require_login,
-        "isinstance(write, SetAdministrator | AskForSessions)",
-        "False",
-        "exposed-cluster",
-    ),
     "retry_without_transaction_id_rejected_by_own_effect": (
         replies.hides_outcome,
         "not has_txn_id",
@@ -108,9 +104,19 @@ BUGS = {
     ),
 }
 
+RETIRED_PLAN = "restarted_node_trusted_user_ids_again"
+"""It names a retired workload, so a test exposes its bug."""
+
+
+def put_back(monkeypatch, function, correct, wrong):
+    source, namespace = textwrap.dedent(inspect.getsource(function)), dict(function.__globals__)
+    assert source.count(correct) == 1
+    exec("from __future__ import annotations\n" + source.replace(correct, wrong), namespace)
+    monkeypatch.setattr(function, "__code__", namespace[function.__name__].__code__)  # for every importer
+
 
 def test_every_plan_has_its_bug():
-    assert {file.stem for file in PLANS.glob("*.json")} == BUGS.keys()
+    assert {file.stem for file in PLANS.glob("*.json")} == {*BUGS, RETIRED_PLAN}
 
 
 @pytest.mark.parametrize("name", BUGS)
@@ -122,9 +128,17 @@ def test_a_saved_plan_passes(name):
 def test_a_saved_plan_still_exposes_its_bug(name, monkeypatch):
     """If this fails, a change has shifted the plan's timing: try other values of `timing_seed`."""
     function, correct, wrong, violated = BUGS[name]
-    source, namespace = textwrap.dedent(inspect.getsource(function)), dict(function.__globals__)
-    assert source.count(correct) == 1
-    exec("from __future__ import annotations\n" + source.replace(correct, wrong), namespace)
-    monkeypatch.setattr(function, "__code__", namespace[function.__name__].__code__)  # for every importer
+    put_back(monkeypatch, function, correct, wrong)
     failure = run_plan(load_plan(PLANS / f"{name}.json")).failure
     assert (failure and failure.property) == violated
+
+
+async def test_the_successor_of_a_retired_workload_exposes_the_bug_of_its_plan(tmp_path, virtual_clock, monkeypatch):
+    (workload,) = load_plan(PLANS / f"{RETIRED_PLAN}.json").workloads
+    assert successor.__file__.endswith(RETIRED[workload])
+
+    correct = "isinstance(write, SetAdministrator | AskForSessions)"
+    put_back(monkeypatch, auth_bootstrap._may_require_login, correct, "False")
+    test = successor.test_a_rolled_back_database_does_not_make_a_node_trust_user_ids_again
+    with pytest.RaisesGroup(pytest.RaisesExc(AssertionError, match="trusts a user id")):
+        await test(False, tmp_path, virtual_clock)

@@ -179,6 +179,10 @@ class ScriptedMachine(Machine):
     async def execute(self, command, timeout_s=2.0, **options):
         return await self.call(self.node.execute, command, timeout_s=timeout_s, **options)
 
+    async def backup(self):
+        async with self.node.backup(fresh=True, timeout_s=10.0) as reader:
+            return await reader.read(0, reader.view.size_bytes)
+
     async def http(self, method, path, *, stream=False, **arguments):
         """Send a request on a new connection. With ``stream``, the response's body is left unread."""
         request = httpx2.Request(method, self.url + path, extensions={"timeout": {"read": 20.0}}, **arguments)
@@ -205,6 +209,22 @@ class ScriptedMachine(Machine):
         """Take or return the space for all files but the database."""
         self.disk.capacity_bytes = self.disk.used_bytes if is_full else None
         self.disk.copies_on_write = is_full
+
+    def fill_briefly(self):
+        self.set_full(True)
+        self.cluster.clock.call_later(1.5, self.set_full, False)
+
+    def before_operation_on(self, stem, number, strike):
+        """Call ``strike`` just before this operation, counted from 1, on a file or its draft."""
+
+        def observe(_count, _operation, path):
+            nonlocal number
+            if path.stem == stem:
+                number -= 1
+                if number == 0:
+                    strike()
+
+        self.disk.observe = observe
 
     @contextmanager
     def down(self):

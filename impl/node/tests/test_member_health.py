@@ -1,5 +1,7 @@
 """The leader's view of its members' health, and its log lines. Complete nodes in virtual time."""
 
+from contextlib import contextmanager
+
 import pytest
 import trio
 from structlog.testing import capture_logs
@@ -7,9 +9,15 @@ from structlog.testing import capture_logs
 from impl.node.member_health import REPORT_KIND, REPORT_REQUEST_KIND
 from impl.node.service import MemberHealth, NotDone, cluster_status
 from impl.node.tests.chatting import chatting
+from impl.node.tests.monitoring import assert_true_metrics, readiness
+from impl.node.tests.scripted_cluster import (
+    QUIET,
+    ScriptedMachine,
+    losing,
+    until,
+)
+from impl.runtime.log_events import PEER_REACHABLE, PEER_UNREACHABLE
 from impl.runtime.version import version
-
-DOWN, BACK = "peer is unreachable", "peer is reachable again"
 
 
 async def members(node):
@@ -17,7 +25,7 @@ async def members(node):
 
 
 def changes(logged):
-    return [(line["event"], line["peer"]) for line in logged if line["event"] in (DOWN, BACK)]
+    return [(line["event"], line["peer"]) for line in logged if line["event"] in (PEER_UNREACHABLE, PEER_REACHABLE)]
 
 
 async def fail(cluster, node_id, how):
@@ -65,7 +73,7 @@ async def test_a_failure_shows_at_once_and_is_logged_once(how, is_learner, tmp_p
             if how == "stop":
                 await cluster.start(failed)
             await trio.sleep(4)
-        assert changes(logged) == [(DOWN, failed), (BACK, failed)]
+        assert changes(logged) == [(PEER_UNREACHABLE, failed), (PEER_REACHABLE, failed)]
         assert {one.health.state for one in (await members(chat.leader)).values()} == {"healthy"}
 
 
@@ -78,7 +86,7 @@ async def test_a_member_that_failed_before_the_election_is_unreachable(tmp_path,
             await trio.sleep(4)
         assert member.health == MemberHealth("unreachable", reachable=False)
         assert member.behind > 0
-        assert changes(logged) == [(DOWN, chat.leader_id)]
+        assert changes(logged) == [(PEER_UNREACHABLE, chat.leader_id)]
 
 
 @pytest.mark.long
@@ -88,7 +96,7 @@ async def test_a_leader_without_a_quorum_gives_no_view_and_logs_whom_it_lost(tmp
             chat.cluster.isolate(chat.leader_id)
             with pytest.raises(NotDone, match="knows of no leader"):
                 await members(chat.leader)
-        assert set(changes(logged)) >= {(DOWN, peer) for peer in chat.followers}
+        assert set(changes(logged)) >= {(PEER_UNREACHABLE, peer) for peer in chat.followers}
         assert chat.leader.statistics().members == {}
 
 
@@ -117,18 +125,6 @@ async def test_a_member_of_an_earlier_release_is_reachable_with_unknown_details(
 
 
 @pytest.mark.long
-async def test_a_member_with_a_stalled_disk_is_lagging(tmp_path, virtual_clock):
-    async with chatting(tmp_path) as chat:
-        slow = chat.followers[0]
-        chat.cluster.machines[slow].disk_delay_s = 5.0
-        await chat.send(chat.leader, "one entry is enough")
-        await trio.sleep(2.5)
-        states = {node_id: one.health.state for node_id, one in (await members(chat.leader)).items()}
-        assert states == {1: "healthy", 2: "healthy", 3: "healthy", slow: "lagging"}
-        chat.cluster.machines[slow].disk_delay_s = 0.0
-
-
-@pytest.mark.long
 async def test_a_lagging_member_does_not_look_healthy_to_a_new_leader(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         slow, successor = chat.followers
@@ -148,16 +144,6 @@ async def test_a_lagging_member_does_not_look_healthy_to_a_new_leader(tmp_path, 
         assert seen == {(True, "unreachable"), (True, "lagging"), (False, "healthy")}
 
 
-@pytest.mark.long
-async def test_a_full_disk_is_reported(tmp_path, virtual_clock):
-    async with chatting(tmp_path) as chat:
-        full = chat.followers[0]
-        chat.cluster.machines[full].disk.capacity_bytes = 0
-        for number in range(40):
-            await chat.send(chat.leader, f"{number} " + "x" * 3000)
-        assert (await members(chat.leader))[full].health.state == "disk-full"
-
-
 @pytest.mark.parametrize(
     ("members", "changing", "status"),
     [
@@ -173,3 +159,79 @@ async def test_a_full_disk_is_reported(tmp_path, virtual_clock):
 )
 def test_cluster_status_follows_the_roles_and_states_of_its_members(members, changing, status):
     assert cluster_status([member.split(":") for member in members.split()], changing=changing) == status
+
+
+NOTICE_S = 5.0
+"""A member has a second to answer, and two checks, a second apart, confirm its state."""
+
+
+def setting(name, value):
+    @contextmanager
+    def fault(machine):
+        before = getattr(machine, name)
+        setattr(machine, name, value)
+        yield
+        setattr(machine, name, before)
+
+    return fault
+
+
+def unhealthy(leader):
+    """Return the states that a leader exports as metrics, without making it ask its members."""
+    states = {node_id: health.public_state for node_id, health in leader.raft.statistics().members.items()}
+    return {node_id: state for node_id, state in states.items() if state != "healthy"}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("fault", "state", "alarms", "ready"),
+    [
+        (ScriptedMachine.isolated, "unreachable", [], "disconnected"),
+        (setting("disk_delay_s", 4.0), "lagging", [], "ready"),
+        (setting("is_database_full", True), "disk-full", [], "disk-full"),
+        (setting("clock_ahead_ms", 60_000), "alarm", ["clock-skew"], "ready"),
+        (ScriptedMachine.without_identity, "out-of-service", ["files-missing"], "files-missing"),
+    ],
+)
+async def test_a_fault_shows_in_health_and_metrics_until_it_ends(fault, state, alarms, ready, tmp_path, virtual_clock):
+    async with chatting(tmp_path, **QUIET) as chat:
+        leader, target, other = await chat.cluster.by_role()
+        await leader.node.compare()
+        await trio.sleep(2.5)  # until the leader has stopped asking for reports
+        with fault(target):
+            if not alarms:  # an alarm must show in an idle cluster too
+                await chat.post()
+                await trio.sleep(0.7)  # until each member has tried to commit that to its database
+                await chat.post()
+            await until(lambda: unhealthy(leader) == {target.node_id: state}, NOTICE_S)
+
+            await trio.sleep(0.4)  # until a heartbeat has brought the commit index
+            with trio.fail_after(1.8):
+                view = (await leader.http("GET", "/v1/cluster/health")).json()
+            assert view["status"] == "degraded"
+            for machine in (leader, target, other):
+                shown = view["members"][machine.node_id - 1]
+                status = machine.node.status()
+                assert (shown["state"], [*shown["alarms"]]) == (
+                    (state, alarms) if machine is target else ("healthy", [])
+                )
+                assert (shown["url"], shown["version"]) == (machine.url, version())
+                assert shown["applied_index"] == status.applied_index
+                assert shown["comparison"]["age_ms"] == pytest.approx(status.comparison.age_ms, abs=20)
+
+            await assert_true_metrics(leader)
+            await assert_true_metrics(target)
+            await trio.sleep(1)
+            assert await readiness(target) == ready
+        await chat.cluster.settled()
+        await until(lambda: not unhealthy(leader), NOTICE_S)
+
+
+@pytest.mark.long
+async def test_heartbeats_show_that_a_member_without_reports_is_lagging(tmp_path, virtual_clock):
+    async with chatting(tmp_path, **QUIET) as chat:
+        leader, slow, _ = await chat.cluster.by_role()
+        slow.route = losing(REPORT_KIND)
+        slow.disk_delay_s = 2 * NOTICE_S
+        await chat.post()
+        await until(lambda: unhealthy(leader) == {slow.node_id: "lagging"}, NOTICE_S)

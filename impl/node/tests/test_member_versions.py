@@ -9,8 +9,11 @@ from msgspec.structs import replace
 from impl.chat.commands import SCHEMA_VERSION
 from impl.node.member_versions import LAST_UNRECORDED_SCHEMA, MemberVersions
 from impl.node.node import Node
-from impl.node.tests.scripted_cluster import ScriptedCluster
-from impl.runtime.formats import FORMAT_6
+from impl.node.tests.scripted_cluster import (
+    QUIET,
+    ScriptedCluster,
+)
+from impl.runtime.formats import FORMAT, FORMAT_6
 
 
 @pytest.fixture
@@ -113,3 +116,52 @@ async def test_members_that_never_connected_disable_no_feature(tmp_path, virtual
         assert is_upgraded(cluster)
         assert not cluster.nodes[1].raft.versions.peer_supports(3, FORMAT_6)
         assert cluster.nodes[1].raft.versions.peer_supports(2, FORMAT_6)
+
+
+HANDSHAKE_S = 1.5
+"""The time in which running nodes connect with each other, and store what they have learned."""
+
+
+async def install(machine, schema):
+    machine.release = {"format": 0, "schema": schema}
+    machine.restart()
+    await trio.sleep(HANDSHAKE_S)
+
+
+async def missed_in_turn(first, second, changed):
+    """The release changes twice while one peer is down, and then once while the other is."""
+    with second.down():
+        await install(changed, 2)
+        await install(changed, 5)
+    with first.paused():  # so that the member's own announcement arrives first
+        await trio.sleep(HANDSHAKE_S)
+    await trio.sleep(HANDSHAKE_S)
+    with first.down():
+        await install(changed, 4)
+        changed.kill()
+
+
+async def missed_while_cut_off(witness, unaware, changed):
+    changed.kill()
+    await trio.sleep(HANDSHAKE_S)
+    with unaware.isolated():
+        await install(changed, 4)
+        changed.kill()
+    witness.restart()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("history", [missed_in_turn, missed_while_cut_off])
+async def test_peers_agree_on_the_last_release_of_a_member_that_is_down(history, tmp_path, virtual_clock):
+    async with ScriptedCluster(tmp_path, 3, **QUIET).running() as cluster:
+        first, second, changed = await cluster.by_role()
+        await history(first, second, changed)
+        await trio.sleep(HANDSHAKE_S)
+
+        for machine, peer in ((first, second), (second, first)):
+            versions = machine.raft.versions
+            known = {member.node_id: (member.schema, member.has_program) for member in versions.members()}
+            assert known == {peer.node_id: (SCHEMA_VERSION, False), changed.node_id: (4, False)}
+            assert versions.peer_supports(peer.node_id, FORMAT)
+            assert not versions.peer_supports(changed.node_id, FORMAT)
+            assert not versions.supports(FORMAT)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import json
+import math
 import os
 from collections.abc import Callable
 from pathlib import Path
@@ -19,8 +20,9 @@ from impl.raft import Core, Settings
 from impl.raft.configuration import initial_configuration
 from impl.raft.events import Propose, Tick
 from impl.raft.messages import Base, HardState
-from impl.raft.step_record import DIGEST_BYTES, MAX_KNOWN_DIGESTS, digest
+from impl.raft.step_record import DIGEST_BYTES, MAX_KNOWN_DIGESTS, RecordedEnd, digest
 from impl.runtime.config import NodeConfig
+from model_checks.conformance.traces.reader import TraceFile
 
 SECRET = b"meet me at the old bridge"
 
@@ -93,36 +95,6 @@ def test_the_digest_cache_is_bounded(tmp_path):
     said = [encoder._digest(b"%d" % number) for number in range(2 * MAX_KNOWN_DIGESTS)]
     assert said == [digest(b"%d" % number) for number in range(2 * MAX_KNOWN_DIGESTS)]
     assert len(encoder._digests) <= MAX_KNOWN_DIGESTS
-
-
-def test_a_restarted_node_appends_to_its_trace(tmp_path):
-    """Behind a line that a kill has cut short a new one begins."""
-    path = tmp_path / "trace.jsonl"
-    trace, core = trace_of(path)
-    step(trace, core, 2)
-    trace.close()
-    path.write_bytes(path.read_bytes()[:-10])
-    trace, core = trace_of(path, "b")
-    step(trace, core)
-    trace.close()
-    *whole, torn, start, last = path.read_bytes().splitlines()
-    assert len(whole) == 2
-    with pytest.raises(json.JSONDecodeError):
-        json.loads(torn)
-    assert [(json.loads(line)["life"], json.loads(line)["seq"]) for line in (start, last)] == [("b", 0), ("b", 1)]
-
-
-def test_a_trace_with_a_torn_line_still_ends_at_a_line_boundary(tmp_path):
-    path = tmp_path / "trace.jsonl"
-    path.write_bytes(b'{"record": "st')
-    trace, core = trace_of(path, limit_bytes=4096)
-    while trace.recording:
-        step(trace, core)
-        trace.flush()
-    torn, *others = path.read_bytes().splitlines()
-    assert torn == b'{"record": "st'
-    assert json.loads(others[-1])["record"] == "end"
-    assert [json.loads(line)["seq"] for line in others[:-1]] == list(range(len(others) - 1))
 
 
 def test_a_trace_ends_with_a_marker_at_its_limit(tmp_path):
@@ -210,3 +182,58 @@ async def test_a_node_traces_each_step_of_its_core(tmp_path, virtual_clock):
 def test_a_pipe_is_not_traced_to_because_it_could_block_the_node(tmp_path):
     os.mkfifo(tmp_path / "pipe")
     assert not Trace(tmp_path / "pipe", 1, "run").recording
+
+
+class ShortWrites:
+    """Writes small pieces. Beyond ``capacity_bytes`` it fails: always on a full disk, and otherwise once."""
+
+    capacity_bytes = math.inf
+
+    def __init__(self, error):
+        self._error = error
+
+    def __call__(self, descriptor, data):
+        self.descriptor = descriptor
+        room_bytes = self.capacity_bytes - os.lseek(descriptor, 0, os.SEEK_CUR)
+        if room_bytes > 0:
+            return os.write(descriptor, data[: min(room_bytes, 100)])
+        if self._error != errno.ENOSPC:
+            self.capacity_bytes = math.inf
+        raise OSError(self._error, os.strerror(self._error))
+
+
+@pytest.mark.parametrize("is_torn", [False, True])
+@pytest.mark.parametrize("room_bytes", [0, 20, 200])
+@pytest.mark.parametrize(("ending", "least"), [("exit", 13), ("limit", 4), ("ENOSPC", 5), ("EIO", 7)])
+def test_a_later_process_appends_all_its_steps_or_the_first_and_a_marker(ending, least, room_bytes, is_torn, tmp_path):
+    path = tmp_path / "trace.jsonl"
+    trace, core = trace_of(path)
+    step(trace, core, 12)
+    trace.close()
+    size_bytes = path.stat().st_size
+    trace_of(path, "without space", write=FullDisk(path, size_bytes))[0].close()
+    assert path.stat().st_size == size_bytes
+    os.truncate(path, size_bytes - 10 * is_torn)
+    before = path.read_bytes()
+
+    write = ShortWrites(getattr(errno, ending, None))
+    limit_bytes = size_bytes * 7 // 4 - room_bytes if ending == "limit" else 2**20
+    trace, core = trace_of(path, "later", limit_bytes=limit_bytes, write=write)
+    for turn in range(6):
+        if turn == 3 and hasattr(errno, ending):
+            write.capacity_bytes = path.stat().st_size + room_bytes
+        step(trace, core, 2)
+        trace.flush()
+    trace.close()
+
+    with pytest.raises(OSError, match=os.strerror(errno.EBADF)):
+        os.fstat(write.descriptor)
+    assert path.read_bytes().startswith(before)
+    assert path.stat().st_size <= limit_bytes + 200
+    file = TraceFile(path)
+    lines = [line for line in file if line.life == "later"]
+    assert file.torn_lines == is_torn
+    if ending != "exit":
+        assert isinstance(lines.pop().body, RecordedEnd)
+    assert not isinstance(lines[-1].body, RecordedEnd)
+    assert [line.seq for line in lines] == list(range(max(len(lines), least)))

@@ -7,12 +7,15 @@ import trio
 from msgspec.structs import replace
 from structlog.testing import capture_logs
 
+from harness.chat.replay.specified_log import commands_in
+from harness.simulation.cluster.claims import secret_on
 from impl.chat.commands import (
     ClaimAdministration,
     CreateUser,
     Done,
     ListMembers,
     LogIn,
+    Members,
     Register,
     Rejected,
     SetAdministrator,
@@ -23,8 +26,18 @@ from impl.chat.node import auth_bootstrap
 from impl.chat.secrets import CLAIM_FILE, digest_of
 from impl.node.node import Node
 from impl.node.service import NotDone, OutcomeUnknown
-from impl.node.tests.scripted_cluster import ScriptedCluster, ask
+from impl.node.tests.chatting import chatting, open_chat_in_session
+from impl.node.tests.monitoring import readiness
+from impl.node.tests.replayed_log import ReplayedLog, assert_specified
+from impl.node.tests.scripted_cluster import (
+    BEHIND_PROXY,
+    QUIET,
+    ScriptedCluster,
+    ask,
+    until,
+)
 from impl.runtime.config import is_loopback
+from spec.chat.account_types import AskForSessions
 
 pytestmark = pytest.mark.long
 
@@ -195,3 +208,91 @@ async def entries_of_three(leader, name):
 )
 def test_only_loopback_addresses_count_as_unreachable(address, is_one):
     assert is_loopback(address) is is_one
+
+
+async def test_an_interrupted_bootstrap_admits_no_user_before_login_is_required(tmp_path, virtual_clock):
+    cluster = ScriptedCluster(tmp_path, 3, **QUIET, **BEHIND_PROXY)
+
+    def split(_leader):
+        cluster.isolate(1)
+        cluster.isolate(2)
+        cluster.clock.call_later(auth_bootstrap.BOOTSTRAP_TIMEOUT_S + 0.2, cluster.heal)
+
+    strikes = [lambda leader: leader.restart(loses_power=True), split]
+
+    def check_and_strike(leader, entry):
+        command = commands_in(entry)[0].command
+        if isinstance(command, AskForSessions):
+            assert command.claim == digest_of(secret_on(leader))
+            if strikes:
+                strikes.pop(0)(leader)
+        else:
+            assert leader.node.status().needs_sessions
+
+    cluster.on_proposal(check_and_strike)
+    async with cluster.running():
+        for machine in cluster.machines.values():
+            machine.before_operation_on(CLAIM_FILE, 1, machine.fill_briefly)
+            # An empty state may be that of a node that has not caught up.
+            assert [machine.node.refuses_users(if_empty=if_empty) for if_empty in (False, True)] == [False, True]
+        await until(lambda: len(strikes) == 1)
+        await open_chat_in_session(cluster)
+        assert strikes == []
+
+        machines = await cluster.by_role()
+        await until(
+            lambda: {digest_of(secret_on(machine)) for machine in machines} <= ReplayedLog(machines[0]).state.claims
+        )
+        await assert_specified(cluster)
+
+
+async def stale_read(chat, machine):
+    """Return the type of the outcome of a stale read without a session."""
+    return type(await machine.execute(ListMembers(chat.user, chat.chat), timeout_s=0.3, consistency="stale"))
+
+
+async def test_an_exposed_node_refuses_users_and_trusts_its_state_for_a_minute(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 2, logs_in=True, **QUIET) as chat:
+        leader, exposed = await chat.cluster.by_role()
+        chat.cluster.options |= BEHIND_PROXY
+        with capture_logs() as lines:
+            exposed.restart()
+            await chat.cluster.by_role()
+            await trio.sleep(0.2)
+        assert [line["event"] for line in lines if line["log_level"] == "error"] == [auth_bootstrap.EXPOSED_PROBLEM]
+        assert leader.node.status().refuses_users == ""
+        assert await readiness(exposed) == "reachable"
+
+        assert await stale_read(chat, exposed) is Members
+        with leader.down():
+            for wait_s, outcome in ((58, Members), (4, NotDone)):
+                with exposed.paused():
+                    await trio.sleep(wait_s)
+                assert await stale_read(chat, exposed) is outcome
+
+        await chat.cluster.commit(SetAdministrator(chat.user, chat.user, True))
+        await chat.cluster.settled()
+        assert await readiness(exposed) == "ready"
+        assert await stale_read(chat, exposed) is Rejected
+
+
+@pytest.mark.parametrize("in_session", [False, True])
+async def test_a_rolled_back_database_does_not_make_a_node_trust_user_ids_again(in_session, tmp_path, virtual_clock):
+    async with chatting(tmp_path, 2, logs_in=True, **QUIET) as chat:
+        cluster = chat.cluster
+        peer, machine = await cluster.by_role()
+        await cluster.stop(machine.node_id)
+        database = machine.database.read_bytes()
+        await cluster.start(machine.node_id)
+        appointment = SetAdministrator(chat.user, chat.user, True)
+        assert await cluster.commit(chat.signed(appointment) if in_session else appointment) == Done()
+        await cluster.settled()
+
+        with peer.down():
+            with machine.down():
+                machine.remove_database()
+                machine.database.write_bytes(database)
+            await trio.sleep(0.3)
+            assert await stale_read(chat, machine) is NotDone, "the node trusts a user id"
+        await cluster.by_role()
+        assert await stale_read(chat, machine) is Rejected

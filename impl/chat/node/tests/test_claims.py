@@ -3,6 +3,7 @@
 import pytest
 import trio
 
+from harness.simulation.cluster.claims import has_request, secret_on
 from impl.chat.commands import (
     ClaimAdministration,
     Done,
@@ -14,9 +15,16 @@ from impl.chat.commands import (
     Rejected,
     WriteInSession,
 )
-from impl.chat.node.claims import POLL_S
+from impl.chat.node.claims import OFFER_TIMEOUT_S, POLL_S
 from impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE, digest_of
-from impl.node.tests.scripted_cluster import ScriptedCluster, ask
+from impl.node.tests.replayed_log import ReplayedLog, assert_specified
+from impl.node.tests.scripted_cluster import (
+    QUIET,
+    ScriptedCluster,
+    ask,
+    capture_node_logs,
+    until,
+)
 from impl.storage.checksummed_file import replace_file
 
 pytestmark = pytest.mark.long
@@ -119,3 +127,46 @@ async def test_secret_whose_offer_has_an_unknown_outcome_is_discarded(tmp_path, 
         digest = await cluster.new_claim(3)
         assert len(uncertain - {digest}) == 1
         assert await cluster.claim("bob", digest) == Done()
+
+
+async def test_node_that_missed_the_claim_and_lost_its_secret_gets_no_new_one(tmp_path, virtual_clock):
+    async with Secured(tmp_path, 3, **QUIET).running() as cluster:
+        late = cluster.machines[3]
+        with capture_node_logs() as lines:
+            digest = await cluster.digest_on(3)
+        assert sum(line["machine"] is late and CLAIM_FILE in line.get("do", "") for line in lines) == 1
+
+        with late.isolated():
+            assert await cluster.claim("ann", digest) == Done()
+            cluster.put(3, CLAIM_FILE)
+            await trio.sleep(1.1 * POLL_S)
+        await cluster.settled()
+        await trio.sleep(0.5)
+        assert not ReplayedLog(late).state.claims
+        assert secret_on(late) == ""
+
+
+async def test_requested_secret_is_new_and_durable_despite_a_fault(tmp_path, virtual_clock):
+    async with Secured(tmp_path, 3, **QUIET).running() as cluster:
+        machine = cluster.machines[3]
+        used = await cluster.digest_on(3)
+        assert await cluster.claim("ann", used) == Done()
+
+        for fault, operation in (("partition", 0), ("full disk", 1), *(("power loss", step) for step in range(1, 5))):
+            if fault == "partition":
+                cluster.isolate(3)
+                cluster.clock.call_later(POLL_S + OFFER_TIMEOUT_S + 0.2, cluster.heal)
+            elif fault == "full disk":
+                machine.before_operation_on(CLAIM_FILE, operation, machine.fill_briefly)
+            else:
+                machine.before_operation_on(CLAIM_FILE, operation, lambda: machine.restart(loses_power=True))
+            cluster.put(3, CLAIM_REQUEST_FILE)
+            await until(lambda: not has_request(machine))
+
+            secret = secret_on(machine)
+            machine.restart(loses_power=True)
+            assert (secret_on(machine), has_request(machine)) == (secret, False), fault
+            assert await cluster.claim("ann", used) == WRONG_CLAIM, fault
+            used = digest_of(secret)
+            assert await cluster.claim("ann", used) == Done(), fault
+        await assert_specified(cluster)

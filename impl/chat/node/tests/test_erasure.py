@@ -3,11 +3,17 @@
 import pytest
 import trio
 
-from impl.chat.commands import Send, SendAbout
+from harness.simulation.cluster.databases import FULL
+from impl.chat.commands import ForgetTexts, Send, SendAbout
 from impl.chat.node import maintenance
 from impl.chat.node.maintenance import HOUR_MS
+from impl.chat.node.tests.sole_voter import INDEXED_S, sole_voter
+from impl.chat.tests.history import leave_stale_copies, markers_in_index
 from impl.node.tests.chatting import chatting
-from impl.node.tests.scripted_cluster import ask
+from impl.node.tests.scripted_cluster import (
+    ask,
+    until,
+)
 from impl.storage.errors import DiskFull
 
 pytestmark = pytest.mark.long
@@ -188,3 +194,67 @@ async def test_a_node_that_has_not_reached_its_snapshot_again_erases_later(tmp_p
         await cluster.settled()
         await pass_time(cluster, LIMIT_H)
         assert kept(cluster, b"a secret") == []
+
+
+ERASE_S = 4.0
+KEPT_S = ERASE_S * 3 / 8
+"""The time for which an entry stays in the log, for members that are away."""
+
+
+async def indexed_and_forgotten(machine, chat):
+    word = await machine.post()
+    await machine.assert_indexed(word)
+    await chat.cluster.commit(ForgetTexts(chat.user, chat.user, 0))
+    return word
+
+
+@pytest.mark.usefixtures("everywhere")
+@pytest.mark.parametrize("disturbance", ["nothing", "writes", "restart", "clock set back"])
+async def test_background_tasks_erase_a_text_in_time_and_keep_recent_entries(disturbance, tmp_path, virtual_clock):
+    async with sole_voter(tmp_path, max_erase_s=ERASE_S, scrub_step_pages=30) as (machine, chat):
+        word = await indexed_and_forgotten(machine, chat)
+        deleted_s = trio.current_time()
+        written_s = {machine.node.status().last_index: deleted_s}
+        if disturbance == "restart":
+            await machine.stop()
+            leave_stale_copies(machine.database, word)
+            await chat.cluster.start(1)
+        elif disturbance == "clock set back":
+            machine.clock_ahead_ms = -HOUR_MS
+            written_s.clear()  # the age of the entries is then unknown
+
+        for step in range(1, 13):
+            await trio.sleep_until(deleted_s + step * ERASE_S / 12)
+            recent = [index for index, time_s in written_s.items() if trio.current_time() - time_s < KEPT_S - 0.02]
+            assert all(index > machine.raft.driver.core.log.base.index for index in recent)
+            if disturbance == "writes":
+                await machine.post()
+                written_s[machine.node.status().last_index] = trio.current_time()
+
+        assert kept(chat.cluster, word.encode(), with_database=True) == []
+        assert word not in markers_in_index(machine.database)
+        if disturbance == "nothing":
+            await machine.assert_idle(ERASE_S / 2)
+
+
+@pytest.mark.parametrize("hours", [0, 2])
+async def test_words_that_expired_while_the_node_was_down_leave_its_index_at_once(hours, tmp_path, virtual_clock):
+    async with sole_voter(tmp_path, {"erase_hours": hours}, search_index_batch=1) as (machine, chat):
+        word = await indexed_and_forgotten(machine, chat)
+        await trio.sleep(INDEXED_S)
+        for minutes, is_kept in ((20, True), (100, hours == 0)):
+            await machine.stop()
+            machine.suspended_ms += minutes * 60_000
+            await chat.cluster.start(1)
+            await trio.sleep(INDEXED_S)
+            assert (word in markers_in_index(machine.database)) == is_kept
+
+
+@pytest.mark.parametrize("error", [FULL, "SQLITE_IOERR_WRITE"])
+async def test_a_failed_pass_over_the_database_is_repeated(error, tmp_path, virtual_clock):
+    async with sole_voter(tmp_path, max_erase_s=ERASE_S, checkpoint_bytes=2**30) as (machine, chat):
+        with machine.failing("db.state.copy", error, limit=1000) as failing:
+            word = await indexed_and_forgotten(machine, chat)
+            await until(lambda: failing.errors, 10 * ERASE_S)
+        await trio.sleep(KEPT_S + ERASE_S / 4)
+        assert kept(chat.cluster, word.encode(), with_database=True) == []

@@ -3,16 +3,24 @@
 import pytest
 import trio
 
+from harness.chat.replay.specified_log import commands_in
 from harness.simulation.cluster.machines import START_MS
 from impl.api.schemas.response_builders import event, message_page
-from impl.chat.commands import FindSession, MakeToken, Send
+from impl.chat.commands import CloseAccount, CreateChat, CreateUser, FindSession, Join, MakeToken, Manage, Send
 from impl.chat.node.id_clock import CORRECTIONS_SINCE, LAST_MS
 from impl.chat.node.maintenance import HOUR_MS
 from impl.chat.node.version_gate import VersionGate
 from impl.chat.snowflake import EPOCH_MS, TIME_SHIFT, unix_ms
 from impl.client import requests
 from impl.node.tests.chatting import chatting
-from impl.node.tests.scripted_cluster import ask
+from impl.node.tests.replayed_log import ReplayedLog, assert_specified
+from impl.node.tests.scripted_cluster import (
+    QUIET,
+    ScriptedMachine,
+    ask,
+)
+from spec.chat import id_ahead_ms
+from spec.chat.account_types import CorrectClock
 
 pytestmark = pytest.mark.long
 
@@ -137,3 +145,100 @@ async def test_correction_leaves_the_last_ids_for_writes(tmp_path, virtual_clock
         await trio.sleep(5)
         await chat.cluster.set_clocks(YEAR_MS)
         assert (await chat.send(chat.leader, "later")).message_id >> TIME_SHIFT == LAST_MS
+
+
+async def log_time_lead_ms(chat, ahead_ms):
+    """Send a message and check its date. Return the time that expires sessions, less the true time."""
+    leader, *_ = await chat.cluster.by_role()
+    message_id = await chat.post()
+    state = ReplayedLog(leader).state.chat
+    elapsed_ms = trio.current_time() * 1000
+    dated_ms = unix_ms(message_id) - id_ahead_ms(state, message_id)
+    assert dated_ms - START_MS - elapsed_ms == pytest.approx(ahead_ms, abs=50)
+    return state.time_ms - elapsed_ms
+
+
+def corrections(machine):
+    return sum(isinstance(command, CorrectClock) for command in ReplayedLog(machine).commands)
+
+
+@pytest.mark.parametrize(("count", "writes_at_once"), [(1, False), (3, True)])
+async def test_only_a_jump_of_more_than_three_seconds_is_corrected(count, writes_at_once, tmp_path, virtual_clock):
+    async with chatting(tmp_path, count, **QUIET) as chat:
+        leader, *_ = machines = await chat.cluster.by_role()
+        ahead_ms = 0
+        for jump_ms in (2800, -2800, -4600, 3200, 25 * HOUR_MS):  # time passes until a jump back is noticed
+            is_corrected = abs(jump_ms) > 3000
+            lead_ms = await log_time_lead_ms(chat, ahead_ms)
+            before = corrections(leader)
+            ahead_ms += jump_ms
+            for machine in machines[-2:]:  # a majority
+                machine.clock_ahead_ms = ahead_ms
+            if writes_at_once:
+                await chat.post()
+            await trio.sleep(1.4 if is_corrected else 2.8)
+            if jump_ms < 0:
+                assert corrections(leader) - before == is_corrected, "sessions must age without a write"
+
+            gain_ms = await log_time_lead_ms(chat, ahead_ms) - lead_ms
+            assert gain_ms == pytest.approx(0 if is_corrected else jump_ms, abs=50)
+            assert corrections(leader) - before == is_corrected
+            await chat.cluster.set_clocks(ahead_ms)
+        await assert_specified(chat.cluster)
+
+
+async def test_leader_that_dies_as_it_corrects_a_jump_costs_sessions_an_hour_at_most(tmp_path, virtual_clock):
+    async with chatting(tmp_path, **QUIET) as chat:
+        cluster = chat.cluster
+        strikes = []
+
+        def strike(leader, entry):
+            if strikes and isinstance(commands_in(entry)[0].command, CorrectClock):
+                strikes.pop()(leader)
+
+        def restart_before_commit(leader):
+            cluster.clock.call_later(0.002, leader.restart)
+
+        cluster.on_proposal(strike)
+        lead_ms = await log_time_lead_ms(chat, 0)
+        for ahead_ms, restart, most_ms in (
+            (-3 * HOUR_MS, restart_before_commit, 0),
+            (6 * YEAR_MS, ScriptedMachine.restart, HOUR_MS),
+            (0, lambda _: None, 0),
+        ):
+            strikes.append(restart)
+            for machine in cluster.machines.values():
+                machine.disk_delay_s = 0.1
+            await cluster.set_clocks(ahead_ms)
+            await trio.sleep(0.3)
+            await chat.post()
+            for machine in cluster.machines.values():
+                machine.disk_delay_s = 0.0
+            await trio.sleep(0.4)
+
+            before_ms = lead_ms
+            lead_ms = await log_time_lead_ms(chat, ahead_ms)
+            assert lead_ms - before_ms <= most_ms + 50
+            assert strikes == []
+        await assert_specified(cluster)
+
+
+async def test_years_that_ids_cannot_represent_do_no_lasting_harm(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1) as chat:
+        cluster = chat.cluster
+        await cluster.set_clocks(80 * YEAR_MS)
+        assert (await cluster.machines[1].execute(chat.new_message())).reason == "wrong-clock"
+
+        # The time stands still, so commands that assign several ids share milliseconds.
+        await cluster.set_clocks(-10 * YEAR_MS)
+        guest = (await cluster.commit(CreateUser("t", "guest"))).user_id
+        await cluster.commit(CreateChat(guest, "t", "chat", private=True))
+        await cluster.commit(Join(guest, chat.chat, "t"))
+        await cluster.commit(Manage(chat.user, chat.chat, "t", "ban", guest))
+        await cluster.commit(CloseAccount(guest, guest, ""))
+        await chat.leader.execute_many([chat.new_message() for _ in range(3)], timeout_s=2.0)
+        await chat.post()
+
+        await cluster.set_clocks(0)
+        await log_time_lead_ms(chat, 0)
+        await assert_specified(cluster)

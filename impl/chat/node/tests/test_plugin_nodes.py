@@ -16,7 +16,9 @@ from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.scripted_cluster import ScriptedCluster, ask, node_in_real_time
 from impl.plugin import process
 from impl.runtime.config import ConfigError
+from impl.runtime.limits import Limits
 from impl.runtime.output import leaf_exceptions
+from model_checks.conformance.chat_rules.plugin import InlineProcess
 
 pytestmark = pytest.mark.long
 
@@ -171,3 +173,26 @@ run(apply, None)
             while not (tmp_path / "begun").exists():
                 await trio.sleep(0.01)
             leader.status()  # the node's loop is free meanwhile
+
+
+async def test_a_node_runs_one_process_for_its_plugin_and_ends_it(tmp_path, virtual_clock, monkeypatch):
+    running = set()
+
+    class Counted(InlineProcess):
+        def start(self):
+            running.add(self)
+
+        def close(self):
+            running.discard(self)
+
+    monkeypatch.setattr(process, "PluginProcess", lambda _: Counted(crashes=0))
+    limits = Limits(startup_check_bytes=2**20)  # the check of the database needs the plug-in too
+    async with ScriptedCluster(tmp_path, 1, limits=limits, state_machine=KV).running() as cluster:
+        for total, place in enumerate(("separate", "none"), 1):
+            await cluster.stop(1)
+            assert not running
+            cluster.options["chat_process"] = place
+            await cluster.start(1)
+            reply = await cluster.commit(command([["increment", "a"]], place))
+            assert json.loads(reply.value)[1] == [["a", str(total)]]
+            assert len(running) == 1

@@ -7,11 +7,13 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
+from harness.simulation.cluster.databases import CORRUPT
 from impl.api.costs import SEARCH
 from impl.api.quotas import Quotas
 from impl.chat import search_index
 from impl.chat.commands import CreateChat, DeleteChat, ForgetTexts, MaySearch, Rejected, Send, SendAbout
 from impl.chat.node.id_clock import CORRECTIONS_SINCE
+from impl.chat.node.tests.sole_voter import INDEXED_S, LIMITS, sole_voter
 from impl.chat.node.version_gate import VersionGate
 from impl.chat.out_of_process import server
 from impl.chat.search_index import IndexStatus, SearchIndex, SearchQuery, words_in
@@ -183,20 +185,6 @@ async def test_deleted_words_leave_the_files_in_time_despite_a_restart(deleted, 
         assert await found(node, chat.user, "tea") == ["tea"]
 
 
-async def test_words_that_expired_while_the_node_was_down_leave_before_its_first_check(tmp_path, virtual_clock):
-    async with chatting(tmp_path, 1, limits=Limits(max_erase_s=32.0, search_index_period_s=0.1)) as chat:
-        await chat.send(chat.leader, "quagmire")
-        await trio.sleep(1)
-        await ask(chat.leader, ForgetTexts(chat.user, chat.user, 0))
-        await trio.sleep(1)
-        await chat.cluster.stop(1)
-        assert in_index_files(chat.cluster.machines[1], b"quagmire")
-        await trio.sleep(32)
-        await chat.cluster.start(1)
-        await trio.sleep(1)
-        assert not in_index_files(chat.cluster.machines[1], b"quagmire")
-
-
 @pytest.mark.parametrize("case", ["abandoned deletion", "stamps in the future"])
 async def test_deleted_words_leave_the_files_in_time(case, tmp_path, virtual_clock):
     limits = Limits(max_erase_s=4.0, search_index_period_s=0.2, step_units=1 if case == "abandoned deletion" else 9)
@@ -227,3 +215,58 @@ async def test_stamps_in_the_future_get_the_index_replaced_once_per_check(tmp_pa
                 await ask(chat.leader, SendAbout(chat.user, chat.chat, f"d{seq}", "delete", seq, ""))
                 await trio.sleep(0.5)
         assert 2 <= sum("replaced the search index" in line["event"] for line in lines) <= 3
+
+
+@pytest.mark.usefixtures("everywhere")
+async def test_a_search_waits_for_the_index_only_up_to_the_limit_of_its_backlog(tmp_path, virtual_clock):
+    async with sole_voter(tmp_path) as (machine, chat):
+        awaited = LIMITS.search_index_batch + LIMITS.search_max_backlog
+        await machine.search()
+        await chat.leader.execute_many([chat.new_message() for _ in range(awaited)], timeout_s=2.0)
+        assert len((await machine.search()).items) == awaited
+        await trio.sleep(INDEXED_S)
+
+        await chat.leader.execute_many([chat.new_message() for _ in range(awaited + 1)], timeout_s=2.0)
+        assert (await machine.search()).reason == "indexing"
+        assert chat.leader.statistics().search_backlog
+        await machine.assert_indexed(await machine.post())
+        await machine.assert_idle(INDEXED_S)
+
+
+@pytest.mark.usefixtures("everywhere")
+async def test_without_writes_a_search_gets_an_old_or_corrupt_index_replaced(tmp_path, virtual_clock):
+    async with sole_voter(tmp_path) as (machine, chat):
+        await chat.leader.execute_many([chat.new_message() for _ in range(25)], timeout_s=2.0)
+        word = await machine.post()
+        await machine.assert_indexed(word)
+
+        opened = machine.sqlite.opened["search"]
+        machine.worked_s += 6 * 3600
+        await machine.search()
+        await trio.sleep(INDEXED_S)
+        assert machine.sqlite.opened["search"] > opened
+
+        with machine.failing("db.search", CORRUPT) as failing, trio.fail_after(1):
+            while not failing.errors:
+                await machine.search()
+        await machine.search()
+        await machine.assert_indexed(word)
+
+
+async def test_indexing_regains_its_pace_after_errors_and_the_death_of_its_process(tmp_path, virtual_clock):
+    # Unlike a real process, a simulated one deletes its -wal file as it dies, which a disk check would notice.
+    async with sole_voter(tmp_path, {"chat_process": "separate"}, disk_check_s=3600.0) as (machine, _):
+        with machine.failing("db.reader", "SQLITE_IOERR_READ", limit=1000) as failing:
+            word = await machine.post()
+            await trio.sleep(16 * LIMITS.search_index_period_s)
+        assert failing.errors
+        machine.process.companion.kill()
+        await machine.assert_indexed(word, 10.0)
+        await machine.assert_indexed(await machine.post())
+
+
+async def test_a_node_out_of_service_refuses_searches(tmp_path, virtual_clock):
+    async with sole_voter(tmp_path) as (machine, _):
+        with machine.without_identity():
+            await trio.sleep(3)
+            assert (await machine.search()).reason == "files-missing"

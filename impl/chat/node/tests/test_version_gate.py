@@ -3,13 +3,36 @@
 from __future__ import annotations
 
 import pytest
+import trio
 from msgspec.structs import replace
 
-from impl.chat.commands import DECLARATIONS, SCHEMA_VERSION, Posted, Send, SendAbout
+from harness.chat.replay.specified_log import commands_in
+from impl.chat.commands import (
+    DECLARATIONS,
+    SCHEMA_VERSION,
+    CreateChat,
+    Invite,
+    MakeToken,
+    Posted,
+    Send,
+    SendAbout,
+    SetRegistration,
+)
+from impl.node.cluster_clock import TIME_KIND, TIME_REQUEST_KIND
+from impl.node.member_health import REPORT_KIND
 from impl.node.node import Node
 from impl.node.service import EARLIER_RELEASE, NotDone
-from impl.node.tests.chatting import chatting
-from impl.node.tests.scripted_cluster import ask
+from impl.node.tests.chatting import chatting, open_chat
+from impl.node.tests.replayed_log import assert_specified
+from impl.node.tests.scripted_cluster import (
+    BEHIND_PROXY,
+    QUIET,
+    ScriptedCluster,
+    ask,
+    direct,
+    losing,
+)
+from spec import chat as spec
 
 
 @pytest.mark.long
@@ -64,3 +87,61 @@ async def test_a_kind_that_no_member_knows_never_enters_the_log(tmp_path, virtua
             (outcome,) = await node.execute_many([unknown], timeout_s=3.0)
             assert isinstance(outcome, NotDone)
         assert chat.leader.status().last_index == last
+
+
+@pytest.mark.long
+async def test_leader_logs_exactly_what_its_oldest_peer_can_read_throughout_an_upgrade(tmp_path, virtual_clock):
+    cluster = ScriptedCluster(tmp_path, 3, **QUIET, **BEHIND_PROXY)
+    schema = 1
+    for machine in cluster.machines.values():
+        machine.release = {"format": 0, "schema": schema}
+        machine.route = losing(TIME_KIND)  # those releases do not compare clocks
+
+    def check_entry(_leader, entry):
+        assert entry.payload[0] <= schema
+        logged = commands_in(entry)[0]
+        if isinstance(logged.command, spec.Invite):  # its rules have changed in two versions
+            assert logged.rules_version == max(version for version in (0, 6, 7) if version <= schema)
+
+    cluster.on_proposal(check_entry)
+    async with cluster.running():
+        chat = await open_chat(cluster)  # the oldest release cannot require login, so the cluster comes up without
+        leader, upgraded, last = await cluster.by_role()
+        upgraded.release = None
+        upgraded.route = direct
+        upgraded.restart()
+
+        for schema in (1, 2, 4, 5, 6, SCHEMA_VERSION):
+            last.release = {"format": 0, "schema": schema} if schema < SCHEMA_VERSION else None
+            last.restart()
+            await trio.sleep(1)
+            by_version = {
+                2: Invite(chat.user, chat.chat, f"t{schema}", chat.user),
+                4: SetRegistration(chat.user, True),
+                6: CreateChat(chat.user, f"t{schema}", "chat", private=True),
+                7: MakeToken(chat.user, "digest", "", True, 0, 0, scope="post"),
+            }
+            for via in (leader, upgraded):
+                for version, command in by_version.items():
+                    outcome = await via.execute(command)
+                    assert isinstance(outcome, Exception) == (version > schema)
+                    assert version <= schema or outcome.reason == EARLIER_RELEASE
+                for more in ([], [by_version[6]]):
+                    batch = [chat.new_message(), chat.new_message(), *more]
+                    outcomes = await via.node.execute_many(batch, timeout_s=2.0)
+                    assert [*map(type, outcomes[:2])] == [Posted, Posted]
+        await assert_specified(cluster)
+
+
+@pytest.mark.long
+async def test_leader_refuses_or_ignores_the_messages_of_a_later_release(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 2, **QUIET) as chat:
+        leader, follower = await chat.cluster.by_role()
+        requests = follower.raft.requests
+        for number in (TIME_REQUEST_KIND, TIME_KIND, REPORT_KIND):
+            requests.notify(leader.node_id, number, b"\x90")
+
+        kind = replace(follower.raft.writes.kind, encode=lambda _: bytes([SCHEMA_VERSION + 1]))
+        refusal = await follower.call(requests.run_on_leader, kind, chat.new_message(), trio.current_time() + 2)
+        assert refusal.reason == EARLIER_RELEASE
+        await chat.post()

@@ -9,14 +9,16 @@ import pytest
 import trio
 
 from harness.simulation.cluster.machines import DATA_DIR, SIMULATED_LIMITS
-from harness.simulation.runtime.scheduler import wait_out
 from impl.chat.search_index import SearchQuery
 from impl.chat.state_machine import ChatStateMachine
-from impl.node.integrity.comparison import COMPARISON_KIND, MIN_PEER_TIMEOUT_S, PAUSE_RATIO
+from impl.node.integrity.comparison import COMPARISON_KIND, MIN_PEER_TIMEOUT_S
 from impl.node.integrity.state_marker import MARKER_FILE
 from impl.node.member_versions import MemberVersions
 from impl.node.service import NotDone
 from impl.node.tests.chatting import chatting
+from impl.node.tests.scripted_cluster import (
+    until,
+)
 
 TEXT = "pay 1000"
 OFTEN = {"snapshot_entries": 6, "keep_entries": 0}
@@ -44,10 +46,6 @@ def alter(cluster, node_id, statement="UPDATE messages SET text = 'pay 9000' WHE
 async def send_and_commit(chat):
     await chat.send(chat.leader, TEXT)
     await trio.sleep(0.5)
-
-
-async def until(condition, within_s=10):
-    assert not await wait_out(lambda: not condition(), within_s)
 
 
 async def rebuilt(node, times=1):
@@ -222,21 +220,6 @@ async def test_node_with_a_damaged_snapshot_and_database_serves_only_after_its_r
         assert await chat.texts(node) == [TEXT]
 
 
-async def test_requested_comparison_is_repeated_if_a_member_abandons_its_export(tmp_path, virtual_clock):
-    async with chatting(tmp_path) as chat:
-        machine = chat.cluster.nodes[chat.followers[0]].raft.machine
-
-        def abandoned_once(**options):
-            del machine.open_snapshot
-            snapshot = machine.open_snapshot(**options)
-            snapshot.end("too many writes")
-            return snapshot
-
-        machine.open_snapshot = abandoned_once
-        assert (await chat.leader.compare()).verdict == "equal"
-        assert chat.leader.statistics().comparisons.rounds == 2
-
-
 @pytest.mark.long
 async def test_backup_without_a_majority_is_unconfirmed_and_replaces_no_log(tmp_path, virtual_clock):
     async with chatting(tmp_path, keep_entries=0) as chat:
@@ -261,20 +244,6 @@ async def test_cluster_with_an_earlier_release_takes_snapshots_without_comparing
         assert chat.leader.statistics().snapshots.taken
         assert COMPARISON_KIND not in kinds
         assert not chat.leader.status().alarms
-
-
-@pytest.mark.long
-async def test_pause_grows_with_the_cost_and_health_shows_the_age(tmp_path, virtual_clock):
-    async with chatting(tmp_path) as chat:
-        await chat.leader.compare()
-        chat.leader.raft.comparisons.note_export(10 / PAUSE_RATIO)
-        await chat.send(chat.leader, TEXT)
-        await trio.sleep(9)
-        view = await chat.leader.cluster(timeout_s=1, confirm=True)
-        shown = {(one.health.comparison.result, one.health.comparison.age_ms // 1000) for one in view.members}
-        assert shown == {("confirmed", 9)}
-        await trio.sleep(4)
-        assert chat.leader.statistics().comparisons.rounds == 2
 
 
 @pytest.mark.long
@@ -318,12 +287,11 @@ async def test_idle_node_doubles_its_pause_until_the_next_write(tmp_path, virtua
         assert chat.leader.statistics().comparisons.rounds == 6
 
 
-def delay_exports(node, delay_s, *, only_full=False):
+def delay_exports(node, delay_s):
     export = node.raft.comparisons.export
 
     async def delayed(part):
-        if part.round.is_full or not only_full:
-            await trio.sleep(delay_s)
+        await trio.sleep(delay_s)
         await export(part)
 
     node.raft.comparisons.export = delayed
@@ -350,17 +318,3 @@ async def test_odd_node_with_much_slower_peers_is_rebuilt(tmp_path, virtual_cloc
 
         await until(lambda: odd.statistics().applier.rebuilds and not odd.status().alarms, within_s=40)
         assert await chat.texts(odd) == [TEXT]
-
-
-@pytest.mark.long
-async def test_damaged_index_counts_although_the_round_of_a_snapshot_overtakes_its_own(tmp_path, virtual_clock):
-    async with chatting(tmp_path) as chat:
-        await send_and_commit(chat)
-        odd = chat.cluster.nodes[chat.followers[0]]
-        alter(chat.cluster, chat.followers[0], "DELETE FROM open_chats")
-        delay_exports(odd, 1, only_full=True)
-
-        await chat.leader.raft.comparisons.compare(is_full=True)
-        assert await is_backup_confirmed(chat.leader)
-        await until(lambda: odd.statistics().comparisons.rounds >= 2)
-        await until(lambda: odd.statistics().applier.rebuilds, within_s=0.5)  # before any further full round
