@@ -1,47 +1,105 @@
-"""Holds a log with the specification's state and replies at each index, and finds erased words in files."""
+"""A committed log, with the specification's state and replies at each index."""
 
-from __future__ import annotations
-
-import re
-import shutil
-import sqlite3
 from contextlib import closing
-from pathlib import Path
-from tempfile import TemporaryDirectory
-from typing import Any
+from functools import lru_cache
+from itertools import count
 
 from harness.chat.replay.specified_log import commands_in, execute
-from impl.chat.store.database import SEARCH_SUFFIX
+from impl.chat import commands
+from impl.chat.commands.batch_entry import BatchEntry, encode_batch
+from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store.database import IN_MEMORY, Origin
+from impl.chat.tests.erased_words import marker
+from impl.chat.tests.logs import exported
 from impl.raft.messages import Entry
-from spec.chat import accounts
-from spec.chat.account_types import State
+from model_checks.conformance.chat_lockstep import stamped, to_impl
+from model_checks.conformance.chat_rules.driver import PASSWORD
+from spec import chat
+from spec.chat import account_types, accounts
 
-_MARKER = re.compile("zq[a-z0-9]{1,12}?qz")
+ORIGIN = Origin("ours", 3, 7)
 
-_TREE_PAGES = (2, 5, 10, 13)
-"""The first bytes of SQLite's interior and leaf pages."""
-
-_LEAF_FLAG = 8
+ANN, BOB, CAT = USERS = (1, 2, 3)
+TEA, MILK = CHATS = (7, 8)
 
 
 class History:
-    """A committed log. Its lists are indexed by log index."""
+    """Its lists are indexed by log index. It begins with three users who are logged in, and two chats."""
 
-    def __init__(self) -> None:
+    def __init__(self):
         self.entries = [Entry(0, 0, b"")]
         self.states = [accounts.initial()]
-        self.replies: list[list[Any]] = [[]]
+        self.replies = [[]]
+        self._term = 1
+        self._numbers = count()
+
+        for name in ("ann", "bob", "cat"):
+            self.write(account_types.Register(self.unique(), name, PASSWORD))
+        for user in USERS:
+            self.write(account_types.LogIn(user, PASSWORD, self.unique(), "phone"))
+        for name in ("tea", "milk"):
+            self.write(chat.CreateChat(ANN, self.unique(), name))
+        for chat_id in CHATS:
+            for text in ("tea", "tea with milk for @bob", "th\u00e9 or tea"):
+                self.post(text, chat_id)
+            self.write(chat.Join(BOB, chat_id, self.unique()))
+            self.write(chat.SendAbout(BOB, chat_id, self.unique(), "reply", 2, "more tea"))
 
     @property
-    def last_index(self) -> int:
+    def last_index(self):
         return len(self.entries) - 1
 
-    def term_at(self, index: int) -> int:
+    @property
+    def state(self):
+        return self.states[-1]
+
+    def term_at(self, index):
         return self.entries[index].term
 
-    def append(self, entry: Entry) -> list[Any]:
-        """Add the next entry, and return the reply to each of its commands."""
-        state = self.states[-1]
+    def unique(self):
+        return f"t{next(self._numbers)}"
+
+    def session_of(self, user):
+        return next((session.session_id for session in self.state.sessions if session.user_id == user), 0)
+
+    def in_session(self, request):
+        session_id = self.session_of(getattr(request, "actor", 0))
+        return account_types.InSession(session_id, request) if session_id else request
+
+    def write(self, request, later_ms=0, step_limit=0, rules_version=chat.RULES_V7):
+        """Append a write, and return its specified reply."""
+        write = self._translated(stamped(request, self._stamp(later_ms)))
+        (reply,) = self._append(commands.encode_command(commands.with_step_limit(write, step_limit, rules_version)))
+        return reply
+
+    def write_batch(self, requests):
+        self._append(encode_batch(BatchEntry(tuple(map(self._translated, requests)), self._stamp(0))))
+
+    def post(self, text="tea", chat_id=TEA):
+        return self.write(chat.Send(ANN, chat_id, self.unique(), text))
+
+    def delete(self, seq):
+        self.write(chat.SendAbout(ANN, TEA, self.unique(), "delete", seq, ""))
+
+    def begin_term(self):
+        self._term += 1
+        self._append(b"")
+
+    def snapshot_at(self, index):
+        """Return the blocks that a replica exports which has had no faults."""
+        return _snapshot_after(tuple(self.entries[1 : index + 1]))
+
+    def _stamp(self, later_ms):
+        return (self.state.chat.stamp_ms + later_ms) << chat.TIME_SHIFT
+
+    def _translated(self, request):
+        if isinstance(request, chat.Send):
+            request = request._replace(text=f"{request.text} {marker(request.txn_id)}")
+        return to_impl(self.in_session(request))
+
+    def _append(self, payload):
+        entry = Entry(self.last_index + 1, self._term, payload)
+        state = self.state
         replies = []
         for command in commands_in(entry):
             state, reply = execute(state, *command)
@@ -53,66 +111,8 @@ class History:
         return replies
 
 
-def marker(name: str) -> str:
-    """Return a word by which a text is recognized in any file."""
-    return f"zq{name}qz"
-
-
-def markers_in(content: bytes) -> set[str]:
-    return set(_MARKER.findall(content.decode("latin-1")))
-
-
-def markers_in_database(file: bytes) -> set[str]:
-    """Return the markers in a database file, except in the gap between a page's cell pointers and its cells.
-
-    When SQLite rearranges a page, it may leave a copy of a row there, which ``secure_delete`` never overwrites. It
-    stays until the database is scrubbed.
-    """
-    page_bytes = int.from_bytes(file[16:18])
-    found: set[str] = set()
-    for offset in range(0, len(file), page_bytes):
-        page = file[offset : offset + page_bytes]
-        first_cell = int.from_bytes(page[5:7]) if page[0] in _TREE_PAGES else 0
-        found |= markers_in(page[first_cell:])
-    return found
-
-
-def markers_in_live_files(database: Path) -> set[str]:
-    """Return the markers anywhere in an open database and its -wal file."""
-    return markers_in(database.read_bytes() + Path(f"{database}-wal").read_bytes())
-
-
-def leave_stale_copies(database: Path, word: str) -> None:
-    """Put a word at both ends of each page's gap in a closed database. SQLite itself does so only in larger ones."""
-    file = bytearray(database.read_bytes())
-    page_bytes = int.from_bytes(file[16:18])
-    for offset in range(0, len(file), page_bytes):
-        if file[offset] not in _TREE_PAGES:
-            continue
-        header_bytes = 8 if file[offset] & _LEAF_FLAG else 12
-        start = offset + header_bytes + 2 * int.from_bytes(file[offset + 3 : offset + 5])
-        end = offset + int.from_bytes(file[offset + 5 : offset + 7])
-        if end - start >= 2 * len(word):
-            file[start : start + len(word)] = word.encode()
-            file[end - len(word) : end] = word.encode()
-    database.write_bytes(file)
-
-
-def markers_in_state(state: State) -> set[str]:
-    return set(_MARKER.findall(" ".join(message.text for chat in state.chat.chats for message in chat.messages)))
-
-
-def markers_in_index(database: Path) -> set[str]:
-    """Return the markers in the search index of a database and in its replacement. They store words compressed."""
-    words = []
-    with TemporaryDirectory(dir=database.parent.parent) as folder:
-        files = database.parent.glob(f"{database.name}{SEARCH_SUFFIX}*")
-        copies = [shutil.copyfile(file, Path(folder, file.name)) for file in files]
-        for copy in copies:
-            if copy.name.endswith(("-wal", "-journal")):
-                continue
-            with closing(sqlite3.connect(copy)) as index:
-                if index.execute("SELECT 1 FROM sqlite_schema WHERE name = 'texts'").fetchall():
-                    index.execute("CREATE VIRTUAL TABLE temp.terms USING fts5vocab(main, texts, row)")
-                    words += [term for (term,) in index.execute("SELECT term FROM terms")]
-    return set(_MARKER.findall(" ".join(words)))
+@lru_cache(maxsize=8)
+def _snapshot_after(entries):
+    with closing(ChatStateMachine.open(IN_MEMORY, ORIGIN)) as machine:
+        machine.apply(entries)
+        return exported(machine)

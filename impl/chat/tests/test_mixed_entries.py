@@ -218,3 +218,12 @@ def test_mixed_entry_takes_one_statement_per_table_and_frequent_queries_write_no
         assert not statements["INSERT"]
         machine.cache.flush()
         assert statements["INSERT"] == 6
+
+        statements.clear()
+        again = [
+            Send(user, chat, "2", "tea"),
+            SendAbout(user, chat, "3", "reply", FIRST_TEXT, "tea"),
+            MoveMarker(user, chat, FIRST_TEXT + 1),
+        ]
+        machine.apply([Entry(len(OPENING) + 2, 1, encode_batch(BatchEntry(tuple(again))))], commit=False)
+        assert statements == {"SELECT": 1}, "markers and referenced messages stay cached"

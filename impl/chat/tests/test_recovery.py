@@ -1,18 +1,34 @@
 """A database that the node cannot go on with is rebuilt; one that is not what the log says is found on request."""
 
+import re
 import sqlite3
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
-from impl.chat.recovery import LogExtent, open_or_rebuild, rebuild, verify
+from impl.chat.recovery import LogExtent, applied_in, open_or_rebuild, rebuild, verify
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.database import Origin, StateUnusable
+from impl.chat.store import derived
+from impl.chat.store.database import (
+    DATABASE_VERSION,
+    LATEST_VERSION,
+    SEARCH_SUFFIX,
+    Origin,
+    StateUnusable,
+    open_read_only,
+)
+from impl.chat.store.migration import ADDITIONS
+from impl.chat.store.snapshots import SET_ASIDE_SUFFIX
+from impl.chat.tests import operations
 from impl.chat.tests.crash_points import crash_points
+from impl.chat.tests.history import ANN, BOB, ORIGIN, TEA
 from impl.chat.tests.logs import LENGTH, MIDDLE, applied, digest_after, exported, snapshot_of, the_log
+from impl.chat.tests.replica import in_both_places
 from impl.storage.disk import RealDisk
+from spec.chat import ListChats, Page, SendAbout, user_views
 
-OURS = Origin("ours", 0, 7)
+pytestmark = pytest.mark.long
 
 
 def extent(base: int, last: int) -> LogExtent:
@@ -23,67 +39,6 @@ FITS = extent(MIDDLE, LENGTH)
 """The log as it is after a snapshot at ``MIDDLE``."""
 
 
-def written(path: Path, index: int, whose: Origin = OURS) -> None:
-    machine = ChatStateMachine.open(path, whose)
-    machine.apply(the_log()[:index])
-    machine.close()
-
-
-def damaged(path: Path) -> None:
-    written(path, LENGTH)
-    content = bytearray(path.read_bytes())
-    for offset in range(5000, len(content), 97):
-        content[offset] ^= 0xFF
-    path.write_bytes(content)
-
-
-def of_an_older_layout(path: Path) -> None:
-    written(path, LENGTH)
-    connection = sqlite3.connect(path)
-    connection.execute("PRAGMA user_version = 2")
-    connection.close()
-
-
-@pytest.mark.long
-@pytest.mark.parametrize(
-    ("make", "log", "expected"),
-    [
-        (lambda path: written(path, MIDDLE), FITS, None),
-        (lambda path: written(path, LENGTH), FITS, None),
-        (lambda path: written(path, MIDDLE - 1), FITS, "the log begins only after"),
-        (lambda path: written(path, LENGTH), extent(MIDDLE, LENGTH - 1), "the log ends at"),
-        (lambda path: written(path, LENGTH, Origin("theirs", 0, 7)), FITS, "of cluster 'theirs'"),
-        (lambda path: written(path, LENGTH, Origin("ours", 1, 7)), FITS, "of group 1 of"),
-        (lambda path: written(path, LENGTH, Origin("ours", 0, 8)), FITS, "incarnation 8"),
-        (damaged, FITS, "cannot be read as a database"),
-        (of_an_older_layout, FITS, "database version 2"),
-        (lambda path: None, FITS, "up to 0, and the log begins"),
-    ],
-)
-def test_a_state_that_does_not_go_with_the_log_is_rebuilt(tmp_path: Path, make, log: LogExtent, expected):
-    path = tmp_path / "chat.db"
-    make(path)
-    source = ChatStateMachine.open(":memory:", OURS)
-    source.apply(the_log()[:MIDDLE])
-    machine, reason = open_or_rebuild(ChatStateMachine, path, OURS, log, lambda: exported(source))
-    assert reason is None if expected is None else expected in reason
-    machine.apply(the_log()[machine.applied_index :])
-    assert machine.digest() == digest_after(the_log(), LENGTH)
-    machine.close()
-    source.close()
-
-
-def test_the_state_of_a_log_with_other_terms_is_not_taken(tmp_path: Path):
-    path, blocks = tmp_path / "chat.db", snapshot_of(the_log()[:MIDDLE])
-    written(path, LENGTH, Origin())
-    log = LogExtent(MIDDLE, LENGTH, lambda index: 1000 if index == LENGTH else FITS.term_at(index))
-    machine, reason = open_or_rebuild(ChatStateMachine, path, Origin(), log, lambda: blocks)
-    assert "has term 1000" in reason
-    assert machine.applied_index == MIDDLE
-    machine.close()
-
-
-@pytest.mark.long
 def test_old_wal_is_not_replayed_into_the_new_database(tmp_path: Path):
     """A process that was killed leaves a -wal file; so does a damaged database that is rebuilt."""
     path = tmp_path / "chat.db"
@@ -99,7 +54,6 @@ def test_old_wal_is_not_replayed_into_the_new_database(tmp_path: Path):
     again.close()
 
 
-@pytest.mark.long
 def test_after_a_crash_a_rebuild_is_begun_again_or_done(tmp_path: Path):
     blocks = snapshot_of(the_log()[:MIDDLE])
     reasons = []
@@ -117,7 +71,6 @@ def test_after_a_crash_a_rebuild_is_begun_again_or_done(tmp_path: Path):
     assert reasons[-1] is None
 
 
-@pytest.mark.long
 def test_a_snapshot_behind_the_log_cannot_rebuild_the_state(tmp_path: Path):
     path = tmp_path / "chat.db"
     applied(path, the_log()[:5]).close()
@@ -130,7 +83,6 @@ def test_a_snapshot_behind_the_log_cannot_rebuild_the_state(tmp_path: Path):
     machine.close()
 
 
-@pytest.mark.long
 def test_a_flipped_bit_in_a_text_is_found_on_request(tmp_path: Path):
     log, path = the_log(), tmp_path / "chat.db"
     machine = applied(path, log[:MIDDLE])
@@ -147,6 +99,10 @@ def test_a_flipped_bit_in_a_text_is_found_on_request(tmp_path: Path):
         ("members", "DELETE FROM members"),
         ("chats", "UPDATE chats SET name = 'other'"),
         ("progress", "UPDATE progress SET last_id = last_id + 1"),
+        ("open_chats", "INSERT INTO open_chats VALUES (0)"),
+        ("change_runs", "INSERT INTO change_runs VALUES (0, 1, 1)"),
+        ("reaction_entries", "INSERT INTO reaction_entries VALUES (0, 0, 1, '+', 2, 1, '+', 0)"),
+        ("topic", "INSERT INTO topics VALUES (0, CAST(x'ff' AS TEXT))"),
     ):
         ours.execute("SAVEPOINT before")
         ours.execute(planted)
@@ -154,5 +110,136 @@ def test_a_flipped_bit_in_a_text_is_found_on_request(tmp_path: Path):
         assert table in problem
         ours.execute("ROLLBACK TO before")
         ours.execute("RELEASE before")
+    with pytest.raises(ValueError, match=str(LENGTH)):
+        verify(ours, Origin(), blocks, [], path)
     assert not list(tmp_path.glob("*verify*"))
     machine.close()
+
+
+def test_an_index_that_differs_from_its_table_is_found_on_request(replica):
+    replica.stop_up_to_date()
+    replica.change_file(
+        "CREATE INDEX odd ON origin (incarnation); PRAGMA writable_schema = ON;"
+        "UPDATE sqlite_schema SET sql = 'CREATE INDEX odd ON origin (cluster)' WHERE name = 'odd'"
+    )
+    with open_read_only(replica.path) as actual:
+        assert verify(actual, ORIGIN, None, replica.history.entries[1:])
+
+
+@in_both_places
+def test_a_verified_export_refuses_a_derived_row_without_a_message(replica):
+    replica.commit()
+    replica.inner.database.conn.executescript("INSERT INTO change_runs VALUES (0, 1, 1)")
+    replica.machine.open_snapshot().write_to(len)
+    with pytest.raises(sqlite3.DatabaseError):
+        replica.machine.open_snapshot(verify=True).write_to(len)
+
+
+# --- restarts --------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "DELETE FROM progress",
+        "DELETE FROM origin",
+        "UPDATE origin SET cluster = 'theirs'",
+        "UPDATE origin SET group_number = 0",
+        "UPDATE origin SET incarnation = incarnation + 1",
+        "UPDATE progress SET applied_term = applied_term + 1",
+        "UPDATE progress SET applied_index = applied_index + 1",
+        f"PRAGMA user_version = {DATABASE_VERSION - 1}",
+        "PRAGMA writable_schema = ON; UPDATE sqlite_schema SET sql = 'CREATE ' || x'ff' WHERE name = 'users'",
+        "PRAGMA writable_schema = ON; DELETE FROM sqlite_schema WHERE name = 'members_by_user'",
+    ],
+)
+def test_a_file_that_is_damaged_obsolete_or_of_another_log_is_set_aside_and_rebuilt(replica, script):
+    operations.export(replica)
+    replica.stop()
+    replica.file(SEARCH_SUFFIX).touch()
+    replica.change_file(script)
+    stored_index = applied_in(replica.path, ORIGIN)  # a starting node calls this first, so it must not raise
+    if "origin" in script:
+        assert stored_index == 0
+
+    assert replica.start()
+    assert replica.file(SET_ASIDE_SUFFIX).exists()
+    assert not replica.file(SEARCH_SUFFIX).exists()
+
+
+def test_a_file_is_rebuilt_only_once_it_is_behind_the_log_and_is_then_not_kept(replica):
+    operations.export(replica)
+    operations.restart(replica)
+    replica.stop()
+
+    replica.history.post()
+    replica.snapshot_index += 1
+    replica.snapshot_blocks = replica.history.snapshot_at(replica.snapshot_index)
+    assert replica.start()
+    assert not replica.file(SET_ASIDE_SUFFIX).exists()
+    operations.lose_file(replica)
+
+
+@in_both_places
+def test_a_file_that_was_marked_as_corrupt_is_rebuilt(replica):
+    replica.machine.mark_corrupt()
+    replica.stop()
+    assert replica.start()
+    assert replica.file(SET_ASIDE_SUFFIX).exists()
+
+
+@pytest.mark.parametrize("script", ["PRAGMA application_id = 1", f"PRAGMA user_version = {LATEST_VERSION + 1}"])
+def test_a_file_of_another_program_or_a_newer_release_is_not_rebuilt(replica, script):
+    replica.stop()
+    replica.change_file(script)
+    foreign = replica.path.read_bytes()
+    with pytest.raises(StateUnusable):
+        replica.start()
+    assert replica.path.read_bytes() == foreign
+
+
+def test_a_file_that_is_in_use_or_cannot_be_opened_does_not_count_as_damaged(replica, tmp_path):
+    for attempt in (
+        replica.open_directly,
+        lambda: applied_in(tmp_path, ORIGIN),
+        lambda: ChatStateMachine.open(tmp_path / "missing" / "chat.db"),
+    ):
+        with pytest.raises(StateUnusable) as raised:
+            attempt()
+        assert raised.type is StateUnusable
+
+
+@pytest.mark.parametrize("missing", [slice(None), slice(0, None, 2), slice(1, None, 2)], ids=["all", "even", "odd"])
+def test_a_file_without_additions_of_later_formats_is_migrated(replica, missing):
+    """It is an earlier release's, or its migration was interrupted."""
+    for kind in ("react", "edit"):
+        replica.history.write(SendAbout(ANN, TEA, kind, kind, 2, "+"))
+    replica.stop_up_to_date()
+
+    select = "SELECT name, sql FROM sqlite_schema ORDER BY name"
+    additions = [item for of_format in ADDITIONS.values() for item in of_format.items()]
+    with closing(sqlite3.connect(replica.path)) as connection, connection:
+        schema = connection.execute(select).fetchall()
+        connection.execute("UPDATE follows SET applied_index = 0")
+        connection.execute("DELETE FROM mentions")
+        for name, statements in additions[missing]:
+            # A column cannot be taken back, and later additions depend on these tables.
+            if name not in ("leavable", "invitations", "reset_codes"):
+                for kind, created in reversed(re.findall(r"CREATE (\w+) (\w+)", " ".join(statements))):
+                    connection.execute(f"DROP {kind} {created}")
+
+    assert not replica.start()
+    assert replica.machine.database.conn.execute(select).fetchall() == schema
+    assert derived.is_current(replica.machine.database.conn)
+    replica.ask(user_views.ListOwnChats(BOB, Page(0, 10)))
+    replica.ask(ListChats(BOB, Page(0, 10)))
+
+
+@in_both_places
+@pytest.mark.parametrize("suffix", ["", "-wal"])
+def test_a_deleted_file_is_reported_and_its_state_can_still_be_exported(replica, suffix):
+    replica.commit()
+    replica.file(suffix).unlink()
+    assert replica.machine.missing_file() == replica.file(suffix).name
+    operations.export(replica)
+    assert replica.snapshot_index == replica.history.last_index

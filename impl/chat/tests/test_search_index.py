@@ -13,6 +13,8 @@ from impl.chat.search_index import IndexStatus, SearchIndex, SearchQuery, words_
 from impl.chat.snowflake import ID_MAX
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.tests.files import pinned_pages
+from impl.chat.tests import operations
+from impl.chat.tests.erased_words import markers_in_index, markers_in_state
 from impl.node.tests.counting import counted_calls
 from impl.runtime.limits import Limits
 
@@ -180,42 +182,6 @@ def test_a_replacement_is_built_in_steps_while_searches_go_on(indexed):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("cause", ["age", "start"])
-def test_a_changed_word_in_the_file_is_repaired(indexed, cause):
-    both = indexed(["oolong", "tea", "tea"], search_index_batch=2)
-    both.search("tea")
-    both.index.close()
-    file = both.folder / "chat.db-search"
-    file.write_bytes(file.read_bytes().replace(b"oolong", b"oolonk"))
-    assert both.search("oolong") == []
-
-    if cause == "age":
-        both.index._timer_s = lambda: search_index.MAX_AGE_S
-        assert [both.step()[1].has_expired(0) for _ in range(2)] == [True, False]
-    else:
-        both.index.close()
-        both.index = SearchIndex(both.machine.path)
-    assert both.search("oolong") == [1]
-
-
-@pytest.mark.long
-def test_old_file_without_space_for_a_replacement_keeps_indexing(indexed, monkeypatch):
-    both = indexed(["tea"] * 3, search_index_batch=2)
-    both.search("tea")
-    both.index._timer_s = lambda: search_index.MAX_AGE_S
-    monkeypatch.setattr(search_index, "MIN_FREE_BYTES", 1 << 62)
-    with pytest.raises(sqlite3.OperationalError, match="free"):
-        both.step()
-
-    both.add(["oolong"])
-    assert both.step()[1] == IndexStatus(4, 0, None)
-
-    monkeypatch.undo()
-    both.index._timer_s = lambda: 2 * search_index.MAX_AGE_S
-    assert both.step()[1].is_old
-
-
-@pytest.mark.long
 def test_a_deleted_index_takes_its_replacement_along(indexed):
     both = indexed(["xylophone", "quagmire", *["tea"] * 8], search_index_batch=3)
     both.search("tea")
@@ -297,3 +263,88 @@ def test_normalizing_a_text_makes_no_call_for_each_symbol():
     with counted_calls() as calls:
         words = words_in("one" + "\N{BELL}" * 1000 + "two")
     assert (words, calls.total() < 10) == ({"one", "two"}, True)
+
+
+# --- damage and replacement ------------------------------------------------------------------------------------------
+
+MAX_AGE_S = 6 * 3600
+LOSE_WORDS = "INSERT INTO texts (texts) VALUES ('delete-all');"
+
+
+def next_status(replica):
+    _, status = operations.search_step(replica)
+    return status
+
+
+def has_all_words(replica):
+    return markers_in_index(replica.path) == markers_in_state(replica.state)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("script", "max_backlog"), [(None, 1000), ("PRAGMA user_version = 1", 2), ("UPDATE progress SET origin = ''", 7)]
+)
+def test_an_unusable_index_is_built_again_and_reports_its_progress(replica, script, max_backlog):
+    operations.finish_search(replica)
+    replica.stop()
+    if script:
+        replica.change_file(LOSE_WORDS + script, search_index.SUFFIX)
+    else:
+        replica.file(search_index.SUFFIX).write_bytes(b"no database" * 400)
+
+    replica.limits = Limits(search_index_batch=5, search_max_backlog=max_backlog)
+    replica.start()
+    for progress in ((5, 7, 41), (10, 2, 83), (12, 0, 100)):
+        status = next_status(replica)
+        assert (status.indexed, status.backlog, status.percent) == progress
+    assert has_all_words(replica)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("batch", "is_small"), [(11, False), (12, True)])
+def test_unnoticed_damage_is_repaired_at_the_start_if_the_index_is_small_and_otherwise_by_age(replica, batch, is_small):
+    operations.finish_search(replica)
+    replica.stop()
+    replica.change_file(LOSE_WORDS, search_index.SUFFIX)
+    replica.limits = Limits(search_index_batch=batch)
+    replica.start()
+    replica.now_s += MAX_AGE_S - 1
+    assert next_status(replica) == IndexStatus(12)
+    assert has_all_words(replica) == is_small
+
+    replica.now_s += 1
+    assert [next_status(replica).has_expired(0) for _ in range(2)] == [not is_small, False]
+    assert has_all_words(replica)
+
+
+@pytest.mark.long
+def test_an_old_index_without_space_for_a_replacement_keeps_indexing(replica):
+    operations.finish_search(replica)
+    replica.now_s += MAX_AGE_S
+    replica.free_bytes = 0
+    with pytest.raises(sqlite3.OperationalError):
+        next_status(replica)
+    assert not replica.file(search_index.NEXT_SUFFIX).exists()
+
+    replica.history.post()
+    replica.catch_up(commit=True)
+    assert next_status(replica) == IndexStatus(13)
+    assert has_all_words(replica)
+
+    replica.free_bytes = search_index.MIN_FREE_BYTES
+    replica.now_s += MAX_AGE_S
+    assert next_status(replica).is_old
+
+
+@pytest.mark.long
+def test_the_words_of_messages_that_the_state_has_lost_are_erased(replica):
+    replica.stop_up_to_date()
+    earlier = replica.path.read_bytes()
+    replica.start()
+    replica.history.post()
+    operations.find(replica, is_slow=True)
+    replica.stop()
+
+    replica.path.write_bytes(earlier)
+    replica.start()
+    operations.erase_words(replica)

@@ -20,8 +20,9 @@ from impl.chat.snowflake import (
     encode,
     unix_ms,
 )
+from impl.tests.budget import examples
 
-EXAMPLES = settings(derandomize=True, database=None, deadline=None, max_examples=200)
+EXAMPLES = settings(max_examples=examples(200))
 
 
 @pytest.mark.long
@@ -71,22 +72,6 @@ class Clock:
         return self.now_ms
 
 
-def test_an_id_shows_the_time_and_the_group() -> None:
-    source = Snowflakes(Clock(EPOCH_MS + 5_000), group=3)
-    assert decode(source.next()) == Parts(5_000, 3, 0)
-    assert decode(source.next()) == Parts(5_000, 3, 1)
-
-
-def test_a_clock_that_steps_back_does_not_take_the_ids_with_it() -> None:
-    clock = Clock(EPOCH_MS + 5_000)
-    source = Snowflakes(clock, group=3)
-    first = source.next()
-    clock.now_ms -= 4_000
-    assert source.next() == first + 1
-    clock.now_ms += 4_001
-    assert decode(source.next()) == Parts(5_001, 3, 0)
-
-
 def test_a_full_millisecond_runs_ahead_into_the_next() -> None:
     source = Snowflakes(Clock(EPOCH_MS + 7), group=0)
     ids = [source.next() for _ in range(SEQUENCE_MAX + 2)]
@@ -117,11 +102,6 @@ def test_reserved_ids_share_a_millisecond() -> None:
         source.next(count=SEQUENCE_MAX + 2)
 
 
-def test_a_clock_before_the_epoch_counts_as_the_epoch() -> None:
-    source = Snowflakes(Clock(0), group=1)
-    assert decode(source.next()) == Parts(0, 1, 0)
-
-
 def test_a_clock_beyond_the_last_millisecond_is_refused_with_advice() -> None:
     with pytest.raises(SnowflakeOutOfRange, match=r"past 2094.*check the clock"):
         Snowflakes(Clock(EPOCH_MS + TIME_MAX_MS + 1), group=0).next()
@@ -132,19 +112,42 @@ def test_a_raft_group_out_of_range_is_refused_at_once() -> None:
         Snowflakes(Clock(EPOCH_MS), group=GROUP_MAX + 1)
 
 
+GROUPS = st.sampled_from([0, 1, GROUP_MAX])
+NEARBY_MS = st.integers(-1, 1)
+LOGGED_IDS = st.tuples(NEARBY_MS, GROUPS, st.sampled_from([0, 1, SEQUENCE_MAX - 2, SEQUENCE_MAX - 1, SEQUENCE_MAX]))
+COUNTS = st.sampled_from([1, 1, 2, 3, SEQUENCE_MAX, SEQUENCE_MAX + 1, SEQUENCE_MAX + 2])
+
+
+def lowest_free_id(now_ms: int, group: int, last_id: int, count: int) -> int | None:
+    first_ms = max(now_ms, last_id >> TIME_SHIFT)
+    for time_ms in range(first_ms, TIME_MAX_MS + 1)[:2]:
+        free = range(max(encode(time_ms, group, 0), last_id + 1), encode(time_ms, group, SEQUENCE_MAX) + 1)
+        if len(free) >= count:
+            return free.start
+    return None
+
+
 @pytest.mark.long
-@EXAMPLES
+@settings(max_examples=examples(120))
 @given(
-    st.integers(0, GROUP_MAX),
-    st.lists(st.tuples(st.integers(-2, 2), st.sampled_from([0, 1, 4_095, 4_096, 1 << TIME_SHIFT])), max_size=60),
+    GROUPS,
+    st.sampled_from([100, -1, TIME_MAX_MS - 1]),
+    st.lists(st.tuples(NEARBY_MS, st.none() | LOGGED_IDS, COUNTS), min_size=3, max_size=12),
 )
-def test_ids_always_grow(group: int, steps: list[tuple[int, int]]) -> None:
-    clock = Clock(EPOCH_MS + 100)
-    source = Snowflakes(clock, group)
-    last = 0
-    for step_ms, ahead in steps:
-        clock.now_ms += step_ms
-        snowflake = source.next(after=last + ahead)
-        assert snowflake > last + ahead
-        assert decode(snowflake).group == group
-        last = snowflake
+def test_an_entry_gets_the_lowest_new_ids_of_its_group_in_a_millisecond_that_is_not_past(group, now_ms, steps) -> None:
+    source = Snowflakes(lambda: EPOCH_MS + now_ms, group)
+    last_id = 0
+    for passed_ms, logged, count in steps:
+        now_ms += passed_ms
+        after = 0
+        if logged:
+            ahead_ms, *parts = logged
+            after = encode(min(max(now_ms + ahead_ms, 0), TIME_MAX_MS), *parts)
+
+        wanted = lowest_free_id(now_ms, group, max(last_id, after), count)
+        if wanted is None:
+            with pytest.raises(SnowflakeOutOfRange):
+                source.next(after, count)
+        else:
+            assert source.next(after, count) == wanted
+            last_id = wanted + count - 1

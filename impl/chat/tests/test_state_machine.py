@@ -5,16 +5,13 @@ That it means what the specification says is checked elsewhere, in lockstep with
 
 from __future__ import annotations
 
-import sqlite3
 import threading
 from collections.abc import Iterator
 
 import pytest
 
 from impl.chat.commands import (
-    ChatCreated,
-    Chats,
-    ChatSummary,
+    SCHEMA_VERSION,
     CreateChat,
     CreateUser,
     Granted,
@@ -22,8 +19,6 @@ from impl.chat.commands import (
     Leave,
     ListChats,
     ListMembers,
-    Members,
-    Message,
     Messages,
     Posted,
     ReadMessages,
@@ -32,14 +27,13 @@ from impl.chat.commands import (
     Send,
     SetProfile,
     Unchanged,
-    UserCreated,
     Write,
     decode_reply,
     encode_command,
 )
+from impl.chat.commands.batch_entry import BatchEntry, encode_batch
 from impl.chat.out_of_process.proxy import AnyMachine
 from impl.chat.out_of_process.tests.in_thread import InThread, opened, served
-from impl.chat.rules import dispatch
 from impl.chat.rules.idempotency import body_of, scope_of
 from impl.chat.snowflake import ID_MAX
 from impl.chat.state_machine import PURGED_PER_WRITE, ChatStateMachine, OutOfOrder, StateMachineStatistics
@@ -79,37 +73,6 @@ def told(machine: AnyMachine, *commands: Write) -> list[Reply | None]:
     return machine.apply(entries_of(commands, after=machine.applied_index))
 
 
-def test_a_new_machine_has_applied_nothing() -> None:
-    machine = ChatStateMachine.open(":memory:")
-    assert (machine.applied_index, machine.applied_term, machine.last_id) == (0, 0, 0)
-    machine.close()
-
-
-def test_conversation_gets_the_expected_replies(machine: AnyMachine) -> None:
-    assert told(
-        machine,
-        Join(BOB, CHAT, "j", stamp(4)),
-        Send(BOB, CHAT, "s", "hello", stamp(5)),
-        Join(BOB, CHAT, "j2", stamp(6)),
-        Leave(BOB, CHAT, "l", stamp(7)),
-        Leave(BOB, CHAT, "l2", stamp(8)),
-        Send(BOB, CHAT, "s2", "still there?", stamp(9)),
-    ) == [
-        Posted(2, stamp(4), 2),
-        Posted(3, stamp(5), 3),
-        Unchanged(3),
-        Posted(4, stamp(7), 4),
-        Unchanged(4),
-        Rejected("not-a-member", 4),
-    ]
-    assert machine.query(ReadMessages(ANN, CHAT, 1, 2)) == Messages(
-        (Message(2, stamp(4), "join", BOB, "j", ""), Message(3, stamp(5), "text", BOB, "s", "hello")), 4
-    )
-    assert machine.query(ListMembers(ANN, CHAT)) == Members((ANN,), 4)
-    assert machine.query(ListChats(ANN)) == Chats((ChatSummary(CHAT, "tea", 4),), 2)
-    assert machine.query(ListChats(BOB)) == Chats((), 2)
-
-
 def test_a_caller_that_may_not_read_a_chat_does_not_learn_its_length(machine: AnyMachine) -> None:
     cid, leave = stamp(6), Leave(stamp(6), CHAT, "l", stamp(7))
     told(machine, Join(BOB, CHAT, "j", stamp(4)), Leave(BOB, CHAT, "l", stamp(5)), CreateUser("t", "cid", cid))
@@ -123,23 +86,6 @@ def test_a_caller_that_may_not_read_a_chat_does_not_learn_its_length(machine: An
     assert told(machine, leave, Join(cid, CHAT, "l")) == [Unchanged(0), Rejected("transaction-reused", 0)]
     stored = [decode_reply(row) for (row,) in served(machine).database.conn.execute("SELECT reply FROM answers")]
     assert Unchanged(3) in stored, "nodes of release 0.1.0 in the same group store it with the length"
-
-
-def test_creations_return_their_ids() -> None:
-    machine = ChatStateMachine.open(":memory:")
-    assert told(
-        machine, CreateUser("t", "ann", ANN), CreateUser("t2", "ann", BOB), CreateChat(ANN, "t", "tea", CHAT)
-    ) == [UserCreated(ANN, 1), Rejected("username-taken", 1), ChatCreated(CHAT, 1)]
-    machine.close()
-
-
-def test_retry_gets_the_stored_response_and_has_no_effect(machine: AnyMachine) -> None:
-    """Dissertation 6.3 (sessions): a command that the client repeats is recognised, and answered from what was kept."""
-    (first,) = told(machine, Send(ANN, CHAT, "s", "once", stamp(4)))
-    before = machine.query(ReadMessages(ANN, CHAT, 0, 10))
-    again = told(machine, Send(ANN, CHAT, "s", "once", stamp(5)), Send(ANN, CHAT, "s", "once", stamp(6)))
-    assert again == [first, first]
-    assert machine.query(ReadMessages(ANN, CHAT, 0, 10)) == before
 
 
 def test_rejection_is_stored_for_retries(machine: AnyMachine) -> None:
@@ -224,14 +170,6 @@ def test_expired_responses_are_deleted_a_few_at_a_time(machine: AnyMachine) -> N
     assert rows() == 1 + len(day)
 
 
-def test_ids_grow_although_the_clock_does_not(machine: AnyMachine) -> None:
-    assert told(machine, Send(ANN, CHAT, "a", "late", stamp(9)), Send(ANN, CHAT, "b", "early", stamp(1))) == [
-        Posted(2, stamp(9), 2),
-        Posted(3, stamp(9) + 1, 3),
-    ]
-    assert machine.last_id == stamp(9) + 1
-
-
 @pytest.mark.parametrize("unknown", [0, -1, 7, 2**63, 2**64 - 1, -(2**63)])
 def test_unassigned_id_is_unknown_however_large(machine: AnyMachine, unknown: int) -> None:
     assert told(
@@ -255,11 +193,6 @@ def test_text_is_stored_verbatim(machine: AnyMachine) -> None:
 
 
 # --- the log ---------------------------------------------------------------------------------------------------
-
-
-def test_no_op_advances_the_applied_index_without_a_reply(machine: AnyMachine) -> None:
-    assert machine.apply([Entry(4, 7, b"")]) == [None]
-    assert (machine.applied_index, machine.applied_term) == (4, 7)
 
 
 def test_empty_batch_has_no_effect(machine: AnyMachine) -> None:
@@ -289,7 +222,7 @@ def test_entries_out_of_order_are_refused(machine: AnyMachine, entries: list[Ent
 @pytest.mark.parametrize(
     "payload",
     [
-        b"\x02",  # a later schema version
+        bytes([SCHEMA_VERSION + 1]) + BEGINNING[0].payload[1:],
         b"\x01",
         b"\x01\xff",
         b"\x01\x93\x63\x01\x02",  # a command of a kind that is not known
@@ -315,23 +248,12 @@ def test_a_stamp_beyond_the_last_id_stops_the_node(machine: AnyMachine) -> None:
         told(machine, Send(ANN, CHAT, "s2", "", stamp(4)))
 
 
-def test_a_batch_that_fails_leaves_nothing_behind(in_memory: ChatStateMachine, monkeypatch) -> None:
-    broken, execute = ChatStateMachine(in_memory.database), dispatch.execute
-
-    def disk_fills_at_the_second_send(machine, progress, command, *more):
-        if machine is broken and command.txn_id == "s1":
-            raise sqlite3.OperationalError("database or disk is full")
-        return execute(machine, progress, command, *more)
-
-    monkeypatch.setattr(dispatch, "execute", disk_fills_at_the_second_send)
-    digest, statistics = broken.digest(), broken.statistics()
-    batch = entries_of([Send(ANN, CHAT, f"s{n}", "text", stamp(4 + n)) for n in range(3)], after=3)
-    with pytest.raises(sqlite3.OperationalError, match="full"):
-        broken.apply(batch)
-    assert broken.digest() == digest
-    assert broken.statistics() == statistics
-    assert not in_memory.database.conn.in_transaction
-    assert in_memory.apply(batch) == [Posted(2 + n, stamp(4 + n), 2 + n) for n in range(3)]
+def test_a_batch_entry_that_runs_out_of_ids_has_no_effect(machine: AnyMachine) -> None:
+    digest = machine.digest()
+    batch = BatchEntry((Send(ANN, CHAT, "a", "tea"), Send(ANN, CHAT, "b", "tea")), ID_MAX)
+    with pytest.raises(UnusableEntry):
+        machine.apply([Entry(4, 1, encode_batch(batch))])
+    assert machine.digest() == digest
 
 
 # --- around it -------------------------------------------------------------------------------------------------

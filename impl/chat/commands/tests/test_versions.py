@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import product
 from pathlib import Path
 from typing import get_args
 
@@ -28,6 +29,10 @@ from impl.chat.commands import (
 )
 from impl.chat.commands.batch_entry import BATCH_SCHEMA, can_batch
 from impl.chat.commands.declarations import DECLARATIONS, SCHEMA_VERSION, UNKNOWN, Values
+from model_checks.conformance.chat_lockstep import to_impl
+from model_checks.conformance.chat_rules import walks
+from model_checks.conformance.chat_rules.arguments import choices_for
+from spec.chat import account_types
 
 LIST = Path(__file__).with_name("released_commands.txt")
 
@@ -146,3 +151,22 @@ def test_token_with_a_released_scope_is_exchanged_with_earlier_releases():
     assert msgspec.msgpack.decode(payload[1:], type=earlier) == earlier(*values)
     written_by_ae9908a0 = bytes.fromhex("02981e01a173a3626f74c3020304")
     assert decode_command(written_by_ae9908a0) == commands.MakeToken(*values)
+
+
+@pytest.mark.parametrize("kind", walks.WRITES)
+def test_an_entry_has_the_version_of_its_newest_part_and_the_leader_adds_no_needless_part(kind):
+    requests = product(*choices_for(kind, {"scope": ["", *account_types.NARROW_SCOPES]}))
+    rules_versions = (0, commands.RULES_V6, commands.RULES_V7)
+    for fields, session_id, step_limit, rules_version in product(requests, (0, 1), (0, 1), rules_versions):
+        request = to_impl(kind(*fields))
+        declared = commands.DECLARATIONS[type(request)]
+        values = [known.since.get(getattr(request, name), known.others) for name, known in declared.values.items()]
+        own = max(declared.since, *values, commands.DECLARATIONS[commands.LogIn].since if session_id else 1)
+
+        write = commands.WriteInSession(session_id, request) if session_id else request
+        write = commands.with_step_limit(write, step_limit, rules_version)
+        needed = own
+        if isinstance(write, commands.WriteInSteps):
+            needed = max(own, commands.STEPS_SINCE, write.rules_version)
+        assert commands.encode_command(write)[0] == needed
+        assert needed <= max(own, rules_version, commands.STEPS_SINCE if step_limit else 1)

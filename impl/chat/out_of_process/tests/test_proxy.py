@@ -109,28 +109,6 @@ def test_a_node_that_dies_at_any_moment_continues_from_where_the_process_is(tmp_
         after.close()
 
 
-def test_a_graceful_shutdown_commits(tmp_path):
-    machine = opened(InThread(tmp_path / "chat.db"), tmp_path / "chat.db")
-    machine.apply(the_log()[:BATCH], commit=False)
-    machine.close()
-    after = ChatStateMachine.open(tmp_path / "chat.db")
-    assert after.applied_index == BATCH
-    after.close()
-
-
-@pytest.mark.long
-def test_a_file_that_was_replaced_while_the_process_was_away_stops_the_node(tmp_path):
-    path = tmp_path / "chat.db"
-    process = InThread(path)
-    machine = opened(process, path)
-    machine.apply(the_log()[:BATCH])
-    process.end()
-    path.unlink()
-    with pytest.raises(StateUnusable, match="applied up to 0, and the node was at 20"):
-        machine.apply(the_log()[BATCH : 2 * BATCH])
-    machine.close()
-
-
 class Slow:
     """The process, as a channel that answers only when the node wants to hear something."""
 

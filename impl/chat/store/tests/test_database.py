@@ -24,7 +24,6 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store import database
 from impl.chat.store.database import (
     DATABASE_VERSION,
-    LATEST_VERSION,
     Origin,
     StateDamaged,
     StateUnusable,
@@ -62,14 +61,6 @@ def test_the_log_exercises_the_state_machine(log: list[Entry]) -> None:
     assert statistics.repeated_answers > 3
     assert statistics.rejections > 10
     machine.close()
-
-
-@pytest.mark.long
-def test_replies_do_not_depend_on_batches(log: list[Entry]) -> None:
-    one, many = ChatStateMachine.open(":memory:"), ChatStateMachine.open(":memory:")
-    assert one.apply(log) == [reply for entry in log for reply in many.apply([entry])]
-    one.close()
-    many.close()
 
 
 @pytest.mark.long
@@ -125,18 +116,6 @@ def test_no_file_is_mapped_into_memory(tmp_path: Path, log: list[Entry]) -> None
     copies = {file: file.read_bytes() for file in (tmp_path / "crashed").iterdir()}
     assert applied_in(tmp_path / "crashed" / "chat.db", machine.origin) == log[-1].index
     assert {file: file.read_bytes() for file in (tmp_path / "crashed").iterdir()} == copies
-
-
-def test_a_newer_database_is_refused(tmp_path: Path) -> None:
-    path = tmp_path / "chat.db"
-    ChatStateMachine.open(path).close()
-    connection = sqlite3.connect(path)
-    connection.execute(f"PRAGMA user_version = {LATEST_VERSION + 1}")
-    connection.close()
-    before = path.read_bytes()
-    with pytest.raises(StateUnusable, match="database version 9, but this release supports versions up to 8: run"):
-        ChatStateMachine.open(path)
-    assert path.read_bytes() == before
 
 
 @pytest.mark.parametrize(
@@ -199,24 +178,6 @@ def test_damage_in_a_file_that_is_too_large_for_a_check_is_found_by_the_next_sna
     machine.close()
 
 
-def test_a_database_without_its_applied_index_is_refused(tmp_path: Path) -> None:
-    path = tmp_path / "chat.db"
-    ChatStateMachine.open(path).close()
-    connection = sqlite3.connect(path, isolation_level=None)
-    connection.execute("DELETE FROM progress")
-    connection.close()
-    with pytest.raises(StateUnusable, match=r"the applied index is missing.*from its newest snapshot"):
-        ChatStateMachine.open(path)
-
-
-def test_a_file_in_use_is_refused(tmp_path: Path) -> None:
-    machine = ChatStateMachine.open(tmp_path / "chat.db")
-    with pytest.raises(StateUnusable, match="in use by another process"):
-        ChatStateMachine.open(tmp_path / "chat.db")
-    machine.close()
-    ChatStateMachine.open(tmp_path / "chat.db").close()
-
-
 @pytest.mark.long
 def test_a_start_does_not_take_a_file_that_is_being_read_for_an_empty_one(
     tmp_path: Path, log: list[Entry], monkeypatch: pytest.MonkeyPatch
@@ -241,11 +202,6 @@ def test_a_start_does_not_take_a_file_that_is_being_read_for_an_empty_one(
                 start(path, Origin())
         reader.communicate(b"\n")
     assert applied_in(path, Origin()) == log[-1].index
-
-
-def test_a_missing_directory_is_named(tmp_path: Path) -> None:
-    with pytest.raises(StateUnusable, match="check that its directory exists"):
-        ChatStateMachine.open(tmp_path / "nowhere" / "chat.db")
 
 
 def test_an_old_sqlite_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -4,16 +4,15 @@ import hashlib
 import sqlite3
 import struct
 import threading
-from contextlib import closing, suppress
+from contextlib import closing
 from pathlib import Path
-from random import Random
 from types import SimpleNamespace
 
 import msgspec
 import pytest
 
 from impl.chat.commands import CreateChat, CreateUser, Send
-from impl.chat.state_machine import ChatStateMachine, OutOfOrder, writes_of
+from impl.chat.state_machine import ChatStateMachine, OutOfOrder
 from impl.chat.store.database import Origin, StateUnusable
 from impl.chat.store.logical_state import (
     END_OF_TABLE,
@@ -26,15 +25,18 @@ from impl.chat.store.logical_state import (
 from impl.chat.store.snapshots import (
     FOOTER,
     HEADER,
+    LATEST_FORMAT,
     MAGIC,
     ROWS,
     SNAPSHOT_FORMAT,
     Footer,
     Header,
     SnapshotUnusable,
+    decode_header,
     encode_block,
     place_database,
     prepare_state,
+    read_blocks,
 )
 from impl.chat.store.statements import ROWS_PER_STATEMENT
 from impl.chat.tests.crash_points import crash_points
@@ -56,9 +58,6 @@ from impl.runtime.limits import Limits
 from impl.storage.disk import RealDisk, RealFile
 from impl.storage.identity import Identity
 from impl.storage.snapshots import SnapshotStore
-
-PAGE_BYTES = 4096
-
 
 # --- taking ------------------------------------------------------------------------------------------------------
 
@@ -127,48 +126,23 @@ def test_the_file_of_a_snapshot_is_that_of_release_0_1_0(tmp_path: Path):
 
 
 @pytest.mark.long
-def test_checkpoints_wait_for_the_snapshot(tmp_path: Path):
-    """While it is read nothing touches the database file; afterwards the next commit is copied there."""
-    path = tmp_path / "chat.db"
-    machine = applied(path, the_log()[:40])
-    machine.set_limits(Limits(checkpoint_bytes=1))
-    snapshot = machine.open_snapshot()
-    before = path.read_bytes()
-    for entry in the_log()[40:]:
-        machine.apply([entry])
-    assert path.read_bytes() == before
-    snapshot.close()
-    machine.apply([Entry(LENGTH + 1, 99, b"")])
-    assert path.read_bytes() != before
-    machine.close()
+def test_the_wal_may_grow_twice_as_much_after_each_abandoned_snapshot_until_one_is_complete(tmp_path: Path):
+    with closing(applied(tmp_path / "chat.db", the_log()[:3])) as machine:
+        machine.set_limits(Limits(snapshot_wal_bytes=0, checkpoint_bytes=1))
+        for abandoned, allowance in enumerate((1, 2, 1), start=1):
+            if allowance == 1:
+                exported(machine)
+            machine.apply([Entry(machine.applied_index + 1, 99, b"")])  # restarts the -wal file
 
-
-@pytest.mark.long
-def test_under_constant_load_a_snapshot_comes_to_its_end(tmp_path: Path):
-    """Here more is written with each block that is read than a snapshot may cost at first: the next one may cost twice
-    as much. Once one is whole, the first bound is in force again."""
-    path, written = tmp_path / "chat.db", 0
-    machine = applied(path, the_log())
-    machine.set_limits(Limits(snapshot_wal_bytes=0))
-
-    def write(_block: bytes) -> None:
-        nonlocal written
-        for _ in range(2 + path.stat().st_size // PAGE_BYTES // 4):
-            written += 1
-            machine.apply([Entry(LENGTH + written, 99, b"")])  # one page or more
-
-    def attempts() -> int:
-        for number in range(1, 12):
-            with suppress(SnapshotAbandoned), machine.open_snapshot() as snapshot:
-                snapshot.write_to(write)
-                return number
-        raise AssertionError("no snapshot comes to its end")
-
-    first, second = attempts(), attempts()
-    assert first > 1
-    assert second > 1
-    assert machine.statistics().snapshots_abandoned >= first + second - 2
-    machine.close()
+            snapshot = machine.open_snapshot(verify=allowance == 2)
+            while snapshot.is_open:
+                assert not machine.needs_checkpoint
+                sizes = machine.statistics()
+                machine.apply([Entry(machine.applied_index + 1, 99, b"")])
+                assert snapshot.is_open == (sizes.wal_bytes <= allowance * sizes.database_bytes)
+            with pytest.raises(SnapshotAbandoned):
+                snapshot.write_to(len)
+            assert machine.statistics().snapshots_abandoned == abandoned
 
 
 def test_a_snapshot_ends_before_it_fills_the_disk(tmp_path: Path):
@@ -229,42 +203,12 @@ def test_import_restores_the_whole_state(tmp_path: Path, in_memory):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("log_of", [the_log, night_log])
-def test_a_retry_after_the_import_gets_its_stored_response(tmp_path: Path, log_of):
-    """Every write of the log, sent again to the machine that applied it and to one that got its snapshot."""
-    log = log_of()
-    machine, other = applied(tmp_path / "chat.db", log), ChatStateMachine.open(tmp_path / "other.db")
-    other.install(prepare_state(tmp_path / "other.db", exported(machine), Origin()))
-    repeated_before = machine.statistics().repeated_answers
-    writes = [command for entry in log if entry.payload for command in writes_of(entry).commands]
-    retries = entries_of([msgspec.structs.replace(one, proposed_id=0) for one in writes], after=len(log), term=99)
-    assert machine.apply(retries) == other.apply(retries)
-    assert other.statistics().repeated_answers == machine.statistics().repeated_answers - repeated_before > 0
-    machine.close()
-    other.close()
-
-
-@pytest.mark.long
-def test_the_stream_may_come_in_pieces_of_any_size():
-    data = b"".join(snapshot_of(the_log()))
-    chance = Random(5)
-    for size_max in (1, 3, 100, 5_000, len(data)):
-        pieces, start = [], 0
-        while start < len(data):
-            size = chance.randint(0, size_max)
-            pieces.append(data[start : start + size])
-            start += size
-        prepared = prepare_state(":memory:", pieces, Origin())
-        assert prepared.digest == digest_after(the_log(), LENGTH)
-        prepared.discard()
-
-
-@pytest.mark.long
 def test_every_cut_and_every_missing_or_repeated_block_is_refused():
     blocks = snapshot_of(the_log())
     data = b"".join(blocks)
     spoiled = [[data[:cut]] for cut in range(0, len(data), 101)]
     spoiled.append([data, b"?"])
+    spoiled.append([blocks[0], bytes(len(blocks[1])), *blocks[2:]])
     for number in range(len(blocks)):
         spoiled.append([*blocks[:number], *blocks[number + 1 :]])
         spoiled.append([*blocks[: number + 1], *blocks[number:]])
@@ -291,6 +235,17 @@ def test_a_state_that_is_not_the_exported_one_is_refused(tmp_path: Path, number,
     machine.close()
 
 
+@pytest.mark.parametrize(
+    ("field", "value"),
+    [("magic", "other"), ("format", LATEST_FORMAT + 1), ("users", 9), ("last_id", 2**63), ("last_id", "1")],
+)
+def test_a_snapshot_with_a_changed_header_is_refused(field, value):
+    first, *rest = signed()
+    header = msgspec.structs.replace(decode_header(next(read_blocks([first]))), **{field: value})
+    with pytest.raises(SnapshotUnusable):
+        prepare_state(":memory:", [encode_block(HEADER, msgspec.msgpack.encode(header)), *rest], Origin())
+
+
 def test_the_snapshot_of_another_cluster_is_refused():
     machine = ChatStateMachine.open(":memory:", Origin("ours"))
     blocks = exported(machine)
@@ -299,19 +254,6 @@ def test_the_snapshot_of_another_cluster_is_refused():
         with pytest.raises(SnapshotUnusable, match="cluster 'ours', and this node belongs to"):
             prepare_state(":memory:", blocks, other)
     prepare_state(":memory:", blocks, Origin("ours", 0, 77)).discard()
-
-
-@pytest.mark.long
-def test_a_full_disk_during_an_import_leaves_nothing_behind(tmp_path: Path):
-    blocks = snapshot_of(the_log())
-
-    def pieces():
-        yield from blocks[:2]
-        raise OSError(28, "No space left on device")
-
-    with pytest.raises(OSError, match="No space"):
-        prepare_state(tmp_path / "chat.db", pieces(), Origin())
-    assert not list(tmp_path.glob("chat.db*"))
 
 
 # --- installing --------------------------------------------------------------------------------------------------

@@ -26,11 +26,20 @@ from impl.chat.rules import (
     user_views,
 )
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store import change_runs
+from impl.chat.store import change_runs, snapshots
 from impl.chat.store.cache import TableCache
 from impl.chat.store.timeline_cache import TimelineCache
 from model_checks.cli import model_app
-from model_checks.conformance.chat_rules import boundaries, counterexample, grants, roles, sequences, texts, walks
+from model_checks.conformance.chat_rules import (
+    boundaries,
+    counterexample,
+    grants,
+    interruptions,
+    roles,
+    sequences,
+    texts,
+    walks,
+)
 from model_checks.conformance.chat_rules.branches import BranchCoverage
 from model_checks.conformance.chat_rules.check import SIZES, check, first_failure, parts_of
 from spec import chat
@@ -214,6 +223,18 @@ def test_cached_result_that_outlives_a_change_is_found(edit, function, removed):
     assert failure_of(sequences.stale_results) is None
     edit(function, removed, "None")
     assert failure_of(sequences.stale_results) is not None
+
+
+@pytest.mark.long
+def test_both_sides_agree_amid_rollbacks_and_restarts():
+    assert failure_of(*interruptions.scenarios(0, are_all=False)) is None
+
+
+@pytest.mark.long
+def test_an_import_that_leaves_its_rows_open_to_earlier_releases_is_found(monkeypatch):
+    monkeypatch.setattr(snapshots, "update_user_version", lambda connection: None)
+    scenario = partial(interruptions.interrupted, scenario=lambda driver: driver.register("ann"), seed="")
+    assert "imported database" in failure_of(scenario).divergence.what
 
 
 def test_a_deleted_chat_whose_messages_stay_cached_is_found(edit):

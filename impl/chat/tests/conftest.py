@@ -1,0 +1,16 @@
+from contextlib import closing
+
+import pytest
+
+pytest.register_assert_rewrite("impl.chat.tests.replica", "impl.chat.tests.operations")
+
+
+@pytest.fixture
+def replica(request):
+    """An up-to-date replica. It runs in this process, unless the parameter of the fixture is "separate"."""
+    from impl.chat.tests.replica import Replica  # most tests in this folder do not need the simulator
+
+    with closing(Replica(is_separate=getattr(request, "param", "") == "separate")) as replica:
+        replica.start()
+        replica.catch_up()
+        yield replica
