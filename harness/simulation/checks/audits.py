@@ -8,7 +8,6 @@ It also fills the caches, so some plans have none.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -78,8 +77,7 @@ class Audits:
 
         self._restores[process] = restores
         self._journal.cover_if(AFTER_INSTALL, follows_install)
-        with suppress(*applier.storage_errors):  # a query may fail while the simulated disk is full
-            self._compare_replies(process)
+        self._compare_replies(process)
 
     def _compare_replies(self, process: NodeProcess) -> None:
         """Run the audit's queries on a node's state machine, and fail if a reply differs from the specification's."""
@@ -88,7 +86,15 @@ class Audits:
         state = self._log.states[index]
         for session_id, query in self._queries(state):
             request: Any = to_impl(InSession(session_id, query) if session_id else query)
-            actual = to_spec(machine.query(request))
+            try:
+                reply = machine.query(request)
+            except process.node.raft.applier.storage_errors:
+                return  # a query may fail while the simulated disk is full
+            except Exception as error:  # the node's own, and not an error of this check
+                self._journal.fail("specified-reply", f"node {process.node_id} fails {shortened(query)}: {error!r}")
+                return
+
+            actual = to_spec(reply)
             _, expected = execute(state, session_id, query)
             if not same(actual, expected):
                 difference, _ = contrast(actual, expected)

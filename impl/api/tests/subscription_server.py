@@ -9,7 +9,9 @@ import trio
 from impl.api.app import create_app
 from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat import commands
+from impl.chat.secrets import digest_of
 from impl.chat.subscriptions.dispatcher import Dispatcher
+from impl.http.header_formats import token_of
 from impl.http.parser import ChunkedBody
 from impl.http.server import serve_on
 from impl.http.tests.memory_net import MemoryListener, request_bytes
@@ -38,6 +40,12 @@ class SubscribableService(InMemoryService):
         self.ann, self.bob = [(await self.do(commands.CreateUser("t", name))).user_id for name in ("ann", "bob")]
         self.chat = (await self.do(commands.CreateChat(self.ann, "t", "tea"))).chat_id
         await self.do(commands.Join(self.bob, self.chat, "t"))
+
+    async def log_in(self, secret="s" * 43):
+        """Return the token of a new session of Ann."""
+        await self.do(commands.SetPassword(self.ann, "", "hash"))
+        opened = await self.do(commands.LogIn(self.ann, "hash", digest_of(secret), ""))
+        return token_of(opened.session_id, secret)
 
     async def say(self, *texts, txn_id=None):
         """The ids of the messages."""

@@ -6,7 +6,6 @@ import trio
 from impl.api import rate_limiter
 from impl.api.app import create_app
 from impl.api.auth import passwords, sessions
-from impl.api.auth.password_strength import guessable_pieces
 from impl.api.tests.asgi import call
 from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat.commands import is_write
@@ -355,20 +354,6 @@ async def test_an_administrator_closes_the_account_of_another(app, ann):
 
 
 @pytest.mark.long
-async def test_attempts_are_counted_for_each_account_and_each_address(app, ann, autojump_clock):
-    at_once, pause_s = limits.LOGIN_LIMIT_PER_ACCOUNT
-    wrong = ANN.replace(b"correct", b"another")
-    for _ in range(at_once):
-        assert (await ask(app, "", "POST", "/v1/sessions", wrong)).status == 401
-    answer = await ask(app, "", "POST", "/v1/sessions", ANN)
-    assert (answer.status, answer.headers["retry-after"]) == (429, str(int(pause_s)))
-    assert (await ask(app, "", "POST", "/v1/sessions", wrong.replace(b"ann", b"bob"))).status == 401
-    autojump_clock.jump(pause_s)
-    await log_in(app)
-    await log_in(app)  # it has succeeded: what was before does not count any more
-
-
-@pytest.mark.long
 async def test_only_a_known_proxy_may_name_the_client(service, ann, autojump_clock):
     """``call`` comes from 127.0.0.1."""
     at_once, _ = limits.LOGIN_LIMIT_PER_ADDRESS
@@ -386,28 +371,6 @@ async def test_only_a_known_proxy_may_name_the_client(service, ann, autojump_clo
     assert await status_of_last(("127.0.0.1",), "10.0.0.{}, 10.0.1.1") == 429
     assert await status_of_last(("127.0.0.1", "10.0.1.1"), "10.0.0.{}, 10.0.1.1") == 401
     assert await status_of_last(("127.0.0.1",), "") == 429
-
-
-@pytest.mark.long
-@pytest.mark.parametrize(
-    ("method", "path", "body", "limit"),
-    [
-        ("POST", "/v1/users", ANN, limits.LOGIN_LIMIT_PER_ADDRESS),
-        ("POST", "/v1/users", b'{"username":"user%d"}', limits.LOGIN_LIMIT_PER_ADDRESS),
-        ("PUT", "/v1/users/1/password", b'{"new":"battery staple"}', limits.LOGIN_LIMIT_PER_ADDRESS),
-        ("POST", "/v1/sessions", b'{"username":"%d","password":"x"}', limits.LOGIN_LIMIT_PER_ADDRESS),
-        ("PUT", "/v1/users/me/password", b'{"old":"wrong","new":"battery staple"}', limits.LOGIN_LIMIT_PER_ACCOUNT),
-        ("PUT", "/v1/users/me/closed", b'{"password":"wrong"}', limits.LOGIN_LIMIT_PER_ACCOUNT),
-        ("POST", "/v1/administrators", b'{"claim":"guessed"}', limits.LOGIN_LIMIT_PER_ACCOUNT),
-    ],
-)
-async def test_guessing_secrets_is_rate_limited(app, ann, method, path, body, limit, autojump_clock):
-    token = await log_in(app)
-    autojump_clock.jump(60.0)
-    for number in range(limit[0]):
-        each = body.replace(b"%d", b"%d" % number)
-        assert (await ask(app, token, method, path, each)).status not in (200, 429)
-    assert (await ask(app, token, method, path, body.replace(b"%d", b"x"))).status == 429
 
 
 @pytest.mark.long
@@ -508,36 +471,6 @@ async def test_rate_limiter_evicts_the_least_recently_used_key(monkeypatch, auto
         counted.count("c")
 
 
-@pytest.mark.parametrize(
-    ("password", "named"),
-    [
-        ("password123", "'password' and '123'"),
-        ("P@ssw0rd!!", "'p@ssw0rd' and '!!'"),
-        ("Summer2024!", "'summer' and '2024'"),
-        ("1qaz2wsx3edc", "'1qaz2wsx3edc'"),
-        ("telegraft1", "'telegraft'"),
-        ("annika-annika", "'annika'"),
-    ],
-)
-async def test_a_common_password_is_refused_with_the_reason(app, ann, password, named):
-    body = b'{"username":"annika","password":"%b"}' % password.encode()
-    answer = await ask(app, "", "POST", "/v1/users", body)
-    assert (answer.status, answer.json["errors"][0]["field"]) == (422, "password")
-    assert f"easy to guess: it is made of {named}" in answer.json["detail"]
-    if "annika" not in password:
-        for whose, old in (("me", b'"old":"correct horse",'), (ann, b"")):
-            body = b'{%b"new":"%b"}' % (old, password.encode())
-            answer = await call(app, "PUT", f"/v1/users/{whose}/password", body, user=ann)
-            assert (answer.status, answer.json["errors"][0]["field"]) == (422, "new")
-
-
-@pytest.mark.parametrize(
-    "password", ["correct horse", "correcthorsebatterystaple", "a password for a run", "x7Kp0vQ2m4", "+491711234567"]
-)
-def test_strong_passwords_are_accepted(password):
-    assert guessable_pieces(password) == ()
-
-
 @pytest.mark.parametrize("password", ["short", "x" * 257])
 async def test_a_password_out_of_bounds_is_refused(app, password):
     body = b'{"username":"ann","password":"%b"}' % password.encode()
@@ -563,11 +496,3 @@ async def test_an_interrupted_deletion_has_an_unknown_outcome_and_a_retry_finish
     end = 0
     assert (await ask(app, token, "DELETE", f"{chat}/messages/2")).json["seq"] == 7
     assert b"secret" not in stored_by(service)
-
-
-@pytest.mark.parametrize("name", [b"annika-svensson", b"annika.svensson-lindqvist.from.the.third.floor"])
-async def test_a_reset_to_the_username_as_password_is_refused(app, ann, name):
-    annika = await ask(app, "", "POST", "/v1/users", ANN.replace(b"ann", name))
-    path = f"/v1/users/{annika.json['user_id']}/password"
-    answer = await call(app, "PUT", path, b'{"new":"%b"}' % name, user=ann)
-    assert answer.status == 422

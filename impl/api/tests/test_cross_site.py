@@ -36,6 +36,8 @@ async def transfer(headers, cluster, allowed_origins=()):
         {"Origin": "http://127.0.0.1"},
         {"Origin": "null"},  # a sandboxed frame, a file
         {"Origin": ""},
+        {"Origin": f"http://{HERE}", "origin": "http://elsewhere.example", "Sec-Fetch-Site": "same-origin"},
+        {"Origin": "http://[", "Host": "node:99999"},
         {"Origin": "http://[", "Host": "["},
         {"Origin": "http://127.0.0.1:x", "Host": "127.0.0.1:x"},
         {"Sec-Fetch-Site": "cross-site"},
@@ -49,7 +51,7 @@ async def test_a_page_of_another_site_changes_nothing(headers):
     cluster = FakeCluster()
     answer = await transfer(headers, cluster)
     assert (answer.status, answer.json["type"]) == (403, "urn:telegraft:problem:foreign-page")
-    assert headers.get("Origin", "another site") in answer.json["detail"]
+    assert headers.get("Origin", "") in answer.json["detail"] or "origin" in headers
     assert answer.headers["x-request-id"]
     assert cluster.asked == []
 
@@ -70,6 +72,10 @@ async def test_a_page_of_another_site_changes_nothing(headers):
         {"Origin": f"https://{BY_NAME}", "Host": BY_NAME},
         {"Origin": f"https://{BY_NAME}", "Host": HERE, "Sec-Fetch-Site": "same-origin"},  # behind a proxy
         {"Origin": "null", "Sec-Fetch-Site": "same-origin"},  # a page that tells nobody where it is
+        {"Origin": f"https://{BY_NAME}", "Host": f"{BY_NAME}:443"},
+        {"Origin": "http://127.9.0.1", "Host": "127.9.0.1"},
+        {"Origin": "http://[", "Host": "node:99999", "Sec-Fetch-Site": "same-origin"},
+        {"Origin": "http://node:81", "Host": "node", "Sec-Fetch-Site": "none"},
         {"Sec-Fetch-Site": "none"},
         {"Sec-Fetch-Mode": "cors"},  # Node.js
     ],
@@ -110,6 +116,7 @@ async def test_an_allowed_origin_may_write_and_no_other(headers):
     scheme, _, host = origin.partition("://")
     for other in (f"{scheme}://elsewhere.{host}", f"{origin}.example", f"{origin}1", f"x{origin}", "null", ""):
         assert (await transfer(headers | {"Origin": other}, FakeCluster(), (origin,))).status == 403
+    assert (await transfer(headers | {"origin": "http://elsewhere.example"}, FakeCluster(), (origin,))).status == 403
     assert (await transfer({"Sec-Fetch-Site": "cross-site"}, FakeCluster(), (origin,))).status == 403
 
 
@@ -162,9 +169,33 @@ async def test_the_host_of_an_absolute_url_counts_and_not_the_header():
     assert (await call(app, "PUT", f"http://{HERE}/v1/chats/9/members/me", headers=headers)).status == 403
 
 
-async def test_no_page_of_another_site_is_allowed_to_ask_or_to_read():
-    wanted = {"Host": HERE, "Origin": "http://elsewhere.example", "Access-Control-Request-Method": "PUT"}
-    for method in ("OPTIONS", "GET"):
-        answer = await call(create_app(FakeService()), method, "/v1/users/me/chats", headers=wanted)
-        assert answer.status == (405 if method == "OPTIONS" else 200)
-        assert not any(name.startswith("access-control") for name in answer.headers)
+@pytest.mark.parametrize(
+    ("origins", "is_shared"),
+    [
+        ({"Origin": STATUS.leader_url}, True),
+        ({"Origin": STATUS.leader_url, "origin": "http://elsewhere.example"}, False),
+        ({"Origin": "http://elsewhere.example"}, False),
+        ({"Origin": "http://allowed.example"}, False),
+        ({"Origin": "http://node", "Host": "node"}, False),
+        ({}, False),
+    ],
+)
+async def test_only_a_page_of_a_member_may_read_responses(origins, is_shared):
+    app = create_app(FakeService(), allowed_origins=["http://allowed.example"])
+    asking = origins | {"Access-Control-Request-Method": "PUT"}
+    for method, path, headers, status in (
+        ("GET", "/v1/chats/9", asking, 200),
+        ("GET", "/v1/chats/9/export", asking, 200),
+        ("GET", "/nowhere", asking, 404),
+        ("OPTIONS", "/v1/chats/9", asking, 204 if is_shared else 405),
+        ("OPTIONS", "/v1/chats/9", origins, 405),
+    ):
+        answer = await call(app, method, path, headers=headers)
+        assert (answer.status, answer.headers["cache-control"]) == (status, "no-store")
+        assert answer.headers.get("access-control-allow-origin") == (origins["Origin"] if is_shared else None)
+        assert "Origin" in answer.headers["vary"] or not is_shared
+
+
+async def test_the_web_ui_may_call_every_member():
+    answer = await call(create_app(FakeService()), "HEAD", "/")
+    assert all(url in answer.headers["content-security-policy"] for url in STATUS.peers.values())

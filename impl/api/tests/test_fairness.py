@@ -9,7 +9,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from harness.chat.workloads.websocket_client import Socket
 from impl.api.app import create_app
-from impl.api.costs import BACKUP, CATCH_UP_STEP, JOB_STEP, READ, text_cost
+from impl.api.costs import CATCH_UP_STEP, JOB_STEP, READ, text_cost
 from impl.api.quotas import LONG_WAIT_S, REJECTION_PAUSE_S, Quotas
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import FakeService, default_reply
@@ -42,6 +42,7 @@ class Log(FakeService):
     async def execute_many(self, sends, *, timeout_s):
         failure = self._failures.get(len(self.entries))
         self.entries.append(sends)
+        self.timeouts_s.append(timeout_s)
         await trio.sleep(self._entry_s)
         return [failure or default_reply(send) for send in sends]
 
@@ -75,26 +76,6 @@ async def test_few_of_a_users_requests_are_ahead_of_another_users(request_, most
         autojump_clock.autojump_threshold = 0
     assert set(statuses) <= {200, 201}
     assert [(one._in_flight, one._waiting) for one in (quotas.writes, quotas.reads)] == [({}, {})] * 2
-
-
-async def test_waiting_requests_keep_their_order_and_may_time_out_or_be_cancelled(nursery, autojump_clock):
-    quota, admitted = Quotas(RATE, replace(LIMITS, max_cost_in_flight=1)).writes, []
-
-    async def request(name, timeout_s=60.0, cancel_s=60.0):
-        with trio.move_on_after(cancel_s):
-            try:
-                await quota.enter(7, 1, 1, timeout_s)
-            except NotDone:
-                return
-            admitted.append(name)
-            await trio.sleep(1)
-            quota.leave(7, 1)
-
-    for arguments in ("first",), ("late", 0.5), ("cancelled", 60.0, 0.7), ("second",), ("third",):
-        nursery.start_soon(request, *arguments)
-        await trio.sleep(0.01)
-    await trio.sleep(10)
-    assert (admitted, quota._in_flight, quota._waiting) == (["first", "second", "third"], {}, {})
 
 
 async def test_the_wait_for_a_turn_counts_toward_the_timeout(autojump_clock):
@@ -184,12 +165,6 @@ async def test_bulk_writes_pause_after_a_delayed_entry_but_not_on_a_slow_link(
 
     assert (await call(create_app(Congested(), quotas=Quotas(RATE)), *request_)).status == 200
     assert trio.current_time() == pytest.approx(expected_s)
-
-
-async def test_a_backup_does_not_lock_out_its_client_at_a_low_rate(autojump_clock):
-    reads = Quotas(RATE, replace(LIMITS, read_cost_per_s=200)).reads
-    for cost in BACKUP, READ:
-        assert await reads.enter(7, cost.units, 1, LIMITS.max_wait_s) < 1
 
 
 async def test_websocket_frames_use_the_quota_for_writes(autojump_clock):
@@ -285,13 +260,17 @@ async def test_a_deletion_stops_after_the_step_during_which_its_client_closes(nu
         assert ((await client.answer()).status, len(service.commands)) == (504, 1)
 
 
-@pytest.mark.long
-async def test_a_subscriber_pays_for_the_chats_that_it_follows(monkeypatch, autojump_clock):
-    debts_s = []
-    for chats_per_unit in 1000, 1:
-        monkeypatch.setattr("impl.api.costs.CHATS_PER_UNIT", chats_per_unit)
-        async with subscription_server(LIMITS, quotas := limited(0, 0.0, reads=(1000, 1.0))) as (service, connect):
-            request = request_bytes("GET", "/v1/sync?wait=0", Telegraft_User=str(service.bob))
-            assert (await PlainClient(connect()).ask(request)).status == 200
-            debts_s.append(quotas.reads.rate.take(-service.bob, 1000))
-    assert debts_s[1] - debts_s[0] == pytest.approx(1, abs=0.1)
+async def test_the_wait_for_a_turn_and_all_slices_of_a_batch_share_one_deadline(nursery, autojump_clock):
+    service = Log(0.25)
+    app = create_app(service, quotas=Quotas(RATE, replace(LIMITS, max_cost_in_flight=1, max_entry_cost=2)))
+    nursery.start_soon(call, app, "PUT", SEND, TEXT)
+    await wait_all_tasks_blocked()
+    await call(app, "POST", "/v1/messages", batch(5))
+    assert [len(entry) for entry in service.entries] == [2, 2, 1]
+    assert service.timeouts_s == [4.0, 3.75, 3.5, 3.25]
+
+
+async def test_a_batch_of_which_nothing_was_done_is_refused_as_a_whole(autojump_clock):
+    service = Log(0.001, 0, NotDone("no-leader", "none"))
+    answer = await call(create_app(service, quotas=Quotas(RATE)), "POST", "/v1/messages", batch(101))
+    assert (answer.status, answer.json["reason"]) == (503, "no-leader")

@@ -31,6 +31,13 @@ async def test_each_text_gets_its_tree_from_a_worker_thread(monkeypatch):
     assert threading.current_thread() not in threads
 
 
+async def test_attributes_of_elements_are_sent_under_their_names():
+    answer = await post(create_app(FakeService()), "0. <http://a>", "```py\na\n```")
+    (numbered,), (code,) = answer.json["items"]
+    link = numbered["children"][0]["children"][0]["children"][0]
+    assert (numbered["start"], link["href"], code["language"]) == (0, "http://a", "py")
+
+
 @pytest.mark.parametrize(
     "texts", [[], ["a"] * (limits.MARKDOWN_MAX_TEXTS + 1), ["a" * (limits.TEXT_MAX_CHARACTERS + 1)]]
 )

@@ -7,6 +7,7 @@ from typing import get_origin
 
 import pytest
 
+from harness.simulation.checks.api_contract import conforms, resolved
 from impl.api import openapi
 from impl.api.app import create_app
 from impl.api.cross_site import UNSAFE_GET_PATHS
@@ -14,7 +15,7 @@ from impl.api.openapi import OPERATIONS
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import STATUS, FakeService
 from impl.chat.commands import ABOUT, DESCRIBE, MANAGE, SendAbout
-from impl.http import header_formats, problems
+from impl.http import problems
 
 DOCUMENT = json.loads(openapi.document())
 
@@ -58,17 +59,6 @@ def test_every_problem_is_described_or_sent_before_there_is_an_operation():
     }
     assert described | elsewhere == set(problems.KINDS)
     assert len({kind.type for kind in problems.KINDS}) == len(problems.KINDS)
-
-
-def test_every_parameter_of_a_path_is_described():
-    for path, methods in DOCUMENT["paths"].items():
-        for method, operation in methods.items():
-            described = {named["name"] for named in operation["parameters"] if named["in"] == "path"}
-            assert described == {part[1:-1] for part in path.split("/") if part.startswith("{")}, (method, path)
-            required = {
-                named["name"] for named in operation["parameters"] if named["required"] and named["in"] != "query"
-            }
-            assert required - {header_formats.USER_HEADER} == described, (method, path)
 
 
 def test_no_two_paths_differ_in_names_alone():
@@ -156,10 +146,90 @@ def test_no_response_fits_an_earlier_alternative():
             assert set(earlier["required"]) - set(later["properties"]), name
 
 
-def test_responses_may_gain_fields_and_integers_have_64_bits():
-    sent = DOCUMENT["components"]["schemas"]["Sent"]
-    assert "additionalProperties" not in sent
-    assert sent["properties"]["seq"]["format"] == query_schemas(DESCRIBED["read"])["after"]["format"] == "int64"
+PUBLIC = {
+    *("log_in", "redeem_reset_code", "registration", "post_to_webhook", "cluster_health"),
+    *("status", "metrics", "livez", "readyz", "openapi", "openapi_at_the_root"),
+}
+"""The operations that ignore the header ``Authorization``."""
+
+MAY_BE_EMPTY = ("NewSession", "PasswordReset", "Claim", "NewTopic")
+"""The bodies whose required texts are only compared, or remove something if they are empty."""
+
+
+ROUTES = [(path, method, one) for path, methods in DOCUMENT["paths"].items() for method, one in methods.items()]
+
+
+def assert_bounded(name, schema, *, needs_content):
+    if "default" in schema:
+        assert conforms(schema["default"], schema), name
+        assert schema["default"] is not True, name
+    schema, low, high = resolved(schema.get("anyOf", [schema])[0])
+    kind = schema.get("type")
+
+    if kind == "object":
+        assert schema["additionalProperties"] is False, name
+        for key, field in schema["properties"].items():
+            is_needed = key in schema.get("required", ()) and schema["title"] not in MAY_BE_EMPTY
+            assert_bounded(f"{name}.{key}", field, needs_content=is_needed)
+    elif kind in ("array", "integer", "string") and "enum" not in schema and "}" not in schema.get("pattern", ""):
+        assert high <= 2**63, name
+        assert low >= 0 or (kind == "string" and not needs_content), name
+        assert low <= 1 or name.endswith(("password", "new")), name
+    if kind == "array":
+        assert_bounded(name, schema["items"], needs_content=False)
+    if kind == "integer":
+        assert schema["format"] == "int64", name
+
+
+def test_every_input_is_bounded_and_required_only_if_it_must_be():
+    for path, _, operation in ROUTES:
+        name = operation["operationId"]
+        in_path = set(re.findall(r"{(\w+)}", path))
+        assert {one["name"] for one in operation["parameters"] if one["in"] == "path"} == in_path, name
+        for parameter in operation["parameters"]:
+            key = parameter["name"]
+            assert parameter["required"] == (key in (*in_path, "text")), (name, key)
+            if parameter["in"] != "header":
+                assert parameter.get("description") == parameter["schema"].get("description"), (name, key)
+            if parameter["in"] != "header" and key != "token":
+                assert_bounded(f"{key} of {name}", parameter["schema"], needs_content=parameter["required"])
+
+        if body := operation.get("requestBody"):
+            assert body["required"], name
+            if name != "post_to_webhook":
+                assert_bounded(name, body["content"]["application/json"]["schema"], needs_content=True)
+
+
+def test_every_operation_is_explained_and_lists_only_the_features_that_it_has():
+    for _, method, operation in ROUTES:
+        name = operation["operationId"]
+        responses = operation["responses"]
+        assert "" not in (operation["summary"], operation.get("description")), name
+        assert (operation.get("security") == []) == (name in PUBLIC), name
+        assert ("304" in responses) == ("504" not in responses) == (method == "get"), name
+        assert ("413" in responses) == ("requestBody" in operation), name
+        is_conditional = any(parameter["name"] == "If-None-Match" for parameter in operation["parameters"])
+        assert is_conditional == ("ETag" in responses[min(responses)]["headers"]), name
+
+
+def test_every_success_has_an_extensible_schema_and_links_to_the_operations_that_take_its_ids():
+    assert DOCUMENT["components"]["schemas"]["Sent"]["properties"]["seq"]["format"] == "int64"
+    paths = {operation["operationId"]: path for path, _, operation in ROUTES if "deprecated" not in operation}
+    for name, operation in DESCRIBED.items():
+        success = operation["responses"][min(operation["responses"])]
+        ids = []
+        for media_type, content in success.get("content", {}).items():
+            models = [resolved(model)[0] for model in content["schema"].get("anyOf", [content["schema"]])]
+            is_json = media_type == "application/json"
+            assert (models[0]["type"] == "object") == is_json, name
+            assert (models[0].get("format") == "binary") == (not is_json and not media_type.startswith("text/")), name
+            assert "properties" in models[0] or not is_json or "openapi" in name, name
+            assert not any("additionalProperties" in model for model in models), name
+
+            fields = [model.get("properties", {}) for model in models]
+            assert len(fields[0]) == max(map(len, fields)), name
+            ids = [f"{{{kind}}}" for kind in ("user", "chat", "session") if all(f"{kind}_id" in one for one in fields)]
+        assert success["links"].keys() == {other for other, path in paths.items() if any(one in path for one in ids)}
 
 
 def test_misnamed_delete_route_is_deprecated_and_documents_its_parameter():

@@ -1,15 +1,15 @@
 """The translation of Slack's message format."""
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from impl.api.slack import layout, mrkdwn
 from impl.api.slack.payload import SlackPayload
 from impl.chat.markdown import MarkdownNode, parse
 from impl.chat.tests.formatting import AS_TYPED, WORDS
-from impl.chat.tests.texts import SEEDED
 from impl.http.limits import TEXT_MAX_CHARACTERS
+from impl.tests.budget import examples
 
 
 def text_of(**payload):
@@ -35,6 +35,7 @@ def group(kind, *elements, **fields):
         ("&gt; a &amp;lt; &copy; &lt;!here&gt;", "> a &lt; &copy; <!here>"),
         ("1 < 2 || 3 > 2, <nil> <javascript:a|b>", "1 < 2 || 3 > 2, <nil> <javascript:a|b>"),
         ("log:```*a* &lt; b\nc``` done", "log:\n```\n*a* < b\nc\n```\ndone"),
+        ("a```b``````c```", "a\n```\nb\n```\n```\nc\n```"),
     ],
 )
 def test_mrkdwn_becomes_markdown(sent, stored):
@@ -60,36 +61,97 @@ def test_plain_text_is_displayed_with_its_markers():
     assert parse(text_of(text=text, mrkdwn=False))[0] == [MarkdownNode("p", [text])]
 
 
-def test_attachments_show_their_parts_in_order_and_a_fallback_only_if_empty():
-    full = {
-        "fallback": "unused",
-        "pretext": "New",
-        "author_name": "CI",
-        "title": "[FIRING:1] Disk ",
-        "title_link": "http://a",
-        "text": "*full*",
-        "fields": [{"title": "Free", "value": 0}, None, {"title": "/var/", "value": "a\nb"}],
-        "actions": [typed("button", "Silence", url="http://b")],
-        "footer": "v1",
-    }
-    assert text_of(text="Hi", attachments=[full, {"fallback": "used", "text": "", "fields": None}]) == (
-        "Hi\n\nNew\nCI\n**[[FIRING:1] Disk](http://a)**\n**full**\n**Free**: 0\n/var/:\na\nb\n[Silence](http://b)\nv1"
-        "\n\nused"
-    )
+# Each of these tables pairs a part in Slack's format with the same in Markdown.
+URL = "https://ci.test/7"
+PHRASES = [
+    *((text, text) for text in ("_a_", "`*a* <@a>`", "2*3*4", f"<{URL}>", "<ftp://a|b>", "<!unknown>", "\\*a*")),
+    ("*tea a* ~b~", "**tea a** ~~b~~"),
+    ("a &lt;b&gt; &amp;amp;", "a <b> &amp;"),
+    (f"a!<{URL}|log>", f"a! [log]({URL})"),
+    (f"<{URL}|a]>", f"a] <{URL}>"),
+    ("<@ann> <#C1|#ops>", "@ann #ops"),
+    ("log:```*a*``` end", "log:\n```\n*a*\n```\nend"),
+]
+STYLES = {"bold": "**", "italic": "_", "strike": "~~", "code": "`"}
+SPANS = [
+    *(({"text": "a", "style": {name: True}}, f"{mark}a{mark}") for name, mark in STYLES.items()),
+    ({"text": " a a ", "style": {"bold": True, "italic": False}}, " **a a** "),
+    ({"text": "/var/", "style": {"bold": True}}, "/var/"),
+    ({"text": "a`b", "style": {"code": True}}, "a`b"),
+    ({"text": "", "style": {"code": True}}, ""),
+    ({"text": "*a*", "style": "bold"}, "\\*a*"),
+    (typed("link", "a", url=URL), f"[a]({URL})"),
+    ({"type": "user", "user_id": "ann"}, "@ann"),
+    (None, ""),
+]
+LABEL = typed("plain_text", "tea")
+ITEMS = group("rich_text_list", *[{"elements": [{"text": "a"}]}] * 2)
+BLOCKS = [
+    (typed("header", LABEL), "**tea**"),
+    (
+        typed("section", typed("mrkdwn", "*a*"), fields=[LABEL, 7], accessory=typed("button", LABEL, url=URL)),
+        f"**a**\ntea\n7\n[tea]({URL})",
+    ),
+    ({"type": "of_the_future", "description": "*a* ~~b~~ &amp;"}, "\\*a* \\~~b~~ &"),
+    (typed("markdown", "*a* &amp;"), "*a* &amp;"),
+    ({"type": "divider"}, ""),
+    (group("context", {"type": "image", "alt_text": " a ", "image_url": URL}), f"[a]({URL})"),
+    ({"type": "image", "image_url": "ftp://a"}, "ftp://a"),
+    (group("actions", typed("button", LABEL, url="ftp://a")), "tea (ftp://a)"),
+    (group("rich_text_quote", {"text": "a\nb\n"}), "> a\n> b"),
+    (group("rich_text_preformatted", {"text": "```*a* "}, {"url": URL}), f"````\n```*a* {URL}\n````"),
+    (ITEMS, "- a\n- a"),
+    (ITEMS | {"style": "ordered", "offset": 1}, "2. a\n3. a"),
+    *((ITEMS | {"style": "ordered", "offset": offset}, "1. a\n2. a") for offset in (None, -3, 1000)),
+]
+ATTACHMENT = {
+    "pretext": ("*New*", "**New**"),
+    "author_name": ("CI", f"[CI]({URL})"),
+    "title": ("[FIRING:1] Disk ", f"**[[FIRING:1] Disk]({URL})**"),
+    "text": ("*full*", "**full**"),
+    "fields": (
+        [{"title": "Free", "value": 0}, None, {"title": "/var/", "value": "*a*\nb"}],
+        "**Free**: 0\n/var/:\n**a**\nb",
+    ),
+    "blocks": ([typed("header", LABEL)], "**tea**"),
+    "fallback": ("*else*", "**else**"),
+    "image_url": (URL, f"<{URL}>"),
+    "actions": ([typed("button", "Mute", url=URL)], f"[Mute]({URL})"),
+    "footer": ("*v1*", "**v1**"),
+}
 
 
-def test_blocks_replace_the_text_unless_they_have_none():
-    button = typed("button", typed("plain_text", "Open"), url="http://a")
-    blocks = [
-        typed("header", typed("plain_text", "Release")),
-        typed("section", typed("mrkdwn", "*done*"), fields=[typed("mrkdwn", "eu")], accessory=button),
-        group("context", {"type": "image", "image_url": "http://b", "alt_text": "graph"}),
-        typed("markdown", "*new*"),
-        typed("of_next_year", typed("mrkdwn", "kept")),
-    ]
-    expected = "**Release**\n**done**\neu\n[Open](http://a)\n[graph](http://b)\n*new*\nkept"
-    assert text_of(text="summary", blocks=blocks) == expected
-    assert text_of(text="summary", blocks=[{"type": "divider"}]) == "summary"
+def in_slack(pairs):
+    return [slack for slack, _ in pairs]
+
+
+def in_markdown(separator, pairs):
+    return separator.join(markdown for _, markdown in pairs if markdown)
+
+
+@pytest.mark.long
+@settings(max_examples=examples(15))
+@given(st.permutations(PHRASES), st.permutations(SPANS), st.permutations(BLOCKS))
+def test_parts_in_any_order_are_translated_one_by_one_and_blocks_replace_the_text(phrases, spans, blocks):
+    text = " ".join(in_slack(phrases))
+    assert text_of(text=text, blocks=[{"type": "divider"}]) == in_markdown(" ", phrases)
+    blocks.insert(2, (group("rich_text_section", *in_slack(spans)), in_markdown("", spans)))
+    assert text_of(text=text, blocks=in_slack(blocks)) == in_markdown("\n", blocks)
+
+
+def attachment_with(keys):
+    links = {link: URL for key, link in (("author_name", "author_link"), ("title", "title_link")) if key in keys}
+    slack = {key: ATTACHMENT[key][0] if key in (*keys, "fallback") else None for key in ATTACHMENT}
+    shown = keys - {"fallback"} if keys & {"title", "text", "fields", "blocks"} else keys | {"fallback"}
+    return slack | links, in_markdown("\n", [pair for key, pair in ATTACHMENT.items() if key in shown])
+
+
+@pytest.mark.long
+@settings(max_examples=examples(30))
+@given(st.lists(st.sets(st.sampled_from(list(ATTACHMENT))).map(attachment_with), min_size=1, max_size=4))
+@example([attachment_with(keys) for keys in (set(ATTACHMENT), *({key} for key in ATTACHMENT))])
+def test_attachments_show_their_parts_in_order_and_a_fallback_only_if_empty(attachments):
+    assert text_of(text="Hi", attachments=in_slack(attachments)) == "Hi\n\n" + in_markdown("\n\n", attachments)
 
 
 def test_rich_text_keeps_its_styles_and_numbers():
@@ -108,6 +170,22 @@ def test_only_a_text_past_the_limit_is_cut_and_between_words():
     assert text_of(text="茶" * (TEXT_MAX_CHARACTERS + 1)) == layout.TRUNCATED.rjust(TEXT_MAX_CHARACTERS, "茶")
     assert set(text_of(text="1234567 " * 9000).split()) == {"1234567", "[truncated]"}
 
+    room = TEXT_MAX_CHARACTERS - len(layout.TRUNCATED)
+    assert text_of(text="a " + "a" * TEXT_MAX_CHARACTERS) == "a " + "a" * (room - 2) + layout.TRUNCATED
+    first = "a" * (room - 500)
+    both = f"{first} ".ljust(room, "b")
+    assert text_of(text=f"{both}\n{'c' * 20}") == both + layout.TRUNCATED
+    assert text_of(text=f"{both}b\n{'c' * 20}") == first + layout.TRUNCATED
+    assert text_of(text="&amp;" * 2000) == "&" * 2000
+
+
+def test_only_a_payload_with_too_many_elements_levels_or_characters_is_cut():
+    deepest = {"text": [{"text": [{"text": [{"text": "b"}]}]}]}
+    for rest in ([*[[]] * 998, "b"], [deepest]):
+        assert text_of(blocks=["a", *rest]) == "a\nb"
+    for rest in ([*[[]] * 999, "b"], [[deepest]], [*[" " * TEXT_MAX_CHARACTERS] * 3, "b"]):
+        assert text_of(blocks=["a", *rest]) == "a" + layout.TRUNCATED
+
 
 @pytest.mark.parametrize("text", ["", "*a* " * 100])
 def test_work_for_a_huge_payload_is_bounded(text, monkeypatch):
@@ -124,7 +202,7 @@ VALUES = st.recursive(LEAVES, lambda inner: st.lists(inner) | st.dictionaries(KE
 
 
 @pytest.mark.long
-@SEEDED
+@settings(max_examples=examples(150))
 @given(st.dictionaries(KEYS, VALUES, max_size=3))
 def test_values_of_any_type_give_a_text_within_the_limit(element):
     assert 0 < len(text_of(text="a", blocks=[element], attachments=[element])) <= TEXT_MAX_CHARACTERS

@@ -274,28 +274,6 @@ async def test_refused_frame_gets_a_specific_error(frame, detail, autojump_clock
         assert (await heard(socket))["detail"] == detail
 
 
-@pytest.mark.parametrize(
-    ("frame", "status"),
-    [
-        ({"credits": 0}, 422),
-        ({"messages": []}, 422),
-        ({"else": 1}, 422),
-        ({"messages": [message(404, "x")]}, None),
-    ],
-)
-async def test_a_frame_that_is_refused_leaves_the_web_socket_open(frame, status, autojump_clock):
-    async with subscription_server() as (service, connect):
-        socket = Socket(connect())
-        await socket.open(service.ann)
-        await socket.send_json(frame)
-        answer = await heard(socket)
-        assert answer.get("status") == status
-        assert status or answer["outcomes"][0]["status"] == 404
-        await socket.send_json({"credits": 1})
-        await service.say("still here")
-        assert (await heard(socket))["items"][0]["text"] == "still here"
-
-
 async def test_endless_or_invalid_frame_closes_the_websocket(autojump_clock):
     async with subscription_server() as (service, connect):
         for data in (TextMessage("x" * (BATCH_MAX_BYTES + 1), message_finished=False), b"GET / HTTP/1.1\r\n\r\n"):

@@ -7,6 +7,7 @@ from urllib.parse import urlencode
 
 import pytest
 import structlog
+import trio
 from structlog.testing import capture_logs
 
 from impl.api.app import create_app
@@ -14,6 +15,7 @@ from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import WEBHOOK_TOKEN, FakeService
 from impl.api.tests.in_memory_service import InMemoryService
 from impl.http.redaction import redacted_target
+from impl.node.environment import Environment
 from impl.runtime import log_config
 
 TEXT = b'{"text":"up"}'
@@ -58,6 +60,9 @@ async def test_bodies_as_tools_encode_them_are_posted(team):
         b'\xef\xbb\xbf {"text":"a+b&payload=%41"}\r\n': "a+b&payload=%41",
         b'{"text":"raw\n\tbreak"}': "raw\n\tbreak",
         b'{"text":"cut \\ud83d"}': "cut ?",
+        b' {"icon": "\\ud83c", "icon": "\\ud83c\n", "text": "pasted"}': "pasted",
+        b'{"text":"a &amp; *b*","mrkdwn":false}': "a & \\*b*",
+        TEXT.ljust(128 * 1024): "up",
     }
     for body in texts:
         answer = await team.post(body, {"Content-Type": "application/x-www-form-urlencoded"})
@@ -68,9 +73,23 @@ async def test_bodies_as_tools_encode_them_are_posted(team):
 async def test_malformed_and_empty_bodies_post_nothing(team):
     for body in (b"", b"text=up", b"payload={", b'{"text":"\xe9"}', b"[" * 100_000):
         assert (await team.post(body)).status == 400
-    for body in (b"{}", b"[]", b'{"text":" "}', b'{"text":{}}', b'{"attachments":[{"color":"good"}]}'):
+    for body in (b"{}", b"[]", b'{"text":" "}', b'{"text":{}}', b'{"text":1}', b'{"attachments":[{"color":"good"}]}'):
         assert (await team.post(body)).status == 422
     assert await team.texts() == []
+
+
+@pytest.mark.parametrize(("takes_s", "status", "timeouts_s"), [(3.5, 200, [0.5]), (4.0, 503, []), (60.0, 503, [])])
+async def test_the_translation_counts_toward_the_timeout(takes_s, status, timeouts_s, autojump_clock):
+    async def run_slowly(function, *arguments):
+        await trio.sleep(takes_s)
+        return function(*arguments)
+
+    await trio.sleep(1)
+    service = FakeService()
+    app = create_app(service, environment=Environment(thread_pool=lambda _: run_slowly))
+    with trio.fail_after(5):
+        assert (await call(app, "POST", f"/v1/webhooks/{WEBHOOK_TOKEN}", TEXT)).status == status
+    assert service.timeouts_s[1:] == timeouts_s  # after the lookup of the token
 
 
 async def test_equal_posts_are_merged_only_by_an_idempotency_key(team):

@@ -1,14 +1,19 @@
-"""WebSocket authorization, encryption and termination."""
+"""WebSocket authorization, encryption, frames and termination."""
 
 import json
 from functools import partial
 
 import pytest
 import trio
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from wsproto.events import CloseConnection, Pong
+from wsproto.frame_protocol import Opcode
 
 from harness.chat.workloads.websocket_client import Socket, SocketClosed
 from impl.api.app import create_app
 from impl.api.tests.subscription_server import HANDSHAKE, SubscribableService, message, subscription_server
+from impl.api.tests.virtual_time import in_virtual_time
 from impl.chat import commands
 from impl.chat.secrets import digest_of
 from impl.http.header_formats import token_of
@@ -16,6 +21,7 @@ from impl.http.https import Https
 from impl.http.server import parse_bind, serve
 from impl.http.tests.memory_net import request_bytes
 from impl.http.tests.tls import encrypted
+from impl.tests.budget import examples
 from impl.transport.tls.tests.authority import files
 
 
@@ -92,6 +98,16 @@ async def test_a_browser_sends_its_token_as_a_subprotocol(path, offered, status,
         assert token not in response
 
 
+async def test_an_unknown_subprotocol_is_not_selected(autojump_clock):
+    async with subscription_server() as (service, connect):
+        stream = connect()
+        headers = HANDSHAKE | {"Telegraft_User": service.ann, "Sec_WebSocket_Protocol": "other"}
+        await stream.send_all(request_bytes("GET", "/v1/socket", **headers))
+        response = await stream.receive_some()
+        assert response.startswith(b"HTTP/1.1 101 ")
+        assert b"sec-websocket-protocol" not in response
+
+
 async def test_a_web_socket_needs_a_session_and_ends_with_it(autojump_clock):
     async with subscription_server() as (service, connect):
         cid, session, token = await log_in_administrator(service)
@@ -113,3 +129,91 @@ async def test_a_refused_subscription_leaves_no_subscriber(path, autojump_clock)
         await stream.send_all(request_bytes("GET", path, Telegraft_User=str(service.ann), **HANDSHAKE))
         assert (await stream.receive_some()).startswith(b"HTTP/1.1 503 ")
         assert not service.subscriptions.has_subscribers()
+
+
+MAX_MESSAGE_BYTES = 128 * 1024
+
+
+def frame(opcode, payload, *, is_final=True):
+    """Encode a client's frame. Its mask is zero, which leaves the payload as it is."""
+    length = bytes([0x80 | min(len(payload), 127)])
+    if len(payload) >= 2**16:
+        length = b"\xff" + len(payload).to_bytes(8)
+    elif len(payload) > 125:
+        length = b"\xfe" + len(payload).to_bytes(2)
+    return bytes([opcode | 0x80 if is_final else opcode]) + length + bytes(4) + payload
+
+
+def batch(chat, *texts):
+    return json.dumps({"messages": [message(chat, text) for text in texts]}).encode()
+
+
+def in_pieces(payload):
+    first = frame(Opcode.TEXT, payload[:9], is_final=False)
+    return first + frame(Opcode.PING, b"a") + frame(Opcode.CONTINUATION, payload[9:])
+
+
+def exchanges(chat):
+    """Return frames by name, with their answers: a pong's payload, the statuses of messages or the invalid fields."""
+    return {
+        "three": (frame(Opcode.TEXT, batch(chat, "a", "b", "c")), [[201] * 3]),
+        "unknown chat": (frame(Opcode.TEXT, batch(1, "a")), [[404]]),
+        "pieces": (in_pieces(batch(chat, "d")), [b"a", [201]]),
+        "longest": (in_pieces(batch(chat, "e").ljust(MAX_MESSAGE_BYTES)), [b"a", [201]]),
+        "ping": (frame(Opcode.PING, b"p" * 125), [b"p" * 125]),
+        "pong": (frame(Opcode.PONG, b"unasked"), []),
+        "most credits": (frame(Opcode.TEXT, b'{"credits":1000000}'), []),
+        "no credits": (frame(Opcode.TEXT, b'{"credits":0}'), [["credits"]]),
+        "too many credits": (frame(Opcode.TEXT, b'{"credits":1000001}'), [["credits"]]),
+        "not JSON": (frame(Opcode.TEXT, b"{"), [["body"]]),
+        "no messages": (frame(Opcode.TEXT, batch(chat)), [["messages"]]),
+        "large id": (frame(Opcode.TEXT, batch(2**63, "a")), [["messages.0.chat_id"]]),
+        "empty text": (frame(Opcode.TEXT, batch(chat, "a", "")), [["messages.1.text"]]),
+    }
+
+
+ENDINGS = {
+    4001: frame(Opcode.CLOSE, (4001).to_bytes(2) + b"bye"),
+    1002: frame(Opcode.CONTINUATION, b"{}"),
+    1003: frame(Opcode.BINARY, b"{}"),
+    1007: frame(Opcode.TEXT, b"\xff"),
+    1009: frame(Opcode.TEXT, b" " * (MAX_MESSAGE_BYTES + 1)),
+}
+
+
+async def answers_until_closed(socket):
+    answers = []
+    while not isinstance(event := await socket.next(), CloseConnection):
+        if isinstance(event, Pong):
+            answers.append(bytes(event.payload))
+        elif "outcomes" in (reply := json.loads(event.data)):
+            answers.append([outcome["status"] for outcome in reply["outcomes"]])
+        elif "items" not in reply:
+            answers.append([error["field"] for error in reply["errors"]])
+    return answers, event
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("code", ENDINGS)
+@settings(max_examples=examples(4))
+@given(st.permutations(list(exchanges(1))), st.integers(1, 500))
+@in_virtual_time
+async def test_frames_in_any_order_are_answered_in_order_until_one_closes_the_socket(code, names, cut):
+    async with subscription_server() as (service, connect):
+        stream = connect()
+        socket = Socket(stream)
+        await socket.open(service.ann)
+        by_name = exchanges(service.chat)
+        sent = [by_name[name] for name in (*names, "three")]
+        data = b"".join(frames for frames, _ in sent) + ENDINGS[code] + frame(Opcode.TEXT, batch(service.chat, "late"))
+        await stream.send_all(data[:cut])
+        await trio.sleep(0.1)
+        await stream.send_all(data[cut:])
+        answers, close = await answers_until_closed(socket)
+
+        expected = [answer for _, due in sent for answer in due]
+        for kind in (bytes, list):  # a pong may overtake a response
+            assert [one for one in answers if type(one) is kind] == [one for one in expected if type(one) is kind]
+        assert close.code == code
+        assert close.reason == "bye" or code < 4000
+        assert sorted(one.text for one in await service.log() if one.kind == "text") == list("abcde")

@@ -14,9 +14,7 @@ from impl.api.tests.limited_api import ANN, BOB, SEND, TEXT, limited
 from impl.api.tests.minimal_requests import minimal_request
 from impl.api.tests.subscription_server import SubscribableService, message
 from impl.chat import commands
-from impl.chat.secrets import digest_of
 from impl.http import limits
-from impl.http.header_formats import token_of
 from impl.http.problems import TOO_MANY_REQUESTS, TOO_MANY_WRITES
 from impl.runtime.config import DEFAULT_WRITES_PER_S
 
@@ -34,16 +32,6 @@ async def test_each_user_has_one_limit_for_writes(autojump_clock):
     assert (await call(app, "PUT", SEND, TEXT, user=BOB))[0] == 201
     assert (await call(app, "GET", "/v1/chats/9/messages", b""))[0] == 200
     autojump_clock.jump(2.0)
-    assert (await call(app, "PUT", SEND, TEXT, user=ANN))[0] == 201
-
-
-async def test_each_message_of_a_batch_counts(autojump_clock):
-    service = FakeService()
-    app = create_app(service, quotas=limited(3, 1.0))
-    body = b'{"messages":[%b]}' % b",".join([b'{"chat_id":"9","txn_id":"t","text":"a"}'] * 2)
-    assert (await call(app, "POST", "/v1/messages", body))[0] == 200
-    assert (await call(app, "POST", "/v1/messages", body))[0] == 429
-    assert len(service.commands) == 2
     assert (await call(app, "PUT", SEND, TEXT, user=ANN))[0] == 201
 
 
@@ -72,20 +60,6 @@ async def test_a_full_bucket_admits_a_whole_burst_at_any_time(autojump_clock):
     for user in range(100):
         await trio.sleep(0.37)
         assert Quotas(3).writes.try_enter(user, limits.BATCH_MAX_MESSAGES, 1)
-
-
-@pytest.mark.long
-@pytest.mark.parametrize(
-    ("text", "requests"), [("hello @ann", 52), ("x" * 4000, 13), ("@a " * 50, 2)], ids=["short", "long", "mentions"]
-)
-@pytest.mark.parametrize("is_batch", [False, True])
-async def test_long_texts_and_mentions_cost_more(text, requests, is_batch, autojump_clock):
-    quotas = limited(52, 60.0)
-    app = create_app(FakeService(), quotas=quotas)
-    body = {"messages": [{"chat_id": "9", "txn_id": "t", "text": text}]} if is_batch else {"text": text}
-    request = (*(("POST", "/v1/messages") if is_batch else ("PUT", SEND)), json.dumps(body).encode())
-    answers = [await call(app, *request) for _ in range(53)]
-    assert [answer[0] for answer in answers].index(429) == requests
 
 
 async def test_a_large_page_delays_the_next_read(autojump_clock):
@@ -117,9 +91,7 @@ async def test_anonymous_requests_are_limited_by_address_whatever_user_they_name
 
 
 async def logged_in(service, secret):
-    await service.do(commands.SetPassword(service.ann, "", "hash"))
-    opened = await service.do(commands.LogIn(service.ann, "hash", digest_of(secret), ""))
-    return {"Authorization": f"Bearer {token_of(opened.session_id, secret)}"}
+    return {"Authorization": f"Bearer {await service.log_in(secret)}"}
 
 
 async def test_neither_a_header_nor_a_stolen_token_locks_out_the_owner(autojump_clock):

@@ -5,13 +5,13 @@ import subprocess
 import sys
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from impl.chat import markdown
 from impl.chat.markdown import MarkdownNode, parse
 from impl.chat.tests.formatting import AS_TYPED, PIECES, TEXTS, WORDS
-from impl.chat.tests.texts import SEEDED
+from impl.tests.budget import examples
 
 
 def outline(node):
@@ -28,20 +28,13 @@ def outline_of(text):
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        ("*a* **b** ~~c~~ `*d*`", "{p|{em|a} {strong|b} {s|c} {code|*d*}}"),
-        ("[tea](https://example.org/?a=1&b=2)", "{p|{a https://example.org/?a=1&b=2|tea}}"),
-        ("<mailto:ann@example.org>", "{p|{a mailto:ann@example.org|mailto:ann@example.org}}"),
-        ("[](https://example.org)", "{p|{a https://example.org|https://example.org}}"),
         ("[https://a.example](https://b.example)", "{p|{a https://b.example|https://a.example}}"),
         ("**https://example.org/a**", "{p|{strong|https://example.org/a}}"),
-        ("- a\n  - b", "{ul|{li|{p|a}{ul|{li|{p|b}}}}}"),
         ("0. a\r\n1. b", "{ol 0|{li|{p|a}}{li|{p|b}}}"),
         ("> a\n> b\n\nc", "{blockquote|{p|a\nb}}{p|c}"),
         ("```py\nif a:\n\t*b*\n```", "{pre py|if a:\n\t*b*}"),
         ("```print(1)\nprint(2)", "{pre print(1)|print(2)}"),
         ("def f():\n    *a*\n\n  b", "{p|def f():\n    {em|a}}{p|  b}"),
-        ("    a\n      *b*", "{pre|a\n  *b*}"),
-        (r"\*a\*", "{p|*a*}"),
         (r"\**a** \_b_", "{p|**a** _b_}"),
         ("_a b_, (*c*) ***d*** **_e_**", "{p|{em|a b}, ({em|c}) {em|{strong|d}} {strong|{em|e}}}"),
         ("**Note:** **Ann**'s **2*3*4** **-5**", "{p|{strong|Note:} {strong|Ann}'s {strong|2*3*4} {strong|-5}}"),
@@ -54,6 +47,8 @@ def outline_of(text):
         ("> 1. a\n>\n> > b", "{blockquote|{ol|{li|{p|a}}}{blockquote|{p|b}}}"),
         ("1. a\n   b\nboth failed", "{ol|{li|{p|a\nb}}}{p|both failed}"),
         ("3. **a**\n7. b\n> c", "{p|3. {strong|a}\n7. b}{blockquote|{p|c}}"),
+        ("- 5 *a*\n> b", "{p|- 5 {em|a}}{blockquote|{p|b}}"),
+        ("> " * 11 + "a", "{blockquote|" * 11 + "{p|a}" + "}" * 11),
     ],
 )
 def test_markup_is_parsed_into_its_tree(text, expected):
@@ -75,7 +70,9 @@ def test_markup_is_parsed_into_its_tree(text, expected):
         "# 1\n---",
         "https://example.org/__init__.py and snake_case_name, 2 * 3 * 4",
         "make \\\ntest",
-        "-",
+        *("-", "+a\n- b", "* * a", "- a\n-", "1. a\n3. b", "*a\nb*", "  a\n b", "[a", "` `"),
+        "> " * 12 + "too deep",
+        pytest.param("*a* " * 1000, id="too costly"),
         "```",
         "> " * 30 + "too deep",
         "a\n" + "- " * 30 + "too deep",
@@ -84,6 +81,84 @@ def test_markup_is_parsed_into_its_tree(text, expected):
 )
 def test_unsupported_markup_stays_text(text):
     assert outline_of(text) == f"{{p|{text}}}"
+
+
+EMPHASES = {"*": "{em|%s}", "_": "{em|%s}", "**": "{strong|%s}", "~~": "{s|%s}", "***": "{em|{strong|%s}}"}
+LITERALS = [
+    *("2*3*4", "2**3**4", "__a__", "*.a.*", "a_b_", "src/**/a/**", "*a*.log", "*a*b*", "'*a*'", "a*b*", "x**a**"),
+    *("**a**x", "**/a**", "**a/**", "*-a*", "*a-*", "~a~", "*(char*)", "*C:\\*", "don`t", "a[0]()", "<ftp://a.test>"),
+    *("https://a.test/(_a_)/b", "C:\\a\\.config", "\\[a](https://a.test)"),
+]
+
+
+def paragraphs(word, url, markers):
+    """Return the source and the outline of a paragraph for each kind of span."""
+    outer, inner, *_ = markers
+    emphasized = EMPHASES[outer] % word
+    labels = {
+        word: word,
+        f"`*{word}*`": f"{{code|*{word}*}}",
+        outer + word + outer: emphasized,
+        "don`t [a]": "don`t [a]",
+    }
+    spans = {
+        **{f"{marker}{word} b{marker}": shown % f"{word} b" for marker, shown in EMPHASES.items()},
+        f"{outer}a {inner}{word}{inner} b{outer}": EMPHASES[outer] % f"a {EMPHASES[inner] % word} b",
+        f"{outer}a {inner}b{outer} c{inner}": EMPHASES[outer] % f"a {inner}b" + f" c{inner}",
+        f"({outer}{word}{outer}),": f"({emphasized}),",
+        "茶**-5 +**'s": "茶{strong|-5 +}'s",
+        f"\\{outer}{word}{outer}": outer + word + outer,
+        f"\\*{word}\\*": f"*{word}*",
+        "`` a`b ``": "{code|a`b}",
+        f"<{url}>": f"{{a {url}|{url}}}",
+        f"[]({url})": f"{{a {url}|{url}}}",
+        **{f"[{label}]({url})": f"{{a {url}|{shown}}}" for label, shown in labels.items()},
+        **labels,
+        **{literal: literal for literal in LITERALS},
+    }
+    return [(f"see {source} or not", f"{{p|see {shown} or not}}") for source, shown in spans.items()]
+
+
+PARAGRAPHS = st.builds(
+    paragraphs,
+    st.sampled_from(["tea", "Kettle", "café", "x"]),
+    st.sampled_from(["https://a.test/b_(c)?d=1&e", "http://a.test/%41", "mailto:ann@a.test"]),
+    st.permutations(["*", "_", "**", "~~"]),
+)
+
+
+def joined(*blocks):
+    return "\n".join(source for source, _ in blocks), "".join(shown for _, shown in blocks)
+
+
+def listed(tag, markers, *items):
+    lines = [
+        marker + item[0].replace("\n", "\n" + " " * len(marker)) for marker, item in zip(markers, items, strict=True)
+    ]
+    return "\n".join(lines), f"{{{tag}|" + "".join(f"{{li|{shown}}}" for _, shown in items) + "}"
+
+
+@pytest.mark.long
+@settings(max_examples=examples(15))
+@given(
+    PARAGRAPHS.flatmap(st.permutations),
+    st.sampled_from(["- ", "* "]),
+    st.sampled_from([0, 2, 9]),
+    st.sampled_from(["\n", "\r\n"]),
+)
+def test_a_composed_document_is_parsed_into_its_composition(texts, bullet, start, line_break):
+    bullets = listed("ul", [bullet] * 2, *texts[:2])
+    nested = joined(texts[2], bullets)
+    blocks = [
+        bullets,
+        listed("ol", ["1. ", "2. "], nested, ("a\nb", "{p|a\nb}")),
+        listed(f"ol {start}", [f"{start}. ", f"{start + 1}. "], *texts[:2]),
+        ("> " + nested[0].replace("\n", "\n> "), f"{{blockquote|{nested[1]}}}"),
+        ("```py\n*a*\n\n  b\n```", "{pre py|*a*\n\n  b}"),
+        ("    *a*\n     b", "{pre|*a*\n b}"),
+    ]
+    for source, shown in [*texts, *(joined(block, texts[3]) for block in blocks)]:
+        assert outline_of(source.replace("\n", line_break)) == shown
 
 
 @pytest.mark.parametrize("unit", ["[a](", "[[a]", "[`", "*_", "*", "-\n", "- a\n", "> > > a\nb\n", "<a:"])
@@ -139,14 +214,14 @@ def source_pattern(node, gap=""):
 
 
 @pytest.mark.long
-@SEEDED
+@settings(max_examples=examples(150))
 @given(TEXTS)
 def test_only_the_markers_of_displayed_elements_disappear(text):
     assert re.fullmatch("".join(map(source_pattern, parse(text)[0])), "".join(text.split())), outline_of(text)
 
 
 @pytest.mark.long
-@SEEDED
+@settings(max_examples=examples(150))
 @given(st.lists(st.sampled_from(WORDS), min_size=1, max_size=8), st.sampled_from([" ", ", ", "\n"]))
 def test_technical_words_never_combine_into_markup(words, separator):
     text = separator.join(words)
@@ -154,7 +229,7 @@ def test_technical_words_never_combine_into_markup(words, separator):
 
 
 @pytest.mark.long
-@SEEDED
+@settings(max_examples=examples(150))
 @given(st.lists(st.text("*_~\\`-+>.&;/", min_size=1, max_size=2).filter(lambda signs: "`" not in signs[1:])))
 def test_punctuation_within_a_word_is_never_markup(separators):
     text = "a" + "".join(f"{signs}2" for signs in separators)

@@ -19,6 +19,7 @@ from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.chat.subscriptions.subscriber import Ended, Gap, Subscriber
 from impl.http.header_formats import ID_MAX
 from impl.runtime.limits import Limits
+from impl.tests.budget import examples
 from impl.tests.cleanup import closed_after_test
 from model_checks.conformance.chat_lockstep import Lockstep, to_spec
 from spec import chat
@@ -40,9 +41,7 @@ steps = st.one_of(
     st.tuples(st.just("return"), st.integers(0, 5), st.none()),
     st.tuples(st.sampled_from(("replace", "tell", "log out")), users, st.none()),
 )
-QUICK = settings(
-    max_examples=40, derandomize=True, database=None, deadline=None, suppress_health_check=list(HealthCheck)
-)
+QUICK = settings(max_examples=examples(40), suppress_health_check=list(HealthCheck))
 
 SMALL_LIMITS = Limits(queue_events=3, read_events=2, skip_events=6, recent_bytes=5 * feed_module.EVENT_BYTES)
 """Subscribers fall behind, and messages are forgotten, all the time."""
@@ -158,6 +157,7 @@ async def run(program):
     world = World()
     for step in program:
         await world.step(*step)
+        world.subscriptions.check_invariants()
     list(world.subscriptions.dispatch())
     for subscriber in list(world.listeners):
         while subscriber in world.listeners and subscriber.is_readable:
@@ -218,6 +218,7 @@ class BusyWorld(World):
         wanted = events_after(self.asked_state, subscriber.user_id, position)
         assert delivered == wanted[: len(delivered)]
         assert events_after(self.asked_state, subscriber.user_id, subscriber.position) == wanted[len(delivered) :]
+        self.subscriptions.check_invariants()
         assert subscriber.has_more or delivered == wanted
 
 
