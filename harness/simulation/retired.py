@@ -8,12 +8,12 @@ RETIRED: dict[str, tuple[str, ...]] = {
     "shared-entries": ("impl/node/tests/test_writes.py",),
     # storage
     "write-ahead-log": ("impl/storage/tests/test_log_model.py",),
-    "log-rules": ("impl/storage/tests/test_log_model.py",),
-    "log-repair": ("impl/storage/tests/test_log_model.py",),
+    "log-rules": ("impl/storage/tests/test_record_validation.py", "impl/storage/tests/test_torn_write.py"),
+    "log-repair": ("impl/storage/tests/test_repair_model.py",),
     "snapshot-store": ("impl/storage/tests/test_snapshot_model.py",),
     "data-directory": ("impl/storage/tests/test_directory_model.py",),
-    "real-disk": ("impl/storage/tests/test_real_disk.py",),
-    "log-writer": ("impl/node/tests/test_group_commit.py",),
+    "real-disk": ("impl/storage/tests/test_disk_model.py", "impl/storage/tests/test_real_disk.py"),
+    "log-writer": ("impl/node/tests/test_group_commit.py", "impl/node/tests/test_disk_watchdog.py"),
     "log-reader": ("impl/node/tests/test_log_reader.py",),
     # connections
     "links": ("impl/transport/tests/test_tcp.py",),

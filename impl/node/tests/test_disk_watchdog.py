@@ -1,7 +1,7 @@
-"""Hung disks and missing files. Complete nodes in virtual time."""
+"""Hung disks and missing files. First the watchdog with only a log, then complete nodes."""
 
 import shutil
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
 
 import pytest
 import trio
@@ -9,13 +9,185 @@ import trio
 from harness.simulation.cluster.environment import SimulatedThreads
 from harness.simulation.cluster.machines import DATA_DIR
 from impl.chat.state_machine import ChatStateMachine
+from impl.node.disk_watchdog import CHECKS_PER_PROBE, DISK_HUNG, FILES_MISSING, HANG_CHECKS, STATE_MACHINE_HUNG
 from impl.node.integrity.rescue import RESCUE_FOLDER
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import OFTEN, chatting
-from impl.storage.snapshots import SnapshotStore
+from impl.node.tests.watched_log import PROMPT_S, WatchedLog
+from impl.raft.messages import Base
+from impl.storage.codec import segment_name
+from impl.storage.errors import StorageFailed
+from impl.storage.snapshots import Snapshot, SnapshotStore
+from impl.storage.tests.faulty_host import DIRECTORY
+from impl.storage.tests.log_changes import Change
 
 SLOW_TICKS = {"tick_ms": 100, "election_ticks": 10}
 MOVED = DATA_DIR.with_name("moved")
+
+
+def hang(log, thread, duration_s):
+    """Begin a call that takes this long, and return when it ends. That of the state machine ends with an error."""
+
+    async def collect():
+        with pytest.raises(ZeroDivisionError):
+            await log.watchdog.state_thread.result()
+
+    log.threads[thread].hangs_until_s = trio.current_time() + duration_s
+    if thread == "log":
+        log.take(Change())
+    elif thread == "state":
+        log.watchdog.state_thread.begin(divmod, 1, 0)
+        log.nursery.start_soon(collect)
+    return log.threads[thread].hangs_until_s + PROMPT_S
+
+
+@contextmanager
+def moved_away(log, name, is_replaced=False):
+    disk = log.host.disk
+    disk.rename(DIRECTORY / name, DIRECTORY / "away")
+    if is_replaced:
+        disk.open_file(DIRECTORY / name, create=True)
+    yield
+    disk.rename(DIRECTORY / "away", DIRECTORY / name)
+    disk.sync_directory(DIRECTORY)
+
+
+@pytest.mark.parametrize(("election_s", "interval_s"), [(0.5, 1), (1.5, 1.5)])
+@pytest.mark.parametrize(
+    ("thread", "alarm"), [("log", DISK_HUNG), ("watchdog", DISK_HUNG), ("state", STATE_MACHINE_HUNG)]
+)
+async def test_hang_raises_its_alarm_on_time_and_withholds_acknowledgments(
+    thread, alarm, election_s, interval_s, autojump_clock
+):
+    async with WatchedLog(election_s).running() as log:
+        for _ in range(2):
+            await trio.sleep_until(hang(log, thread, (HANG_CHECKS - 0.6) * interval_s))
+        assert not log.raised
+
+        end_s = hang(log, thread, (HANG_CHECKS + 4) * interval_s)
+        await trio.sleep((HANG_CHECKS + 2.7) * interval_s)
+        assert log.alarms.all_blocking() == [alarm]
+        assert f"{HANG_CHECKS * interval_s:g}" in log.alarms.details()[alarm.name]
+        assert log.monitor.may_hang == (thread == "log")
+        await log.write(Change())
+        assert log.waiting
+        await trio.sleep_until(end_s)
+
+
+async def test_pause_of_the_process_during_a_slow_write_raises_no_alarm(autojump_clock):
+    async with WatchedLog().running() as log:
+        end_s = hang(log, "log", 40)
+        log.is_paused = True
+        await trio.sleep(30)
+        log.is_paused = False
+        await trio.sleep_until(end_s)
+    assert not log.raised
+
+
+@pytest.mark.parametrize("is_state_on_disk", [False, True])
+async def test_long_call_raises_no_alarm_if_it_is_excused_or_needs_no_disk(is_state_on_disk, autojump_clock):
+    async with WatchedLog(is_state_on_disk=is_state_on_disk).running() as log:
+        end_s = hang(log, "state", HANG_CHECKS + 4)
+        log.watchdog.state_thread.is_excused = True
+        await trio.sleep_until(end_s)
+        assert not log.raised
+        await trio.sleep_until(hang(log, "state", HANG_CHECKS + 4))
+    assert bool(log.raised) == is_state_on_disk
+
+
+async def test_removed_segment_counts_once_as_progress_of_a_slow_write(autojump_clock):
+    async with WatchedLog().running() as log:
+        await log.write(Change(entries=("sectors",)), Change(entries=("sectors",)))
+        log.threads["log"].hangs_until_s = trio.current_time() + 2 * HANG_CHECKS
+        log.take(Change("compact"))
+        await trio.sleep(HANG_CHECKS - 5)
+        log.wal.append(None, (), log.batches[-1].base)  # as the slow call would
+        log.wal.sync()
+
+        await trio.sleep(HANG_CHECKS - 2)
+        assert not log.raised
+        await trio.sleep(7)
+        assert log.raised == {DISK_HUNG.name}
+
+
+@pytest.mark.parametrize("content", [b"", b"pid 7"])
+async def test_idle_disk_is_probed_and_a_busy_one_is_not(content, autojump_clock):
+    async with WatchedLog(lock_content=content).running() as log:
+        for _ in range(CHECKS_PER_PROBE + 2):
+            await trio.sleep(0.9)
+            await log.write(Change())
+        assert ("write", DIRECTORY / "lock") not in log.host.changes
+
+        await trio.sleep(2 * CHECKS_PER_PROBE + 1)
+        assert log.host.changes.count(("sync", DIRECTORY / "lock")) == 2
+        assert log.host.disk.files(DIRECTORY, durable=True)["lock"] == (content or b"\n")
+
+
+async def test_failed_probe_stops_the_node_unless_the_disk_is_only_full(autojump_clock):
+    log = WatchedLog()
+    disk = log.host.disk
+    with pytest.RaisesGroup(StorageFailed) as raised:
+        async with log.running():
+            disk.capacity_bytes = 0
+            await trio.sleep(CHECKS_PER_PROBE + 1)
+            disk.capacity_bytes = None
+            disk.fail_nth_sync(1)
+            await trio.sleep(CHECKS_PER_PROBE + 1)
+
+    (failure,) = raised.value.exceptions
+    assert [failed.call for failed in log.host.view.failed_calls] == ["write", "sync"]
+    assert (failure.operation, failure.file) == ("write", DIRECTORY / "lock")
+
+
+@pytest.mark.parametrize(
+    ("name", "is_replaced"),
+    [
+        *((name, False) for name in (segment_name(1), "lock", "identity", "pins", "log.integrity", "state")),
+        (segment_name(3), True),
+        ("lock", True),
+    ],
+)
+async def test_file_that_two_checks_miss_withholds_acknowledgments_until_it_is_back(name, is_replaced, autojump_clock):
+    async with WatchedLog().running() as log:
+        await log.write(Change(), Change(entries=("sectors",)))
+        log.host.put("pins", b"")
+        log.host.put("log.integrity", b"")
+        await trio.sleep(1.7)
+        with moved_away(log, name, is_replaced):
+            await trio.sleep(0.8)
+        await trio.sleep(1.6)
+        assert not log.raised
+
+        with moved_away(log, name, is_replaced):
+            await trio.sleep(2.6)
+            assert log.alarms.all_blocking() == [FILES_MISSING]
+            assert name in log.alarms.details()[FILES_MISSING.name]
+            await log.write(Change("vote"))
+            assert log.waiting
+        await trio.sleep(1.6)
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+async def test_write_to_a_segment_without_its_name_raises_the_alarm_at_once(is_replaced, autojump_clock):
+    async with WatchedLog().running() as log:
+        with moved_away(log, log.wal.path.name, is_replaced):
+            await log.write(Change())
+            assert log.waiting
+            assert log.wal.path.name in log.alarms.details()[FILES_MISSING.name]
+        await trio.sleep(1.6)
+
+
+async def test_snapshot_that_two_checks_miss_is_reported_without_an_alarm(autojump_clock):
+    async with WatchedLog().running() as log:
+        log.snapshot = Snapshot(Base(1, 1), 0, DIRECTORY / "snapshot")
+        log.host.put("snapshot", b"")
+        await trio.sleep(2.5)
+        with moved_away(log, "snapshot"):
+            await trio.sleep(1)
+            assert not log.lost_snapshots
+            await trio.sleep(1)
+            assert log.lost_snapshots == [log.snapshot.base]
+    assert not log.raised
 
 
 def record_alarms(node):
@@ -49,18 +221,6 @@ async def test_a_node_is_out_of_service_while_its_disk_hangs(is_idle, tmp_path, 
         await chat.send(chat.leader, "again")
 
 
-async def test_an_idle_node_syncs_a_file_and_a_busy_one_does_not(tmp_path, virtual_clock):
-    async with chatting(tmp_path, 1, **SLOW_TICKS) as chat:
-        operations = []
-        chat.cluster.machines[1].disk.observe = lambda _, operation, path: operations.append((operation, path.name))
-        for number in range(6):
-            await trio.sleep(1)
-            await chat.send(chat.leader, str(number))
-        assert ("sync", "lock") not in operations
-        await trio.sleep(6.5)
-        assert operations.count(("sync", "lock")) == 2
-
-
 @pytest.mark.long
 async def test_a_follower_whose_database_hangs_acknowledges_nothing(tmp_path, virtual_clock):
     async with chatting(tmp_path, **SLOW_TICKS) as chat:
@@ -77,22 +237,6 @@ async def test_a_follower_whose_database_hangs_acknowledges_nothing(tmp_path, vi
         assert core.progress[follower_id].match < core.commit_index
         await trio.sleep(3)
         assert await chat.texts(follower) == ["first", "second"]
-
-
-@pytest.mark.long
-async def test_neither_a_slow_disk_nor_a_pause_raises_an_alarm(tmp_path, virtual_clock):
-    async with chatting(tmp_path, 1, **SLOW_TICKS) as chat:
-        raised = record_alarms(chat.leader)
-        machine = chat.cluster.machines[1]
-        machine.disk_delay_s = 4
-        for number in range(20):
-            with suppress(OutcomeUnknown):
-                await chat.send(chat.leader, str(number), timeout_s=1)
-        machine.process.pause()
-        await trio.sleep(600)
-        machine.process.resume()
-        await trio.sleep(20)
-        assert not raised
 
 
 @pytest.mark.long

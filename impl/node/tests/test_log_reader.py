@@ -8,16 +8,26 @@ from types import SimpleNamespace
 
 import pytest
 import trio
+from hypothesis import given, settings
+from hypothesis import strategies as st
 
+from harness.simulation.checks.stored_log import LogState, Record
 from harness.simulation.cluster.machines import DATA_DIR
+from harness.simulation.disk import SimulatedDisk
+from harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
 from impl.node.log_reader import LogReader
 from impl.node.service import NotDone
 from impl.node.tests.chatting import OFTEN, chatting, open_chat
+from impl.node.tests.inline_workers import InlineRunner
 from impl.node.tests.scripted_cluster import ScriptedCluster
 from impl.raft.events import Loaded
-from impl.raft.log import ENTRY_OVERHEAD_BYTES
+from impl.raft.log import ENTRY_OVERHEAD_BYTES, RaftLog
 from impl.runtime.limits import Limits
-from impl.storage.errors import LogDamaged, StorageFailed
+from impl.storage.errors import StorageFailed
+from impl.storage.identity import Identity
+from impl.storage.tests.log_changes import Change, changes
+from impl.storage.wal import Wal
+from impl.tests.budget import examples
 from model_checks.conformance.traces.validation import validate
 
 SMALL = Limits(max_log_memory_bytes=3000, max_entries_per_append=4, max_in_flight_appends=2, max_apply_entries=4)
@@ -207,20 +217,7 @@ async def test_a_deleted_text_is_erased_from_an_evicted_part_of_the_log(tmp_path
         assert chat.leader.statistics().raft.first_index == old_index + 1
 
 
-@pytest.mark.parametrize("error", [LogDamaged, StorageFailed])
-async def test_a_damaged_or_missing_segment_is_reported_when_it_is_read(error, tmp_path, virtual_clock):
-    async with chatting(tmp_path, 1, limits=SMALL) as chat:
-        await chat.send_many(chat.leader, "a", 20)
-        disk, (extent,) = chat.cluster.machines[1].disk, chat.leader.raft.persistence._wal._segments.extents(1, 1)
-        if error is LogDamaged:
-            disk.flip_bit(DATA_DIR / extent.name, extent.offset + 26, 0)
-        else:
-            disk.remove(DATA_DIR / extent.name)
-        with pytest.raises(error, match=extent.name):
-            await chat.leader.raft.log_reader.read(1, 5)
-
-
-@pytest.mark.parametrize(("base", "evicted", "is_fatal"), [(0, 9, True), (7, 9, False), (2, 2, False)])
+@pytest.mark.parametrize(("base", "evicted", "is_fatal"), [(0, 9, True), (4, 5, True), (5, 9, False), (2, 2, False)])
 async def test_a_failed_read_is_fatal_only_if_the_log_still_has_those_entries(base, evicted, is_fatal):
     """While it runs, the log may be compacted, or replaced by a conflicting snapshot."""
     log = SimpleNamespace(base=SimpleNamespace(index=0), evicted=9)
@@ -232,3 +229,78 @@ async def test_a_failed_read_is_fatal_only_if_the_log_still_has_those_entries(ba
     reader = LogReader(SimpleNamespace(read=None), SimpleNamespace(core=SimpleNamespace(log=log)), fail)
     with pytest.raises(StorageFailed) if is_fatal else nullcontext():
         assert await reader.read(5, 9) == ()
+
+
+class EvictingLog:
+    """A reader over a log on disk and its recent part in memory. A read from the disk takes a second."""
+
+    def __init__(self, segment_bytes):
+        self.wal, _ = Wal.open(
+            SimulatedDisk(), DATA_DIR, Identity("town", 1), segment_bytes=segment_bytes, format_new=True
+        )
+        self.state = LogState()
+        self.log = RaftLog()
+        self.progress = {}
+        self.loaded = []
+        self.reader = LogReader(self.wal, SimpleNamespace(core=self, take=self.loaded.append), InlineRunner(1.0))
+
+    def write(self, record):
+        self.wal.append(*record)
+        self.wal.sync()
+        self.state = self.state.after(record)
+        if record.base:
+            self.log.install(record.base)
+        if record.entries:
+            self.log.append(record.entries)
+
+    def check_entries(self, entries, first, last):
+        expected = self.state.between(first, last) if first > self.state.base.index else ()
+        assert entries == expected[: max(len(entries), 1)]
+
+    async def check_reads(self):
+        log = self.log
+        for first in range(log.base.index, log.last_index + 1):
+            last = min(first + 2, log.last_index)
+            self.check_entries(await self.reader.read(first, last), first, last)
+            evicted = self.state.between(first, min(last, log.evicted))
+            on_disk = self.wal.bytes_between(evicted[0].index, evicted[-1].index) if evicted else 0
+            assert self.reader.bytes_between(first, last) == on_disk + log.bytes_between(first, last)
+
+    async def check_load(self, first, compacted):
+        """One member asks twice, and one that is gone asks too, while the log is compacted."""
+        self.progress[2] = SimpleNamespace(next=first)
+        self.reader.load(3)
+        self.reader.load(2)
+        await trio.sleep(0.7)
+        self.reader.load(2)
+        if compacted > self.log.base.index:
+            self.write(Record(base=self.log.base_at(compacted)))
+
+        await trio.sleep(3)
+        assert [event.peer for event in self.loaded] == ([2] if first > compacted else [])
+        if self.loaded:
+            self.check_entries(self.loaded.pop().entries, first, self.log.evicted)
+
+
+@pytest.mark.long
+@settings(max_examples=examples(25))
+@given(
+    st.sampled_from((300, 16_000)),
+    st.lists(st.tuples(changes, st.integers(0, 3), st.sampled_from((99, 1, 0))), min_size=3, max_size=8),
+)
+def test_entries_are_read_from_memory_or_disk_unless_they_are_compacted(segment_bytes, steps):
+    async def main():
+        node = EvictingLog(segment_bytes)
+        log = node.log
+        node.write(Change(entries=("short",) * 4).record(node.state))
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(node.reader.run)
+            for change, depth, margin in steps:
+                node.write(change.record(node.state))
+                log.trim(log.last_index, 2 * ENTRY_OVERHEAD_BYTES)
+                await node.check_reads()
+                if (first := log.evicted - depth) > log.base.index:
+                    await node.check_load(first, compacted=first - margin)
+            nursery.cancel_scope.cancel()
+
+    run_deterministically(main, VirtualClock(), 0)

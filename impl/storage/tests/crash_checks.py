@@ -1,18 +1,19 @@
 """A log under crashes: a script of appends, the states that it may be found in, and what a crash at any point may do.
 
-What may come back is decided by a model that shares no code with the log: ``states_of`` replays the script on plain
-tuples. After any crash the log must hold one of the states from the last acknowledged step to the last attempted one,
-whole steps only, and must then go on as if nothing had been; otherwise a check raises ``Violation``.
+After any crash the log must hold one of the states from the last acknowledged step to the last attempted one, whole
+steps only, and must then go on; otherwise a check raises ``Violation``.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import accumulate
 from pathlib import Path
 from random import Random
 from typing import TypeAlias
 
+from harness.simulation.checks.stored_log import LogState, Record
 from harness.simulation.disk import PowerLost, SimulatedDisk
 from impl.raft.messages import Base, Configuration, Entry, HardState, Member
 from impl.storage.disk import Disk
@@ -27,7 +28,6 @@ DIRECTORY = Path("/var/node-1")
 SEGMENT_BYTES = 400
 
 Write: TypeAlias = tuple[HardState | None, Sequence[Entry]] | tuple[HardState | None, Sequence[Entry], Base | None]
-State: TypeAlias = tuple[HardState, Base | None, tuple[Entry, ...]]
 
 
 def entry(index: int, term: int, size_bytes: int = 0) -> Entry:
@@ -87,7 +87,7 @@ BASE_SCRIPT: list[Write] = [
 ]
 
 
-EMPTY: State = (HardState(), None, ())
+EMPTY = LogState()
 
 
 class Violation(AssertionError):
@@ -98,21 +98,10 @@ class Killed(Exception):
     """The process ends here, the power stays on."""
 
 
-def states_of(script: Iterable[Write], start: State = EMPTY) -> list[State]:
+def states_of(script: Iterable[Write], start: LogState = EMPTY) -> list[LogState]:
     """The state before the first step and after each."""
-    states = [start]
-    for hard_state, new, *given in script:
-        was, before, entries = states[-1]
-        after = before
-        if given and given[0] is not None:
-            after = given[0]
-            held = [(one.index, one.term) for one in entries] + [(before.index, before.term) if before else (0, 0)]
-            known = (after.index, after.term) in held
-            entries = tuple(one for one in entries if one.index > after.index) if known else ()
-        if new:
-            entries = (*(one for one in entries if one.index < new[0].index), *new)
-        states.append((hard_state or was, after, entries))
-    return states
+    records = (Record(hard_state, tuple(entries), *base) for hard_state, entries, *base in script)
+    return list(accumulate(records, LogState.after, initial=start))
 
 
 STATES = states_of(SCRIPT)
@@ -124,11 +113,10 @@ class Process:
 
     disk: SimulatedDisk
     script: Sequence[Write] = field(repr=False)
-    states: Sequence[State] = field(default=(), repr=False)
+    states: Sequence[LogState] = field(default=(), repr=False)
     acknowledged: int = 0  # steps of the script known durable
     attempted: int = 0  # steps of the script that may have happened
     wal: Wal | None = field(default=None, repr=False)
-    ends_files: bool = False  # after every second step, before they are full
 
     def __post_init__(self) -> None:
         self.states = self.states or states_of(self.script)
@@ -145,14 +133,12 @@ class Process:
             self.wal.append(*self.script[step - 1])
             self.wal.sync()
             self.acknowledged = step
-            if self.ends_files and step % 2:
-                self.wal._begin_segment(0)  # as ``begin_file`` does where a base has passed entries
 
     def next(self, disk: SimulatedDisk) -> Process:
         """The next process of the same node."""
         return replace(self, disk=disk, wal=None)
 
-    def reopen(self, story: str) -> State:
+    def reopen(self, story: str) -> LogState:
         """Open after a crash and judge what is there; what was reported counts as acknowledged from then on."""
         try:
             recovered = self.open()
@@ -185,7 +171,7 @@ class Process:
         """Go on with another term, short entries and then long ones instead of the script: what a torn frame has left
         behind is then not simply written over with the same bytes."""
         before = self.states[self.acknowledged]
-        first = before[1].index + 1 if before[1] is not None else 1
+        first = before.base.index + 1
         turn: list[Write] = [
             (HardState(20, 0), []),
             (None, [entry(first, 20, 0)]),
@@ -197,8 +183,8 @@ class Process:
         Process(self.disk, turn, states_of(turn, before), wal=self.wal).finish(story)
 
 
-def state_of(recovered: Recovered) -> State:
-    return recovered.hard_state, recovered.base, tuple(recovered.entries)
+def state_of(recovered: Recovered) -> LogState:
+    return LogState(recovered.hard_state, recovered.base or Base(), tuple(recovered.entries))
 
 
 def write(disk: Disk, directory: Path, script: Sequence[Write] = SCRIPT) -> WalStatistics:

@@ -1,14 +1,16 @@
-"""Snapshots for tests: of two bases, with blocks of 32 bytes (see ``small_blocks``), written and received."""
+"""Sample snapshots, and an encoder and a decoder of their format that share no code with the store."""
 
 from __future__ import annotations
 
+import struct
 from pathlib import Path
 
-import pytest
+import msgspec
 
 from harness.simulation.disk import SimulatedDisk
 from impl.raft.messages import Base, Configuration, Member
-from impl.storage import snapshot_file, snapshots
+from impl.runtime import formats
+from impl.runtime.checksum import crc32c, extend_crc32c
 from impl.storage.identity import Identity
 from impl.storage.snapshot_file import read_header
 from impl.storage.snapshots import ReceiveProgress, SnapshotStore
@@ -23,6 +25,45 @@ NEWER = Base(20, 3, Configuration((Member(1), Member(2)), (1, 2)), 11)
 
 BLOCK_BYTES = 32
 PAYLOAD = bytes(range(150))
+
+
+MAGIC = b"tgrtsnap"
+PREFIX = struct.Struct(">II")  # length and CRC
+COUNTS = struct.Struct(">QQ")  # blocks and bytes of the payload
+
+
+def name_of(base: Base) -> str:
+    return f"snapshot-{base.index:020}-{base.term:020}"
+
+
+def encode(header: object, payload: bytes, block_bytes: int, *, miscount: int = 0) -> bytes:
+    body = msgspec.msgpack.encode(header)
+    crc = crc32c(body)
+    parts = [MAGIC, PREFIX.pack(len(body), crc), body]
+    offsets = range(0, len(payload), block_bytes)
+    for offset in offsets:
+        block = payload[offset : offset + block_bytes]
+        crc = extend_crc32c(crc, block)
+        parts += [PREFIX.pack(len(block), crc), block]
+    counts = COUNTS.pack(len(offsets) + miscount, len(payload))
+    return b"".join((*parts, PREFIX.pack(0, extend_crc32c(crc, counts)), counts))
+
+
+def intact_bytes(content: bytes) -> int:
+    """Return the end of the last header, block or footer before the first that is damaged or incomplete."""
+    end = 0
+    offset = len(MAGIC)
+    crc = 0
+    while content.startswith(MAGIC) and offset + PREFIX.size <= len(content):
+        length, stored_crc = PREFIX.unpack_from(content, offset)
+        start = offset + PREFIX.size
+        offset = start + (length or COUNTS.size)
+        crc = extend_crc32c(crc, content[start:offset])
+        is_unreadable_header = not end and length < 8
+        if offset > len(content) or crc != stored_crc or is_unreadable_header:
+            break
+        end = offset
+    return end
 
 
 def new_disk(**arguments: int) -> SimulatedDisk:
@@ -44,20 +85,10 @@ def write(store: SnapshotStore, base: Base = BASE, payload: bytes = PAYLOAD) -> 
 
 
 def content(base: Base = BASE, payload: bytes = PAYLOAD) -> bytes:
-    """The bytes of a snapshot file."""
-    disk = new_disk()
-    store = opened(disk)
-    write(store, base, payload)
-    newest = store.newest()
-    assert newest is not None
-    return disk.read_file(newest.path)
+    return encode([formats.SNAPSHOT_FILE, IDENTITY.cluster, IDENTITY.group, base], payload, BLOCK_BYTES)
 
 
-with pytest.MonkeyPatch.context() as patched:
-    for module in (snapshots, snapshot_file):
-        patched.setattr(module, "BLOCK_BYTES", BLOCK_BYTES)
-    WHOLE = content()
-
+WHOLE = content()
 NAME = "snapshot-00000000000000000010-00000000000000000002"
 
 

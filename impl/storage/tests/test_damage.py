@@ -1,21 +1,17 @@
 """Corruption of durable data is reported with its file and offset, and never read as a different log."""
 
 from collections import Counter
-from collections.abc import Iterator
 from dataclasses import dataclass
 
-import msgspec
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from harness.simulation.checks.stored_log import read_segments
 from harness.simulation.disk import SimulatedDisk
 from impl.raft.messages import Entry
 from impl.storage.codec import (
     MAX_FRAME_BYTES,
-    Frame,
-    InvalidEncoding,
-    decode_frame,
     decode_segment_header,
     encode_frame,
     encode_record,
@@ -27,8 +23,9 @@ from impl.storage.codec import (
 from impl.storage.errors import FormatTooNew, FormatTooOld, LogDamaged, StorageError, WrongIdentity
 from impl.storage.identity import Identity
 from impl.storage.recovery import Recovery, segment_header
-from impl.storage.tests.crash_checks import DIRECTORY, IDENTITY, SCRIPT, SEGMENT_BYTES, STATES, Write, entry
+from impl.storage.tests.crash_checks import DIRECTORY, IDENTITY, SCRIPT, SEGMENT_BYTES, STATES, Write, entry, state_of
 from impl.storage.wal import Wal
+from impl.tests.budget import examples
 
 
 @dataclass(frozen=True)
@@ -68,16 +65,8 @@ def closed_image(script: list[Write] = SCRIPT) -> Image:
     return Image(files, tail.last_frame_offset, tail.size_bytes)
 
 
-def frames_of(segment: bytes) -> Iterator[Frame]:
-    """The frames of an undamaged segment."""
-    _, offset, _ = decode_segment_header(segment)
-    while offset < len(segment):
-        try:
-            frame = decode_frame(frame_seed(IDENTITY), segment, offset)
-        except InvalidEncoding:
-            return
-        yield frame
-        offset = frame.end
+def frames_of(segment: bytes):
+    return iter(read_segments({".segment": segment})[0].frames)
 
 
 def read_image(image: Image, identity: Identity = IDENTITY) -> Recovery:
@@ -93,7 +82,7 @@ def outcome(damaged: Image) -> str:
         found = read_image(damaged)
     except StorageError as error:
         return "refused" if str(DIRECTORY) in str(error) else f"refused without a path: {error}"
-    state = (found.hard_state, found.base, tuple(found.entries))
+    state = state_of(found)
     if state == STATES[-1]:
         return "rubbish" if found.torn_bytes else "whole"
     return "cut" if state == STATES[-2] and found.torn_bytes else f"read as {state}"
@@ -134,7 +123,7 @@ def test_a_frame_of_another_history_does_not_fit_the_chain():
 
 @pytest.mark.long
 @given(st.data())
-@settings(max_examples=400, deadline=None, derandomize=True)
+@settings(max_examples=examples(400))
 def test_bytes_overwritten_lost_or_crept_in_before_the_last_frame_are_refused(data: st.DataObject) -> None:
     name = data.draw(st.sampled_from(IMAGE.segments))
     content = IMAGE.files[name]
@@ -167,7 +156,7 @@ def test_a_torn_tail_is_cut_wherever_it_tore() -> None:
     whole = IMAGE.files[NEWEST]
     for size in range(IMAGE.last_frame_offset + 1, IMAGE.end):
         found = read_image(IMAGE.with_file(NEWEST, whole[:size] + bytes(len(whole) - size)))
-        assert (found.hard_state, found.base, tuple(found.entries)) == STATES[-2]
+        assert state_of(found) == STATES[-2]
         assert found.torn_bytes == len(whole[:size].rstrip(b"\0")) - IMAGE.last_frame_offset
 
 
@@ -186,7 +175,7 @@ def test_zeros_are_the_end_of_the_log_and_not_a_torn_tail() -> None:
     allocated = len(IMAGE.files[NEWEST]) - IMAGE.end
     for rest in (allocated, allocated + 1, allocated + 8, allocated + 200_000):
         found = read_image(IMAGE.with_file(NEWEST, IMAGE.files[NEWEST][: IMAGE.end] + bytes(rest)))
-        assert (found.hard_state, found.base, tuple(found.entries)) == STATES[-1]
+        assert state_of(found) == STATES[-1]
         assert found.torn_bytes == 0
 
 
@@ -252,31 +241,6 @@ def test_old_frames_quoted_in_a_torn_payload_are_not_taken_for_later_ones() -> N
     assert found.torn_bytes == len(frame) - 8
 
 
-@pytest.mark.parametrize(
-    ("record", "problem"),
-    [
-        (encode_record(None, [entry(14, 8)]), "entry 14 cannot follow entry 12"),
-        (encode_record(None, [entry(13, 7)]), "entry 13 is of term 7, the one before it of term 8"),
-        (encode_record(STATES[1][0], []), "the term goes back from 8 to 1"),
-        (b"\xc1", "cannot be read"),
-    ],
-)
-def test_an_intact_frame_that_cannot_follow_is_damage(record: bytes, problem: str) -> None:
-    whole = read_image(IMAGE)
-    frame, _ = encode_frame(frame_seed(IDENTITY), whole.next_sequence, whole.chain_crc, record)
-    with pytest.raises(LogDamaged, match=problem) as caught:
-        read_image(IMAGE.behind_the_end(frame))
-    assert caught.value.file == DIRECTORY / NEWEST
-    assert caught.value.offset == IMAGE.end
-
-
-def test_a_frame_of_an_unknown_kind_is_refused() -> None:
-    whole = read_image(IMAGE)
-    frame, _ = encode_frame(frame_seed(IDENTITY), whole.next_sequence, whole.chain_crc, b"", kind=7)
-    with pytest.raises(LogDamaged, match="has unknown kind 7"):
-        read_image(IMAGE.behind_the_end(frame))
-
-
 def test_other_formats_are_refused_by_name_and_damage_to_the_version_is_not_taken_for_one() -> None:
     first = IMAGE.segments[0]
     header, end, _ = decode_segment_header(IMAGE.files[first])
@@ -321,7 +285,7 @@ def test_opening_a_damaged_log_names_file_offset_and_advice_and_changes_nothing(
 
 @pytest.mark.long
 @given(st.lists(st.binary(max_size=200), max_size=4))
-@settings(max_examples=200, deadline=None, derandomize=True)
+@settings(max_examples=examples(200))
 def test_random_bytes_are_never_read_as_a_log(contents: list[bytes]) -> None:
     """Nothing but a ``StorageError`` comes out, whatever the files hold."""
     files = {segment_name(number * 3 + 1): content for number, content in enumerate(contents)}
@@ -331,12 +295,3 @@ def test_random_bytes_are_never_read_as_a_log(contents: list[bytes]) -> None:
         return
     assert found.entries == []
     assert contents == []
-
-
-def test_the_first_segment_continues_no_other():
-    image = closed_image([])
-    (name,) = image.segments
-    header, header_end, _ = decode_segment_header(image.files[name])
-    forged, _ = encode_segment_header(msgspec.structs.replace(header, previous_crc=5))
-    with pytest.raises(LogDamaged, match="does not continue the log before it"):
-        read_image(image.with_file(name, forged + image.files[name][header_end:]))

@@ -1,4 +1,4 @@
-"""The real and the simulated disk behave alike, and the simulated one fails as specified."""
+"""The simulated disk crashes, fails and fills up as specified."""
 
 from __future__ import annotations
 
@@ -9,21 +9,11 @@ from random import Random
 import pytest
 
 from harness.simulation.disk import PowerLost, SimulatedDisk, SimulatedFile
-from impl.storage.disk import AlreadyLocked, Disk, RealDisk
 
 ROOT = Path("/d")
 
 
 FILE = ROOT / "file"
-
-
-@pytest.fixture(params=["simulated", "real"])
-def place(request: pytest.FixtureRequest, tmp_path: Path) -> tuple[Disk, Path]:
-    if request.param == "real":
-        return RealDisk(), tmp_path
-    disk = SimulatedDisk()
-    disk.make_directory(ROOT)
-    return disk, ROOT
 
 
 def simulated(content: bytes = b"", *, synced: bool = True) -> tuple[SimulatedDisk, SimulatedFile]:
@@ -37,58 +27,6 @@ def simulated(content: bytes = b"", *, synced: bool = True) -> tuple[SimulatedDi
     disk.sync_directory(ROOT)
     disk.sync_directory(Path("/"))
     return disk, file
-
-
-def test_disks_support_file_and_directory_operations(place: tuple[Disk, Path]) -> None:
-    disk, root = place
-    file = disk.open_file(root / "one", create=True)
-    file.write(0, b"hello")
-    file.write(3, b"p me")
-    file.write(10, b"!")
-    file.sync()
-    assert disk.read_file(root / "one") == b"help me\0\0\0!"
-    file.truncate(7)
-    file.close()
-    with pytest.raises(OSError, match="Bad file descriptor"):
-        file.sync()
-    disk.make_directory(root / "sub")
-    disk.open_file(root / "two", create=True).close()
-    disk.rename(root / "one", root / "two")
-    disk.sync_directory(root)
-    assert disk.list_directory(root) == ["sub", "two"]
-    assert disk.read_file(root / "two") == b"help me"
-    disk.remove(root / "two")
-    assert disk.list_directory(root) == ["sub"]
-
-
-def test_invalid_operations_on_names_raise_errors(place: tuple[Disk, Path]) -> None:
-    disk, root = place
-    disk.open_file(root / "file", create=True).close()
-    with pytest.raises(FileExistsError):
-        disk.open_file(root / "file", create=True)
-    with pytest.raises(FileExistsError):
-        disk.make_directory(root / "file")
-    with pytest.raises(NotADirectoryError):
-        disk.list_directory(root / "file")
-    with pytest.raises(FileNotFoundError):
-        disk.open_file(root / "none")
-    with pytest.raises(FileNotFoundError):
-        disk.read_file(root / "none")
-    with pytest.raises(FileNotFoundError):
-        disk.list_directory(root / "none")
-    with pytest.raises(FileNotFoundError):
-        disk.rename(root / "none", root / "other")
-    with pytest.raises(FileNotFoundError):
-        disk.remove(root / "none")
-
-
-def test_a_lock_is_exclusive(place: tuple[Disk, Path]) -> None:
-    disk, root = place
-    lock = disk.lock(root / "lock")
-    with pytest.raises(AlreadyLocked):
-        disk.lock(root / "lock")
-    lock.release()
-    disk.lock(root / "lock").release()
 
 
 def test_synced_data_survives_a_crash_and_unsynced_data_may() -> None:
@@ -254,26 +192,3 @@ def test_a_disk_that_copies_on_write_needs_space_to_write_over_old_bytes() -> No
     assert disk.read_file(FILE) == b"1ab45"
     file.truncate(0)
     assert disk.used_bytes == 0
-
-
-def test_a_part_of_a_file_is_read(place: tuple[Disk, Path]) -> None:
-    disk, root = place
-    file = disk.open_file(root / "file", create=True)
-    file.write(0, b"0123456789")
-    file.close()
-    assert disk.file_size(root / "file") == 10
-    assert [disk.read_at(root / "file", *part) for part in ((0, 3), (4, 2), (8, 5), (10, 1))] == [
-        b"012",
-        b"45",
-        b"89",
-        b"",
-    ]
-
-
-@pytest.mark.parametrize("size_bytes", [1, 2**20, 2**20 + 5])
-def test_an_allocated_file_has_its_size_in_zeros(place: tuple[Disk, Path], size_bytes: int) -> None:
-    disk, root = place
-    file = disk.open_file(root / "file", create=True)
-    file.allocate(size_bytes)
-    file.close()
-    assert disk.read_file(root / "file") == bytes(size_bytes)

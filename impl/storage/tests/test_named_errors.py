@@ -6,14 +6,14 @@ from pathlib import Path
 import pytest
 
 from harness.simulation.disk import SimulatedDisk, SimulatedFile
-from harness.simulation.workloads.storage.snapshot_files import encode
 from impl.raft.messages import Base
-from impl.storage.errors import SnapshotDamaged, StorageFailed
+from impl.storage.errors import DiskFull, SnapshotDamaged, StorageFailed, is_out_of_space, space_advice
 from impl.storage.identity import Identity
 from impl.storage.initialization import format_directory
 from impl.storage.quarantine import set_aside
 from impl.storage.snapshot_file import read_header
 from impl.storage.snapshots import SnapshotStore
+from impl.storage.tests.snapshot_files import encode
 
 IDENTITY = Identity("town", 1)
 DIRECTORY = Path("/node")
@@ -55,3 +55,33 @@ def test_quarantine_resumed_during_formatting_names_the_folder_with_the_old_file
     disk.rename(DIRECTORY / "identity", DIRECTORY / "identity.draft")
     resumed = set_aside(disk, DIRECTORY, segment_bytes=512)
     assert (resumed.folder.name, resumed.before) == ("damaged-1", IDENTITY)
+
+
+def test_only_an_out_of_space_error_counts_as_a_full_disk():
+    assert is_out_of_space(OSError(errno.EDQUOT, "Disk quota exceeded"))
+    assert not is_out_of_space(OSError(errno.EIO, "Input/output error"))
+    assert not is_out_of_space(ValueError("no room"))
+
+
+@pytest.mark.parametrize(
+    ("numbers", "subject"),
+    [
+        ([errno.ENOSPC], "file system"),
+        ([errno.EDQUOT], "quota"),
+        ([errno.EFBIG], "ulimit -f"),
+        ([errno.EACCES, errno.EPERM, errno.EROFS], "permission"),
+        ([errno.EMFILE, errno.ENFILE], "ulimit -n"),
+        ([errno.ENOMEM], "memory"),
+        ([errno.ENOENT], "directory"),
+        ([errno.EIO, errno.ESTALE], "SMART"),
+    ],
+)
+def test_failure_names_its_operation_and_file_and_what_to_look_at(numbers, subject):
+    for number in numbers:
+        error = OSError(number, "the reason")
+        failure = str(StorageFailed("truncate", DIRECTORY, error))
+        assert all(part in failure for part in ("truncate", str(DIRECTORY), "the reason", subject))
+        if is_out_of_space(error):
+            full = str(DiskFull(DIRECTORY, 4711, error))
+            assert all(part in full for part in ("4711", str(DIRECTORY), "the reason", subject))
+            assert space_advice(error).lower() in failure.lower()

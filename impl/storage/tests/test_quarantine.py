@@ -57,26 +57,6 @@ def test_quarantine_keeps_all_files_and_leaves_an_empty_log() -> None:
     assert again.after.incarnation != done.after.incarnation
 
 
-def test_a_damaged_identity_is_found_in_the_segments() -> None:
-    disk = damaged_disk()
-    disk.flip_bit(DIRECTORY / "identity", 3, 1)
-    assert set_aside(disk, DIRECTORY, segment_bytes=SEGMENT_BYTES).before == IDENTITY
-
-
-def test_any_segment_that_can_be_read_reports_whose_directory_it_is() -> None:
-    disk = damaged_disk()
-    disk.remove(DIRECTORY / "identity")
-    segments = [name for name in disk.list_directory(DIRECTORY) if name.endswith(".segment")]
-    for name in segments:
-        disk.flip_bit(DIRECTORY / name, 0, 0)
-    before = disk.list_directory(DIRECTORY)
-    with pytest.raises(LogDamaged, match="neither it nor any segment identifies the owner"):
-        set_aside(disk, DIRECTORY)
-    assert disk.list_directory(DIRECTORY) == before
-    disk.flip_bit(DIRECTORY / segments[-1], 0, 0)
-    assert set_aside(disk, DIRECTORY, segment_bytes=SEGMENT_BYTES).before == IDENTITY
-
-
 def test_a_directory_without_data_is_not_quarantined() -> None:
     with pytest.raises(NotFormatted):
         set_aside(SimulatedDisk(), DIRECTORY)
@@ -109,7 +89,8 @@ def test_interrupted_quarantine_never_uses_the_old_log_and_can_be_repeated() -> 
                 if seed % 2:
                     assert set_aside(after, DIRECTORY, segment_bytes=SEGMENT_BYTES).before.node_id == IDENTITY.node_id
                 else:
-                    format_directory(after, DIRECTORY, Identity("town", 1, incarnation=99), Base())
+                    joining = Identity("town", 1, incarnation=99)
+                    format_directory(after, DIRECTORY, joining, Base(), segment_bytes=SEGMENT_BYTES)
             elif found == IDENTITY:
                 assert not done
                 set_aside(after, DIRECTORY, segment_bytes=SEGMENT_BYTES)

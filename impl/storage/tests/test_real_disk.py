@@ -6,12 +6,14 @@ import errno
 import fcntl
 import os
 import sys
+import threading
+from contextlib import closing, nullcontext
 from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 
-from impl.storage.disk import AlreadyLocked, RealDisk
+from impl.storage.disk import AlreadyLocked, RealDisk, sync_output_directory
 
 
 def test_a_read_ahead_error_is_raised_by_the_read(tmp_path: Path) -> None:
@@ -164,3 +166,65 @@ def test_a_holder_that_wrote_no_text_is_shown_as_it_is(tmp_path):
     with pytest.raises(AlreadyLocked, match="is locked by pid \ufffd"):
         RealDisk().lock(tmp_path / "lock")
     lock.release()
+
+
+@pytest.mark.parametrize("size_bytes", [1, 2**17, 2**18 + 5])
+@pytest.mark.parametrize("can_reserve", [True, False])
+def test_an_allocation_writes_each_zero_once(tmp_path, monkeypatch, size_bytes, can_reserve):
+    monkeypatch.setattr(os, "pwrite", Mock(wraps=os.pwrite))
+    if not can_reserve:
+        monkeypatch.delattr(os, "posix_fallocate", raising=False)
+    with closing(RealDisk().open_file(tmp_path / "file", create=True)) as file:
+        file.allocate(size_bytes)
+
+    sizes = [len(call.args[1]) for call in os.pwrite.call_args_list]
+    assert all(sizes)
+    assert sum(sizes) == size_bytes
+    assert (tmp_path / "file").read_bytes() == bytes(size_bytes)
+
+
+@pytest.mark.parametrize("calls", [["sync_file_range", "mallopt"], []])
+def test_hints_use_the_calls_that_the_c_library_has(tmp_path, monkeypatch, calls):
+    library = Mock(spec=calls)
+    monkeypatch.setattr("impl.storage.disk._LIBC", library)
+    with closing(RealDisk().open_file(tmp_path / "file", create=True)) as file:
+        file.write_back()
+        assert not calls or os.path.samefile(library.sync_file_range.call_args.args[0], tmp_path / "file")
+    RealDisk().read_ahead(tmp_path / "missing")
+    assert [call[0] for call in library.mock_calls] == calls
+
+
+def test_a_file_is_read_ahead_on_a_thread_that_cannot_block_an_exit(tmp_path, monkeypatch):
+    disk = RealDisk()
+    (tmp_path / "log").write_bytes(b"later")
+
+    def read_slowly(*_):
+        threading.Event().wait(0.01)
+        return b"ahead" if threading.current_thread().daemon else b""
+
+    monkeypatch.setattr("impl.storage.disk.os", Mock(wraps=os, O_RDONLY=0, O_CLOEXEC=0, read=read_slowly))
+    disk.read_ahead(tmp_path / "log")
+    assert disk.read_file(tmp_path / "log") == b"ahead"
+
+
+@pytest.mark.parametrize(
+    ("call", "effect"),
+    [("os.read", [b"half"]), ("os.read", OSError), ("os.fstat", OSError), ("threading.Thread.start", RuntimeError)],
+)
+def test_a_failed_read_ahead_leaks_nothing_and_the_file_is_read_again(tmp_path, monkeypatch, call, effect):
+    disk = RealDisk()
+    (tmp_path / "log").write_bytes(b"all of it")
+    with monkeypatch.context() as broken:
+        broken.setattr(call, Mock(side_effect=effect))
+        broken.setattr(os, "close", close := Mock(wraps=os.close))
+        disk.read_ahead(tmp_path / "log")
+        assert disk.read_file(tmp_path / "log") == b"all of it"
+    assert close.called
+
+
+@pytest.mark.parametrize("number", [errno.EINVAL, errno.ENOTSUP, errno.EACCES, errno.EIO])
+def test_an_output_directory_is_synced_unless_that_is_unsupported(tmp_path, number):
+    disk = Mock(sync_directory=Mock(side_effect=OSError(number, "refused")))
+    with pytest.raises(OSError, match="refused") if number == errno.EIO else nullcontext():
+        sync_output_directory(disk, tmp_path)
+    disk.sync_directory.assert_called_once_with(tmp_path)

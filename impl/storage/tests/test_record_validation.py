@@ -1,166 +1,103 @@
-"""The rules for consecutive log records."""
+"""A record is accepted exactly if the model of the log allows it, also if the log's beginning is unknown."""
 
-from __future__ import annotations
+from itertools import product
 
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from harness.simulation.checks.stored_log import LogState, Record
 from impl.raft.messages import Base, Entry, HardState
 from impl.storage.record_validation import Discontinuity, LogEnd
+from impl.storage.tests.log_changes import Change, changes
+from impl.tests.budget import examples
+
+THREE_TERMS = Change(entries=("short", "short", "of a new term", "short", "short", "of a new term"), vote=1)
 
 
-def end_after(*records: tuple[HardState | None, list[tuple[int, int]]]) -> LogEnd:
-    end = LogEnd()
-    for hard_state, entries in records:
-        new = [Entry(index, term, b"") for index, term in entries]
-        end.check(hard_state, new)
-        end.follow(hard_state, new)
-    return end
+def drops(state, record):
+    return record.base is not None and state.term_at(record.base.index) != record.base.term
 
 
-@pytest.mark.parametrize(
-    ("hard_state", "entries"),
-    [
-        (HardState(5, 2), []),
-        (HardState(6, 0), []),
-        (HardState(6, 3), [(4, 6)]),
-        (None, [(4, 3), (5, 3), (6, 4)]),
-        (None, [(3, 1)]),  # lower than the term it replaces
-        (None, [(1, 1)]),
-    ],
-)
-def test_valid_records_may_follow_the_log(hard_state: HardState | None, entries: list[tuple[int, int]]) -> None:
-    end_after((HardState(5, 2), [(1, 1), (2, 1), (3, 3)]), (hard_state, entries))
+def accepts(end, record, drops):
+    try:
+        end.check(*record, drops=drops)
+    except Discontinuity:
+        return False
+    return True
 
 
-@pytest.mark.parametrize(
-    ("hard_state", "entries", "problem"),
-    [
-        (HardState(4, 2), [], "the term goes back from 5 to 4"),
-        (HardState(5, 3), [], "the vote of term 5 changes from node 2 to 3"),
-        (HardState(5, 0), [], "the vote of term 5 changes from node 2 to 0"),
-        (None, [(5, 3)], "entry 5 cannot follow entry 3"),
-        (None, [(0, 3)], "entry 0 cannot follow"),
-        (None, [(4, 2)], "entry 4 is of term 2, the one before it of term 3"),
-        (None, [(4, 4), (5, 3)], "entry 5 is of term 3, the one before it of term 4"),
-        (None, [(4, 4), (6, 4)], "entry 6 found where entry 5 was expected"),
-        (None, [(4, 4), (4, 4)], "entry 4 found where entry 5 was expected"),
-        (None, [(1, 0)], "entry 1 is of term 0"),
-    ],
-)
-def test_invalid_records_may_not_follow_the_log(
-    hard_state: HardState | None, entries: list[tuple[int, int]], problem: str
-) -> None:
-    end = end_after((HardState(5, 2), [(1, 1), (2, 1), (3, 3)]))
-    with pytest.raises(Discontinuity, match=problem):
-        end.check(hard_state, [Entry(index, term, b"") for index, term in entries])
-    assert (end.last_index, end.hard_state) == (3, HardState(5, 2))
+def resumed_at(state):
+    """Return what a log knows that begins with the header of a later segment."""
+    return LogEnd(state.hard_state, state.base, state.last.index, state.last.term)
 
 
-def test_a_vote_may_be_given_later_in_the_same_term() -> None:
-    end_after((HardState(5, 0), []), (HardState(5, 2), []), (HardState(5, 2), []))
+def near(*numbers):
+    return sorted({max(number + step, 0) for number in numbers for step in (-1, 0, 1)})
+
+
+def boundary_records(state):
+    """Yield records whose numbers are at or next to the limits of the rules."""
+    for term, vote in product(near(state.hard_state.term), range(3)):
+        yield Record(HardState(term, vote))
+
+    bases = [None]
+    for index in near(state.base.index, state.last.index):
+        for term in near(state.base.term, state.term_at(index) or state.last.term):
+            bases.append(Base(index, term))
+            for configuration_index in (-1, 0, index, index + 1):
+                yield Record(base=Base(index, term, configuration_index=configuration_index))
+
+    for base in bases:
+        log = state.after(Record(base=base))
+        if not state.may_become(log):
+            continue
+        for index in near(log.base.index + 1, log.last.index + 1):
+            for term in near(log.term_at(index - 1) or log.last.term):
+                first = Entry(index, term, b"")
+                yield Record(None, (first,), base)
+                for gap, rise in ((0, 0), (1, -1), (1, 0), (1, 1), (2, 0)):
+                    yield Record(None, (first, Entry(index + gap, term + rise, b"")), base)
 
 
 @pytest.mark.long
-@settings(derandomize=True)
-@given(st.lists(st.tuples(st.integers(0, 5), st.lists(st.integers(0, 2), min_size=1, max_size=4))))
-def test_terms_are_those_of_a_plain_list(steps: list[tuple[int, list[int]]]) -> None:
-    end, terms = LogEnd(), [0]
-    for back, rises in steps:
-        del terms[max(1, len(terms) - back) :]
-        first = len(terms)
-        for rise in rises:
-            terms.append(max(1, terms[-1] + rise))
-        new = [Entry(index, terms[index], b"") for index in range(first, len(terms))]
-        end.check(None, new)
-        end.follow(None, new)
-        assert [end.term_at(index) for index in range(len(terms))] == terms
-        assert end.last_index == len(terms) - 1
+@settings(max_examples=examples(25))
+@given(st.lists(changes, max_size=12), st.integers(0, 11))
+@example([THREE_TERMS, Change("compact", depth=2)], 0)
+@example([THREE_TERMS, Change("compact", depth=4), Change("replace", depth=1)], 1)
+def test_log_knows_its_terms_and_accepts_exactly_the_valid_records(history, resumed_after):
+    state = LogState()
+    whole = LogEnd()
+    resumed = LogEnd()
+    for step, change in enumerate(history):
+        record = change.record(state)
+        for end in (whole, resumed):
+            end.check(*record, drops=drops(state, record))
+            end.follow(*record, drops=drops(state, record))
+        state = state.after(record)
+        if step == resumed_after:
+            resumed = resumed_at(state)
+
+        for end in (whole, resumed):
+            end.check_invariants()
+            assert (end.last_index, end.last_term) == (state.last.index, state.last.term)
+        for entry in (state.base, *state.entries):
+            assert whole.term_at(entry.index) == entry.term
+            assert resumed.term_at(entry.index) in (entry.term, None)
+
+    for record in boundary_records(state):
+        is_valid = state.may_become(state.after(record))
+        assert accepts(whole, record, drops(state, record)) == is_valid, record
+        if is_valid:
+            assert accepts(resumed, record, drops(state, record)), record
+            assert not record.base or not accepts(whole, record, not drops(state, record)), record
 
 
-# After a base
-
-
-@pytest.mark.long
-@settings(derandomize=True)
-@given(
-    st.lists(
-        st.one_of(
-            st.tuples(st.just("append"), st.integers(0, 5), st.lists(st.integers(0, 2), min_size=1, max_size=4)),
-            st.tuples(st.just("compact"), st.integers(0, 6), st.just([])),
-            st.tuples(st.just("install"), st.integers(1, 8), st.lists(st.integers(1, 2), min_size=1, max_size=1)),
-        ),
-        max_size=8,
-    )
-)
-@example([("append", 0, [1, 0, 1, 0, 0, 1]), ("compact", 4, [])])  # in the middle of a term, between two others
-def test_a_log_that_begins_after_a_base_is_that_of_a_plain_list(steps: list[tuple[str, int, list[int]]]) -> None:
-    """The list is only looked at from the base on."""
-    end, terms, begin = LogEnd(), [0], 0
-    for kind, number, rises in steps:
-        if kind == "append":
-            del terms[max(begin + 1, len(terms) - number) :]
-            first = len(terms)
-            for rise in rises:
-                terms.append(max(1, terms[-1] + rise))
-            new = [Entry(index, terms[index], b"") for index in range(first, len(terms))]
-            end.check(None, new)
-            end.follow(None, new)
-        elif kind == "compact":
-            begin = min(begin + number, len(terms) - 1)
-            end.check(None, [], Base(begin, terms[begin]))
-            end.follow(None, [], Base(begin, terms[begin]))
-        else:  # of another history, or of one that is ahead
-            begin += number
-            installed = Base(begin, terms[-1] + rises[0])
-            terms[begin:] = [installed.term]
-            terms += [installed.term] * (begin + 1 - len(terms))
-            end.check(None, [], installed, drops=True)
-            end.follow(None, [], installed, drops=True)
-        assert [end.term_at(index) for index in range(begin, len(terms))] == terms[begin:]
-        assert (end.base_index, end.last_index, end.last_term) == (begin, len(terms) - 1, terms[-1])
-        for index in range(begin + 1, len(terms) + 2):
-            for term in range(terms[-1] + 2):
-                assert end.drops(Base(index, term)) == (terms[index : index + 1] != [term])
-
-
-@pytest.mark.parametrize(
-    ("base", "drops", "entries", "problem"),
-    [
-        (Base(3, 3), False, [(5, 5)], ""),
-        (Base(3, 3), False, [(4, 3)], ""),
-        (Base(3, 3), False, [(3, 3)], "entry 3 is not after the base at 3"),
-        (Base(3, 3), False, [(4, 2)], "entry 4 is of term 2, the one before it of term 3"),
-        (Base(3, 3), False, [(5, 4)], "entry 5 is of term 4, the one before it of term 5"),
-        (Base(3, 3), True, [], "the record says that the log does not hold entry 3 of term 3, which is false"),
-        (Base(3, 4), False, [], "the record says that the log holds entry 3 of term 4, which is false"),
-        (Base(3, 4), True, [(4, 4)], ""),
-        (Base(3, 4), True, [(5, 5)], "entry 5 cannot follow entry 3"),
-        (Base(9, 5), True, [(10, 5)], ""),
-        (Base(9, 5), True, [(10, 4)], "entry 10 is of term 4, the one before it of term 5"),
-    ],
-)
-def test_one_record_may_hold_a_base_and_entries(
-    base: Base, drops: bool, entries: list[tuple[int, int]], problem: str
-) -> None:
-    end = end_after((None, [(1, 1), (2, 1), (3, 3), (4, 5)]))
-    new = [Entry(index, term, b"") for index, term in entries]
-    if problem:
-        with pytest.raises(Discontinuity, match=problem):
-            end.check(None, new, base, drops=drops)
-    else:
-        end.check(None, new, base, drops=drops)
-
-
-def test_in_a_gap_the_record_decides() -> None:
-    """The log begins with a segment whose predecessors were removed: the terms of entries 4 to 7 are unknown."""
+def test_record_is_trusted_where_the_terms_are_unknown():
     end = LogEnd(HardState(5, 1), Base(3, 2), 8, 4)
     assert [end.term_at(index) for index in (3, 4, 7, 8)] == [2, None, None, 4]
-    for drops in (False, True):
-        end.check(None, [], Base(5, 3), drops=drops)
-    with pytest.raises(Discontinuity, match="holds entry 8 of term 5"):
-        end.check(None, [], Base(8, 5))
-    end.check(None, [Entry(6, 2, b"")])
-    with pytest.raises(Discontinuity, match="entry 6 is of term 1, the one before it of term 2"):
-        end.check(None, [Entry(6, 1, b"")])
+    assert accepts(end, Record(base=Base(5, 3)), drops=False)
+    assert accepts(end, Record(base=Base(5, 3)), drops=True)
+    assert not accepts(end, Record(base=Base(8, 5)), drops=False)
+    assert accepts(end, Record(entries=(Entry(6, 2, b""),)), drops=False)
+    assert not accepts(end, Record(entries=(Entry(6, 1, b""),)), drops=False)

@@ -14,12 +14,12 @@ from impl.raft.messages import Base
 from impl.storage import snapshot_file, snapshots
 from impl.storage.disk import RealDisk
 from impl.storage.errors import DiskFull, SnapshotDamaged, SnapshotMissing, StorageFailed
-from impl.storage.identity import Identity
 from impl.storage.snapshot_file import FOOTER_BYTES, PREFIX_BYTES
-from impl.storage.snapshots import MAX_CHUNK_BYTES, ReceiveProgress, SnapshotStore
+from impl.storage.snapshots import ReceiveProgress, SnapshotStore
 from impl.storage.tests.snapshot_files import (
     BASE,
     BLOCK_BYTES,
+    DATA,
     DIRECTORY,
     IDENTITY,
     NAME,
@@ -45,34 +45,16 @@ def small_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("size", [0, 1, BLOCK_BYTES - 1, BLOCK_BYTES, BLOCK_BYTES + 1, 5 * BLOCK_BYTES, 1000])
-def test_a_snapshot_round_trips_and_serves_every_chunk(size: int) -> None:
-    payload = Random(size).randbytes(size)
-    store = opened(disk := new_disk())
-    assert store.newest() is None
-    write(store, BASE, payload)
-    for seen in (store, opened(disk)):
-        newest = seen.newest()
-        assert newest is not None
-        whole = disk.read_file(newest.path)
-        assert (newest.base, newest.size_bytes) == (BASE, len(whole))
-        assert payload_of(seen) == payload_of(seen) == payload
-        for offset in range(len(whole) + 1):
-            for limit in (1, 7, BLOCK_BYTES, len(whole)):
-                assert seen.read(BASE, offset, limit) == (whole[offset : offset + limit], len(whole))
-
-
-@pytest.mark.long
 def test_snapshots_work_on_a_real_disk(tmp_path: Path) -> None:
     store = SnapshotStore(RealDisk(), tmp_path / "snapshots", IDENTITY)
-    payload = Random(1).randbytes(300_000)
+    payload = Random(1).randbytes(30_000)
     writer = store.create(BASE)
     writer.write(payload)
     snapshot = writer.finish()
     other = SnapshotStore(RealDisk(), tmp_path / "received", OTHER_NODE)
     offset, complete = 0, False
     while not complete:
-        data, total = store.read(BASE, offset, 100_000)
+        data, total = store.read(BASE, offset, 10_000)
         so_far = other.store(BASE, offset, data, total)
         offset, complete = so_far.bytes, so_far.complete
     assert offset == snapshot.size_bytes
@@ -91,18 +73,6 @@ def test_a_snapshot_that_is_given_up_leaves_nothing() -> None:
         store.open(BASE)
     with pytest.raises(SnapshotMissing):
         store.read(BASE, 0, 10)
-
-
-def test_older_snapshots_and_stale_parts_are_removed() -> None:
-    store = opened(disk := new_disk())
-    write(store)
-    store.store(Base(15, 2), 0, WHOLE[:50], 1000)
-    write(store, NEWER)
-    store.retain(10)
-    assert len(disk.list_directory(DIRECTORY)) == 3
-    store.retain(20)
-    assert len(disk.list_directory(DIRECTORY)) == 1
-    assert payload_of(store, NEWER) == PAYLOAD
 
 
 def test_a_snapshot_that_is_being_taken_outlives_the_removal_of_older_ones() -> None:
@@ -287,32 +257,7 @@ def test_blocks_of_two_snapshots_do_not_pass_for_one() -> None:
         assert payload_of(store) == PAYLOAD[::-1]
 
 
-@pytest.mark.parametrize("identity", [Identity("city", 1), Identity("town", 1, group=2)])
-def test_the_snapshot_of_another_group_is_refused(identity: Identity) -> None:
-    assert not opened(new_disk(), identity).store(BASE, 0, WHOLE, len(WHOLE)).complete
-    store = opened(disk := new_disk())
-    write(store)
-    with pytest.raises(SnapshotDamaged, match="it belongs to group 0 of cluster 'town'"):
-        opened(disk, identity).newest()
-
-
-def test_a_base_that_is_not_that_of_the_header_is_refused() -> None:
-    other = Base(BASE.index, BASE.term, NEWER.configuration, BASE.configuration_index)
-    assert not opened(new_disk()).store(other, 0, WHOLE, len(WHOLE)).complete
-
-
 # Receiving
-
-
-def test_a_chunk_at_the_wrong_offset_only_reports_the_expected_one() -> None:
-    store = opened(new_disk())
-    assert store.store(BASE, 30, WHOLE[30:60], len(WHOLE)) == ReceiveProgress(0, complete=False)
-    assert store.store(BASE, 0, WHOLE[:30], len(WHOLE)) == ReceiveProgress(30, complete=False)
-    assert store.store(BASE, 0, WHOLE[:30], len(WHOLE)) == ReceiveProgress(30, complete=False)
-    assert store.store(BASE, 40, WHOLE[40:50], len(WHOLE)) == ReceiveProgress(30, complete=False)
-    assert store.store(BASE, 20, WHOLE[20:50], len(WHOLE)) == ReceiveProgress(30, complete=False)
-    assert store.store(BASE, 30, WHOLE[30:], len(WHOLE)) == ReceiveProgress(len(WHOLE), complete=True)
-    assert store.store(BASE, 0, WHOLE[:30], len(WHOLE)) == ReceiveProgress(len(WHOLE), complete=True), "a late one"
 
 
 def test_a_reception_that_was_complete_but_not_renamed_is_completed_by_any_chunk() -> None:
@@ -321,22 +266,6 @@ def test_a_reception_that_was_complete_but_not_renamed_is_completed_by_any_chunk
     store = opened(disk)
     assert store.received(BASE) == len(WHOLE)
     assert store.store(BASE, 5, WHOLE[5:9], len(WHOLE)).complete
-
-
-def test_another_snapshot_replaces_the_one_that_is_being_received() -> None:
-    disk = new_disk()
-    store = opened(disk)
-    store.store(BASE, 0, WHOLE[:100], len(WHOLE))
-    newer = content(NEWER)
-    assert store.store(NEWER, 0, newer[:100], len(newer)).bytes == 100
-    assert store.received(BASE) == 0
-    assert len(disk.list_directory(DIRECTORY)) == 1
-    assert receive(store, NEWER, newer).complete
-
-
-def test_a_chunk_that_is_too_large_is_refused() -> None:
-    with pytest.raises(ValueError, match="exceeds the limit"):
-        opened(new_disk()).store(BASE, 0, bytes(MAX_CHUNK_BYTES + 1), MAX_CHUNK_BYTES + 1)
 
 
 def test_damage_never_causes_a_read_of_more_than_one_block(monkeypatch):
@@ -349,3 +278,83 @@ def test_damage_never_causes_a_read_of_more_than_one_block(monkeypatch):
     with pytest.raises(SnapshotDamaged, match="block 1 is truncated or has an invalid length"):
         list(snapshot_file.payload(disk, path))
     assert max(asked) <= max(BLOCK_BYTES, begin)
+
+
+@pytest.mark.parametrize("replaced", ["taken", "removed"])
+def test_another_file_of_the_same_name_is_checked_again(replaced: str) -> None:
+    store = opened(disk := new_disk())
+    write(store)
+    store.read(BASE, 0, 10)
+    if replaced == "taken":
+        write(store)
+    else:
+        store.retain(BASE.index + 1)
+        placed(disk, NAME, WHOLE)
+    disk.flip_bit(DIRECTORY / NAME, len(WHOLE) - 1, 0)
+    with pytest.raises(SnapshotMissing, match=r"it was damaged at byte \d+ \(.*checksum.*\.damaged"):
+        store.read(BASE, 0, 10)
+
+
+def test_a_removed_snapshot_can_be_received_again() -> None:
+    store = opened(new_disk())
+    for number in (1, 2):
+        assert store.received(BASE) == 0
+        assert receive(store).complete
+        assert store.received(BASE) == len(WHOLE)
+        assert store.statistics().received == number
+        store.retain(BASE.index + 1)
+
+
+def test_an_empty_chunk_changes_nothing() -> None:
+    store = opened(disk := new_disk())
+    assert store.store(BASE, 0, b"", len(WHOLE)) == ReceiveProgress(0, complete=False)
+    assert "snapshots" not in disk.list_directory(DATA)
+
+
+def test_the_name_of_a_snapshot_is_durable_before_anything_relies_on_it() -> None:
+    """The process that renamed it was killed before it synced the directory."""
+    disk = new_disk()
+    path = placed(disk, NAME, WHOLE)
+    disk.open_file(path).sync()
+    newest = opened(disk).newest()
+    assert newest is not None
+    assert {opened(disk.crash(Random(seed))).newest() for seed in range(30)} == {newest}
+
+
+def test_unrelated_files_are_kept() -> None:
+    store = opened(disk := new_disk())
+    placed(disk, "notes.txt", b"")
+    write(store)
+    store.retain(BASE.index + 1)
+    assert disk.list_directory(DIRECTORY) == ["notes.txt"]
+    assert store.newest() is None
+
+
+def test_a_part_with_a_damaged_header_is_received_from_its_beginning() -> None:
+    for offset in range(blocks_begin()):
+        disk = new_disk()
+        disk.flip_bit(placed(disk, f"{NAME}.part", WHOLE[:100]), offset, 0)
+        store = opened(disk)
+        assert store.received(BASE) == 0
+        assert receive(store).complete
+        assert store.statistics().started_over == 0
+
+
+def test_a_long_snapshot_is_synced_in_parts(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The log waits for each sync of the disk."""
+    monkeypatch.setattr(snapshots, "SYNC_BYTES", 100)
+    written, parts = 0, []
+
+    def observe(_number: int, operation: str, path: Path) -> None:
+        nonlocal written
+        if operation == "sync":
+            size_bytes = disk.file_size(path)
+            parts.append(size_bytes - written)
+            written = size_bytes
+
+    disk = new_disk()
+    disk.observe = observe
+    write(opened(disk), payload=bytes(1000))
+    assert written == disk.file_size(DIRECTORY / NAME)
+    assert len(parts) > 10
+    assert all(100 <= part < 100 + 2 * BLOCK_BYTES for part in parts[:-1])

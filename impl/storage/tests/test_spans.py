@@ -5,6 +5,7 @@ from hypothesis import strategies as st
 
 from impl.raft.messages import Entry
 from impl.storage.spans import Position, longest_log, spans_of
+from impl.tests.budget import examples
 
 
 @st.composite
@@ -23,7 +24,7 @@ def joined(start, pieces):
     return [entry for span in longest_log(start, spans, is_strict=True) for entry in span.read(span.first, span.last)]
 
 
-@settings(derandomize=True, max_examples=60, deadline=None)
+@settings(max_examples=examples(60))
 @given(leaders_logs(), st.randoms(use_true_random=True))
 def test_pieces_are_joined_into_a_real_log_and_the_best_if_it_is_covered(logs, random):
     best = logs[-1]

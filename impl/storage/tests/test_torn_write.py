@@ -9,6 +9,7 @@ import pytest
 
 from impl.raft.messages import Entry, HardState
 from impl.storage.codec import encode_frame, encode_record
+from impl.storage.tests.damaged_files import flipped, overwritten
 from impl.storage.torn_write import is_torn
 
 CHAIN = (7, 16, 0x1234_5678)
@@ -61,3 +62,23 @@ def test_every_loss_of_sectors_counts_as_torn():
         for parts in product(*((sector, bytes(len(sector))) for sector in sectors)):
             data = b"".join(parts)
             assert data == frame or looks_torn(data)
+
+
+@pytest.mark.parametrize("payload", [b"quince " * 9, bytes(700)], ids=["text", "zeros"])
+def test_frame_with_two_flipped_bits_counts_as_damage_if_anything_rules_a_tear_out(payload):
+    twice = flipped(flipped(frame_with(payload).rstrip(b"\0"), 24), 30)
+    assert looks_torn(twice) == (bytes(512) in payload)
+    assert not looks_torn(twice + b"a later write")
+    for offset in (*range(4), *range(7, 20)):  # the bytes of a header whose values are known
+        assert not looks_torn(overwritten(twice[:-1], offset, bytes([twice[offset] % 254 + 2]))), offset
+
+
+def test_flipped_bit_in_a_header_or_at_an_end_counts_as_damage_despite_a_sector_of_zeros():
+    frame = frame_with(bytes(515)).rstrip(b"\0")
+    for offset in (*range(26), len(frame) - 1):
+        assert not looks_torn(flipped(frame, offset)), offset
+
+
+@pytest.mark.parametrize("offset", [0, 16])
+def test_header_with_an_unwritten_word_counts_as_torn(offset):
+    assert looks_torn(overwritten(frame_with(b"a ripe quince"), offset, bytes(8)))

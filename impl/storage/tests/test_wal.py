@@ -1,36 +1,29 @@
-"""The log as its caller sees it, on the simulated disk and on a real one."""
+"""The log on a real disk, at its default sizes, and in cases that drawn histories seldom reach."""
 
 from __future__ import annotations
 
-import errno
 from pathlib import Path
 from random import Random
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from harness.simulation.disk import PowerLost, SimulatedDisk
-from impl.raft.messages import Base, Entry, HardState
+from harness.simulation.disk import SimulatedDisk
+from impl.raft.messages import HardState
 from impl.runtime.limits import DEFAULT_LIMITS
 from impl.storage import wal as wal_module
-from impl.storage.codec import MAX_BODY_BYTES, RecordTooLarge, decode_segment_header, encode_record
+from impl.storage.codec import RecordTooLarge, decode_segment_header, encode_record, segment_name
 from impl.storage.disk import Disk, RealDisk
-from impl.storage.errors import StorageFailed
-from impl.storage.record_validation import Discontinuity
+from impl.storage.errors import DiskFull
 from impl.storage.tests.crash_checks import (
     EMPTY,
     IDENTITY,
     SCRIPT,
     SEGMENT_BYTES,
     STATES,
-    Process,
-    Write,
     base,
     entry,
     state_of,
-    states_of,
     write,
 )
 from impl.storage.wal import Wal
@@ -61,63 +54,6 @@ def test_reopening_recovers_all_entries(place: tuple[Disk, Path]) -> None:
     assert found.allocated_bytes == sum(len(content) for content in contents)
     assert found.bytes - sum(len(content.rstrip(b"\0")) for content in contents) in range(8 * len(contents))
     wal.close()
-
-
-def test_nothing_to_append_writes_nothing() -> None:
-    disk = SimulatedDisk()
-    wal, _ = Wal.open(disk, Path("/d"), IDENTITY, format_new=True)
-    before = disk.operations
-    wal.append(None, [])
-    wal.sync()
-    wal.close()
-    wal.close()
-    assert disk.operations == before
-    with pytest.raises(ValueError, match="the log is closed"):
-        wal.append(None, [entry(1, 1)])
-
-
-@pytest.mark.long
-def test_a_second_append_syncs_the_first() -> None:
-    disk = SimulatedDisk()
-    wal, _ = Wal.open(disk, Path("/d"), IDENTITY, format_new=True)
-    wal.append(None, [entry(1, 1)])
-    wal.append(None, [entry(2, 1)])
-    assert wal.statistics().syncs == 1
-    _, recovered = Wal.open(disk.crash(Random(0)), Path("/d"), IDENTITY)
-    assert recovered.entries[:1] == [entry(1, 1)]
-
-
-@pytest.mark.long
-def test_an_invalid_append_raises_and_leaves_the_log_usable(place: tuple[Disk, Path]) -> None:
-    wal, _ = Wal.open(*place, IDENTITY, format_new=True)
-    wal.append(HardState(3, 1), [entry(1, 3)])
-    before = wal.statistics()
-    with pytest.raises(Discontinuity, match="entry 3 cannot follow entry 1"):
-        wal.append(None, [entry(3, 3)])
-    with pytest.raises(Discontinuity, match="the term goes back from 3 to 2"):
-        wal.append(HardState(2, 1), [])
-    with pytest.raises(RecordTooLarge, match="append in parts"):
-        wal.append(None, [Entry(2, 3, bytes(MAX_BODY_BYTES))])
-    assert wal.statistics() == before
-    wal.append(None, [entry(2, 3)])
-    wal.close()
-    wal, recovered = Wal.open(*place, IDENTITY, format_new=True)
-    assert recovered.entries == [entry(1, 3), entry(2, 3)]
-    wal.close()
-
-
-def test_segments_roll_at_their_size_and_a_larger_frame_gets_one_of_its_own() -> None:
-    disk = SimulatedDisk()
-    wal, _ = Wal.open(disk, Path("/d"), IDENTITY, segment_bytes=1000, format_new=True)
-    for index in range(1, 30):
-        wal.append(None, [entry(index, 1, 5000 if index == 10 else 100)])
-    wal.close()
-    segments = [disk.read_file(Path("/d") / name) for name in disk.list_directory(Path("/d")) if "segment" in name]
-    sizes = [len(segment) for segment in segments]
-    assert sizes == [decode_segment_header(segment)[0].size_bytes for segment in segments]
-    assert len(sizes) == wal.statistics().segments
-    assert sum(size > 1000 for size in sizes) == 1
-    assert max(sizes) < 5200 * 8 / 7
 
 
 def test_a_segment_whose_first_frame_was_torn_makes_space_for_a_larger_one() -> None:
@@ -165,73 +101,6 @@ def test_each_segment_is_read_once_and_the_next_one_ahead(tmp_path: Path):
     assert all(calls.index(("ahead", name)) < calls.index(("read", name)) for name in names[1:])
 
 
-@pytest.mark.parametrize(
-    ("number", "advice"),
-    [
-        (errno.ENOSPC, "Free some space"),
-        (errno.EDQUOT, "raise the disk quota"),
-        (errno.EFBIG, "limit on the size of a file"),
-        (errno.EROFS, "write permission"),
-        (errno.EIO, "Check the disk"),
-    ],
-)
-def test_a_failure_names_operation_file_and_advice(number: int, advice: str) -> None:
-    error = OSError(number, "what the system says")
-    failure = StorageFailed("write", Path("/d/log"), error)
-    for words in ("write of /d/log failed", "what the system says", advice):
-        assert words in str(failure)
-
-
-def test_a_log_that_failed_keeps_reporting_it_and_lets_go_of_the_directory() -> None:
-    disk = SimulatedDisk()
-    wal, _ = Wal.open(disk, Path("/d"), IDENTITY, format_new=True)
-    wal.append(None, [entry(1, 1)])
-    disk.fail_nth_sync(1)
-    for attempt in (wal.sync, wal.sync, lambda: wal.append(None, [entry(2, 1)])):
-        with pytest.raises(StorageFailed, match=r"sync of /d/log-0+1\.segment failed"):
-            attempt()
-    wal.close()
-    Wal.open(disk, Path("/d"), IDENTITY, format_new=True)[0].close()
-
-
-def test_a_base_that_breaks_the_rules_is_refused() -> None:
-    wal, _ = Wal.open(SimulatedDisk(), Path("/d"), IDENTITY, format_new=True)
-    wal.append(None, [entry(1, 1), entry(2, 3), entry(3, 3)])
-    wal.append(None, [], base(2, 3))
-    for wrong, problem in [
-        (base(1, 3), "the base goes back from 2 to 1"),
-        (base(3, 2), "the term of the base goes back from 3 to 2"),
-        (base(2, 4), "the base at 2 has conflicting terms 3 and 4"),
-        (Base(4, 4, configuration_index=5), "the configuration of the base at 4 is from 5"),
-    ]:
-        with pytest.raises(Discontinuity, match=problem):
-            wal.append(None, [], wrong)
-    with pytest.raises(Discontinuity, match="entry 2 is not after the base at 2"):
-        wal.append(None, [entry(2, 4)])
-    with pytest.raises(Discontinuity, match="entry 5 cannot follow entry 3"):
-        wal.append(None, [entry(5, 4)], base(3, 4))
-    wal.append(None, [entry(4, 4)], base(3, 4))
-
-
-def test_segments_are_removed_only_after_the_base_is_durable() -> None:
-    disk = SimulatedDisk()
-    wal, _ = Wal.open(disk, Path("/d"), IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)
-    for index in range(1, 20):
-        wal.append(None, [entry(index, 1, 100)])
-    wal.sync()
-    before = wal.statistics()
-    wal.append(None, [], base(15, 1))
-    assert wal.statistics().removed_segments == 0
-    wal.sync()
-    after = wal.statistics()
-    assert after.segments in (before.segments - after.removed_segments, before.segments - after.removed_segments + 1)
-    assert after.removed_segments > 3
-    names = [name for name in disk.list_directory(Path("/d")) if name.endswith(".segment")]
-    assert len(names) == after.segments
-    assert wal.statistics() == after
-    assert after.allocated_bytes == after.segments * SEGMENT_BYTES
-
-
 def test_a_segment_with_entries_before_the_base_is_closed_and_removed_with_its_last_entry() -> None:
     disk, segments = SimulatedDisk(), []
     wal, _ = Wal.open(disk, Path("/d"), IDENTITY, format_new=True)
@@ -257,70 +126,14 @@ def test_a_segment_with_entries_before_the_base_is_closed_and_removed_with_its_l
     assert Wal.open(disk, Path("/d"), IDENTITY)[1].base == base(9, 2)
 
 
-@st.composite
-def scripts(draw: st.DrawFn) -> list[Write]:
-    """Any steps that a correct core could take."""
-    steps: list[Write] = []
-    hard_state, terms = HardState(), [0]
-    for _ in range(draw(st.integers(1, 8))):
-        new_hard_state = None
-        if draw(st.booleans()):
-            vote_open = hard_state.voted_for == 0
-            rise = draw(st.integers(0 if vote_open else 1, 2))
-            new_hard_state = hard_state = HardState(hard_state.term + rise, draw(st.integers(0, 3)))
-        del terms[max(1, len(terms) - draw(st.integers(0, 3))) :]
-        first = len(terms)
-        for _ in range(draw(st.integers(0 if new_hard_state else 1, 4))):
-            terms.append(max(1, terms[-1] + draw(st.integers(0, 2))))
-        new = [Entry(index, terms[index], draw(st.binary(max_size=200))) for index in range(first, len(terms))]
-        if not new:  # then nothing was replaced either
-            terms = [0, *(one.term for one in states_of(steps)[-1][2])]
-        steps.append((new_hard_state, new))
-    return steps
-
-
-@pytest.mark.long
-@given(scripts(), st.integers(1, 1000), st.data())
-@settings(max_examples=150, deadline=None, derandomize=True)
-def test_any_history_survives_any_reopening(script: list[Write], segment_bytes: int, data: st.DataObject) -> None:
-    disk, directory = SimulatedDisk(), Path("/d")
-    wal, _ = Wal.open(disk, directory, IDENTITY, segment_bytes=segment_bytes, format_new=True)
-    for step, state in zip(script, states_of(script)[1:], strict=True):
-        wal.append(*step)
-        wal.sync()
-        if data.draw(st.booleans()):
-            wal._begin_segment(0)  # as ``begin_file`` does where a base has passed entries
-        if data.draw(st.booleans()):
-            wal.close()
-            wal, recovered = Wal.open(disk, directory, IDENTITY, segment_bytes=segment_bytes, format_new=True)
-            assert (state_of(recovered), recovered.torn_bytes) == (state, 0)
-
-
-@pytest.mark.long
-@given(scripts(), st.integers(0, 80), st.randoms(use_true_random=False), st.booleans())
-@settings(max_examples=300, deadline=None, derandomize=True)
-def test_any_history_survives_any_power_loss(
-    script: list[Write], operations: int, random: Random, ends_files: bool
-) -> None:
-    process = Process(SimulatedDisk(), script, ends_files=ends_files)
-    process.disk.power_off_after(operations)
-    try:
-        process.open()
-        process.run()
-    except PowerLost:
-        pass
-    after = process.next(process.disk.crash(random))
-    after.reopen(f"power lost after operation {operations}")
-    after.run()
-
-
 def test_a_record_of_the_greatest_size_is_written(monkeypatch):
     wal, _ = Wal.open(SimulatedDisk(), Path("/d"), IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)
     size_bytes = len(encode_record(None, [entry(1, 1, 100)]))
     monkeypatch.setattr(wal_module, "MAX_BODY_BYTES", size_bytes)
     wal.append(None, [entry(1, 1, 100)])
-    with pytest.raises(RecordTooLarge):
+    with pytest.raises(RecordTooLarge) as raised:
         wal.append(None, [entry(2, 1, 101)])
+    assert raised.value.size_bytes == size_bytes + 1
     assert wal.statistics().last_index == 1
 
 
@@ -336,3 +149,79 @@ def test_a_segment_is_removed_with_its_last_entry_even_if_that_was_replaced():
     wal.close()
     assert wal.statistics().segments == 1
     assert Wal.open(disk, Path("/d"), IDENTITY)[1].entries == [entry(2, 29)]
+
+
+def test_a_frame_that_found_no_space_may_remain_before_the_next_segment() -> None:
+    """Where overwriting needs room, all of it can be there: what did not fit were the zeros behind it."""
+    disk = SimulatedDisk(copies_on_write=True)
+    wal, _ = Wal.open(disk, Path("/d"), IDENTITY, segment_bytes=4096, format_new=True)
+    wal.append(HardState(1, 0), [entry(1, 1)])
+    for size_bytes, room_bytes in ((2500, 1500), (600, 1000)):
+        disk.capacity_bytes = disk.used_bytes + room_bytes
+        with pytest.raises(DiskFull):
+            wal.append(None, [entry(2, 1, size_bytes)])
+    disk.capacity_bytes = None
+    assert entry(2, 1, 600).payload in disk.read_file(Path("/d") / segment_name(1))
+
+    crashes = []
+    disk.observe = lambda *_: crashes.append(disk.crash(Random(len(crashes))))
+    wal.append(None, [entry(2, 1, 5000)])  # begins a segment
+    wal.sync()
+    disk.observe = None
+    for crashed in crashes:
+        found = Wal.open(crashed, Path("/d"), IDENTITY)[1].entries
+        assert found[0] == entry(1, 1)
+        assert found[1:] in ([], [entry(2, 1, 600)], [entry(2, 1, 5000)])
+    wal.close()
+    assert Wal.open(disk, Path("/d"), IDENTITY)[1].entries == [entry(1, 1), entry(2, 1, 5000)]
+
+
+def test_a_log_that_found_space_reports_it():
+    """Room for the next segment, or that of the segments before a base."""
+    disk = SimulatedDisk()
+    wal, _ = Wal.open(disk, Path("/d"), IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)
+
+    def fill(index):
+        wal.append(None, [entry(index, 1, 200)])
+        disk.capacity_bytes = disk.used_bytes
+        with pytest.raises(DiskFull):
+            wal.append(None, [entry(index + 1, 1, 200)])
+        assert wal.statistics().full
+
+    assert not wal.statistics().full
+    fill(1)
+    disk.capacity_bytes = None
+    wal.append(None, [entry(2, 1, 200)])
+    assert not wal.statistics().full
+    fill(3)
+    wal.append(None, [], base(3, 1))
+    wal.sync()
+    assert not wal.statistics().full
+    wal.close()
+
+
+def test_the_reserve_is_made_once_and_again_when_it_was_used():
+    """Four files of a megabyte beside a log of the usual size."""
+    disk, directory = SimulatedDisk(), Path("/d")
+    Wal.open(disk, directory, IDENTITY, format_new=True)[0].close()
+    names = [name for name in disk.list_directory(directory) if "reserve" in name]
+    assert names == [f"log.reserve-{number}" for number in range(1, 5)]
+    assert {disk.file_size(directory / name) for name in names} == {2**20}
+    made = []
+    disk.observe = lambda _number, operation, path: made.append(path.name) if operation == "create" else None
+    Wal.open(disk, directory, IDENTITY)[0].close()
+    assert made == []
+
+    disk.remove(directory / names[0])
+    Wal.open(disk, directory, IDENTITY)[0].close()
+    assert made == names[:1]
+
+    disk.open_file(directory / names[1]).truncate(0)  # as a vote on a full disk leaves it
+    wal, _ = Wal.open(disk, directory, IDENTITY)
+    assert wal.statistics().full
+    wal.append(HardState(1, 1), [])
+    assert made == names[:1], "a vote does not need it"
+    wal.append(None, [entry(1, 1)])
+    assert made == names[:2]
+    assert not wal.statistics().full
+    wal.close()
