@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from pathlib import Path
 
 import pytest
@@ -10,13 +11,26 @@ import trio
 from msgspec import structs
 
 from harness.simulation.runtime.network import LinkConditions
+from impl.node import reasons
 from impl.node.address_book import QUESTION_KIND
-from impl.node.membership import client_urls, configured_addresses, peer_addresses
+from impl.node.futures import LeaderChanged
+from impl.node.member_health import MIN_WAIT_S, POLL_S
+from impl.node.membership import (
+    Change,
+    MembershipStatistics,
+    client_urls,
+    configured_addresses,
+    membership_status,
+    peer_addresses,
+)
 from impl.node.node import MEMBERSHIP_LOST_MESSAGES
+from impl.node.peer_verification import MemberAt
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import OFTEN, chatting
-from impl.raft.messages import Configuration, Member, TimeoutNow
+from impl.raft import Core, Settings
+from impl.raft.messages import Base, Configuration, HardState, Member, TimeoutNow
 from impl.runtime.config import NodeConfig
+from impl.storage.identity import FIRST_INCARNATION
 from impl.transport import tcp
 from impl.transport.links import LINGER_S
 
@@ -225,6 +239,81 @@ async def test_a_change_of_the_cluster_that_takes_too_long_is_unknown(tmp_path, 
         cluster.heal()
         await cluster.settled()
         assert cluster.nodes[demoted].status().membership == "learner"
+
+
+@pytest.mark.long
+async def test_leader_counts_each_request_once_by_its_outcome(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        membership = chat.leader.raft.membership
+        index = await chat.cluster.change()
+        with pytest.raises(NotDone) as refusal:
+            await membership.transfer(9, math.inf)
+        assert refusal.value.reason == reasons.UNKNOWN_MEMBER
+        assert membership.statistics() == MembershipStatistics(completed=1, refused=1)
+
+        chat.cluster.isolate(chat.leader_id)
+        change = Change(index, tuple(map(chat.cluster.member, (1, 2, 3))), (1, 2, 3), force=True)
+        with pytest.raises(LeaderChanged), trio.fail_after(2):
+            await membership.change(change, math.inf)
+        assert membership.statistics() == MembershipStatistics(completed=1, refused=1, overtaken=1)
+
+        with pytest.raises(NotDone) as refusal:
+            await membership.view(False, math.inf)
+        assert refusal.value.reason == reasons.NOT_LEADER
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("timeout_s", "wait_s"), [(5.0, MIN_WAIT_S), (0.6, 0.3)])
+async def test_member_with_a_backlog_is_awaited_but_gets_no_vote_or_leadership(
+    timeout_s, wait_s, tmp_path, virtual_clock
+):
+    async with chatting(tmp_path) as chat:
+        membership = chat.leader.raft.membership
+        voter, learner = chat.followers
+        index = await chat.cluster.change(demote=[learner])
+        promotion = Change(index, tuple(map(chat.cluster.member, (1, 2, 3))), (1, 2, 3), force=True)
+        for node_id in chat.followers:
+            chat.cluster.nodes[node_id].raft.driver.catch_up.is_out_of_service = True
+        await trio.sleep(0.2)
+
+        for execute, request, reason in (
+            (membership.transfer, voter, reasons.TRANSFER_FAILED),
+            (membership.change, promotion, reasons.NOT_CAUGHT_UP),
+        ):
+            started_s = trio.current_time()
+            with pytest.raises(NotDone) as refusal:
+                await execute(request, started_s + timeout_s)
+            assert refusal.value.reason == reason
+            assert trio.current_time() - started_s == pytest.approx(wait_s, abs=2 * POLL_S)
+        assert membership.statistics().refused == 2
+
+        chat.cluster.nodes[learner].raft.driver.catch_up.is_out_of_service = False
+        assert await membership.change(promotion, trio.current_time() + timeout_s) > index
+
+
+OWN = 7
+OTHER = 8
+
+
+@pytest.mark.parametrize(
+    ("incarnation", "listed", "reported", "was_member", "expected"),
+    [
+        (OWN, None, MemberAt(0, 0), False, "waiting"),
+        (OWN, None, MemberAt(5, OWN), False, "learner"),
+        (OWN, OWN, MemberAt(1, 0), False, "voter"),
+        (OWN, OWN, MemberAt(2, 0), False, "removed"),
+        (OWN, OWN, MemberAt(2, OTHER), False, "superseded"),
+        (OWN, OTHER, MemberAt(0, 0), False, "learner"),
+        (OWN, OTHER, MemberAt(0, 0), True, "superseded"),
+        (FIRST_INCARNATION, OTHER, MemberAt(0, 0), False, "superseded"),
+    ],
+)
+def test_membership_status_follows_the_newest_known_configuration(incarnation, listed, reported, was_member, expected):
+    """``listed`` is the incarnation in the node's own log, at index 1. With None, that log is empty."""
+    base = Base() if listed is None else Base(1, 1, Configuration((Member(1, listed), Member(2)), (1, 2)), 1)
+    core = Core(Settings(1, incarnation=incarnation), HardState(1, 0), [], base.index, base, base if listed else None)
+    assert membership_status(core, reported, superseded=False, was_member=was_member) == expected
+    assert membership_status(core, reported, superseded=True, was_member=was_member) == "superseded"
 
 
 # --- directories that are not a member's -----------------------------------------------------------------------------

@@ -46,6 +46,14 @@ async def test_with_one_of_three_down_only_that_one_can_leave(how, ago_s, forwar
         await chat.send(through, "still available")
 
 
+async def test_slow_voter_that_answers_within_the_documented_second_counts(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        slow, other = chat.followers
+        chat.cluster.isolate(slow)
+        virtual_clock.call_later(0.8, chat.cluster.heal)
+        await chat.cluster.change(remove=[other], through=chat.leader)
+
+
 async def test_a_new_leader_counts_only_voters_that_answer_it(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster = chat.cluster

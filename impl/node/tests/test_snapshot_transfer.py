@@ -48,6 +48,7 @@ class Parts:
 
     def __init__(self):
         self.store, self.sent, self.posted, self.missing = Store(), [], [], []
+        self.is_old = False
         driver = SimpleNamespace(post=self.posted.append, core=SimpleNamespace(settings=Settings(1, group=7)))
         self.transfers = SnapshotTransfers(
             self.store,
@@ -59,7 +60,7 @@ class Parts:
         )
 
     async def renew(self):
-        return False
+        return self.is_old
 
 
 @pytest.fixture
@@ -112,6 +113,22 @@ async def test_a_snapshot_that_is_gone_is_reported_and_the_next_one_asked_for_is
     assert base == GONE
     assert "snapshot-40" in why
     assert [message.target for message in parts.sent] == [3]
+
+
+async def test_old_snapshot_is_renewed_once_for_each_transfer_that_interrupts_no_other(parts, autojump_clock):
+    async def is_renewed(offset, target):
+        parts.posted.clear()
+        parts.sent.clear()
+        parts.transfers.send_chunk(chunk(offset, target=target))
+        await trio.testing.wait_all_tasks_blocked()
+        assert parts.posted == ([] if parts.sent else [Unreachable(target)])
+        return not parts.sent
+
+    parts.is_old = True
+    assert [await is_renewed(offset, 2) for offset in (0, 0, 6, 0)] == [True, False, False, True]
+    assert not await is_renewed(0, 3)
+    await trio.sleep(DEFAULT_LIMITS.transfer_active_s)
+    assert await is_renewed(0, 4)
 
 
 async def test_a_transfer_is_active_until_it_is_idle_or_stalled(parts, autojump_clock):

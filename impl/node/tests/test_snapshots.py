@@ -1,4 +1,4 @@
-"""Snapshots of complete nodes in virtual time: taken while clients write, sent to members, backed up, and damaged.
+"""Snapshots of complete nodes in virtual time: taken while clients write, sent to members, and damaged.
 
 Whatever is damaged, nobody is kept waiting for it: the node says that it has lost a snapshot, takes another one of the
 state that it has, and serves that.
@@ -8,61 +8,38 @@ from __future__ import annotations
 
 import errno
 import sqlite3
-from contextlib import closing, suppress
-from itertools import count, pairwise
+from contextlib import closing
+from itertools import pairwise
 from pathlib import Path
-from types import SimpleNamespace
 
+import hypothesis.strategies as st
 import pytest
 import trio
 import trio.testing
+from hypothesis import example, given, settings
 from msgspec.structs import replace
 
+from harness.simulation.cluster.run import scratch_folder
+from harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
+from impl.chat.commands import UseSession
+from impl.chat.store.logical_state import NEVER_AN_ID
 from impl.chat.store.snapshots import decode_header, read_blocks
-from impl.node.node import BLOCKING_THREADS
-from impl.node.service import NotDone, OutcomeUnknown
-from impl.node.snapshots import BACKUP_ATTEMPTS
-from impl.node.tests.chatting import OFTEN, chatting, open_chat
-from impl.node.tests.inline_workers import InlineRunner, InlineWorker
-from impl.node.tests.scripted_cluster import ScriptedCluster
+from impl.node.service import NotDone
+from impl.node.snapshots import SnapshotStatistics
+from impl.node.tests.chatting import OFTEN, chatting
+from impl.node.tests.inline_workers import InlineRunner
+from impl.node.tests.scripted_cluster import ScriptedCluster, ask
+from impl.node.tests.snapshotting import SELDOM, damage, download, fails_cleanly, files
 from impl.raft.events import StoreChunk
+from impl.raft.log import ENTRY_OVERHEAD_BYTES
 from impl.raft.messages import Base
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
-from impl.storage.errors import DiskFull, StorageFailed
-from impl.storage.initialization import SNAPSHOTS_FOLDER
+from impl.storage.errors import DiskFull
 from impl.storage.snapshots import SnapshotStore, SnapshotWriter
-
-SELDOM = {**OFTEN, "snapshot_entries": 100_000}
-"""Settings under which a node takes a snapshot when it must, and else none."""
+from impl.tests.budget import examples
 
 CHUNK_BYTES = 700
 """Of a snapshot that is sent: few enough for a small one to travel in many."""
-
-
-async def download(node, *, fresh=True):
-    """A backup, as it comes: where it ends, and its bytes."""
-    async with node.backup(fresh=fresh, timeout_s=3.0) as reader:
-        content = b""
-        while chunk := await reader.read(len(content), 1000):
-            content += chunk
-        assert len(content) == reader.view.size_bytes
-        return reader.view.index, content
-
-
-def damage(cluster, node):
-    """Flip a bit in the middle of the newest snapshot of a node."""
-    newest = node.raft.snapshotter.newest
-    cluster.machines[node.config.node_id].disk.flip_bit(newest.path, newest.size_bytes // 2, 3)
-
-
-def files(cluster, node):
-    """Of the snapshots of a node, complete or not."""
-    return cluster.machines[node.config.node_id].disk.list_directory(node.config.data_dir / SNAPSHOTS_FOLDER)
-
-
-async def fails_cleanly(chat, node, text):
-    with pytest.raises((NotDone, OutcomeUnknown)):
-        await chat.send(node, text, timeout_s=0.1)
 
 
 async def stop_one_behind_a_snapshot(chat, piece_bytes=CHUNK_BYTES):
@@ -80,11 +57,116 @@ async def stop_one_behind_a_snapshot(chat, piece_bytes=CHUNK_BYTES):
 # --- taken -----------------------------------------------------------------------------------------------------------
 
 
+async def write_nothing(node, count=1):
+    """Commit entries that leave the state as it is."""
+    for _ in range(count):
+        await ask(node, UseSession(NEVER_AN_ID))
+
+
+def is_due(config, sizes, state_bytes):
+    """Return whether entries of these sizes call for a snapshot, after one of ``state_bytes``."""
+    is_long = len(sizes) >= config.snapshot_entries or sum(sizes) >= config.snapshot_bytes
+    is_in_proportion = sum(sizes) + ENTRY_OVERHEAD_BYTES * len(sizes) >= 2 * state_bytes
+    return is_long and (state_bytes <= config.snapshot_bytes or is_in_proportion)
+
+
+async def check_next_write(node, sizes):
+    """``sizes`` holds those of all applied entries, and grows with this one."""
+    before = node.statistics()
+    await write_nothing(node)
+    await trio.sleep(0.1)
+    after = node.statistics()
+
+    assert after.snapshots.entries_since == len(sizes) - after.snapshots.newest_index
+    if not is_due(node.config, sizes[before.snapshots.newest_index :], before.snapshots.newest_bytes):
+        assert after.snapshots.taken == before.snapshots.taken
+        return
+    assert after.snapshots.taken == before.snapshots.taken + 1
+    assert after.snapshots.newest_index == len(sizes)
+    assert after.machine.open_snapshots == 0
+
+    kept = sizes[before.raft.first_index - 1 :]
+    while len(kept) > node.config.keep_entries or sum(kept) > node.config.snapshot_bytes:
+        del kept[0]
+    assert after.raft.first_index == len(sizes) - len(kept) + 1
+
+
+@pytest.mark.long
+@settings(max_examples=examples(5), deadline=None)
+@given(
+    entries=st.integers(2, 12),
+    size_bytes=st.integers(30, 1000),
+    keep=st.integers(0, 20),
+    writes=st.lists(st.integers(1, 15), min_size=1, max_size=3),
+)
+@example(entries=5, size_bytes=10_000, keep=2, writes=[7, 9])  # by count
+@example(entries=1000, size_bytes=200, keep=1000, writes=[8, 22])  # by size
+@example(entries=2, size_bytes=60, keep=0, writes=[12, 12])  # in proportion to a large state
+def test_sole_voter_takes_each_snapshot_with_the_entry_that_makes_it_due(entries, size_bytes, keep, writes):
+    """The node restarts after each number of ``writes``."""
+    sizes = []
+
+    def note_sizes(applied, _):
+        sizes.extend([len(entry.payload) for entry in applied if entry.index > len(sizes)])
+
+    async def run():
+        options = {"snapshot_entries": entries, "snapshot_bytes": size_bytes, "keep_entries": keep}
+        cluster = ScriptedCluster(Path(folder), 1, **options)
+        cluster.on_start.append(lambda process: process.node.raft.on_applied.append(note_sizes))
+        async with cluster.running():
+            # Entries that arrive during a snapshot are not counted by size, so begin with one that is taken at rest.
+            await trio.sleep(1.0)
+            await download(await cluster.leader())
+            for count in writes:
+                await trio.sleep(1.0)
+                for _ in range(count):
+                    await check_next_write(cluster.nodes[1], sizes)
+                assert len(files(cluster, cluster.nodes[1])) == 1
+                await cluster.stop(1)
+                await cluster.start(1)
+
+    with scratch_folder() as folder:
+        run_deterministically(run, VirtualClock(), seed=1)
+
+
+@pytest.mark.long
+async def test_members_take_only_due_snapshots_and_the_leader_keeps_what_a_follower_lacks(tmp_path, virtual_clock):
+    async with chatting(tmp_path, snapshot_entries=10, keep_entries=1) as chat:
+        lagging, current = chat.followers
+        await write_nothing(chat.leader, 7 - chat.leader.status().last_index)
+        await chat.leader.compare()
+        for node in chat.cluster.nodes.values():
+            assert node.statistics().snapshots == SnapshotStatistics(entries_since=7)
+
+        chat.cluster.isolate(lagging)
+        await write_nothing(chat.leader, 3)
+        await trio.sleep(0.8)
+        assert chat.leader.statistics().snapshots.taken == 1
+        assert chat.leader.statistics().raft.first_index == 8
+        assert chat.cluster.nodes[current].statistics().raft.first_index == 10
+
+
+@pytest.mark.long
+async def test_follower_without_space_drops_its_draft_and_pauses(tmp_path, virtual_clock):
+    async with chatting(tmp_path, snapshot_entries=10, limits=Limits(snapshot_pause_s=3.0)) as chat:
+        node = chat.cluster.nodes[chat.followers[0]]
+        disk = chat.cluster.machines[node.config.node_id].disk
+        disk.capacity_bytes = disk.used_bytes + 200
+        await write_nothing(chat.leader, 10)
+        await trio.sleep(2.5)
+        assert 1 <= node.statistics().snapshots.failed <= 3, "once in each member's comparison"
+        assert files(chat.cluster, node) == []
+
+        disk.capacity_bytes = None
+        await trio.sleep(1.5)
+        assert node.statistics().snapshots.taken == 1
+
+
 @pytest.mark.long
 async def test_the_larger_the_state_the_fewer_snapshots(tmp_path, virtual_clock):
     """All snapshots together hold less than twice the bytes of the entries; else it would be ten times as many."""
-    settings = {"snapshot_entries": 5, "snapshot_bytes": 20_000, "keep_entries": 5}
-    async with chatting(tmp_path, 1, **settings) as chat:
+    options = {"snapshot_entries": 5, "snapshot_bytes": 20_000, "keep_entries": 5}
+    async with chatting(tmp_path, 1, **options) as chat:
         written, newest = 0, None
         for number in range(100):
             await chat.send(chat.leader, f"{number}".ljust(1000, "x"))
@@ -136,32 +218,6 @@ async def test_a_snapshot_holds_what_was_applied_up_to_the_index_that_it_names(t
         base = snapshots.newest.base
         header = decode_header(next(iter(read_blocks(snapshots._store.open(base)))))
         assert (header.applied_index, header.applied_term) == (base.index, base.term)
-
-
-@pytest.mark.long
-async def test_snapshots_and_compaction_follow_the_configured_limits(tmp_path, virtual_clock):
-    """Since the last snapshot, also if the node was started in between."""
-    async with chatting(tmp_path, 1, snapshot_entries=40, keep_entries=5) as chat:
-        cluster, node = chat.cluster, chat.leader
-        before = node.status().applied_index
-        for newest_index in (40, 80):
-            await chat.send_many(node, f"{newest_index}-", newest_index - 1 - before)
-            await trio.sleep(1.0)
-            assert node.statistics().snapshots.newest_index == newest_index - 40
-            await chat.send(node, f"{newest_index}")
-            await trio.sleep(1.0)
-            assert node.statistics().snapshots.newest_index == newest_index
-            assert node.statistics().raft.first_index == newest_index - 5 + 1
-            await chat.send_many(node, f"{newest_index}+", 9)
-            assert node.statistics().snapshots.entries_since == 9
-            await cluster.stop(1)
-            node = await cluster.start(1)
-            await cluster.leader()
-            await cluster.settled()
-            assert node.statistics().snapshots.entries_since == 10, "and the first entry of another term"
-            before = node.status().applied_index
-        assert len(files(cluster, node)) == 1
-        assert node.statistics().machine.open_snapshots == 0
 
 
 @pytest.mark.long
@@ -237,6 +293,33 @@ async def test_a_lagging_node_installs_a_snapshot_that_survives_a_power_loss(tmp
         await cluster.settled()
         assert len(set(cluster.digests().values())) == 1
         assert await chat.texts(node) == sent
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("later_entries", "is_renewed"), [(1, False), (8, True)])
+async def test_transfer_repeats_nothing_and_renews_only_an_old_snapshot(
+    later_entries, is_renewed, tmp_path, virtual_clock
+):
+    limits = Limits(snapshot_chunk_bytes=90, max_log_memory_bytes=600)
+    async with chatting(tmp_path, limits=limits, keep_entries=0) as chat:
+        away = chat.followers[0]
+        await download(chat.cluster.nodes[away])
+        await chat.cluster.stop(away)
+        await write_nothing(chat.leader, 3)
+        await download(chat.leader)
+        await write_nothing(chat.leader, later_entries)
+
+        node = await chat.cluster.start(away)
+        with trio.fail_after(2.0):
+            while not node.statistics().transfers.received_chunks:
+                await trio.sleep(0.01)
+        await trio.sleep(0.05)  # too short for a timer between the chunks
+
+        snapshots = chat.leader.statistics().snapshots
+        assert snapshots.taken == 1 + is_renewed
+        assert node.statistics().snapshots.newest_index == snapshots.newest_index
+        assert node.statistics().transfers.received_bytes == snapshots.newest_bytes
+        assert len(files(chat.cluster, node)) == 1
 
 
 @pytest.mark.long
@@ -329,17 +412,6 @@ async def test_the_entries_that_are_kept_before_a_snapshot_are_limited_in_bytes(
 
 
 @pytest.mark.long
-async def test_a_restart_does_not_postpone_a_snapshot(tmp_path, virtual_clock):
-    async with chatting(tmp_path, 1, snapshot_bytes=10_000) as chat:
-        for number in range(4):
-            await chat.send(await chat.cluster.leader(), f"{number}".ljust(3000, "x"))
-            await trio.sleep(0.1)
-            await chat.cluster.stop(1)
-            await chat.cluster.start(1)
-        assert chat.cluster.nodes[1].statistics().snapshots.newest_index
-
-
-@pytest.mark.long
 async def test_a_snapshot_that_is_done_after_a_newer_one_was_received_is_not_the_newest(
     tmp_path, virtual_clock, monkeypatch
 ):
@@ -427,94 +499,6 @@ async def test_a_node_recovers_from_a_power_loss_between_a_received_snapshot_and
         assert len(set(cluster.digests().values())) == 1
 
 
-# --- backed up -------------------------------------------------------------------------------------------------------
-
-
-@pytest.mark.long
-async def test_a_fresh_backup_holds_all_that_was_acknowledged_and_stays_while_it_is_read(tmp_path, virtual_clock):
-    async with chatting(tmp_path, 1, **OFTEN) as chat:
-        node = chat.leader
-        await chat.send_many(node, "a", 50)
-        index, _ = await download(node, fresh=False)
-        assert 40 <= index < node.status().applied_index
-        async with node.backup(fresh=True, timeout_s=3.0) as fresh:
-            assert fresh.view.index == node.status().applied_index
-            async with node.backup(fresh=False, timeout_s=3.0):
-                pass  # another one who reads the same, and leaves first
-            await chat.send_many(node, "b", 150)
-            assert node.statistics().snapshots.newest_index > fresh.view.index + 100
-            assert len(await fresh.read(0, 1_000_000)) == fresh.view.size_bytes
-        await chat.send_many(node, "c", 3)
-        taken = node.statistics().snapshots.taken
-        assert await download(node) == await download(node)
-        assert node.statistics().snapshots.taken == taken + 1, "nothing was written since"
-        assert len(files(chat.cluster, node)) == 1, "nobody reads the others any more"
-        await chat.send(node, "d")
-        chat.cluster.machines[1].disk_delay_s = 10.0
-        with pytest.raises(NotDone, match="in time"):  # not an old one instead
-            await download(node)
-
-
-async def test_backups_take_no_threads_from_the_log_and_the_state_machine(tmp_path, virtual_clock):
-    class FewThreads(InlineRunner):
-        """As many calls at a time as a node has threads. Reading a snapshot through takes long."""
-
-        limiter = trio.CapacityLimiter(BLOCKING_THREADS)
-
-        async def __call__(self, function, /, *arguments):
-            async with self.limiter:
-                if getattr(function, "__func__", None) is SnapshotStore.read:
-                    await trio.sleep(10.0)
-                return await super().__call__(function, *arguments)
-
-    cluster = ScriptedCluster(tmp_path, 1, seed=1)
-    threads = FewThreads()
-    cluster.environment = {"worker": lambda *_: InlineWorker(threads), "thread_pool": lambda _: threads}
-    async with cluster.running(), trio.open_nursery() as nursery:
-        chat = await open_chat(cluster)
-
-        async def back_up():
-            async with chat.leader.backup(fresh=False, timeout_s=1000.0) as reader:
-                assert await reader.read(0, 1000)
-
-        for _ in range(2 * BLOCKING_THREADS):
-            nursery.start_soon(back_up)
-        await trio.sleep(1.0)
-        await chat.send(chat.leader, "meanwhile", timeout_s=1.0)
-        nursery.cancel_scope.cancel()
-
-
-@pytest.mark.long
-async def test_a_backup_without_a_leader_reaches_the_known_commit_index(tmp_path, virtual_clock):
-    async with chatting(tmp_path, **SELDOM) as chat:
-        committed = chat.leader.status().commit_index
-        chat.cluster.isolate(chat.leader_id)
-        await fails_cleanly(chat, chat.leader, "nobody knows")
-        for node_id in (1, 2, 3):
-            await chat.cluster.stop(node_id)
-        survivor = await chat.cluster.start(chat.leader_id)
-        assert (await download(survivor))[0] == committed < survivor.status().last_index
-
-
-@pytest.mark.usefixtures("everywhere")
-async def test_a_snapshot_that_vanishes_while_it_is_taken_is_given_up(tmp_path, virtual_clock, monkeypatch):
-    """Like one for which there is no space. The node goes on."""
-    async with chatting(tmp_path, 1, **SELDOM) as chat:
-        create = SnapshotStore.create
-
-        def create_and_remove(self, base):
-            writer = create(self, base)
-            chat.cluster.machines[1].disk.remove(writer._draft)
-            return writer
-
-        with monkeypatch.context() as while_removed:
-            while_removed.setattr(SnapshotStore, "create", create_and_remove)
-            with pytest.raises(NotDone, match="could not take a snapshot"):
-                await download(chat.leader)
-        assert chat.leader.statistics().snapshots.failed == 1
-        assert (await download(chat.leader))[0] == chat.leader.status().applied_index
-
-
 # --- damaged ---------------------------------------------------------------------------------------------------------
 
 
@@ -527,6 +511,7 @@ async def test_a_damaged_snapshot_is_replaced_as_soon_as_a_member_needs_it(writt
         away, _ = await stop_one_behind_a_snapshot(chat)
         await chat.send_many(leader, "b", written_since)
         leader.raft.snapshotter._store._verified.clear()  # as after a start
+        leader.raft.alarms.on_change.append(lambda: pytest.fail("a quorum can confirm another snapshot"))
         damage(cluster, leader)
         node = await cluster.start(away)
         await cluster.settled(within_s=3.0)
@@ -534,6 +519,27 @@ async def test_a_damaged_snapshot_is_replaced_as_soon_as_a_member_needs_it(writt
         snapshots = leader.statistics().snapshots
         assert (snapshots.lost, snapshots.taken, snapshots.newest_index) == (1, 2, leader.status().applied_index)
         assert len(set(cluster.digests().values())) == 1
+
+
+@pytest.mark.long
+async def test_lost_snapshot_on_a_full_disk_is_tried_once_after_each_pause(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1, limits=Limits(snapshot_pause_s=1.0)) as chat:
+        node = chat.leader
+        disk = chat.cluster.machines[1].disk
+        await download(node)
+        disk.put(node.raft.snapshotter.newest.path, None)
+        disk.capacity_bytes = disk.used_bytes
+        with pytest.raises(NotDone):
+            await download(node, fresh=False)
+
+        await trio.sleep(2.5)
+        snapshots = node.statistics().snapshots
+        assert snapshots.failed == 4, "for the backup, at once, and after two pauses"
+        assert (snapshots.lost, snapshots.newest_index, snapshots.newest_bytes) == (1, 0, 0)
+
+        disk.capacity_bytes = None
+        await trio.sleep(1.0)
+        assert node.statistics().snapshots.newest_index == node.status().applied_index
 
 
 @pytest.mark.long
@@ -577,22 +583,6 @@ async def test_a_snapshot_of_one_chunk_is_read_through_again_when_it_was_refused
         assert node.statistics().applier.restored == 1
 
 
-async def test_another_snapshot_is_taken_for_a_backup_when_the_newest_is_damaged(tmp_path, virtual_clock):
-    async with chatting(tmp_path, 1, **SELDOM) as chat:
-        cluster, node = chat.cluster, chat.leader
-        await chat.send_many(node, "a", 30)
-        first = await download(node)
-        for lost, fresh in enumerate((True, False), 1):
-            damage(cluster, node)
-            assert await download(node, fresh=fresh) == first
-            assert node.statistics().snapshots.lost == lost
-        await cluster.stop(1)
-        damage(cluster, node)
-        node = await cluster.start(1)  # as `telegraft doctor` says: it has the state, and takes another one
-        await cluster.leader()
-        assert (await download(node))[0] == node.status().applied_index > first[0]
-
-
 @pytest.mark.long
 @pytest.mark.usefixtures("everywhere")
 async def test_a_node_stops_when_it_reads_a_damaged_text_and_mends_its_state_at_the_next_start(tmp_path, virtual_clock):
@@ -619,34 +609,6 @@ async def test_a_node_stops_when_it_reads_a_damaged_text_and_mends_its_state_at_
         assert await chat.texts(await cluster.leader()) == sent
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("failing", ["write", "sync", "verification", "read"])
-async def test_a_node_stops_when_its_disk_fails_during_a_backup(failing, tmp_path, virtual_clock, monkeypatch):
-    def read_fails(*_):
-        raise OSError(errno.EIO, "Input/output error")
-
-    async def back_up():
-        async with chatting(tmp_path, 1, **SELDOM) as chat:
-            node, disk = chat.leader, chat.cluster.machines[1].disk
-            await chat.send_many(node, "a", 5)
-            await download(node)
-            await chat.send_many(node, "b", 5)
-            await trio.sleep(1.0)  # the log is idle now
-            if failing == "verification":
-                monkeypatch.setattr(disk, "read_at", read_fails)
-            elif failing != "read":
-                getattr(disk, f"fail_nth_{failing}")(1)
-            with suppress(NotDone, StorageFailed):  # as the HTTP server does
-                async with node.backup(fresh=failing in ("write", "sync"), timeout_s=3.0) as reader:
-                    monkeypatch.setattr(disk, "read_at", read_fails)
-                    await reader.read(0, 1000)
-            await trio.sleep(0.1)
-
-    with pytest.raises(ExceptionGroup) as raised:
-        await back_up()
-    assert raised.group_contains(StorageFailed, match="The node stops")
-
-
 async def test_entries_that_are_applied_while_a_snapshot_is_finished_are_counted_once(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1) as chat:
         raft, snapshotter = chat.leader.raft, chat.leader.raft.snapshotter
@@ -658,65 +620,3 @@ async def test_entries_that_are_applied_while_a_snapshot_is_finished_are_counted
         raft.on_applied.append(finish_snapshot)
         await chat.send(chat.leader, "one")
         assert snapshotter.statistics().entries_since == raft.applier.applied_index - snapshot.base.index == 1
-
-
-@pytest.mark.long
-async def test_a_backup_waits_as_long_as_its_snapshot_advances(tmp_path, virtual_clock):
-    class SlowExports(InlineRunner):
-        """Every snapshot takes 20 s, in which it writes a byte a second."""
-
-        async def __call__(self, function, /, *arguments):
-            if getattr(function, "__name__", "") == "_write":
-                for _ in range(20):
-                    await trio.sleep(1.0)
-                    function.__self__.store.progress_bytes += 1
-            return await super().__call__(function, *arguments)
-
-    cluster = ScriptedCluster(tmp_path, 1, seed=1)
-    cluster.environment = {"thread_pool": lambda _: SlowExports()}
-    async with cluster.running():
-        chat = await open_chat(cluster)
-        _, content = await download(chat.leader)
-        assert chat.leader.status().snapshot_progress_bytes > 20 + len(content), "written, and verified"
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("is_disk_nearly_full", [False, True])
-async def test_a_backup_outlasts_the_snapshots_that_writes_make_the_node_abandon(
-    is_disk_nearly_full, tmp_path, virtual_clock, monkeypatch
-):
-    class ExportsUnderLoad(InlineRunner):
-        """Before a snapshot is written, clients write four times the size of the database to the -wal file."""
-
-        async def __call__(self, function, /, *arguments):
-            if getattr(function, "__name__", "") == "_write":
-                before = machine.statistics()
-                while arguments[1].is_open and machine.statistics().wal_bytes < 4 * before.database_bytes:
-                    await chat.send(chat.leader, f"{next(numbers)}")
-                    await chat.leader.raft.applier.between_batches(lambda _: None)  # commits
-                await chat.send(chat.leader, f"{next(numbers)}")
-            return await super().__call__(function, *arguments)
-
-    cluster, numbers = ScriptedCluster(tmp_path, 1, seed=1, limits=Limits(snapshot_wal_bytes=1)), count()
-    cluster.environment = {"thread_pool": lambda _: ExportsUnderLoad()}
-    async with cluster.running():
-        chat = await open_chat(cluster)
-        machine = chat.leader.raft.machine
-        await chat.leader.raft.applier.between_batches(lambda _: machine.checkpoint())
-        if is_disk_nearly_full:
-            monkeypatch.setattr("shutil.disk_usage", lambda _: SimpleNamespace(free=0))
-            with pytest.raises(NotDone, match="could not take a snapshot"):
-                await download(chat.leader)
-            assert machine.progress.snapshots_abandoned == BACKUP_ATTEMPTS
-        else:
-            index = chat.leader.status().applied_index
-            assert (await download(chat.leader))[0] > index
-            assert machine.progress.snapshots_abandoned >= 2
-
-
-@pytest.mark.long
-async def test_backup_that_outlives_the_tasks_of_its_node_is_refused(tmp_path, virtual_clock):
-    async with chatting(tmp_path, 3, **SELDOM) as chat:
-        await chat.cluster.stop(chat.leader_id)
-        with pytest.raises(NotDone, match="could not take a snapshot"):
-            await download(chat.leader)

@@ -13,7 +13,7 @@ from impl.node.integrity.tests.test_comparison import TEXT, alter, rebuilt, send
 from impl.node.service import NotDone
 from impl.node.tests.chatting import chatting
 from impl.node.tests.scripted_cluster import ask
-from impl.node.tests.test_snapshots import download, files
+from impl.node.tests.snapshotting import download, files
 from impl.plugin.process import PluginProcess
 
 pytestmark = pytest.mark.long

@@ -13,7 +13,7 @@ from impl.node.integrity.tests.test_comparison import TEXT, alter, flip, rebuilt
 from impl.node.service import NotDone
 from impl.node.snapshots import Snapshotter
 from impl.node.tests.chatting import chatting
-from impl.node.tests.test_snapshots import damage, download, files
+from impl.node.tests.snapshotting import damage, download, files
 from impl.storage.errors import LogDamaged, StorageFailed
 from impl.storage.snapshots import SnapshotStore, SnapshotWriter
 from impl.storage.wal import Wal
