@@ -222,6 +222,12 @@ class Quotas:
         self.writes = Quota(_limiter(writes_per_s, WRITE_BURST_S, TOO_MANY_WRITES), max_in_flight, is_paced=False)
         self.reads = Quota(_limiter(reads_per_s, READ_BURST_S, TOO_MANY_REQUESTS), max_in_flight, is_paced=True)
 
+    def check_invariants(self) -> None:
+        for quota in (self.writes, self.reads):
+            quota.check_invariants()
+            excess = quota.statistics().greatest_in_flight - quota.max_in_flight
+            assert excess < self.max_entry_cost, "only a client's last request exceeds its limit on work in flight"
+
     def turn(self, client: Key, cost: Cost, units: int, timeout_s: float, has_ended: Callable[[], bool]) -> Turn:
         """Prepare to admit one request of ``client`` under the read or the write quota, as ``cost`` specifies.
 

@@ -215,7 +215,7 @@ class NodeServer:
         timeout_s = environment.limits.request_timeout_s
         self.authenticator = Authenticator(node.service, request_timeout_s=timeout_s, limits=environment.limits)
         self.quotas = Quotas(config.user_writes_per_s, environment.limits)
-        node.raft.invariant_checks += [self.quotas.writes.check_invariants, self.quotas.reads.check_invariants]
+        node.raft.invariant_checks.append(self.quotas.check_invariants)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Serve until canceled or until a signal arrives. Reports to ``task_status`` once both ports listen."""

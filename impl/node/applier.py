@@ -364,7 +364,14 @@ class Applier(Generic[M]):
         for job in self._jobs:
             if job.index and job.index >= self.machine.applied_index:
                 count = min(count, job.index - self.machine.applied_index)
-        return [self._entries.popleft() for _ in range(count)]
+
+        batch = [self._entries.popleft() for _ in range(count)]
+        if count > 1:  # a single entry may exceed the limits
+            payloads = [entry.payload for entry in batch]
+            writes = sum(map(self._application.count_writes, payloads))
+            assert writes <= self._limits.max_apply_entries, "a batch has a bounded number of writes"
+            assert sum(map(len, payloads)) <= self._limits.max_apply_bytes, "a batch has a bounded size"
+        return batch
 
     def _batch_length(self, entries: Iterable[Entry]) -> int:
         """Return how many leading entries fit into one batch. The first counts even if it is too large."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 import errno
 from contextlib import suppress
 from itertools import count
-from types import SimpleNamespace
 
 import pytest
 import trio
@@ -184,7 +183,7 @@ async def test_a_backup_waits_as_long_as_its_snapshot_advances(tmp_path, virtual
 @pytest.mark.long
 @pytest.mark.parametrize("is_disk_nearly_full", [False, True])
 async def test_a_backup_outlasts_the_snapshots_that_writes_make_the_node_abandon(
-    is_disk_nearly_full, tmp_path, virtual_clock, monkeypatch
+    is_disk_nearly_full, tmp_path, virtual_clock
 ):
     class ExportsUnderLoad(InlineRunner):
         """Before a snapshot is written, clients write four times the size of the database to the -wal file."""
@@ -205,7 +204,7 @@ async def test_a_backup_outlasts_the_snapshots_that_writes_make_the_node_abandon
         machine = chat.leader.raft.machine
         await chat.leader.raft.applier.between_batches(lambda _: machine.checkpoint())
         if is_disk_nearly_full:
-            monkeypatch.setattr("shutil.disk_usage", lambda _: SimpleNamespace(free=0))
+            machine.free_bytes = lambda _: 0
             with pytest.raises(NotDone, check=has_no_snapshot):
                 await download(chat.leader)
             assert machine.progress.snapshots_abandoned == BACKUP_ATTEMPTS

@@ -1,14 +1,16 @@
 """The checks of recovery, of idle nodes and of latency, on nodes with an injected bug."""
 
 import pytest
+import trio
 
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.run import run_plan
 from impl.node.applier import Applier
+from impl.node.driver import Driver
 from impl.node.futures import Future
 from impl.node.group_commit import LogWriter
 from impl.node.snapshots import Snapshotter
-from impl.node.writes import Writes
+from impl.raft.events import Compact
 from impl.storage.recovery import Recovery
 from impl.storage.segments import Segments
 from impl.storage.snapshots import SnapshotStore
@@ -28,6 +30,14 @@ def outcome_with(*replacements, duration_s=0.5, **limits):
 
 def skipped(owner, name, result=None):
     return wrap(owner, name, lambda *_, **__: result)
+
+
+async def idling(*_):
+    await trio.sleep_forever()
+
+
+def keeping_the_log(original, driver, event):
+    original(driver, Compact(event.snapshot, 0) if type(event) is Compact else event)
 
 
 def test_a_correct_node_refuses_damaged_files():
@@ -57,8 +67,8 @@ def test_a_lost_wakeup_that_a_timer_hides_is_found():
     [
         (skipped(SnapshotStore, "retain"), "count of snapshot files"),
         (skipped(Segments, "removable", 0), "last index of the oldest segment"),
-        (skipped(Snapshotter, "_is_due", False), "count of entries that await a snapshot"),
-        (skipped(Snapshotter, "_compaction_limit", 0), "count of entries that the log keeps"),
+        (wrap(Snapshotter, "take_when_due", idling), "count of entries that await a snapshot"),
+        (wrap(Driver, "post", keeping_the_log), "count of entries that the log keeps"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
@@ -72,16 +82,6 @@ def test_a_future_that_is_never_closed_is_found():
     failure = outcome_with(skipped(Future, "close")).failure
     assert failure.property == "leak"
     assert "node 1 still holds waiting reads" in failure.detail
-
-
-def test_a_record_of_an_applied_entry_that_is_never_released_is_found():
-    def keeping_record(original, self, entries, replies):
-        original(self, entries, replies)
-        self._extra_writes[entries[-1].index] = 0
-
-    failure = outcome_with(wrap(Writes, "applied", keeping_record)).failure
-    assert failure.property == "leak"
-    assert "node 1 still holds waiting writes" in failure.detail
 
 
 def test_entries_that_outlast_the_time_for_erasure_are_found():

@@ -7,8 +7,8 @@ from harness.simulation.cluster.draw import draw_plan
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.run import run_plan
 from impl.node.snapshot_transfer import SnapshotTransfers
-from impl.node.snapshots import Snapshotter
 from impl.node.state_machine import Application
+from impl.raft import Core
 from impl.transport import tcp
 from impl.transport.framing import Hello
 
@@ -23,14 +23,14 @@ def change_result(monkeypatch, owner, name, change):
 
 
 def test_snapshot_with_a_later_term_fails(monkeypatch):
-    change_result(monkeypatch, Snapshotter, "_base_at", lambda base: replace(base, term=base.term + 1))
+    change_result(monkeypatch, Core, "base_at", lambda base: replace(base, term=base.term + 1))
     assert run_plan(SOLE_VOTER).failure.property == "snapshot-base"
 
 
 def test_snapshot_of_a_later_state_fails(monkeypatch):
     """The node runs without its replay, which would correct the snapshot."""
     monkeypatch.setattr("impl.chat.node.node.Application", lambda replay, **options: Application(**options))
-    change_result(monkeypatch, Snapshotter, "_base_at", lambda base: replace(base, index=base.index - 1))
+    change_result(monkeypatch, Core, "base_at", lambda base: replace(base, index=base.index - 1))
     plan = replace(SOLE_VOTER, workloads={"snapshot-contents": 5})
     assert run_plan(plan).failure.property == "snapshot-content"
 
