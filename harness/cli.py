@@ -458,8 +458,12 @@ def simulate_command(
     from harness.campaign.simulated.cli import DEFAULT_BUDGET_S, DEFAULT_SEEDS, DEFAULT_SERVICE_SEEDS, simulate
     from harness.simulation.cluster.draw import THEMES
     from harness.simulation.cluster.plugin_clients import program_problem
+    from harness.simulation.retired import RETIRED_THEMES
     from model_checks.mutants.node import BUGS
 
+    if theme in RETIRED_THEMES:
+        typer.echo(f"component tests have taken over the theme {theme}; using {RETIRED_THEMES[theme]}", err=True)
+        theme = RETIRED_THEMES[theme]
     if theme and theme not in THEMES:
         raise typer.BadParameter(f"unknown theme {theme!r}; expected one of {', '.join(THEMES)}", param_hint="--theme")
     validate_bug(bug, {name: each.effect for name, each in BUGS.items()})

@@ -50,10 +50,7 @@ RETIRED: dict[str, tuple[str, ...]] = {
     "chat-rules": ("model_checks/conformance/chat_rules/tests/test_check.py",),
     "ids": ("impl/chat/tests/test_snowflake.py",),
     "state-machines": ("impl/chat/tests/test_replica_model.py",),
-}
-"""A plan that names one of these runs its cluster without it."""
-
-PARTLY_RETIRED: dict[str, tuple[str, ...]] = {
+    # those with a remainder
     "direct-forwards": ("impl/node/tests/test_request_routing.py",),
     "routes": (
         "impl/api/tests/test_cross_site.py",
@@ -67,4 +64,29 @@ PARTLY_RETIRED: dict[str, tuple[str, ...]] = {
     "logins": ("impl/api/tests/test_logins.py", "impl/api/tests/test_passwords.py"),
     "quotas": ("impl/api/tests/test_costs.py", "impl/api/tests/test_quotas.py"),
 }
-"""These still run, without the steps that the tests have taken over."""
+"""A plan that names one of these still runs its cluster. It is never valid, because it may be a saved failure."""
+
+REMAINDERS = {
+    "direct-forwards": "direct-forwarding",
+    "routes": "api-routes",
+    "logins": "api-logins",
+    "quotas": "api-quotas",
+}
+"""The workload that has the steps of a retired one that concern the whole cluster."""
+
+RETIRED_THEMES = {
+    "log": "disk-errors",
+    "files": "disk-outages",
+    "links": "transfers",
+    "handshakes": "transfers",
+    "lifecycle": "calm",
+    "rules": "tour",
+    "replicas": "storm",
+}
+"""For ``--theme``: the themes that had only retired workloads, each with the closest theme of whole clusters."""
+
+
+def runnable(workloads: dict[str, int]) -> dict[str, int]:
+    """Return a plan's workloads with their steps, leaving out what is retired."""
+    renamed = {REMAINDERS.get(name, name): steps for name, steps in workloads.items()}
+    return {name: steps for name, steps in renamed.items() if name not in RETIRED}

@@ -20,6 +20,8 @@ from dataclasses import dataclass
 from hashlib import blake2b
 from pathlib import Path
 
+import msgspec
+
 from harness.campaign.processes import NoResult, Results, Runner
 from harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, run_seeds, seed_name
 from harness.campaign.simulated.corpus import Corpus
@@ -32,6 +34,7 @@ from harness.simulation.cluster.draw import CYCLE, draw_plan
 from harness.simulation.cluster.outcome import Outcome
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.code_coverage import CodeCoverage, coverage_of
+from harness.simulation.retired import RETIRED
 from harness.simulation.service import coverage as service_coverage
 from harness.simulation.service.diagnosis import UNUSABLE, ServiceUnusable
 from harness.simulation.service.loading import split_reference
@@ -60,6 +63,14 @@ class Summary(BaseSummary, kw_only=True):
     """None if the campaign did not have every theme, or ran a user's state machine."""
     kept_plans: int = 0
     """The size of a guided campaign's corpus."""
+    retired_workloads: dict[str, tuple[str, ...]] = msgspec.field(default_factory=dict)
+    """The workloads of a saved plan that the simulator no longer has, with the tests that have taken them over."""
+
+    def successor_commands(self) -> dict[str, str]:
+        """Return the command that runs the tests of each retired workload."""
+        return {
+            name: shlex.join(["pytest", "-m", "not slow", *files]) for name, files in self.retired_workloads.items()
+        }
 
     def headline(self) -> str:
         """Return ``reason``, without the details of a failure that the counterexample gives for its shrunk plan."""
@@ -183,6 +194,8 @@ def run_campaign(
         run_dir=str(folder.path),
         guided=campaign.guided,
     )
+    if campaign.plan:
+        summary.retired_workloads = {name: RETIRED[name] for name in campaign.plan.workloads if name in RETIRED}
     corpus = Corpus()
     digest = blake2b(digest_size=16)
 
@@ -305,8 +318,15 @@ def replay_command(path: Path) -> str:
 def _check_coverage(summary: Summary, campaign: Campaign) -> tuple[Verdict, str]:
     """Return the verdict and its reason for a campaign whose seeds all passed.
 
-    The verdict is unknown if a required event never occurred, because the campaign has then tested too little.
+    The verdict is unknown if a required event never occurred or a workload did not run: too little was tested.
     """
+    if summary.retired_workloads:
+        names = ", ".join(summary.retired_workloads)
+        return Verdict.UNKNOWN, (
+            f"the plan's cluster passed, but component tests have taken over {names}. Run those tests in a checkout; "
+            "for a verdict on the cluster alone, remove these workloads from the plan"
+        )
+
     subject = "the plan" if campaign.plan else plural(summary.seeds, "seed")
     passed = f"{subject} passed"
     if summary.bug:

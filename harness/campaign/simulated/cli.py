@@ -123,6 +123,10 @@ def _details(summary: Summary, plan: Plan | None, *, report: bool) -> Iterator[s
     if summary.counterexample:
         yield as_text(summary.counterexample) + "\n"
     yield from failure_lines(summary)
+    for name, command in summary.successor_commands().items():
+        yield f"{name} is now tested by: {command}"
+    if summary.retired_workloads:
+        yield ""
 
     planned = f"{len(plan.faults)} planned faults and actions" if plan else plural(len(summary.faults_by_kind), "kind")
     rows = {

@@ -61,7 +61,7 @@ def warm_up() -> None:
 
 
 def warm_up_for_services() -> None:
-    import_module("harness.simulation.service.run")
+    import_module("harness.simulation.cluster.run")
 
 
 FORK_SERVER = ForkServer(instrument_imports, warm_up, environment={"PYTHONOPTIMIZE": ""})

@@ -32,8 +32,21 @@ def render(summary: Summary) -> str:
     code = _code_coverage(summary.code) if summary.code else ""
     time = ("simulated", summary.simulated_s)
     return report.render(
-        summary, "simulation", "deterministic simulation", time, sections_html=example, coverage_html=code
+        summary,
+        "simulation",
+        "deterministic simulation",
+        time,
+        sections_html=example + _retired(summary),
+        coverage_html=code,
     )
+
+
+def _retired(summary: Summary) -> str:
+    if not summary.retired_workloads:
+        return ""
+    commands = enumerate(summary.successor_commands().items())
+    html = "".join(sections.copyable(name, f"retired-{number}", command) for number, (name, command) in commands)
+    return section("retired", "Workloads that are now component tests", html)
 
 
 def _code_coverage(code: CodeCoverage) -> str:

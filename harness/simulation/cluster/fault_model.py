@@ -2,22 +2,32 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
-from functools import partial
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection, Iterable, Mapping
+from typing import Generic, Protocol, TypeVar
 
 from impl.raft import Core
 from impl.raft.messages import Base
 
-if TYPE_CHECKING:
-    from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
+
+class Host(Protocol):
+    """What the model needs to know about a machine."""
+
+    node_id: int
+    moves: int
+    awaits_repair: bool
+
+    @property
+    def peer_address(self) -> str: ...
 
 
-class FaultModel:
+M = TypeVar("M", bound=Host)
+
+
+class FaultModel(Generic[M]):
     """Follows the committed configuration and the repairs of one cluster. It permits nothing unless it observes it."""
 
-    def __init__(self, cluster: SimulatedCluster) -> None:
-        self._cluster = cluster
+    def __init__(self, machines: Mapping[int, M]) -> None:
+        self._machines = machines
         self._index = -1
         self.configuration = Base().configuration
         """The latest committed one."""
@@ -25,14 +35,10 @@ class FaultModel:
         """See ``Plan.spreads_damage``."""
         self.requested_voters: Callable[[], Iterable[Collection[int]]] = tuple
         """Returns the sets of voters that an operator's requests may still bring into force."""
-        self.on_repaired: list[Callable[[Machine], None]] = []
+        self.on_repaired: list[Callable[[M], None]] = []
 
-    def observe(self, process: NodeProcess) -> None:
-        process.node.raft.driver.on_step.append(partial(self._step, process))
-
-    def _step(self, process: NodeProcess, core: Core, *_: object) -> None:
-        if process.has_ended:
-            return
+    def note_step(self, machine: M, core: Core, *, is_in_service: bool) -> None:
+        """Take note of a running node's state after a step of its core."""
         if core.configuration_index > self._index:
             index, configuration = core.log.committed_configuration(core.commit_index)
             if index > self._index and configuration.voters:
@@ -40,20 +46,19 @@ class FaultModel:
                 self.configuration = configuration
 
         # A node learns of a rollback before it hears a leader.
-        machine = process.machine
-        if machine.awaits_repair and core.leader_id and process.node.raft.alarms.blocking is None:
+        if machine.awaits_repair and core.leader_id and is_in_service:
             machine.awaits_repair = False
             for observe in self.on_repaired:
                 observe(machine)
 
-    def is_moving(self, machine: Machine) -> bool:
+    def is_moving(self, machine: M) -> bool:
         """Return whether the cluster lists a machine at an address that it has left."""
         member = self.configuration.member(machine.node_id)
         return machine.moves > 0 and member is not None and member.peer != machine.peer_address
 
     def impaired(self) -> set[int]:
         """Return the nodes that may count for no quorum until the others have committed a change."""
-        machines = self._cluster.machines.values()
+        machines = self._machines.values()
         return {machine.node_id for machine in machines if machine.awaits_repair or self.is_moving(machine)}
 
     def has_intact_majority(self, voters: Collection[int], *also_impaired: int) -> bool:
@@ -62,15 +67,8 @@ class FaultModel:
         # A node under repair may already have asked for its vote.
         return 2 * len(intact) > len(self.impaired().union(voters))
 
-    def can_spare(self, machine: Machine) -> bool:
+    def can_spare(self, machine: M) -> bool:
         """Return whether a machine may be impaired now."""
         voters = self.configuration.voters
         possible = (voters, self.configuration.outgoing or voters, *self.requested_voters())
         return all(self.has_intact_majority(group, machine.node_id) for group in possible)
-
-    def permits_fine_tear(self, machine: Machine) -> bool:
-        """Return whether a write of a log may tear within a sector, which its node cannot always tell from damage."""
-        cluster = self._cluster
-        if len(cluster.machines) == len(self.configuration.voters) == 1:
-            return True  # it continues alone
-        return self.can_spare(machine) and not cluster.had_sole_voter and not cluster.has_wrong_row

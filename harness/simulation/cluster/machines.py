@@ -348,7 +348,7 @@ class Machine:
 
         tear_bytes = TEAR_BYTES
         if not all(self.disk.is_durable(DATA_DIR / name) for name in segment_names(self.disk, DATA_DIR)):
-            if self.cluster.fault_model.permits_fine_tear(self):
+            if self.cluster.permits_fine_tear(self):
                 self.may_be_fenced = True
                 self.awaits_repair = True
             else:
@@ -413,7 +413,6 @@ class SimulatedCluster:
         self.kills_companion: Callable[[NodeProcess], bool] = lambda _: False
         """Decides whether a separate state-machine process dies before it responds to a request that changes it."""
 
-        self.fault_model = FaultModel(self)
         self.is_stopping = False
         self.had_sole_voter = voters == 1
         """Whether any log has held a configuration in which one node commits alone."""
@@ -424,6 +423,13 @@ class SimulatedCluster:
 
         self.initial_members = tuple(range(1, voters + 1))
         self.machines = {node_id: self.machine_class(self, node_id) for node_id in self.initial_members}
+        self.fault_model = FaultModel(self.machines)
+
+    def permits_fine_tear(self, machine: Machine) -> bool:
+        """Return whether a write of a log may tear within a sector, which its node cannot always tell from damage."""
+        if len(self.machines) == len(self.fault_model.configuration.voters) == 1:
+            return True  # it continues alone
+        return self.fault_model.can_spare(machine) and not self.had_sole_voter and not self.has_wrong_row
 
     def add_machine(self) -> Machine:
         """Add a stopped machine that is formatted to join the cluster."""

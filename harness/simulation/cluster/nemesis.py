@@ -16,7 +16,7 @@ from harness.simulation.cluster.clients import Clients
 from harness.simulation.cluster.dense_actions import ALL_ACTIONS
 from harness.simulation.cluster.faults import FAULT_KINDS
 from harness.simulation.cluster.http_transport import new_transport
-from harness.simulation.cluster.machines import SimulatedCluster
+from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.moments import MOMENTS, Moments
 from harness.simulation.cluster.operators import OPERATOR_ACTIONS, Operator
 from harness.simulation.cluster.outcome import Journal
@@ -30,6 +30,7 @@ from impl.client.client import Client
 from impl.client.connections import open_http
 from impl.client.operator import REQUEST_TIMEOUT_S, OperatorError
 from impl.http.limits import CHANGE_TIMEOUT_S
+from impl.raft import Core
 from impl.transport.tcp import RECONNECT_MAX_S
 
 LASTING_FAULTS = ("isolate", "one-way", "kill", "power-loss", "pause", "hung-disk", "full-disk")
@@ -64,7 +65,16 @@ class Nemesis:
         self._liveness = Liveness(cluster, journal)
         self._set_up_operator(plan, cluster, journal)
         cluster.fault_model.spreads_damage = plan.spreads_damage
-        cluster.on_start.append(cluster.fault_model.observe)
+        journal.observe(cluster.on_start, self._inform_fault_model)
+
+    def _inform_fault_model(self, process: NodeProcess) -> None:
+        raft = process.node.raft
+
+        def note(core: Core, *_: object) -> None:
+            if not process.has_ended:
+                self._cluster.fault_model.note_step(process.machine, core, is_in_service=raft.alarms.blocking is None)
+
+        self._journal.observe(raft.driver.on_step, note)
 
     def _set_up_operator(self, plan: Plan, cluster: SimulatedCluster, journal: Journal) -> None:
         """Create the parts that need the chat's database or its HTTP API."""

@@ -15,7 +15,7 @@ from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.plugin_clients import program_problem
 from harness.simulation.cluster.small_limits import limits_of
 from harness.simulation.cluster.workloads import WORKLOADS
-from harness.simulation.retired import RETIRED
+from harness.simulation.retired import runnable
 from harness.simulation.service.plans import check_service_plan
 from impl.runtime.config import NodeConfig
 from model_checks.mutants.node import BUGS
@@ -48,7 +48,7 @@ def check_plan(plan: Plan) -> None:
     if plan.bug:
         _check_names("bug", [plan.bug], BUGS)
     limits_of(plan.limits)  # raises for an unknown limit
-    _check_names("workload", (name for name in plan.workloads if name not in RETIRED), WORKLOADS)
+    _check_names("workload", runnable(plan.workloads), WORKLOADS)
     _check_names("action", plan.mix, MIX)
     _check_names("option", plan.options, [name for name in NodeConfig.model_fields if name not in FIXED_OPTIONS])
     NodeConfig.model_validate(FIXED_OPTIONS | plan.options, context={})  # ignores environment variables, as a run does

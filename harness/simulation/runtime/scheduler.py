@@ -40,6 +40,8 @@ class VirtualClock(trio.abc.Clock):
         self.now = 0.0
         self._events: list[tuple[float, int, Callable[..., object], tuple[Any, ...]]] = []
         self._numbers = count()
+        self.on_error: Callable[[Exception], None] | None = None
+        """Takes the exception of a scheduled call. Otherwise it crashes trio, which abandons all tasks."""
 
     def start_clock(self) -> None:
         pass
@@ -48,7 +50,7 @@ class VirtualClock(trio.abc.Clock):
         return self.now
 
     def call_at(self, time_s: float, function: Callable[..., object], *arguments: Any) -> None:
-        """Schedule a call. It runs outside of any task and must not raise."""
+        """Schedule a call. It runs outside of any task."""
         heappush(self._events, (time_s, next(self._numbers), function, arguments))
 
     def call_later(self, delay_s: float, function: Callable[..., object], *arguments: Any) -> None:
@@ -69,7 +71,12 @@ class VirtualClock(trio.abc.Clock):
             time_s, _, function, arguments = heappop(events)
             if time_s > self.now:
                 self.now = time_s
-            function(*arguments)
+            try:
+                function(*arguments)
+            except Exception as error:
+                if self.on_error is None:
+                    raise
+                self.on_error(error)
             if runner.runq:
                 return 0.0
 

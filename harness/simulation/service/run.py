@@ -19,7 +19,7 @@ from harness.simulation.checks.repairs import AFTER_RESTORE
 from harness.simulation.cluster.machines import NodeProcess
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Plan
-from harness.simulation.cluster.run import MAX_OVERTIME_S, Simulation, new_cluster
+from harness.simulation.cluster.simulation import MAX_OVERTIME_S, Simulation, new_cluster
 from harness.simulation.runtime.guard import forbid_escapes
 from harness.simulation.runtime.scheduler import VirtualClock, wait_out
 from harness.simulation.service import coverage

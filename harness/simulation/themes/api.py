@@ -49,7 +49,7 @@ def draw_requests(seed: int, turn: int) -> Plan:
     random = substream(seed, "requests")
     options = {"user_writes_per_s": random.choice((2020, 2040))}
     return replace(
-        _one_node(seed, "routes"),
+        _one_node(seed, "api-routes"),
         options=SLOW_TICKS | options,
         limits={"encode_batch": random.choice((2, 3)), "max_items_in_place": 100 if turn % 2 else 3},
         mix={"burst": 1},
@@ -74,7 +74,7 @@ def draw_quotas(seed: int, _turn: int) -> Plan:
         "token_cache_ttl_s": random.choice((0.3, 1.0)),
     }
     options = SLOW_TICKS | {"user_writes_per_s": random.choice((20, 30, 55))}
-    return replace(_one_node(seed, "quotas"), options=options, limits=limits)
+    return replace(_one_node(seed, "api-quotas"), options=options, limits=limits)
 
 
 def draw_tour(seed: int, turn: int) -> Plan:
@@ -85,7 +85,7 @@ def draw_tour(seed: int, turn: int) -> Plan:
     if turn % 4 == 2:  # seldom, because small limits make every request dearer
         limits |= draw_limits(random, is_calm=True)
     return replace(
-        _one_node(seed, "logins"),
+        _one_node(seed, "api-logins"),
         duration_s=0.6,
         auth="required",
         out_of_process=turn % 8 == 7,

@@ -172,4 +172,4 @@ def draw_forwarding(seed: int, turn: int) -> Plan:
         Fault("replace-disk", 0.5, 0.4, hits_peer=True),  # leaves a node that is not a member
         Fault("full-disk", 1.3, 0.5),
     )
-    return replace(plan, workloads={"direct-forwards": _steps(plan, requests.INTERVAL_S)})
+    return replace(plan, workloads={"direct-forwarding": _steps(plan, requests.INTERVAL_S)})

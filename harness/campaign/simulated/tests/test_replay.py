@@ -8,9 +8,12 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from harness.campaign.simulated.replay import load_plan
+from harness.campaign.simulated.campaign import Summary
+from harness.campaign.simulated.replay import load_campaign, load_plan
 from harness.cli import register
-from harness.simulation.cluster.draw import draw_plan
+from harness.simulation.cluster.draw import THEMES, draw_plan
+from harness.simulation.cluster.workloads import WORKLOADS
+from harness.simulation.retired import REMAINDERS, RETIRED, RETIRED_THEMES
 
 app = typer.Typer(rich_markup_mode=None)
 register(app)
@@ -102,3 +105,37 @@ def test_drawn_plans_are_valid_and_survive_saving(tmp_path):
         plan = draw_plan(seed)
         (tmp_path / "plan.json").write_bytes(msgspec.json.encode(plan))
         assert repr(load_plan(tmp_path)) == repr(plan)  # loading also validates it
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("command", ["replay", "shrink"])
+@pytest.mark.parametrize("workload", ["write-ahead-log", "routes"])
+def test_plan_with_a_retired_workload_runs_its_cluster_and_is_unknown(tmp_path, command, workload):
+    result = harness(command, saved(tmp_path, voters=1, workloads={workload: 1}), "--out", tmp_path, "--json")
+    summary = json.loads(result.stdout)
+    assert (result.exit_code, summary["verdict"]) == (3, "unknown")
+    assert summary["operations"] > 0
+    assert summary["retired_workloads"] == {workload: list(RETIRED[workload])}
+    assert RETIRED[workload][0] in result.stderr
+
+
+@pytest.mark.long
+def test_failure_of_the_cluster_beside_a_retired_workload_is_invalid(tmp_path):
+    plan = saved(tmp_path, seed=5, faults=FAULTS, bug="lost-vote", workloads={"links": 1})
+    result = harness("replay", plan, "--out", tmp_path)
+    assert result.exit_code == 1
+    assert RETIRED["links"][0] in result.stdout
+
+
+def test_retired_names_lead_to_existing_tests_workloads_and_themes():
+    root = Path(__file__).parents[4]
+    assert all(RETIRED.values())
+    assert [file for files in RETIRED.values() for file in files if not (root / file).is_file()] == []
+    assert not RETIRED.keys() & WORKLOADS.keys()
+    assert all(old in RETIRED and new in WORKLOADS for old, new in REMAINDERS.items())
+    assert all(old not in THEMES and new in THEMES for old, new in RETIRED_THEMES.items())
+
+
+def test_saved_campaign_of_one_theme_is_replayed_with_that_theme(tmp_path):
+    (tmp_path / "verdict.json").write_bytes(msgspec.json.encode(Summary(first_seed=1, seeds=2, theme="repair")))
+    assert load_campaign(tmp_path).theme == "repair"

@@ -28,7 +28,7 @@ ALONE = Plan(seed=1, duration_s=0.1, voters=1, clients=1, rate_per_client=0.01, 
 WRITES = replace(ALONE, disk_latency_s=0.02, workloads={"direct-writes": 25})
 SLOW_WRITES = replace(WRITES, disk_latency_s=0.06)
 PAIR = replace(ALONE, voters=2)
-LAGGING = replace(PAIR, workloads={"direct-reads": 25, "direct-forwards": 25})
+LAGGING = replace(PAIR, workloads={"direct-reads": 25, "direct-forwarding": 25})
 NO_MEMORY = replace(ALONE, voters=2, duration_s=0.3, faults=(Fault("out-of-memory", 0.0),))
 
 

@@ -9,7 +9,8 @@ from harness.chat.workloads.subscribers import Behavior
 from harness.simulation.cluster.draw import draw_plan
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.plugin_clients import COVERAGE, program_problem
-from harness.simulation.cluster.run import Simulation, run_plan
+from harness.simulation.cluster.run import run_plan
+from harness.simulation.cluster.simulation import Simulation
 from impl.chat.tests.custom import KV
 from impl.runtime.supervisor import children_of
 

@@ -9,7 +9,7 @@ from harness.simulation.workloads.api.caller import Action, event_of, run_action
 from harness.simulation.workloads.workload import WorkloadKinds
 
 ACTIONS: dict[str, tuple[Action, ...]] = {
-    "routes": (
+    "api-routes": (
         routes.read_lists,
         routes.read_long_chat,
         routes.send_messages,
@@ -18,8 +18,8 @@ ACTIONS: dict[str, tuple[Action, ...]] = {
         routes.open_streams,
         routes.call_without_login,
     ),
-    "logins": (routes.use_tokens, routes.manage_accounts, pressure.return_after_hours),
-    "quotas": (
+    "api-logins": (routes.use_tokens, routes.manage_accounts, pressure.return_after_hours),
+    "api-quotas": (
         pressure.read_too_much,
         pressure.write_too_much,
         pressure.log_in_at_once,

@@ -130,7 +130,7 @@ async def _make_requests(weights: Mapping[str, float], workload: Workload, *, ha
 KINDS: WorkloadKinds = {
     "direct-writes": partial(_make_requests, {"write": 5, "linearizable": 3, "transfer": 2}),
     "direct-reads": partial(_make_requests, {"linearizable": 6, "lease": 9, "stale": 1, "write": 3, "transfer": 0.7}),
-    "direct-forwards": partial(
+    "direct-forwarding": partial(
         _make_requests, {"write": 6, "batch": 4.5, "linearizable": 2, "transfer": 0.25}, has_floods=True
     ),
 }

@@ -1,0 +1,66 @@
+"""An exception is blamed on the nodes only if their code has raised it."""
+
+import pytest
+from msgspec.structs import replace
+
+from harness.campaign.processes import NoResult
+from harness.campaign.simulated.processes import Sandbox, run_plans
+from harness.simulation.checks.node_logs import NodeLogs
+from harness.simulation.checks.raft import RaftInvariants
+from harness.simulation.cluster.clients import Clients
+from harness.simulation.cluster.internal_events import UnloggedSteps
+from harness.simulation.cluster.machines import Machine
+from harness.simulation.cluster.outcome import CHECK_FAILED
+from harness.simulation.cluster.plan import Fault, Plan
+from harness.simulation.cluster.run import run_plan
+from harness.simulation.cluster.supervisor import Supervisor
+from harness.simulation.service.loading import BUILT_IN
+from impl.node.writes import Writes
+
+pytestmark = pytest.mark.long
+
+PLAN = Plan(seed=1, duration_s=0.2, voters=1, clients=1, faults=(Fault("failed-write", 0.0, 0.2),))
+
+PLACES = {
+    "observer of a step": (UnloggedSteps, "_on_write"),
+    "observer of the log": (NodeLogs, "_is_unexpected"),
+    "check at rest": (RaftInvariants, "check_final_states"),
+    "check after the run": (Clients, "check_history"),
+    "simulated machine": (Machine, "_disk_latency_s"),
+    "callback of the clock": (Supervisor, "start"),
+}
+
+
+def run_with_broken(owner, name, plan, **keywords):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(owner, name, None)  # its caller raises TypeError
+        return run_plan(plan, **keywords)
+
+
+def run_with_broken_check(plan, scratch):
+    return run_with_broken(*PLACES["observer of a step"], plan, scratch=scratch)
+
+
+@pytest.mark.parametrize("place", PLACES)
+def test_error_in_the_simulator_fails_the_check_and_leaves_its_traceback(place, tmp_path):
+    failure = run_with_broken(*PLACES[place], PLAN, out=tmp_path).failure
+    assert failure.property == CHECK_FAILED
+    assert "TypeError" in (tmp_path / "traceback.txt").read_text()
+
+
+def test_seed_with_a_failed_check_has_no_result():
+    [(_, result)] = run_plans([PLAN], 1, Sandbox(run=run_with_broken_check))
+    assert isinstance(result, NoResult)
+    assert result.reason.startswith("a check failed")
+    assert "TypeError at internal_events.py" in result.reason
+
+
+@pytest.mark.parametrize("service", ["", BUILT_IN])
+def test_broken_invariant_stops_the_node_even_if_the_plan_does_not_ask_for_checks(service, monkeypatch):
+    def broken(self):
+        raise AssertionError("a write is in one place")
+
+    monkeypatch.setattr(Writes, "check_invariants", broken)
+    failure = run_plan(replace(PLAN, service=service)).failure
+    assert failure.property == "unexpected-exit"
+    assert "a write is in one place" in failure.detail

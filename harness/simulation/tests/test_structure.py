@@ -1,0 +1,48 @@
+"""The simulator's modules import each other without cycles, and leave the nodes' code as it is."""
+
+import ast
+from graphlib import TopologicalSorter
+from pathlib import Path
+
+import pytest
+
+pytestmark = pytest.mark.long
+
+ROOT = Path(__file__).parents[3]
+
+
+@pytest.fixture(scope="module")
+def modules():
+    """The syntax tree of each module of the simulator, by name."""
+    files = [file.relative_to(ROOT) for file in sorted((ROOT / "harness/simulation").rglob("*.py"))]
+    return {
+        ".".join(file.with_suffix("").parts).removesuffix(".__init__"): ast.parse((ROOT / file).read_bytes())
+        for file in files
+        if "tests" not in file.parts
+    }
+
+
+def imports_of(tree, modules):
+    for node in ast.walk(tree):  # also inside functions, and those for type checkers
+        if isinstance(node, ast.Import):
+            yield from (alias.name for alias in node.names)
+        elif isinstance(node, ast.ImportFrom):
+            for alias in node.names:
+                name = f"{node.module}.{alias.name}"
+                yield name if name in modules else node.module
+
+
+def test_modules_have_no_import_cycle(modules):
+    graph = {name: set(imports_of(tree, modules)) for name, tree in modules.items()}
+    order = list(TopologicalSorter(graph).static_order())  # raises CycleError
+    assert order.index("harness.simulation.cluster.machines") < order.index("harness.simulation.cluster.run")
+
+
+def test_no_module_replaces_a_method(modules):
+    for name, tree in modules.items():
+        assert not {"unittest", "unittest.mock"} & set(imports_of(tree, modules)), name
+        assert not any(isinstance(node, ast.Name) and node.id == "setattr" for node in ast.walk(tree)), name
+
+        # mypy rejects a plain assignment to a method, unless it is told not to.
+        file = ROOT / f"{name.replace('.', '/')}.py"
+        assert not file.exists() or b"method-assign" not in file.read_bytes(), name
