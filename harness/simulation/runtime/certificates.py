@@ -1,15 +1,13 @@
 """Issues X.509 certificates for simulated hosts, with the same bytes in every run and without an optional library.
 
 Keys are derived from their names and protect nothing. They are Ed25519 keys (RFC 8032), whose signatures have a fixed
-size, so that the lengths of TLS records repeat. OpenSSL reads the real clock, so a certificate's validity must neither
-begin nor end between 2020 and 2100.
+size, so that the lengths of TLS records repeat. OpenSSL reads the real clock, so all are valid from 2000 to 2200.
 """
 
 from __future__ import annotations
 
 from base64 import encodebytes
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from functools import cache, cached_property
 from hashlib import sha256, sha512
 from ipaddress import ip_address
@@ -117,18 +115,8 @@ def _subject(name: str) -> bytes:
     return _der(_SEQUENCE, _der(_SET, _named("commonName", _der(_TEXT, name.encode()))))
 
 
-def _time(moment: datetime) -> bytes:
-    if moment.year < 2050:
-        return _der(_SHORT_TIME, f"{moment:%y%m%d%H%M%SZ}".encode())
-    return _der(_LONG_TIME, f"{moment:%Y%m%d%H%M%SZ}".encode())
-
-
 def _pem(label: str, der: bytes) -> str:
     return f"-----BEGIN {label}-----\n{encodebytes(der).decode()}-----END {label}-----\n"
-
-
-def new_year(year: int) -> datetime:
-    return datetime(year, 1, 1, tzinfo=UTC)
 
 
 @dataclass(frozen=True)
@@ -140,15 +128,10 @@ class Certificate:
     """None if it is self-signed."""
     names: tuple[str, ...] = ()
     addresses: tuple[str, ...] = ()
-    start: datetime = new_year(2000)  # noqa: RUF009 - immutable
-    end: datetime = new_year(2200)  # noqa: RUF009 - immutable
-    key_number: int = 0
-    """Tells apart the keys of one subject."""
-    has_key_ids: bool = True
 
     @property
     def _secret(self) -> bytes:
-        return sha256(f"{self.subject} {self.key_number}".encode()).digest()
+        return sha256(self.subject.encode()).digest()
 
     @property
     def _public_key(self) -> bytes:
@@ -163,7 +146,7 @@ class Certificate:
             _der(_INTEGER, b"\1", sha256(repr(self).encode()).digest()[:8]),
             _named("Ed25519"),
             _subject(issuer.subject),
-            _der(_SEQUENCE, _time(self.start), _time(self.end)),
+            _der(_SEQUENCE, _der(_SHORT_TIME, b"000101000000Z"), _der(_LONG_TIME, b"22000101000000Z")),
             _subject(self.subject),
             _der(_SEQUENCE, _named("Ed25519"), _der(_BITS, b"\0", self._public_key)),
             _der(_EXTENSIONS, _der(_SEQUENCE, *self._extensions(issuer))),
@@ -179,11 +162,10 @@ class Certificate:
         else:
             extensions = [_named("basicConstraints", true, _der(_OCTETS, _der(_SEQUENCE, true)))]
 
-        if self.has_key_ids:
-            own_id = _der(_OCTETS, self._public_key[:20])
-            issuer_id = _der(_SEQUENCE, _der(_KEY_ID, issuer._public_key[:20]))
-            extensions.append(_named("subjectKeyIdentifier", _der(_OCTETS, own_id)))
-            extensions.append(_named("authorityKeyIdentifier", _der(_OCTETS, issuer_id)))
+        own_id = _der(_OCTETS, self._public_key[:20])
+        issuer_id = _der(_SEQUENCE, _der(_KEY_ID, issuer._public_key[:20]))
+        extensions.append(_named("subjectKeyIdentifier", _der(_OCTETS, own_id)))
+        extensions.append(_named("authorityKeyIdentifier", _der(_OCTETS, issuer_id)))
         return extensions
 
     @property

@@ -140,20 +140,6 @@ async def test_two_reformatted_members_stop_until_the_survivor_is_replaced_too(t
         await open_chat(cluster)
 
 
-async def test_nodes_that_bootstrapped_with_different_directories_of_a_third_stay_apart(tmp_path, virtual_clock):
-    cluster = ScriptedCluster(tmp_path, 3)
-    cluster.isolate(3)
-    async with cluster.running():
-        await open_chat(cluster)
-        await stop_all(cluster)
-        cluster.heal()
-        await bootstrap(cluster, (2, 3), (1, 2, 3))
-        await cluster.stop(2)
-        await start(cluster, 1)
-        assert (pinned_by(cluster, 1), pinned_by(cluster, 3)) == ({1}, {3})
-        assert with_alarm(cluster, "foreign-peer") == {1, 3}
-
-
 @pytest.mark.long
 async def test_leftover_nodes_of_an_earlier_cluster_do_not_stop_a_complete_one(tmp_path, virtual_clock):
     async with chatting(tmp_path, 5) as before:

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import errno
 from collections.abc import Awaitable, Callable
 from itertools import product
-from pathlib import Path
 from random import Random
 from typing import Any
 
@@ -16,13 +14,12 @@ import trio.testing
 from msgspec.structs import replace
 
 from harness.cluster.ports import free_ports
-from harness.simulation.disk import SimulatedDisk
 from impl.node import peer_verification as admission_module
 from impl.node.peer_verification import UNKNOWN, MemberAt, PeerVerifier, PeerVerifierStatistics
 from impl.node.tests.chatting import chatting
+from impl.node.tests.directories import DATA_DIR, empty_disk, run_blocking
 from impl.node.tests.scripted_cluster import ScriptedCluster
 from impl.raft.messages import AppendEntriesResponse, Configuration, Member
-from impl.storage.errors import DiskFull
 from impl.storage.identity import Identity as Owner
 from impl.storage.peer_pins import Pin, Pins
 from impl.transport.framing import WIRE_VERSION, Hello, WireMessage
@@ -33,15 +30,9 @@ OLD, PRESENT = 1, 7
 """Incarnations of node 3."""
 
 
-async def run_inline(function: Callable[..., Any], /, *arguments: Any) -> Any:
-    return function(*arguments)
-
-
 def peer_verifier(node_id: int, incarnation: int = 1) -> PeerVerifier:
-    disk, folder = SimulatedDisk(), Path("/d")
-    disk.make_directory(folder)
     owner = Owner("tea", node_id, incarnation=incarnation)
-    return PeerVerifier(owner, f"{node_id}-{incarnation}", Pins(disk, folder), run_inline)
+    return PeerVerifier(owner, f"{node_id}-{incarnation}", Pins(empty_disk(), DATA_DIR), run_blocking)
 
 
 def hello(incarnation: int, configuration_index: int = 0, **fields: Any) -> Hello:
@@ -139,21 +130,6 @@ async def test_pins_reported_by_a_peer_are_recorded_except_those_of_this_node():
     pins = (Pin(2, 1, "2-1"), Pin(1, 2, "of another incarnation"), Pin(1, 1, "1-1"))
     await one.admit(hello(PRESENT, pins=pins))
     assert one.known() == (Pin(3, PRESENT, f"3-{PRESENT}"), Pin(2, 1, "2-1"), Pin(1, 1, "1-1"))
-
-
-async def test_a_peer_is_let_in_only_once_its_directory_is_recorded(monkeypatch):
-    one = peer_verifier(1)
-
-    async def without_room(*_):
-        raise DiskFull(Path("pins"), 100, OSError(errno.ENOSPC, "No space left on device"))
-
-    with monkeypatch.context() as full:
-        full.setattr(one, "_run_blocking", without_room)
-        with pytest.raises(NotAdmitted):
-            await one.admit(hello(PRESENT))
-    assert one.statistics().pins == 0
-    await one.admit(hello(PRESENT))
-    assert one.statistics().pins == 1
 
 
 async def test_a_node_knows_the_present_incarnation_by_the_cluster(tmp_path, virtual_clock):

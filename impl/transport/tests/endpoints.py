@@ -11,7 +11,6 @@ import trio
 from harness.cluster.ports import free_ports
 from impl.raft.messages import AppendEntriesResponse
 from impl.runtime import event_loop
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.transport.framing import WIRE_VERSION, Hello, WireMessage, encode
 from impl.transport.peer_tls import PeerSecurity
 from impl.transport.tcp import Identity, TcpNetwork
@@ -58,11 +57,9 @@ class End:
         peers: dict[int, int],
         host: str = "127.0.0.1",
         deliver: Callable[[WireMessage], Awaitable[None]] | None = None,
-        known: dict[int, tuple[str, int]] | None = None,
         admit: Callable[[Hello], Awaitable[None]] | None = None,
         introduce: Callable[[int], Hello] | None = None,
         security: PeerSecurity | None = None,
-        limits: Limits = DEFAULT_LIMITS,
     ) -> None:
         self.sink, self.received = trio.open_memory_channel[WireMessage](1000)
         self.lost: list[int] = []
@@ -73,11 +70,9 @@ class End:
             deliver or self.sink.send,
             self.lost.append,
             Random(node_id),
-            known,
-            admit,
-            introduce,
-            security,
-            limits,
+            admit=admit,
+            introduce=introduce,
+            security=security,
         )
 
     async def send_when_up(self, message: WireMessage) -> None:

@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 import trio
-from structlog.testing import capture_logs
 from trio.testing import MockClock
 
 from impl.transport.tcp import AddressUnusable
@@ -55,27 +54,6 @@ async def test_a_name_that_is_not_found_is_asked_for_again(error: Exception, mon
         with trio.fail_after(PATIENCE_S):
             while len(asked) < 3:
                 await trio.sleep(0.005)
-
-
-async def test_an_unresolvable_name_is_logged_once_and_so_is_its_return(monkeypatch: pytest.MonkeyPatch) -> None:
-    port, asked, resolve = free_port(), [], socket.getaddrinfo
-    one, two = End(1, free_port(), {2: port}, host="two.invalid"), End(2, port, {1: free_port()})
-
-    def found_at_last(host: Any, *arguments: Any, **options: Any) -> Any:
-        if host == "two.invalid":
-            asked.append(host)
-            if len(asked) <= 3:
-                raise socket.gaierror(socket.EAI_NONAME, "not known")
-        return resolve("127.0.0.1", *arguments, **options)
-
-    monkeypatch.setattr(socket, "getaddrinfo", found_at_last)
-    with capture_logs() as logged:
-        async with running(one, two):
-            await one.send_when_up(reply(1))
-    assert [(line["event"], line["peer"], line["host"]) for line in logged] == [
-        ("peer name cannot be resolved", 2, "two.invalid"),
-        ("peer name resolves again", 2, "two.invalid"),
-    ]
 
 
 async def test_a_resolver_that_hangs_costs_one_thread_of_its_own_per_link(

@@ -1,17 +1,14 @@
 """An error on one peer connection ends that connection; only the node's own failures end the node."""
 
 import errno
-import struct
 from pathlib import Path
 
 import pytest
 import trio
 from structlog.testing import capture_logs
 
-from impl.runtime.checksum import crc32c
 from impl.storage.errors import StorageFailed
 from impl.transport import tcp
-from impl.transport.framing import HEADER_BYTES, WIRE_VERSION, Hello, encode
 from impl.transport.tests.endpoints import HELLO, PATIENCE_S, End, dial, ended, free_port, pair, reply, running
 
 
@@ -34,7 +31,12 @@ async def assert_delivers(sender, receiver, message):
 
 @pytest.mark.parametrize(
     ("owner", "name"),
-    [(tcp.FrameReader, "feed"), (trio, "open_tcp_stream"), (tcp._Link, "_send_queued"), (tcp, "_enable_keepalive")],
+    [
+        (tcp.FrameReader, "feed"),
+        (trio, "open_tcp_stream"),
+        (tcp.DirectStream, "send_now"),
+        (tcp.DirectStream, "set_option"),
+    ],
 )
 async def test_an_unexpected_exception_is_logged_and_counted(owner, name, monkeypatch):
     fail_once(monkeypatch, owner, name, RuntimeError("a bug"))
@@ -51,19 +53,6 @@ async def test_an_error_of_accept_is_retried(monkeypatch):
     async with pair() as (one, two):
         await assert_delivers(one, two, reply(1))
         await assert_delivers(two, one, reply(1, source=2, target=1))
-
-
-async def test_text_that_cannot_be_parsed_is_refused():
-    body = HELLO[HEADER_BYTES:].replace(b"tea", b"\xff\xff\xff")
-    not_utf8 = struct.pack(">II", len(body), crc32c(body)) + body
-    long_port = encode(Hello(WIRE_VERSION, "tea", 3, 2, "x", "127.0.0.1:" + "9" * 5000))
-    two = End(2, port := free_port(), {})
-    async with running(two):
-        for frame in not_utf8, long_port:
-            async with await dial(port) as stream:
-                await stream.send_all(frame)
-                assert await ended(stream)
-        assert two.network.statistics().refused_streams == 2
 
 
 async def send_hello(error):

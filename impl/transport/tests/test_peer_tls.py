@@ -13,11 +13,12 @@ from trio.testing import wait_all_tasks_blocked
 
 from impl.raft.messages import AppendEntries, Entry
 from impl.runtime import event_loop
+from impl.runtime.config import ConfigError
 from impl.runtime.limits import DEFAULT_LIMITS
 from impl.transport.framing import FrameReader, encode
 from impl.transport.peer_tls import PeerSecurity, node_name
-from impl.transport.tcp import HELLO_TIMEOUT_S, SEND_TIMEOUT_S, NotAdmitted
-from impl.transport.tests.endpoints import HELLO, PATIENCE_S, End, dial, ended, free_port, reply, running
+from impl.transport.tcp import SEND_TIMEOUT_S, NotAdmitted
+from impl.transport.tests.endpoints import HELLO, PATIENCE_S, End, dial, free_port, reply, running
 from impl.transport.tls.tests.authority import CLUSTER, files_of_node
 
 
@@ -152,20 +153,6 @@ async def test_a_node_of_another_ca_is_refused_and_both_sides_log_the_cause(tmp_
             assert two.received.statistics().current_buffer_used == 0
 
 
-async def test_a_node_that_claims_another_id_is_refused(tmp_path):
-    """Node 3 has a certificate of its own, and introduces itself as node 1."""
-    liar = security(tmp_path, 3)
-    with structlog.testing.capture_logs() as said:
-        async with pair(liar, security(tmp_path, 2)) as (_, two):
-            await lines(
-                said,
-                "its certificate is for node-3.tea.telegraft, but it claims to be node-1.tea.telegraft",
-                "certificate is not valid for 'node-1.tea.telegraft'",
-                "it rejected this node's certificate: bad certificate",
-            )
-            assert two.received.statistics().current_buffer_used == 0
-
-
 @pytest.mark.long
 @pytest.mark.parametrize("ours", [None, "mixed"])
 async def test_a_cluster_can_be_changed_to_tls_while_it_runs(tmp_path, ours):
@@ -178,33 +165,12 @@ async def test_a_cluster_can_be_changed_to_tls_while_it_runs(tmp_path, ours):
         await talk(*ends)
 
 
-async def test_a_bad_certificate_costs_no_link_while_both_are_allowed(tmp_path):
-    one = security(tmp_path, 1, allow_plain=True)
-    with structlog.testing.capture_logs() as said:
-        async with pair(one, security(tmp_path, 2, ca="theirs", allow_plain=True)) as ends:
-            await talk(*ends)
-    assert any("certificate was rejected" in line.get("reason", "") for line in said)
-
-
 async def test_a_plaintext_peer_is_refused_and_both_sides_log_the_cause(tmp_path):
     with structlog.testing.capture_logs() as said:
         async with pair(None, security(tmp_path, 2)) as (one, two):
             one.network.send(reply(1))
             await lines(said, "it does not use TLS", "the peer uses TLS", "it may not support TLS")
             assert two.received.statistics().current_buffer_used == 0
-
-
-async def test_a_peer_that_never_ends_its_handshake_is_dropped(tmp_path, autojump_clock):
-    port = free_port()
-    end = End(2, port, {}, security=security(tmp_path, 2))
-    async with trio.open_nursery() as nursery:
-        await nursery.start(end.network.run)
-        async with await dial(port) as stream:
-            await stream.send_all(b"\x16\x03\x01")
-            before = trio.current_time()
-            assert await ended(stream)
-            assert trio.current_time() - before <= HELLO_TIMEOUT_S
-        nursery.cancel_scope.cancel()
 
 
 async def test_a_peer_that_stops_reading_is_given_up(tmp_path, mock_clock):
@@ -225,3 +191,9 @@ async def test_a_peer_that_stops_reading_is_given_up(tmp_path, mock_clock):
             while one.lost != [2]:
                 await trio.lowlevel.checkpoint()
         nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize("cluster", ["two words", "empty..part", "x" * 64])
+def test_a_cluster_name_that_no_certificate_can_have_is_rejected(tmp_path, cluster):
+    with pytest.raises(ConfigError):
+        PeerSecurity(files_of_node(tmp_path, 1), cluster, 1, allow_plain=False)

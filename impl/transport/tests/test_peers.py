@@ -1,230 +1,206 @@
-"""Peer admission, and peers that join, leave or change address."""
+"""A stream is heard up to its first defect and no further, and no other node disturbs the stream of a member."""
 
-from __future__ import annotations
-
-import os
-from contextlib import AsyncExitStack, suppress
+import struct
 
 import pytest
 import trio
-from trio.testing import MockClock, wait_all_tasks_blocked
+from msgspec import msgpack, structs
 
-from impl.transport import tcp
-from impl.transport.framing import WIRE_VERSION, Hello, WireMessage, encode
-from impl.transport.tcp import HELLO_TIMEOUT_S
-from impl.transport.tests.endpoints import HELLO, PATIENCE_S, End, dial, ended, free_port, pair, reply, running
+from impl.runtime import log_events
+from impl.runtime.formats import PEER_PROTOCOL
+from impl.runtime.node_ids import MAX_NODE_ID
+from impl.transport.links import MAX_STRANGERS
+from impl.transport.stream import LINGER_TIMEOUT_S
+from impl.transport.tcp import FRAME_TIMEOUT_S, HELLO_TIMEOUT_S
+from impl.transport.tests.simulated_hosts import PROMPT_S, Wire, host_of, simulated_hosts
+from impl.transport.tests.simulated_peers import (
+    RUN_ID,
+    Peer,
+    address_of,
+    frame,
+    hello_frame,
+    is_hello_to,
+    message_frame,
+)
+
+MEMBER = 2
+STRANGER = 3
+CONFIGURED_STRANGER = 4
+HOST = host_of(STRANGER)
+
+LARGEST_FRAME_BYTES = 2**23
+
+BAD_FRAMES = {
+    "too large": struct.pack(">II", LARGEST_FRAME_BYTES + 1, 0),
+    "HTTP": b"GET / HTTP/1.1\r\n\r\n",
+    "checksum": message_frame(STRANGER)[:-1] + b"\1",
+    "empty": frame(b""),
+    "unknown tag": frame(msgpack.encode([99, 1, 2])),
+    "not UTF-8": frame(message_frame(STRANGER)[8:].replace(RUN_ID.encode(), b"\xff" * len(RUN_ID))),
+}
+BAD_HELLOS = {
+    "TLS": b"\x16\x03\x01\x02\x00\x01\x00\x01",
+    "no Hello": message_frame(MEMBER),
+    "version": hello_frame(MEMBER, version=PEER_PROTOCOL + 1),
+    "cluster": hello_frame(MEMBER, cluster="another"),
+    "target": hello_frame(MEMBER, target=7),
+    **{f"source {source}": hello_frame(STRANGER, source=source) for source in (-1, 0, 1, MAX_NODE_ID + 1)},
+}
+BAD_PORTS = ("", "0", "65536", "000080", "http", "+80", "\N{ARABIC-INDIC DIGIT THREE}", "9" * 5000)
+BAD_ADDRESSES = {
+    f"address {text[:20]}": hello_frame(STRANGER, reply_to=text)
+    for text in ("", ":80", HOST, *(f"{HOST}:{port}" for port in BAD_PORTS))
+}
+
+
+def each_of(cases):
+    return pytest.mark.parametrize("data", list(cases.values()), ids=list(cases))
+
+
+@pytest.fixture
+async def hosts():
+    async with simulated_hosts() as hosts:
+        yield hosts
+
+
+@pytest.fixture
+async def node(hosts):
+    """Node 1 with a stream from and to a member. Only those must be left when the test's strangers are gone."""
+    for node_id in (MEMBER, STRANGER):
+        await hosts.listen(address_of(node_id))
+    node = Peer(hosts, 1, {MEMBER: address_of(MEMBER)}, known={CONFIGURED_STRANGER: address_of(40)})
+    member = await hosts.dial(host_of(MEMBER), address_of(1))
+    await member.send(hello_frame(MEMBER))
+    yield node
+
+    node.transport.check_invariants()
+    for sock in hosts.network.connections_of(HOST):
+        sock.close()
+    assert await is_heard(node, member, MEMBER)
+    assert list(node.links) == [MEMBER]
+    assert len(node.sockets) == 2
+    assert node.transport.statistics().received_bytes[MEMBER] == member.socket.written_bytes
+    assert hosts.take_log() == []
+
+
+async def visit(hosts, data):
+    wire = await hosts.dial(HOST, address_of(1))
+    await wire.send(data, pieces=(3, 7))
+    return wire
+
+
+async def is_heard(node, wire, source):
+    await wire.send(message_frame(source, 1) + message_frame(source, 2), pieces=(5, 20))
+    numbers = [message.request for message in node.heard]
+    node.heard.clear()
+    assert numbers in ([], [1, 2])
+    return bool(numbers)
+
+
+def assert_refused(hosts, node, wire, source):
+    assert wire.is_dropped
+    assert node.transport.statistics().refused_streams == 1
+    (line,) = hosts.take_log()
+    assert (line["event"], line["source"]) == (log_events.PEER_STREAM_REFUSED, source)
+    assert line["error"]
+
+
+async def test_hello_of_the_first_release_claims_nothing(node, virtual_clock):
+    assert {name: value for name, value in list(structs.asdict(node.hellos[0]).items())[6:] if value} == {"schema": 1}
+
+
+@each_of(BAD_FRAMES | BAD_HELLOS | BAD_ADDRESSES)
+async def test_stream_that_begins_badly_is_refused(hosts, node, data, virtual_clock):
+    wire = await visit(hosts, data + message_frame(MEMBER))
+    assert_refused(hosts, node, wire, source=None)
+
+
+@each_of(BAD_FRAMES | {"second Hello": hello_frame(STRANGER), "other source": message_frame(MEMBER)})
+async def test_stream_that_goes_on_badly_is_heard_until_then(hosts, node, data, virtual_clock):
+    wire = await visit(hosts, hello_frame(STRANGER))
+    assert await is_heard(node, wire, STRANGER)
+    await wire.send(data + message_frame(STRANGER))
+    assert_refused(hosts, node, wire, STRANGER)
+
+
+@each_of(BAD_HELLOS)
+async def test_invalid_reply_ends_the_dialed_stream_unverified(hosts, node, data, virtual_clock):
+    wire = Wire(hosts, node.stream_to(MEMBER).peer)
+    await wire.send(data)
+    assert is_hello_to(MEMBER, wire.received)
+    assert wire.is_dropped
+    assert len(node.hellos) == 1
+
+
+async def test_frame_of_the_largest_size_is_awaited(hosts, node, virtual_clock):
+    wire = await visit(hosts, hello_frame(STRANGER) + struct.pack(">II", LARGEST_FRAME_BYTES, 0))
+    assert not wire.is_dropped
 
 
 @pytest.mark.parametrize(
-    ("first", "why"),
+    ("source", "reply_to", "dialed"),
     [
-        (Hello(WIRE_VERSION, "coffee", 1, 2, "x"), "another cluster"),
-        (Hello(WIRE_VERSION, "tea", 1, 3, "x"), "another target"),
-        (Hello(WIRE_VERSION + 1, "tea", 1, 2, "x"), "another version"),
-        (Hello(WIRE_VERSION, "tea", 7, 2, "x"), "no address to answer at"),
-        (Hello(WIRE_VERSION, "tea", 7, 2, "x", "nowhere"), "no address that can be"),
-        (Hello(WIRE_VERSION, "tea", 2, 2, "x", "127.0.0.1:1"), "this very node"),
-        (Hello(WIRE_VERSION, "tea", 5000, 2, "x", "127.0.0.1:1"), "an id that no node can have"),
-        (reply(1), "no hello"),
+        (STRANGER, f"{HOST}:1", (HOST, 1)),
+        (MAX_NODE_ID, "[::1]:65535", ("::1", 65535)),
+        (CONFIGURED_STRANGER, f"{HOST}:80", address_of(40)),
     ],
 )
-async def test_unknown_nodes_are_turned_away(first: WireMessage | Hello, why: str) -> None:
-    port = free_port()
-    two = End(2, port, {1: free_port()})
-    async with running(two):
-        stream = await trio.open_tcp_stream("127.0.0.1", port)
-        async with stream:
-            await stream.send_all(encode(first) + encode(reply(5)))
-            with trio.fail_after(PATIENCE_S):
-                with suppress(trio.BrokenResourceError):  # reset rather than closed: turned away as well
-                    assert await stream.receive_some(1) == b""
-        assert two.received.statistics().current_buffer_used == 0, why
+async def test_stranger_is_answered_at_its_configured_or_else_announced_address(
+    hosts, node, source, reply_to, dialed, virtual_clock
+):
+    wire = await visit(hosts, hello_frame(STRANGER, source=source, reply_to=reply_to))
+    assert await is_heard(node, wire, source)
+    assert {sock.dialed for sock in node.dials} == {address_of(MEMBER), dialed}
 
 
-async def test_an_unknown_node_is_served_while_its_stream_lasts() -> None:
-    ports = {1: free_port(), 2: free_port()}
-    one, two = End(1, ports[1], {2: ports[2]}), End(2, ports[2], {})  # 2 has never heard of 1
-    async with trio.open_nursery() as nursery:
-        await nursery.start(two.network.run)
-        assert two.network.send(reply(0, 2, 1)) is False
-        async with trio.open_nursery() as mortal:
-            await mortal.start(one.network.run)
-            await one.send_when_up(reply(1))
-            with trio.fail_after(PATIENCE_S):
-                assert await two.received.receive() == reply(1)
-                await two.send_when_up(reply(2, 2, 1))
-                assert await one.received.receive() == reply(2, 2, 1)
-            mortal.cancel_scope.cancel()
-        with trio.fail_after(PATIENCE_S):
-            while two.network.statistics().links:
-                await trio.sleep(0.005)
-        nursery.cancel_scope.cancel()
+@pytest.mark.parametrize("stall_s", [0, 100], ids=["idle", "waiting to deliver"])
+async def test_new_stream_of_a_node_replaces_its_old_one_and_keeps_a_link(hosts, node, stall_s, virtual_clock):
+    node.stalls_until_s = stall_s
+    for number in range(3):
+        await visit(hosts, hello_frame(STRANGER) + message_frame(STRANGER, number))
+        assert node.heard.pop().request == number
+        assert node.links[STRANGER].connected
+        assert len(node.sockets) == 4
+    await trio.sleep(stall_s)
 
 
-async def test_a_configured_address_overrides_an_announced_one() -> None:
-    ports = {1: free_port(), 2: free_port(), 3: free_port()}
-    two = End(2, ports[2], {}, known={1: ("127.0.0.1", ports[3])})
-    one = End(1, ports[1], {2: ports[2]})
-    one_behind_a_proxy = End(1, ports[3], {2: free_port()})  # hears 2, and has no way to it
-    async with trio.open_nursery() as nursery:
-        for end in (one, two, one_behind_a_proxy):
-            await nursery.start(end.network.run)
-        await one.send_when_up(reply(1))
-        with trio.fail_after(PATIENCE_S):
-            await two.received.receive()
-            await two.send_when_up(reply(2, 2, 1))
-            assert await one_behind_a_proxy.received.receive() == reply(2, 2, 1)
-        nursery.cancel_scope.cancel()
+async def test_strangers_beyond_the_limit_push_out_the_earliest(hosts, node, virtual_clock):
+    strangers = range(10, 12 + MAX_STRANGERS)
+    for source in strangers:
+        await visit(hosts, hello_frame(STRANGER, source=source))
+    assert list(node.links) == [MEMBER, *strangers[2:]]
 
 
-async def test_unknown_nodes_beyond_the_bound_push_out_the_earliest(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("impl.transport.links.MAX_STRANGERS", 2)
-    port = free_port()
-    two = End(2, port, {1: free_port()})
-    async with trio.open_nursery() as nursery, AsyncExitStack() as streams:
-        await nursery.start(two.network.run)
-        for source in (5, 6, 7):
-            stream = await streams.enter_async_context(await dial(port))
-            await stream.send_all(encode(Hello(WIRE_VERSION, "tea", source, 2, "x", "127.0.0.1:1")))
-            with trio.fail_after(PATIENCE_S):
-                while source not in two.network.statistics().links:
-                    await trio.sleep(0.005)
-        assert set(two.network.statistics().links) == {1, 6, 7}
-        nursery.cancel_scope.cancel()
+async def test_node_that_is_not_admitted_gets_a_hello_and_time_to_read_it(hosts, node, virtual_clock):
+    node.unwelcome.add(MEMBER)
+    wire = await visit(hosts, hello_frame(MEMBER))
+    assert not await is_heard(node, wire, MEMBER)
+    assert is_hello_to(MEMBER, wire.received)
+    assert wire.has_ended
+    assert not wire.is_dropped
+
+    await trio.sleep(LINGER_TIMEOUT_S)
+    assert wire.is_dropped
+    assert node.transport.statistics().refused_streams == 1
+    node.unwelcome.clear()
 
 
-async def test_links_follow_added_removed_and_moved_peers() -> None:
-    ports = {number: free_port() for number in (1, 2, 3)}
-    one, two, moved = End(1, ports[1], {2: ports[2]}), End(2, ports[2], {1: ports[1]}), End(2, ports[3], {1: ports[1]})
-    async with trio.open_nursery() as nursery:
-        for end in (one, two, moved):
-            await nursery.start(end.network.run)
-        await one.send_when_up(reply(1))
-        with trio.fail_after(PATIENCE_S):
-            assert await two.received.receive() == reply(1)
-        one.network.set_peers({2: ("127.0.0.1", ports[3])})
-        await one.send_when_up(reply(2))
-        with trio.fail_after(PATIENCE_S):
-            assert await moved.received.receive() == reply(2)
-        statistics = one.network.statistics().links[2]
-        assert (statistics.connections, statistics.sent_messages) == (1, 1)
-        two.network.set_peers({})
-        moved.network.set_peers({})
-        one.network.set_peers({})
-        with trio.fail_after(PATIENCE_S):
-            while any(end.network.statistics().links for end in (one, two, moved)):
-                await trio.sleep(0.005)
-        assert one.network.send(reply(3)) is False
-        nursery.cancel_scope.cancel()
+@pytest.mark.parametrize("share", [0.9, 1.1])
+@pytest.mark.parametrize(
+    ("first", "slow", "timeout_s"),
+    [(b"", hello_frame(STRANGER), HELLO_TIMEOUT_S), (hello_frame(STRANGER), message_frame(STRANGER), FRAME_TIMEOUT_S)],
+    ids=["Hello", "message"],
+)
+async def test_trickling_frame_must_be_complete_within_its_timeout(
+    hosts, node, first, slow, timeout_s, share, virtual_clock
+):
+    wire = await visit(hosts, first)
+    for offset in range(0, 12, 3):
+        await wire.send(slow[offset : offset + 3])
+        await trio.sleep(share * timeout_s / 4 - PROMPT_S)
+    assert wire.is_dropped == (share > 1)
 
-
-async def test_a_removed_peer_is_notified_on_the_stream_that_it_keeps() -> None:
-    """A node that was frozen while it was removed still has its streams: it opens none, and gets no new one."""
-    ports = {1: free_port(), 2: free_port()}
-    said = [1]
-    heard: list[int] = []
-
-    async def admit(hello: Hello) -> None:
-        heard.append(hello.configuration_index)
-
-    def introduce(peer: int) -> Hello:
-        return Hello(WIRE_VERSION, "tea", 2, peer, "run-2", configuration_index=said[-1])
-
-    one = End(1, ports[1], {2: ports[2]}, admit=admit)
-    two = End(2, ports[2], {1: ports[1]}, introduce=introduce)
-    async with running(one, two):
-        await one.send_when_up(reply(1))
-        await two.send_when_up(reply(1, 2, 1))
-        with trio.fail_after(PATIENCE_S):
-            await two.received.receive()
-            await one.received.receive()
-        assert heard == [1]
-        said.append(2)
-        for peers in ({}, {1: ("127.0.0.1", ports[1])}, {}):  # also where it comes and goes at one instant
-            two.network.set_peers(peers)
-        with trio.fail_after(PATIENCE_S):
-            while heard[-1] != 2:
-                await trio.sleep(0.005)
-        assert one.network.send(reply(2))
-        with trio.fail_after(PATIENCE_S):
-            assert await two.received.receive() == reply(2)
-        assert one.network.statistics().links[2].connections == 1
-
-
-async def test_a_former_peer_that_still_sends_is_answered(monkeypatch: pytest.MonkeyPatch) -> None:
-    """As a leader is that was removed and added again, by a member that has not caught up with its return."""
-    monkeypatch.setattr(tcp, "LINGER_S", 0.0)
-    async with pair() as (one, two):
-        await one.send_when_up(reply(1))
-        await two.send_when_up(reply(1, 2, 1))
-        with trio.fail_after(PATIENCE_S):
-            await two.received.receive()
-            two.network.set_peers({})
-            while two.network.statistics().links:
-                await trio.sleep(0.005)
-            assert one.network.send(reply(2))
-            assert await two.received.receive() == reply(2)
-            await two.send_when_up(reply(3, 2, 1))
-            while await one.received.receive() != reply(3, 2, 1):
-                pass
-        assert one.network.statistics().links[2].connections == 1
-
-
-async def test_the_last_hello_of_a_peer_is_handled_when_its_own_stream_has_ended() -> None:
-    """A node that was frozen finds both at once; where it knows that peer by its streams alone, its link ends too."""
-    heard: list[int] = []
-
-    async def admit(hello: Hello) -> None:
-        await trio.lowlevel.checkpoint()
-        heard.append(hello.configuration_index)
-
-    port = free_port()
-    two = End(2, port, {}, admit=admit)
-    (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
-    at = f"127.0.0.1:{listener.socket.getsockname()[1]}"
-    async with listener, trio.open_nursery() as nursery:
-        await nursery.start(two.network.run)
-        async with await dial(port) as stream:
-            await stream.send_all(encode(Hello(WIRE_VERSION, "tea", 1, 2, "x", at)))
-            with trio.fail_after(PATIENCE_S):
-                answers = await listener.accept()
-            async with answers:
-                await answers.receive_some()
-                await wait_all_tasks_blocked()
-                last = Hello(WIRE_VERSION, "tea", 1, 2, "x", at, configuration_index=9)
-                os.write(answers.socket.fileno(), encode(last))
-                stream.socket.close()
-                assert await ended(answers)
-        assert heard == [0, 9]
-        nursery.cancel_scope.cancel()
-
-
-async def test_a_stream_without_a_hello_ends_and_one_with_it_may_be_silent(mock_clock: MockClock) -> None:
-    mock_clock.rate = 1
-    port = free_port()
-    two = End(2, port, {1: free_port()})
-    async with running(two), await dial(port) as stranger, await dial(port) as peer:
-        await peer.send_all(HELLO + encode(reply(1)))
-        with trio.fail_after(PATIENCE_S):
-            assert await two.received.receive() == reply(1)
-        await wait_all_tasks_blocked()
-        mock_clock.jump(HELLO_TIMEOUT_S)
-        assert await ended(stranger)
-        await peer.send_all(encode(reply(2)))
-        with trio.fail_after(PATIENCE_S):
-            assert await two.received.receive() == reply(2)
-
-
-async def test_a_peer_cannot_impersonate_another() -> None:
-    port = free_port()
-    two = End(2, port, {1: free_port(), 3: free_port()})
-    async with running(two):
-        async with await trio.open_tcp_stream("127.0.0.1", port) as stream:
-            await stream.send_all(
-                encode(Hello(WIRE_VERSION, "tea", 1, 2, "x")) + encode(reply(1)) + encode(reply(2, 3))
-            )
-            with trio.fail_after(PATIENCE_S):
-                assert await two.received.receive() == reply(1)
-                with suppress(trio.BrokenResourceError):
-                    assert await stream.receive_some(1) == b""
-        assert two.received.statistics().current_buffer_used == 0
+    await wire.send(slow[12:])
+    await trio.sleep(2 * timeout_s)  # silence between frames has no limit
+    node.heard.clear()
+    assert await is_heard(node, wire, STRANGER) == (share < 1)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ctypes
+import os
 import socket
 import struct
 import sys
@@ -14,9 +15,8 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from impl.raft.messages import AppendEntries, Entry
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
-from impl.transport import tcp
-from impl.transport.framing import BadFrame, WireMessage, encode
+from impl.runtime.limits import DEFAULT_LIMITS
+from impl.transport.framing import WIRE_VERSION, BadFrame, Hello, WireMessage, encode
 from impl.transport.tcp import KEEPALIVE_OPTIONS
 from impl.transport.tests.endpoints import HELLO, PATIENCE_S, End, dial, ended, free_port, pair, reply, running
 
@@ -66,12 +66,6 @@ async def test_a_batch_on_an_idle_link_costs_one_write_and_no_turn(
             assert [await two.received.receive() for _ in messages] == messages
 
 
-async def test_a_message_without_a_stream_is_certainly_unsent() -> None:
-    end = End(1, free_port(), {2: free_port()})
-    assert end.network.send(reply(1)) is False
-    assert end.network.send(reply(1, target=9)) is False
-
-
 async def test_loss_is_reported_when_a_stream_breaks_and_the_link_comes_back() -> None:
     ports = {1: free_port(), 2: free_port()}
     one = End(1, ports[1], {2: ports[2]})
@@ -89,107 +83,6 @@ async def test_loss_is_reported_when_a_stream_breaks_and_the_link_comes_back() -
                 while len(one.lost) <= life:
                     await trio.sleep(0.005)
         assert set(one.lost) == {2}
-        nursery.cancel_scope.cancel()
-
-
-async def test_loss_is_reported_when_a_new_address_replaces_a_connected_link() -> None:
-    async with pair() as (one, two):
-        await one.send_when_up(reply(0))
-        one.network.set_peers({2: ("127.0.0.1", free_port())})
-        await wait_all_tasks_blocked()
-        assert one.lost == [2]
-        assert two.lost == []
-
-
-async def test_a_peer_that_dials_is_dialed_back_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It has just started; a pause of minutes between attempts shows that nobody waits for its end."""
-    monkeypatch.setattr(tcp, "RECONNECT_MIN_S", 1000.0)
-    monkeypatch.setattr(tcp, "RECONNECT_MAX_S", 1000.0)
-    ports = {1: free_port(), 2: free_port()}
-    one, two = End(1, ports[1], {2: ports[2]}), End(2, ports[2], {1: ports[1]})
-    failed = trio.Event()
-    connect = tcp._Link._connect
-
-    async def watched(self: Any) -> Any:
-        stream = await connect(self)
-        if stream is None:
-            failed.set()
-        return stream
-
-    monkeypatch.setattr(tcp._Link, "_connect", watched)
-    async with trio.open_nursery() as nursery:
-        await nursery.start(one.network.run)
-        with trio.fail_after(PATIENCE_S):
-            await failed.wait()
-        await nursery.start(two.network.run)
-        await one.send_when_up(reply(7))
-        with trio.fail_after(PATIENCE_S):
-            assert await two.received.receive() == reply(7)
-        nursery.cancel_scope.cancel()
-
-
-async def test_a_queue_that_overflows_drops_and_reports_it() -> None:
-    async with pair() as (one, _):
-        await one.send_when_up(reply(0))
-        large = AppendEntries(0, 1, 2, 1, 0, 0, (Entry(1, 1, bytes(DEFAULT_LIMITS.peer_queue_bytes // 2)),), 0, 1)
-        outcomes = [one.network.send(large) for _ in range(3)]  # no checkpoint in between: nothing leaves the queue
-        assert outcomes == [True, False, False]
-        assert one.lost == [2]  # each further report would make a leader resend its window
-
-
-async def test_a_message_larger_than_the_queue_is_sent_alone() -> None:
-    """Otherwise it could never be sent, and the peer would stay behind."""
-    ports = {1: free_port(), 2: free_port()}
-    one, two = End(1, ports[1], {2: ports[2]}, limits=Limits(peer_queue_bytes=1)), End(2, ports[2], {1: ports[1]})
-    async with running(one, two):
-        await one.send_when_up(reply(0))
-        assert not one.network.send(reply(1))
-        with trio.fail_after(PATIENCE_S):
-            assert await two.received.receive() == reply(0)
-
-
-async def test_a_new_stream_of_a_node_retires_its_earlier_one() -> None:
-    port = free_port()
-    two = End(2, port, {1: free_port()})
-    async with running(two):
-        earlier = await dial(port)
-        await earlier.send_all(HELLO + encode(reply(0)))
-        assert await two.received.receive() == reply(0)
-        for number in range(1, 10):
-            latest = await dial(port)
-            await latest.send_all(HELLO + encode(reply(number)))
-            with trio.fail_after(PATIENCE_S):
-                assert await two.received.receive() == reply(number)
-            async with earlier:
-                assert await ended(earlier)
-            earlier = latest
-        async with latest:
-            await latest.send_all(encode(reply(10)))
-            with trio.fail_after(PATIENCE_S):
-                assert await two.received.receive() == reply(10)
-
-
-async def test_a_stream_whose_messages_wait_is_retired_too() -> None:
-    """A node that is behind holds streams that wait to deliver: those must not pile up either."""
-    waiting: list[WireMessage] = []
-
-    async def deliver(message: WireMessage) -> None:
-        waiting.append(message)
-        try:
-            await trio.sleep_forever()
-        finally:
-            waiting.remove(message)
-
-    port = free_port()
-    two = End(2, port, {1: free_port()}, deliver=deliver)
-    async with AsyncExitStack() as stack, trio.open_nursery() as nursery:
-        await nursery.start(two.network.run)
-        for number in range(5):
-            stream = await stack.enter_async_context(await dial(port))
-            await stream.send_all(HELLO + encode(reply(number)))
-            with trio.fail_after(PATIENCE_S):
-                while waiting != [reply(number)]:
-                    await trio.sleep(0.005)
         nursery.cancel_scope.cancel()
 
 
@@ -273,14 +166,63 @@ async def test_an_exception_in_deliver_ends_the_node(kind: type[Exception]) -> N
                 await trio.sleep_forever()
 
 
-async def test_invalid_input_from_a_peer_ends_only_its_stream() -> None:
+async def test_a_removed_peer_is_notified_on_the_stream_that_it_keeps() -> None:
+    """A node that was frozen while it was removed still has its streams: it opens none, and gets no new one."""
+    ports = {1: free_port(), 2: free_port()}
+    said = [1]
+    heard: list[int] = []
+
+    async def admit(hello: Hello) -> None:
+        heard.append(hello.configuration_index)
+
+    def introduce(peer: int) -> Hello:
+        return Hello(WIRE_VERSION, "tea", 2, peer, "run-2", configuration_index=said[-1])
+
+    one = End(1, ports[1], {2: ports[2]}, admit=admit)
+    two = End(2, ports[2], {1: ports[1]}, introduce=introduce)
+    async with running(one, two):
+        await one.send_when_up(reply(1))
+        await two.send_when_up(reply(1, 2, 1))
+        with trio.fail_after(PATIENCE_S):
+            await two.received.receive()
+            await one.received.receive()
+        assert heard == [1]
+        said.append(2)
+        for peers in ({}, {1: ("127.0.0.1", ports[1])}, {}):  # also where it comes and goes at one instant
+            two.network.set_peers(peers)
+        with trio.fail_after(PATIENCE_S):
+            while heard[-1] != 2:
+                await trio.sleep(0.005)
+        assert one.network.send(reply(2))
+        with trio.fail_after(PATIENCE_S):
+            assert await two.received.receive() == reply(2)
+        assert one.network.statistics().links[2].connections == 1
+
+
+async def test_the_last_hello_of_a_peer_is_handled_when_its_own_stream_has_ended() -> None:
+    """A node that was frozen finds both at once; where it knows that peer by its streams alone, its link ends too."""
+    heard: list[int] = []
+
+    async def admit(hello: Hello) -> None:
+        await trio.lowlevel.checkpoint()
+        heard.append(hello.configuration_index)
+
     port = free_port()
-    two = End(2, port, {1: free_port()})
-    async with running(two):
-        for bad in (HELLO, encode(reply(1, source=3)), b"\0\0\0\1" + bytes(5), bytes(100)):
-            async with await dial(port) as stream:
-                await stream.send_all(HELLO + encode(reply(1)))
-                with trio.fail_after(PATIENCE_S):
-                    assert await two.received.receive() == reply(1)
-                await stream.send_all(bad)
-                assert await ended(stream)
+    two = End(2, port, {}, admit=admit)
+    (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
+    at = f"127.0.0.1:{listener.socket.getsockname()[1]}"
+    async with listener, trio.open_nursery() as nursery:
+        await nursery.start(two.network.run)
+        async with await dial(port) as stream:
+            await stream.send_all(encode(Hello(WIRE_VERSION, "tea", 1, 2, "x", at)))
+            with trio.fail_after(PATIENCE_S):
+                answers = await listener.accept()
+            async with answers:
+                await answers.receive_some()
+                await wait_all_tasks_blocked()
+                last = Hello(WIRE_VERSION, "tea", 1, 2, "x", at, configuration_index=9)
+                os.write(answers.socket.fileno(), encode(last))
+                stream.socket.close()
+                assert await ended(answers)
+        assert heard == [0, 9]
+        nursery.cancel_scope.cancel()

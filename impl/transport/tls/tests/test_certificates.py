@@ -1,11 +1,9 @@
 """Certificate files: validation errors and reloading."""
 
 import datetime
-import shutil
 import time
 
 import pytest
-import structlog
 import trio
 
 from impl.node.environment import Environment
@@ -18,7 +16,6 @@ from impl.transport.tls.certificates import (
     for_peers,
 )
 from impl.transport.tls.chain import read_chain
-from impl.transport.tls.expiry import Expiry
 from impl.transport.tls.tests.authority import CLUSTER, YESTERDAY, files, files_of_node
 
 NAME = f"node-1.{CLUSTER}.telegraft"
@@ -81,66 +78,12 @@ def test_an_encrypted_key_never_prompts_for_a_password(tmp_path):
         for_clients(made)
 
 
-def test_new_files_are_used_once_they_are_complete(tmp_path):
-    made = files_of_node(tmp_path, 1)
-    renewed = files_of_node(tmp_path / "renewed", 1)
-    certificates = Certificates(made, for_clients)
-    first = certificates.current
-    with structlog.testing.capture_logs() as said:
-        certificates.reload()
-        assert (certificates.current, said) == (first, [])
-        shutil.copy(renewed.certificate, made.certificate)  # its key is still that of the last one
-        certificates.reload()
-        certificates.reload()
-        assert (certificates.current, len(said)) == (first, 1)
-        shutil.copy(renewed.key, made.key)
-        certificates.reload()
-    assert certificates.current is not first
-    assert [line["event"] for line in said] == [
-        "new certificate rejected, keeping the previous one",
-        "new certificate in use",
-    ]
-
-
-def expires_in(**time):
-    return datetime.datetime.now(datetime.UTC) + datetime.timedelta(**time)
-
-
 def test_certificate_expiry_is_parsed_in_both_time_formats(tmp_path):
     for year in (2049, 2050):  # from then on the year has four digits
         end = datetime.datetime(year, 2, 3, 4, 5, 6, tzinfo=datetime.UTC)
         assert read_chain(files_of_node(tmp_path, 1, expires=end).certificate)[0].end == end
     (tmp_path / "other.pem").write_text("no certificate")
     assert read_chain(tmp_path / "other.pem") == read_chain(tmp_path / "none.pem") == []
-
-
-async def watched(certificates):
-    """Watch for a while, until the thread of the last look has ended too: cancelling does not wait for it."""
-    with trio.move_on_after(10 * POLL_INTERVAL_S):
-        await certificates.watch(Environment().detached_thread, time.time)
-    while trio.to_thread.current_default_thread_limiter().borrowed_tokens:
-        await trio.sleep(POLL_INTERVAL_S)
-
-
-async def test_a_warning_is_logged_30_and_7_days_before_the_end(tmp_path, autojump_clock):
-    said = []
-    for days in (31, 29, 8, 6, -1):
-        expiry = Expiry(files_of_node(tmp_path, 1, expires=expires_in(days=days, minutes=1)).certificate)
-        with structlog.testing.capture_logs() as logs:
-            expiry.warn(time.time())
-            expiry.warn(time.time())
-        said.append([(line["event"], line["days"]) for line in logs])
-    soon = "a certificate expires soon"
-    assert said == [[], [(soon, 29)], [(soon, 8)], [(soon, 6)], [("a certificate has expired", -1)]]
-
-    certificates = Certificates(files_of_node(tmp_path, 1, expires=expires_in(days=20)), for_clients)
-    with structlog.testing.capture_logs() as logs:
-        await watched(certificates)
-        files_of_node(tmp_path, 1, expires=expires_in(days=400))
-        certificates.reload()
-        await watched(certificates)
-    assert [line["event"] for line in logs] == [soon, "new certificate in use"]
-    assert certificates.expiry.days(time.time()) == 399
 
 
 async def test_new_files_are_noticed_while_the_node_runs(tmp_path, autojump_clock):

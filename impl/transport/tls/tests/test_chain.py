@@ -12,6 +12,7 @@ from structlog.testing import capture_logs
 
 from impl.transport.tls import certificates
 from impl.transport.tls.certificates import CertificateFiles, Certificates, for_clients
+from impl.transport.tls.chain import read_chain
 from impl.transport.tls.expiry import Expiry
 
 
@@ -46,15 +47,16 @@ def first_expiry(files):
     return expiry.days(time.time()), expiry.file.name
 
 
-@pytest.mark.parametrize("has_ids", [True, False])
+@pytest.mark.parametrize("has_ids", [(True, True, True), (True, False, True), (False, False, False)])
 @pytest.mark.parametrize(
     ("days", "file"), [((5, 60, 90), "ca.pem"), ((90, 5, 60), "node.pem"), ((90, 60, 5), "node.pem")]
 )
 def test_earliest_expiry_in_the_chain_counts(days, file, has_ids, tmp_path):
-    root = Issued("root", days[0], has_ids=has_ids)
-    intermediate = Issued("intermediate", days[1], root, has_ids=has_ids)
-    leaf = Issued("node", days[2], intermediate, has_ids=has_ids)
-    assert first_expiry(write(tmp_path, [leaf, intermediate], [Issued("unrelated", 1), root])) == (5, file)
+    root = Issued("root", days[0], has_ids=has_ids[0])
+    intermediate = Issued("intermediate", days[1], root, has_ids=has_ids[1])
+    leaf = Issued("node", days[2], intermediate, has_ids=has_ids[2])
+    unrelated = Issued("unrelated", 1)
+    assert first_expiry(write(tmp_path, [leaf, intermediate, unrelated], [unrelated, root])) == (5, file)
 
 
 def test_only_the_issuing_ca_counts_during_a_rotation(tmp_path):
@@ -64,7 +66,25 @@ def test_only_the_issuing_ca_counts_during_a_rotation(tmp_path):
     assert first_expiry(write(tmp_path, [Issued("node", 90, old)], [old, new])) == (5, "ca.pem")
     assert first_expiry(write(tmp_path, [Issued("node", 90, new)], [old, new])) == (90, "node.pem")
     assert first_expiry(write(tmp_path, [Issued("node", 90, old)], [extended, old])) == (70, "ca.pem")
+    assert first_expiry(write(tmp_path, [Issued("node", 90, old)], [old, extended])) == (70, "ca.pem")
     assert first_expiry(write(tmp_path, [Issued("node", 90, old, has_ids=False)], [new, old])) == (5, "ca.pem")
+
+
+@pytest.mark.parametrize("year", [1950, 1999, 2000])
+def test_two_digit_year_gets_its_century(year, tmp_path):
+    from_day = (datetime(year, 7, 1, tzinfo=UTC) - datetime.now(UTC)).days
+    files = write(tmp_path, [Issued("node", 5, from_day=from_day)])
+    assert read_chain(files.certificate)[0].start.year == year
+
+
+def test_renewal_takes_the_expiry_of_its_ca(tmp_path):
+    old = Issued("root", 900)
+    loaded = Certificates(write(tmp_path, [Issued("node", 90, old)], [old]), for_clients)
+    new = Issued("another root", 50)
+    write(tmp_path, [Issued("node", 90, new)], [new])
+    with capture_logs():
+        loaded.reload()
+    assert loaded.expiry.days(time.time()) == 50
 
 
 def test_file_from_windows_is_read_and_a_damaged_one_is_unknown(tmp_path):

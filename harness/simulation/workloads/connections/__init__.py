@@ -1,1 +1,0 @@
-"""Workloads that drive the transport, TLS, the HTTP server and the verification of peers by themselves."""
