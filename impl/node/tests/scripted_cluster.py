@@ -269,7 +269,7 @@ class ScriptedCluster(SimulatedCluster):
         self.environment = {}
         """Fields of ``Environment`` that replace the simulated ones."""
         self.initial_members = tuple(range(1, count + 1))
-        self.machines = {node_id: self.machine_class(self, node_id) for node_id in self.initial_members}
+        self.machines |= {node_id: self.machine_class(self, node_id) for node_id in self.initial_members}
         self.joiners_know_peers = False
         """Whether joining nodes are configured with the initial members' addresses."""
         self.dropped = set()
