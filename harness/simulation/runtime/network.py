@@ -115,8 +115,7 @@ class Network(trio.abc.SocketFactory):
         trio.socket.set_custom_socket_factory(self)
 
     def socket(self, family: int = socket.AF_INET, type: int = socket.SOCK_STREAM, proto: int = 0) -> Socket:
-        process = CURRENT_PROCESS.get()
-        return Socket(process.network if isinstance(process.network, Network) else self, process)
+        return Socket(self, CURRENT_PROCESS.get())
 
     def cut(self, routes: Iterable[Route]) -> None:
         """Hold all traffic on these routes. Cuts nest: each needs its own ``heal``."""

@@ -120,8 +120,6 @@ class Process:
         self.cancel_scope = trio.CancelScope()
         self.on_log: Callable[[str, dict[str, Any]], None] | None = None
         """Receives the level and the fields of each line that it logs, unless it is a node of the plan's cluster."""
-        self.network: trio.abc.SocketFactory | None = None
-        """The network of its sockets, if that is not the installed one."""
         self._held: list[Callable[[], object]] = []
 
     @contextmanager
