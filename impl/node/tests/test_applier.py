@@ -2,7 +2,8 @@
 
 import errno
 import math
-from itertools import count
+from functools import partial
+from itertools import count, product
 from random import Random
 
 import pytest
@@ -31,7 +32,7 @@ STEPS = step_lists(
         step("release", length=(1, 2, 4, 7), may_delay=BOTH): 9,
         step("query", ahead=AHEAD, is_short=BOTH, needs_space=BOTH, timeout_s=PATIENCE_S, patience_s=PATIENCE_S): 6,
         step("query_together", ahead=(0, 1), is_short=BOTH): 1,
-        step("run_job", ahead=AHEAD, patience_s=PATIENCE_S, leaves_at_result=BOTH): 3,
+        step("run_job", ahead=AHEAD, patience_s=PATIENCE_S, leaves_at_result=BOTH, precedes_entry=BOTH): 3,
         step("install", ahead=(1, 5, 0)): 1,
         step("rebuild", behind=(0, 1, 7)): 1,
         step("fill_disk", duration_s=(2 * MS, 20 * MS, 1.2 * RETRY_S)): 1,
@@ -60,11 +61,11 @@ def entries(first, last):
 class Model:
     """An applier, its callers, and a log that keeps ``in_memory`` entries and begins with ``on_disk`` evicted ones."""
 
-    def __init__(self, limits, *, in_memory=1000, on_disk=0, is_remote=False, seed=0):
+    def __init__(self, limits, *, in_memory=1000, on_disk=0, is_remote=False, latency_s=lambda: MS):
         self.limits = limits
         self.in_memory = in_memory
         self.is_remote = is_remote
-        self.latencies = Random(seed)
+        self.latency_s = latency_s
         self.blocking_calls = 0
 
         self.base = 0  # of the log; beyond ``released`` while a snapshot is on its way
@@ -108,7 +109,7 @@ class Model:
     async def work(self):
         self.blocking_calls += 1
         with trio.CancelScope(shield=True):
-            await trio.sleep(self.latencies.choice((0, MS, 2 * MS)))
+            await trio.sleep(self.latency_s())
         self.blocking_calls -= 1
 
     def may_block(self):
@@ -158,7 +159,7 @@ class Model:
             return
         self.base = self.released + ahead
         if ahead:
-            await trio.sleep(self.latencies.choice((0, MS, 4 * MS)))
+            await trio.sleep(self.latency_s() / 2)
         self.released = self.base
         self.due_s[self.base] = trio.current_time()
         self.applier.take_snapshot(Base(self.base))
@@ -215,7 +216,7 @@ class Model:
             for _ in range(3):
                 callers.start_soon(self.query, ahead, is_short)
 
-    async def run_job(self, ahead, patience_s, leaves_at_result):
+    async def run_job(self, ahead, patience_s=9.0, leaves_at_result=False, precedes_entry=False):
         number = next(self.numbers)
         index = self.index_at(ahead)
         is_in_time = index >= self.released and not self.is_rebuilding
@@ -240,7 +241,10 @@ class Model:
         self.jobs[number] = index
         with trio.move_on_after(patience_s) as patience:
             if index:
-                claim(await self.applier.schedule(job, claim, index)())
+                wait_for_result = self.applier.schedule(job, claim, index)
+                if precedes_entry:  # before the applier has a turn
+                    await self.release(1, may_delay=False)
+                claim(await wait_for_result())
             else:
                 claim(await self.applier.between_batches(job, claim))
         del self.jobs[number]
@@ -289,19 +293,49 @@ class Model:
 
 
 @pytest.mark.long
-@settings(max_examples=examples(120))
+@settings(max_examples=examples(80))
 @given(LIMITS, st.sampled_from((1000, 3, 0)), st.sampled_from((0, 12)), st.booleans(), st.integers(0, 255), STEPS)
 def test_applier_does_all_work_once_in_order_and_when_it_is_due(limits, in_memory, on_disk, is_remote, seed, steps):
-    play(Model(limits, in_memory=in_memory, on_disk=on_disk, is_remote=is_remote, seed=seed), steps, seed)
+    latency_s = partial(Random(seed).choice, (0, MS, 2 * MS))
+    play(Model(limits, in_memory=in_memory, on_disk=on_disk, is_remote=is_remote, latency_s=latency_s), steps, seed)
+
+
+ENTRY = ("release", {"length": 1, "may_delay": False})
+DELAYED_ENTRY = ("release", {"length": 1, "may_delay": True})
+SHORT_QUERY = ("query", {"ahead": 0, "is_short": True, "needs_space": True})
+LONG_QUERY = ("query", {"ahead": 0, "is_short": False})
+FULL_DISK = ("fill_disk", {"duration_s": RETRY_S + 0.1})
+AT_REST = (SHORT_QUERY, 1.0)
+TYPICAL_STEPS = (
+    ENTRY,
+    DELAYED_ENTRY,
+    ("release", {"length": 2, "may_delay": False}),
+    SHORT_QUERY,
+    ("query", {"ahead": 1, "is_short": True}),
+    *(("run_job", {"ahead": ahead, "precedes_entry": ahead == 0}) for ahead in (0, 1)),
+    ("install", {"ahead": 2}),
+    ("rebuild", {"behind": 1}),
+)
+CONDITIONS = {
+    "idle": [AT_REST],
+    "busy worker": [AT_REST, (LONG_QUERY, 0)],
+    "reading the log": [(LONG_QUERY, MS)],
+    "commit on a full disk": [AT_REST, (ENTRY, 0), (FULL_DISK, 0.3)],
+}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("condition", CONDITIONS)
+def test_applier_handles_every_pair_of_typical_steps(condition):
+    limits = Limits(max_apply_bytes=4, max_apply_entries=2, commit_period_s=0.25)
+    for first, second in product(TYPICAL_STEPS, repeat=2):
+        play(Model(limits, on_disk=1), [*CONDITIONS[condition], (first, 0), (second, 20 * MS)], 0)
 
 
 @pytest.mark.parametrize("is_remote", BOTH)
-@pytest.mark.parametrize(
-    "use",
-    [("release", {"length": 1, "may_delay": False}), ("query", {"ahead": 0, "is_short": True, "needs_space": True})],
-)
+@pytest.mark.parametrize("use", [ENTRY, SHORT_QUERY])
 def test_io_error_of_the_state_machine_stops_the_applier(use, is_remote):
-    steps = [(use, 1.0), (("fill_disk", {"duration_s": 1.0, "error": errno.EIO}), 0), (use, 0)]
+    steps = [AT_REST, (("fill_disk", {"duration_s": 1.0, "error": errno.EIO}), 0), (use, 0)]
     with pytest.RaisesGroup(EngineError, flatten_subgroups=True):
         play(Model(Limits(), is_remote=is_remote), steps, 0)
 
@@ -309,6 +343,5 @@ def test_io_error_of_the_state_machine_stops_the_applier(use, is_remote):
 @pytest.mark.parametrize(("in_memory", "log_reads"), [(0, 1), (1, 0)])
 def test_queued_entry_is_dropped_and_read_again_only_if_the_log_evicts_it(in_memory, log_reads):
     model = Model(Limits(), in_memory=in_memory)
-    delayed = ("release", {"length": 1, "may_delay": True})
-    play(model, [(("query", {"ahead": 0, "is_short": True}), 1.0), (delayed, 0), (delayed, 0)], 0)
+    play(model, [AT_REST, (DELAYED_ENTRY, 0), (DELAYED_ENTRY, 0)], 0)
     assert model.machine.counts["log reads"] == log_reads

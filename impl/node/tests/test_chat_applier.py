@@ -6,7 +6,9 @@ import errno
 import os
 import resource
 import sqlite3
+from dataclasses import replace
 from itertools import pairwise
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -37,6 +39,7 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.node.futures import Future
 from impl.node.service import NotDone
 from impl.node.tests.applier_task import ANN, FullDiskStateMachine, Task, in_memory, sqlite_error
+from impl.node.tests.chatting import chatting
 from impl.node.tests.inline_workers import InlineRunner
 from impl.raft.events import DiskSpace
 from impl.raft.messages import NO_OP, NORMAL, Entry
@@ -246,6 +249,16 @@ async def test_abandoned_queries_are_dropped_in_linear_time(autojump_clock, monk
                 clients.start_soon(task.applier.query, FindUser("ann"), 1 + index)
     assert task.applier._queries == []
     assert len(looks) <= 3 * count
+
+
+@pytest.mark.long
+async def test_a_node_tells_its_applier_what_the_log_has_evicted(tmp_path, virtual_clock, monkeypatch):
+    async with chatting(tmp_path, 1, limits=replace(DEFAULT_LIMITS, max_log_memory_bytes=1)) as chat:
+        raft = chat.leader.raft
+        monkeypatch.setattr(raft.applier, "take", Mock(wraps=raft.applier.take))
+        await chat.send(chat.leader, "a")
+        assert raft.driver.core.log.evicted
+        assert raft.applier.take.call_args.kwargs == {"may_delay": False, "evicted": raft.driver.core.log.evicted}
 
 
 MANY = DEFAULT_LIMITS.max_items_in_place + 1

@@ -226,3 +226,13 @@ async def test_appends_and_snapshots_of_the_leader_decide_readiness(driver, nurs
     assert driver.catch_up.backlog
     driver.applied(20)
     assert not driver.catch_up.backlog
+
+
+async def test_a_leader_change_gives_queued_writes_a_turn(driver, nursery, autojump_clock):
+    nursery.start_soon(driver.run, handlers())
+    driver.propose(Mock(token=1, arrival_s=0.0))
+    await trio.testing.wait_all_tasks_blocked()
+    driver.take_proposals = Mock(return_value=())
+    driver.take(Receive(AppendEntries(0, 2, 1, 1, 0, 0, (), 0, 1)))
+    await trio.testing.wait_all_tasks_blocked()
+    driver.take_proposals.assert_called_once()
