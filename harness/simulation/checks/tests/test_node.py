@@ -5,6 +5,7 @@ from contextlib import suppress
 import pytest
 from msgspec.structs import replace
 
+from harness.simulation.checks.node.probes import is_probe
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
@@ -42,8 +43,8 @@ def ignoring_deadline(original, self, command, deadline, requests):
 
 
 def timing_writes_out_early(original, self, future, deadline, now_s):
-    is_probe = getattr(future, "shared_bytes", 0) > 0
-    original(self, future, min(deadline, now_s + 0.001) if is_probe else deadline, now_s)
+    is_early = is_probe(getattr(future, "command", None))
+    original(self, future, min(deadline, now_s + 0.001) if is_early else deadline, now_s)
 
 
 def reversing_replies(original, self, entries, replies):
