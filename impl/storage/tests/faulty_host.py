@@ -76,9 +76,9 @@ class Attempt:
 class Host:
     """One machine. ``disk`` is the truth, and ``view`` is what the current process gets."""
 
-    def __init__(self, seed=0, faults=()):
+    def __init__(self, seed=0):
         self.random = Random(seed)  # for tears and partial writes
-        self.faults = list(faults)
+        self.faults = []
         """These happen one after the other, and only within ``attempt``."""
         self.armings = False
         """With ``draw``, this is what a ``FailingDisk`` asks of its call sites."""

@@ -281,7 +281,8 @@ class DirectoryMachine(RuleBasedStateMachine):
         assert replace(moved.after, incarnation=self.owner.incarnation) == self.owner
         assert moved.after.incarnation not in (1, self.owner.incarnation)
 
-        newest = sum(name.startswith("damaged-") for name in host.disk.list_directory(DIRECTORY))
+        folders = [name for name in host.disk.list_directory(DIRECTORY) if name.startswith("damaged-")]
+        newest = max(int(name.removeprefix("damaged-")) for name in folders)  # a crash can leave a gap in the numbers
         assert moved.folder == DIRECTORY / f"damaged-{newest}"
         kept = {}
         for number in range(newest, self.quarantines, -1):

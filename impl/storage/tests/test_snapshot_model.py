@@ -79,17 +79,25 @@ def index_of(name):
 
 class StoreMachine(RuleBasedStateMachine):
     @initialize(
-        block_bytes=st.sampled_from((MAX_BLOCK_BYTES, 40)), has_accounts=st.booleans(), faults=fault_lists, seed=seeds
+        block_bytes=st.sampled_from((MAX_BLOCK_BYTES, 40)),
+        has_accounts=st.booleans(),
+        taken=st.lists(indexes, min_size=2, max_size=3),
+        faults=fault_lists,
+        seed=seeds,
     )
-    def create(self, block_bytes=MAX_BLOCK_BYTES, has_accounts=False, faults=(), seed=0):
-        self.host = Host(seed, faults)
+    def create(self, block_bytes=MAX_BLOCK_BYTES, has_accounts=False, taken=(), faults=(), seed=0):
+        self.host = Host(seed)
         self.host.use(new_disk(seed=seed))
         self.block_bytes = block_bytes
         self.options = {"has_accounts": True} if has_accounts else {}
         self.contents = {index: self.encode(index) for index in PAYLOADS}
         self.damaged = set()  # contents
         self.promised = set()  # indexes
+
         self.restart(KILL)
+        for index in taken:
+            self.take(index)
+        self.host.faults = list(faults)
 
     @rule(crash=crashes)
     def restart(self, crash=None):
@@ -202,7 +210,7 @@ class StoreMachine(RuleBasedStateMachine):
             sibling.clear()
             assert self.host.disk.files(fetched.path.parent) == {}
 
-    @rule(index=st.integers(1, len(PAYLOADS) + 1))
+    @rule(index=st.sampled_from((2, 1, 3, 4, 5)))
     def retain(self, index):
         newest = path(index).name
         kept = {name for name in self.files() if index_of(name) > index or name == newest or name.endswith(".damaged")}
@@ -411,6 +419,16 @@ def test_store_matches_its_model_with_a_fault_at_any_call(work, kinds):
         machine.host.faults = faults
         work(machine)
         machine.check_files()
+
+
+def test_retain_removes_older_snapshots_and_unfinished_files_up_to_its_index():
+    machine = new_machine(taken=(1, 2, 4))
+    machine.damage(1)
+    machine.read(1)
+    machine.receive(3, [(0, 30)])
+    for index in range(1, 6):
+        machine.retain(index)
+    machine.take(2, meanwhile="retain")
 
 
 @pytest.mark.parametrize("flaw", DAMAGE)
