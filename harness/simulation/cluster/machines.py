@@ -224,7 +224,7 @@ class Machine:
             peer_urls={member: self.cluster.machines[member].url for member in members},
             **self.cluster.options,
         )
-        values["check_invariants"] = True
+        values.setdefault("check_invariants", True)
         if self.trace_bytes:
             values |= {"trace_file": self.database_dir / "trace.jsonl", "trace_limit_bytes": self.trace_bytes}
         return NodeConfig.model_validate(values, context={})  # ignores the real environment variables

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from hashlib import blake2b
 from pathlib import Path
 from traceback import extract_tb, format_exception
-from typing import Literal, ParamSpec
+from typing import Literal, TypeVarTuple
 
 import msgspec
 import trio
@@ -19,7 +19,7 @@ from harness.simulation.runtime.scheduler import VirtualClock
 CHECK_FAILED = "check-failed"
 """The property of a run that ended with an error in the simulator's own code. It says nothing about the nodes."""
 
-P = ParamSpec("P")
+Ts = TypeVarTuple("Ts")
 
 
 class Event(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -115,18 +115,18 @@ class Journal:
         detail = f"{type(error).__name__} at {Path(place.filename).name}:{place.lineno}: {error}"
         self.fail(CHECK_FAILED, detail, traceback="".join(format_exception(error)))
 
-    def guarded(self, observer: Callable[P, object]) -> Callable[P, None]:
+    def guarded(self, observer: Callable[[*Ts], object]) -> Callable[[*Ts], None]:
         """Return an observer whose errors never reach its caller, which would be blamed for them or hide them."""
 
-        def call(*arguments: P.args, **keywords: P.kwargs) -> None:
+        def call(*arguments: *Ts) -> None:
             try:
-                observer(*arguments, **keywords)
+                observer(*arguments)
             except Exception as error:
                 self.fail_check(error)
 
         return call
 
-    def observe(self, hook: list[Callable[P, None]], observer: Callable[P, object]) -> None:
+    def observe(self, hook: list[Callable[[*Ts], None]], observer: Callable[[*Ts], object]) -> None:
         """Add a check's observer to a hook, such as ``Driver.on_step``."""
         hook.append(self.guarded(observer))
 

@@ -59,6 +59,7 @@ C = TypeVar("C", bound=SimulatedCluster)
 def new_cluster(kind: type[C], plan: Plan, clock: VirtualClock, folder: Path) -> C:
     """Return the cluster that a plan describes, with all machines stopped. SQLite's files go into ``folder``."""
     options = dict(plan.options)
+    options.pop("check_invariants", None)  # always on
     if plan.out_of_process and not plan.state_machine:
         options["chat_process"] = "separate"
 
