@@ -9,7 +9,7 @@ import trio
 from harness.simulation.cluster.databases import ERRORS, Databases
 from harness.simulation.cluster.state_machine_process import SimulatedProcess
 from impl.chat.search_index import SearchQuery
-from impl.chat.tests.history import marker, markers_in_index
+from impl.chat.tests.erased_words import marker, markers_in_index
 from impl.http.header_formats import ID_MAX
 from impl.node.tests.chatting import open_chat
 from impl.node.tests.scripted_cluster import ScriptedCluster, ScriptedMachine

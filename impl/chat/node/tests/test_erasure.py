@@ -8,7 +8,7 @@ from impl.chat.commands import ForgetTexts, Send, SendAbout
 from impl.chat.node import maintenance
 from impl.chat.node.maintenance import HOUR_MS
 from impl.chat.node.tests.sole_voter import INDEXED_S, sole_voter
-from impl.chat.tests.history import leave_stale_copies, markers_in_index
+from impl.chat.tests.erased_words import leave_stale_copies, markers_in_index
 from impl.node.tests.chatting import chatting
 from impl.node.tests.scripted_cluster import (
     ask,
