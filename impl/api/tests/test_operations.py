@@ -12,6 +12,7 @@ from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import MESSAGE_ID, STATUS, FakeService
 from impl.chat import commands
 from impl.http.limits import PAGE_DEFAULT_ITEMS, TEXT_MAX_CHARACTERS
+from impl.tests.budget import examples
 
 BIG = 2**63 - 1
 
@@ -140,7 +141,7 @@ async def test_creating_a_user_and_finding_one_by_name_need_no_caller():
 
 
 @pytest.mark.long
-@settings(max_examples=60, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(max_examples=examples(60), suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(st.text(st.characters(exclude_categories=["Cs"]), min_size=1, max_size=50), st.booleans())
 @example("\N{GRINNING FACE}" * TEXT_MAX_CHARACTERS, True)
 @example("\0\u202e\ufeff\u0301'; --", False)

@@ -20,6 +20,7 @@ from impl.client.subscriptions import _Stream
 from impl.http.limits import CREDITS_MAX
 from impl.http.parser import ChunkedBody
 from impl.http.tests.memory_net import request_bytes
+from impl.tests.budget import examples
 
 pytestmark = pytest.mark.long
 
@@ -119,7 +120,7 @@ async def chat_over_websocket(steps, cuts):
     return wanted, answers, log, told, credits_given
 
 
-@settings(max_examples=40)
+@settings(max_examples=examples(40))
 @given(STEPS, CUTS)
 def test_websocket_responds_in_order_and_delivers_within_its_credits(steps, cuts):
     wanted, answers, log, told, credits_given = run(chat_over_websocket, steps, cuts)
@@ -157,7 +158,7 @@ async def garbage(data, cuts):
         return json.loads(await other.receive_text())["items"][0]["text"]
 
 
-@settings(max_examples=40)
+@settings(max_examples=examples(40))
 @given(st.binary(max_size=60), CUTS)
 def test_invalid_frames_do_not_affect_other_clients(data, cuts):
     assert run(garbage, data, cuts) == "still here"
@@ -196,7 +197,7 @@ async def events_of(body, cuts):
         yield found
 
 
-@settings(max_examples=40)
+@settings(max_examples=examples(40))
 @given(TEXTS, CUTS)
 def test_texts_stay_texts_in_a_stream_of_events(texts, cuts):
     log, body, found = run(stream_events, texts, cuts)

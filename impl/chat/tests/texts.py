@@ -5,7 +5,9 @@ import sys
 from hypothesis import settings
 from hypothesis import strategies as st
 
-SEEDED = settings(max_examples=150, derandomize=True, database=None, deadline=None)
+from impl.tests.budget import examples
+
+SEEDED = settings(max_examples=examples(150))
 
 
 def _joined(pieces):

@@ -256,18 +256,19 @@ class ClusterMachine(RuleBasedStateMachine):
         self.seen.update(self.world.reached)
 
 
-def profile(examples: int, steps: int, *, shrink: bool) -> settings:
-    return settings(
+def has_fresh_seed() -> bool:
+    """Return whether this run draws new examples. They may miss an event that the usual ones reach."""
+    return not settings().derandomize
+
+
+def run(machine: type[ClusterMachine], examples: int, steps: int, *, shrink: bool = True, fixed: bool = True) -> None:
+    """Run a machine. With ``fixed``, ignore ``--hypothesis-seed``, as a test must that has to find a certain bug."""
+    profile = settings(
         phases=[Phase.generate, Phase.shrink] if shrink else [Phase.generate],
         report_multiple_bugs=False,
         max_examples=examples,
         stateful_step_count=steps,
-        deadline=None,
-        derandomize=True,
-        database=None,
+        derandomize=fixed or not has_fresh_seed(),
         suppress_health_check=list(HealthCheck),
     )
-
-
-def run(machine: type[ClusterMachine], examples: int, steps: int, *, shrink: bool = True) -> None:
-    run_state_machine_as_test(machine, settings=profile(examples, steps, shrink=shrink))
+    run_state_machine_as_test(machine, settings=profile)

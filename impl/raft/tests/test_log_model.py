@@ -25,6 +25,7 @@ from impl.raft.log import RaftLog
 from impl.raft.messages import Base, Configuration, Entry
 from impl.raft.progress import Progress
 from impl.raft.tests.single_member import configuration_entry, entries_of
+from impl.tests.budget import examples
 
 GROUPS = [initial_configuration(range(1, size + 1)) for size in range(1, 6)]
 
@@ -192,10 +193,9 @@ class LogModel(RuleBasedStateMachine):
 
 
 @pytest.mark.long
+@pytest.mark.hypothesis
 def test_the_log_matches_a_reference_model() -> None:
-    run_state_machine_as_test(
-        LogModel, settings=settings(max_examples=60, stateful_step_count=25, deadline=None, derandomize=True)
-    )
+    run_state_machine_as_test(LogModel, settings=settings(max_examples=examples(60), stateful_step_count=25))
 
 
 def test_append_leaves_no_gap() -> None:
@@ -246,7 +246,7 @@ def test_a_configuration_that_another_follows_is_committed() -> None:
         max_size=50,
     ),
 )
-@settings(max_examples=300, deadline=None, derandomize=True)
+@settings(max_examples=examples(300))
 def test_in_flight_windows_match_a_recount(window: int, limit: int, acts: list[tuple[str, int]]) -> None:
     progress = Progress(5, window, limit)
     flying: list[tuple[int, int]] = []

@@ -12,7 +12,7 @@ from harness.simulation.core.world import World
 from impl.raft import Core, Settings
 from impl.raft.events import DiskSpace, Effects, Persisted, Propose, Read, Receive, Tick
 from impl.raft.messages import NOBODY, RequestVoteResponse
-from impl.raft.tests.cluster_machine import SMALL, ClusterMachine, run
+from impl.raft.tests.cluster_machine import SMALL, ClusterMachine, has_fresh_seed, run
 from impl.raft.tests.single_member import append, beat, committed, flushed, heard, leader, pre_candidate, started
 
 
@@ -67,10 +67,11 @@ class Machine(ClusterMachine):
 
 
 @pytest.mark.long
+@pytest.mark.hypothesis
 def test_quiet_ticks_have_no_effects():
     QuietCore.said.clear()
-    run(Machine, examples=30, steps=50, shrink=False)
-    assert QuietCore.said.keys() == {"follower", "pre-candidate", "candidate", "leader"}
+    run(Machine, examples=30, steps=50, shrink=False, fixed=False)
+    assert has_fresh_seed() or QuietCore.said.keys() == {"follower", "pre-candidate", "candidate", "leader"}
 
 
 def check_together(core):

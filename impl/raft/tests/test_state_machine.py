@@ -13,7 +13,7 @@ from typing import ClassVar
 import pytest
 
 from harness.simulation.core.invariants import Violation
-from impl.raft.tests.cluster_machine import ClusterMachine, run
+from impl.raft.tests.cluster_machine import ClusterMachine, has_fresh_seed, run
 from model_checks.mutants import injected
 from model_checks.mutants.core import BUGS
 
@@ -38,22 +38,27 @@ OUTCOMES = (
 """And what many must: a machine that never changes a cluster finds nothing about changing groups."""
 
 
+@pytest.mark.hypothesis
 def test_random_schedules_keep_the_invariants() -> None:
     class CountingMachine(ClusterMachine):
         seen: ClassVar[Counter[str]] = Counter()
 
     for founders in range(1, 8):
-        run(type(f"Machine{founders}", (CountingMachine,), {"founders": founders}), examples=5, steps=50)
-    assert [event for event in ACTIONS if not CountingMachine.seen[event]] == []
+        machine = type(f"Machine{founders}", (CountingMachine,), {"founders": founders})
+        run(machine, examples=5, steps=50, fixed=False)
+    if not has_fresh_seed():
+        assert [event for event in ACTIONS if not CountingMachine.seen[event]] == []
 
 
 @pytest.mark.slow
+@pytest.mark.hypothesis
 def test_longer_random_schedules_keep_the_invariants() -> None:
     class CountingMachine(ClusterMachine):
         seen: ClassVar[Counter[str]] = Counter()
 
-    run(CountingMachine, examples=1500, steps=100)
-    assert [event for event in (*ACTIONS, *OUTCOMES) if not CountingMachine.seen[event]] == []
+    run(CountingMachine, examples=1500, steps=100, fixed=False)
+    if not has_fresh_seed():
+        assert [event for event in (*ACTIONS, *OUTCOMES) if not CountingMachine.seen[event]] == []
 
 
 @pytest.mark.parametrize(
