@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Sequence
 from functools import partial
 
 from impl.chat.commands import (
     CreateUser,
-    Query,
     Reply,
     encode_command,
 )
@@ -37,29 +35,15 @@ def sqlite_error(code: int) -> sqlite3.OperationalError:
 
 
 class FullDiskStateMachine(ChatStateMachine):
-    """A state machine whose disk is full for a given number of batches, commits and queries."""
+    """A state machine whose disk is full for a given number of commits."""
 
-    full_batches = 0
     full_commits = 0
-    full_queries = 0
-
-    def apply(self, entries: Sequence[Entry], *, commit: bool = True) -> list[Reply | None]:
-        if self.full_batches:
-            self.full_batches -= 1
-            raise sqlite_error(sqlite3.SQLITE_IOERR_SHMSIZE)
-        return super().apply(entries, commit=commit)
 
     def _save(self, progress: Progress) -> None:
         if self.full_commits:
             self.full_commits -= 1
             raise sqlite_error(sqlite3.SQLITE_FULL)
         super()._save(progress)
-
-    def query(self, query: Query) -> Reply:
-        if self.full_queries:
-            self.full_queries -= 1
-            raise sqlite_error(sqlite3.SQLITE_FULL)
-        return super().query(query)
 
 
 def in_memory():

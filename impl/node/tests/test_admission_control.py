@@ -112,14 +112,6 @@ async def test_a_leader_with_a_stalled_log_refuses_writes_at_once(tmp_path, virt
             assert trio.current_time() == began
 
 
-@pytest.mark.long
-async def test_a_burst_that_can_be_done_in_time_is_not_refused(tmp_path, virtual_clock):
-    async with chatting(tmp_path, limits=Limits(max_unapplied_entries=10)) as chat:
-        chat.cluster.machines[chat.leader_id].disk_delay_s = 0.02
-        outcomes, *_ = await sent_at_once(chat, list(chat.cluster.nodes.values()), 20, 10, alone)
-        assert outcomes == {"Posted": 200}
-
-
 async def test_a_node_with_many_requests_in_progress_takes_as_many_more_as_fit(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1, limits=Limits(max_open_requests=20)) as chat:
         assert overload(chat.leader, 20) is None

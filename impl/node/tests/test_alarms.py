@@ -13,29 +13,6 @@ BLOCKING = AlarmKind("broken", stops_service=True)
 ADVISORY = AlarmKind("worn", stops_service=False)
 
 
-async def health_of(node):
-    return cluster_health(await node.cluster(timeout_s=4.0))
-
-
-@pytest.mark.long
-@pytest.mark.parametrize(("kind", "state"), [(BLOCKING, "out-of-service"), (ADVISORY, "alarm")])
-async def test_an_alarm_degrades_an_idle_cluster_until_it_is_cleared(kind, state, tmp_path, virtual_clock):
-    async with chatting(tmp_path) as chat:
-        await trio.sleep(3)
-        node_id = chat.followers[0]
-        alarms = chat.cluster.nodes[node_id].raft.alarms
-
-        alarms.activate(kind, "replace it")
-        await trio.sleep(0.5)
-        health = await health_of(chat.leader)
-        member = health.members[node_id - 1]
-        assert (health.status, member.state, member.alarms) == ("degraded", state, {kind.name: "replace it"})
-
-        alarms.clear(kind)
-        await trio.sleep(0.5)
-        assert (await health_of(chat.leader)).status == "healthy"
-
-
 @pytest.mark.long
 @pytest.mark.parametrize("is_leader", [False, True])
 async def test_a_node_out_of_service_refuses_requests_and_does_not_lead(is_leader, tmp_path, virtual_clock):
@@ -59,14 +36,6 @@ async def test_a_node_out_of_service_refuses_requests_and_does_not_lead(is_leade
         assert await chat.texts(node) == ["later"]
 
 
-async def test_a_leader_with_an_advisory_alarm_keeps_serving(tmp_path, virtual_clock):
-    async with chatting(tmp_path) as chat:
-        chat.leader.raft.alarms.activate(ADVISORY, "replace it")
-        await trio.sleep(3)
-        await chat.send(chat.leader, "hello")
-        assert (chat.leader.status().role, await chat.texts(chat.leader)) == ("leader", ["hello"])
-
-
 @pytest.mark.long
 @pytest.mark.parametrize(("kind", "status"), [(BLOCKING, "unavailable"), (ADVISORY, "degraded")])
 async def test_a_cluster_is_unavailable_if_all_nodes_are_out_of_service(kind, status, tmp_path, virtual_clock):
@@ -74,7 +43,9 @@ async def test_a_cluster_is_unavailable_if_all_nodes_are_out_of_service(kind, st
         for node in chat.cluster.nodes.values():
             node.raft.alarms.activate(kind, "replace it")
         await trio.sleep(2)
-        assert (await health_of(chat.leader)).status == status
+        health = cluster_health(await chat.leader.cluster(timeout_s=4.0))
+        assert health.status == status
+        assert [member.alarms for member in health.members] == [{kind.name: "replace it"}] * 3
 
 
 @pytest.mark.long

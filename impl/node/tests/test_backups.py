@@ -265,6 +265,7 @@ async def test_unconfirmed_backup_leaves_no_file_however_it_ends(tmp_path, virtu
                 request.cancel()
                 await trio.lowlevel.checkpoint()
         assert not disk.files(UNCONFIRMED)
+        assert node.raft.snapshotter.newest is None
 
         disk.capacity_bytes = disk.used_bytes + 200
         with pytest.raises(NotDone, check=has_no_snapshot):

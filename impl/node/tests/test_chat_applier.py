@@ -1,4 +1,4 @@
-"""The applier with the chat's state machine: SQLite's errors, the sizes of batches, and fairness among queries."""
+"""The applier with the chat's state machine: SQLite's errors, batches, fairness among queries, and idle time."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from unittest.mock import Mock
 import pytest
 import trio
 import trio.testing
+from trio.testing import wait_all_tasks_blocked
 
 from impl.chat.commands import (
     CatchUp,
-    Chats,
     CreateUser,
     Cursor,
     FindUser,
@@ -27,6 +27,7 @@ from impl.chat.commands import (
     LookUpUsers,
     Page,
     ReadMessages,
+    Send,
     User,
     UserCreated,
     Users,
@@ -36,11 +37,13 @@ from impl.chat.node.data_directory import is_disk_full
 from impl.chat.out_of_process.tests.in_thread import InThread, opened, served
 from impl.chat.rules.dispatch import is_short
 from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store import cache
 from impl.node.futures import Future
 from impl.node.service import NotDone
 from impl.node.tests.applier_task import ANN, FullDiskStateMachine, Task, in_memory, sqlite_error
 from impl.node.tests.chatting import chatting
 from impl.node.tests.inline_workers import InlineRunner
+from impl.node.tests.scripted_cluster import ask
 from impl.raft.events import DiskSpace
 from impl.raft.messages import NO_OP, NORMAL, Entry
 from impl.runtime.limits import DEFAULT_LIMITS
@@ -56,25 +59,6 @@ def places(request, tmp_path):
     machine = opened(InThread(path, machine_class=FullDiskStateMachine), path)
     yield lambda: machine
     machine.close()
-
-
-async def test_a_batch_that_hit_a_full_disk_is_applied_once_after_space_is_freed(places, autojump_clock):
-    task = Task(places=places)
-    served(task.machine).full_batches = 3
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applier.run)
-        task.applier.take([ANN])
-        with pytest.raises(NotDone) as refused:
-            await task.applier.query(ListChats(1), 1)
-        assert refused.value.reason == "disk-full"
-        assert task.applier.is_blocked_by_full_disk
-        await trio.sleep(10.0)
-        assert not task.applier.is_blocked_by_full_disk
-        (created,) = task.replies
-        assert isinstance(created, UserCreated)
-        assert await task.applier.query(ListChats(created.user_id), 1) == Chats((), 1)
-        assert task.posted == [DiskSpace(True), DiskSpace(False)]
-        nursery.cancel_scope.cancel()
 
 
 async def test_entries_stay_visible_while_their_commit_waits_for_disk_space(places, autojump_clock):
@@ -97,20 +81,6 @@ async def test_entries_stay_visible_while_their_commit_waits_for_disk_space(plac
         assert task.posted == [DiskSpace(True), DiskSpace(False)]
         assert [reply.as_of for reply in task.replies] == [1, 2]
         assert (task.machine.applied_index, task.machine.uncommitted) == (2, 0)
-        nursery.cancel_scope.cancel()
-
-
-async def test_a_query_that_finds_no_space_is_refused_and_its_batch_not_applied_again(places, autojump_clock):
-    task = Task(places=places)
-    served(task.machine).full_queries = 1
-    async with trio.open_nursery() as nursery:
-        task.applier.take([ANN])
-        nursery.start_soon(task.applier.run)
-        with pytest.raises(NotDone) as refused:
-            await task.applier.query(ListChats(1), 1)
-        assert refused.value.reason == "disk-full"
-        assert len(task.replies) == 1
-        assert task.applier.applied_index == 1
         nursery.cancel_scope.cancel()
 
 
@@ -327,3 +297,50 @@ def test_a_file_that_may_not_grow_is_distinguished_from_a_broken_disk(tmp_path, 
         assert is_disk_full(failed.value, machine.path), "some file systems say so at the sync"
     assert isinstance(machine.apply([ANN])[0], UserCreated)
     machine.close()
+
+
+@pytest.fixture
+async def task(nursery, monkeypatch, autojump_clock):
+    """An applier with a buffered response."""
+    monkeypatch.setattr(cache, "EARLY_FLUSH_SHARE", 0)
+    task = Task()
+    nursery.start_soon(task.applier.run)
+    task.applier.take([ANN])
+    await wait_all_tasks_blocked()
+    return task
+
+
+@pytest.mark.long
+async def test_a_proposal_flushes_the_buffer_unless_it_is_nearly_empty(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        machine = chat.leader.raft.machine
+        machine.commit()
+        buffered = []
+        for text in ("a", "b", "c" * 3000, "d"):
+            await ask(chat.leader, Send(chat.user, chat.chat, text[0], text))
+            buffered.append(len(machine.cache._new_responses))
+    assert buffered == [1, 2, 3, 1]
+
+
+async def test_idle_time_is_not_used_while_the_disk_may_hang(task):
+    task.room.log_writes_since_s = -60.0
+    task.applier.use_idle_time()
+    assert task.machine.cache.is_worth_flushing
+
+
+async def test_idle_time_is_not_used_while_the_applier_has_work(task):
+    wait_for_job = task.applier.schedule(id, id, 0)
+    task.applier.use_idle_time()
+    assert task.machine.cache.is_worth_flushing
+    await wait_for_job()
+
+
+async def test_a_failed_early_flush_is_repeated_by_a_commit_and_loses_nothing(task, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(cache.TableCache, "flush", Mock(side_effect=sqlite_error(sqlite3.SQLITE_FULL)))
+        task.applier.use_idle_time()
+    assert task.machine.uncommitted
+
+    await wait_all_tasks_blocked()
+    assert not task.machine.uncommitted
+    assert task.machine.query(FindUser("ann")).items

@@ -36,6 +36,8 @@ async def test_leader_whose_clock_jumps_keeps_the_true_time_and_reports_skew(err
         await trio.sleep(ALARM_S)
         assert await chat.date_error_s(chat.leader) == 0
         assert alarmed(chat.cluster) == [chat.leader_id]
+        assert chat.leader.status().role == "leader"
+        assert await chat.texts(chat.leader)
         assert chat.leader.statistics().clock_offset_ms == pytest.approx(error_ms, abs=50)
 
         machine.clock_ahead_ms = 0

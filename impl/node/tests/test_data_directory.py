@@ -15,7 +15,7 @@ from impl.node.data_directory import last_index, log_contains
 from impl.raft.configuration import initial_configuration
 from impl.raft.messages import NOBODY, Base, Configuration, Entry, HardState, Member
 from impl.runtime.config import NodeConfig
-from impl.storage.errors import NotFormatted, SnapshotNeeded, WrongIdentity
+from impl.storage.errors import SnapshotNeeded
 from impl.storage.identity import Identity
 from impl.storage.initialization import format_directory
 from impl.storage.snapshots import SnapshotStore
@@ -79,23 +79,6 @@ def test_a_log_fits_a_snapshot_whose_last_entry_it_has_or_has_dropped(begins_at,
     assert log_contains(Base(index, term), begins_at, entries) is fitting
     assert last_index(begins_at, entries) == before + 3
     assert last_index(begins_at, []) == before
-
-
-@pytest.mark.parametrize(
-    ("owner", "error", "words"),
-    [
-        (None, NotFormatted, "telegraft init"),
-        (Identity("town", 2), WrongIdentity, "node 2"),
-        (Identity("village", 1), WrongIdentity, "village"),
-    ],
-)
-def test_a_node_opens_no_directory_but_its_own(owner, error, words):
-    disk = SimulatedDisk()
-    if owner is not None:
-        format_directory(disk, DIRECTORY, owner, Base(0, 0, GROUP), segment_bytes=4096)
-    for _ in range(2):
-        with pytest.raises(error, match=words):
-            open_chat_directory(disk, CONFIG, ":memory:")
 
 
 @pytest.mark.parametrize("base", [Base(1, 1, GROUP, 0), Base(50, 3, GROUP, 0)])

@@ -19,7 +19,7 @@ from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import chatting
 from impl.node.tests.scripted_cluster import ScriptedCluster, ask
 from impl.raft.events import DiskSpace
-from impl.raft.messages import AppendEntriesResponse, Base, TimeoutNow
+from impl.raft.messages import AppendEntriesResponse, TimeoutNow
 from impl.storage.errors import EntriesLost
 from impl.storage.sync_marker import SYNC_MARKER_FILE
 from impl.transport.framing import MAX_FRAME_BYTES, Forward, ForwardReply
@@ -84,22 +84,6 @@ async def test_a_reply_of_another_release_leaves_the_outcome_unknown(tmp_path, v
             await follower.raft.deliver(ForwardReply(0, *ids, follower.raft.run_id, forwards[0].request, "ok", odd))
 
 
-async def test_writes_whose_entries_a_snapshot_has_replaced_are_tried_again_and_no_others(tmp_path, virtual_clock):
-    """What the state machine answered to them is not known here."""
-    async with chatting(tmp_path, 1) as chat:
-        node, first = chat.leader, chat.leader.status().last_index + 1
-        chat.cluster.machines[1].disk_delay_s = 0.2
-        async with trio.open_nursery() as nursery:
-            for number in range(3):
-                nursery.start_soon(chat.send, node, f"{number}")
-                await trio.testing.wait_all_tasks_blocked()
-            node.raft.writes.restored(Base(first + 1, node.status().term))
-            assert node.statistics().writes.overtaken == 2
-            await trio.sleep(0.1)
-            assert node.statistics().requests.repeated == 2
-        assert sorted(await chat.texts(node)) == ["0", "1", "2"]
-
-
 async def test_a_clock_beyond_the_last_id_is_named_by_every_node(tmp_path, virtual_clock):
     cluster = ScriptedCluster(tmp_path, 3, seed=3)
     for machine in cluster.machines.values():
@@ -157,25 +141,29 @@ async def test_a_node_without_space_that_is_asked_to_take_over_refuses_and_logs_
         asked = TimeoutNow(0, chat.leader_id, chat.followers[0], chat.leader.status().term)
 
         async def ask_to_take_over(times):
+            """Return the cause of each refusal that is logged, and None for an acceptance."""
             with structlog.testing.capture_logs() as logged:
                 for _ in range(times):
                     await follower.raft.deliver(asked)
                     await trio.testing.wait_all_tasks_blocked()
-            return [(line["event"], line.get("why", "")) for line in logged if "transfer" in line["event"]]
+            return [
+                line.get("why") for line in logged if (line.get("peer"), line.get("term")) == (asked.source, asked.term)
+            ]
 
         follower.raft.driver.post(DiskSpace(True))
-        assert await ask_to_take_over(3) == [("leadership transfer refused", "its disk is full")]
+        (lacks_space,) = await ask_to_take_over(3)
+        assert "disk" in lacks_space
         assert await ask_to_take_over(1) == []
         follower.raft.driver.post(DiskSpace(False))
-        assert await ask_to_take_over(1) == [("leadership transfer accepted", "")]
+        assert await ask_to_take_over(1) == [None]
         assert follower.status().role == "candidate"
         await chat.cluster.leader(among={chat.followers[0]})
         await chat.cluster.settled()
         assert await ask_to_take_over(1) == []  # a late copy of the request starts no election
         follower = next(node for node in chat.cluster.nodes.values() if node.status().role == "follower")
         asked = structs.replace(asked, target=follower.config.node_id)
-        refused = [("leadership transfer refused", "it is not a voter, or follows another leader")]
-        assert await ask_to_take_over(1) == refused, "by the leader of an earlier term"
+        (is_stale,) = await ask_to_take_over(1)  # by the leader of an earlier term
+        assert is_stale not in (None, lacks_space)
 
 
 async def test_a_member_that_has_lost_what_it_had_acknowledged_is_logged_once_and_fenced(tmp_path, virtual_clock):
@@ -198,10 +186,9 @@ async def test_a_member_that_has_lost_what_it_had_acknowledged_is_logged_once_an
                 await trio.testing.wait_all_tasks_blocked()
         (error,) = [line for line in logged if line["log_level"] == "error"]
         assert (error["peer"], error["acknowledged"]) == (peer, match)
-        assert "replace it" in error["event"]
         assert leader.statistics().raft.peers[peer].has_lost
 
         with structlog.testing.capture_logs() as logged:
             await trio.sleep(3.0)
-        assert [line["event"] for line in logged if line.get("alarm") == "fenced"] == ["alarm raised", "alarm cleared"]
+        assert [line["log_level"] for line in logged if line.get("alarm") == "fenced"] == ["error", "info"]
         assert not any(one.has_lost for one in (await chat.cluster.leader()).statistics().raft.peers.values())

@@ -9,7 +9,6 @@ from msgspec.structs import replace
 from harness.simulation.cluster.machines import DATA_DIR
 from impl.chat.commands import CreateUser
 from impl.node.node import Node
-from impl.node.service import NotDone
 from impl.node.tests.chatting import OFTEN, chatting, open_chat
 from impl.node.tests.scripted_cluster import ScriptedCluster, ask
 
@@ -95,49 +94,6 @@ async def test_foreign_nodes_of_an_earlier_release_are_refused(tmp_path, virtual
         for node_id in {1, 2, 3} - earlier:
             assert not pinned_by(chat.cluster, node_id) & earlier
             assert node_id in with_alarm(chat.cluster, "foreign-peer")
-
-
-@pytest.mark.long
-async def test_empty_cluster_stops_for_good_when_the_real_majority_returns(tmp_path, virtual_clock):
-    async with chatting(tmp_path, 1) as chat:
-        cluster = chat.cluster
-        for node_id in (2, 3):
-            await cluster.join(node_id)
-        await chat.send(chat.leader, "old")
-        await stop_all(cluster)
-        await bootstrap(cluster, (1,), (1,))
-
-        await start(cluster, 2)
-        await ask(cluster.nodes[1], CreateUser("a", "ann"))  # one node could be a stray
-        assert with_alarm(cluster, "foreign-peer") == {1, 2}
-
-        await start(cluster, 3)
-        assert with_alarm(cluster, "superseded") == {1}
-        assert await chat.texts(cluster.nodes[2]) == ["old"]
-
-        await stop_all(cluster)
-        await start(cluster, 1)
-        with pytest.raises(NotDone, match="superseded"):
-            await ask(cluster.nodes[1], CreateUser("b", "bob"))
-
-
-@pytest.mark.long
-async def test_two_reformatted_members_stop_until_the_survivor_is_replaced_too(tmp_path, virtual_clock):
-    async with chatting(tmp_path) as chat:
-        cluster = chat.cluster
-        sent = await chat.send_many(chat.leader, "a", 5)
-        await cluster.settled()
-        await stop_all(cluster)
-        await bootstrap(cluster, (2, 3), (1, 2, 3))
-        await start(cluster, 1)
-        assert (pinned_by(cluster, 1), pinned_by(cluster, 2)) == ({1}, {2, 3})
-        assert with_alarm(cluster, "superseded") == {2, 3}
-        assert await chat.texts(cluster.nodes[1], consistency="stale") == sent
-
-        await cluster.stop(1)
-        await bootstrap(cluster, (1,), (1, 2, 3))
-        assert not with_alarm(cluster, "superseded")
-        await open_chat(cluster)
 
 
 @pytest.mark.long

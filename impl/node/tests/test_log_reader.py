@@ -66,20 +66,7 @@ async def behind(chat, node_id):
 
 
 @pytest.mark.long
-async def test_a_member_that_was_away_gets_evicted_entries_from_disk(tmp_path, virtual_clock):
-    async with chatting(tmp_path, limits=SMALL) as chat:
-        cluster, away, counts = chat.cluster, chat.followers[0], watch_memory(chat.leader)
-        await cluster.stop(away)
-        sent = await chat.send_many(chat.leader, "a", 60)
-        node = await cluster.start(away)
-        await cluster.settled(within_s=2.0)
-        assert await chat.texts(node) == sent
-        assert max(counts) <= MOST_ENTRIES
-        assert chat.leader.statistics().transfers.sent_chunks == 0
-
-
-@pytest.mark.long
-async def test_the_trace_of_a_leader_that_reads_from_disk_is_valid(tmp_path, virtual_clock):
+async def test_a_member_that_was_away_gets_evicted_entries_from_disk_in_a_valid_trace(tmp_path, virtual_clock):
     class Traced(ScriptedCluster):
         def config(self, node_id):
             return super().config(node_id).model_copy(update={"trace_file": tmp_path / "traces" / f"{node_id}.jsonl"})
@@ -89,9 +76,14 @@ async def test_the_trace_of_a_leader_that_reads_from_disk_is_valid(tmp_path, vir
         events, away = [], chat.followers[0]
         chat.leader.raft.driver.on_step.append(lambda _, event, __: events.append(type(event)))
         await chat.cluster.stop(away)
-        await chat.send_many(chat.leader, "a", 20)
-        await chat.cluster.start(away)
-        await chat.cluster.settled()
+        counts = watch_memory(chat.leader)
+        sent = await chat.send_many(chat.leader, "a", 60)
+
+        node = await cluster.start(away)
+        await cluster.settled(within_s=2.0)
+        assert await chat.texts(node) == sent
+        assert max(counts) <= MOST_ENTRIES
+        assert chat.leader.statistics().transfers.sent_chunks == 0
     assert Loaded in events
     assert validate([tmp_path / "traces"]).verdict == "valid"
 

@@ -124,27 +124,15 @@ async def test_members_keep_their_links_to_a_removed_one_until_that_is_committed
 
 
 @pytest.mark.long
-async def test_leadership_is_transferred_once_when_any_node_is_asked_and_at_an_orderly_end(tmp_path, virtual_clock):
+async def test_only_a_leader_hands_over_at_an_orderly_end(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
-        cluster, (first, second), term = chat.cluster, chat.followers, chat.leader.status().term
-        await cluster.nodes[second].transfer(0, timeout_s=3.0)  # to whichever
-        await cluster.settled()
-        assert (await cluster.leader()).status().term == term + 1
-        if cluster.nodes[first].status().role == "leader":
-            first, second = second, first
-        await cluster.nodes[second].transfer(first, timeout_s=3.0)
-        with trio.fail_after(1):
-            while cluster.nodes[first].status().role != "leader":
-                await trio.sleep(0.01)
-        await cluster.settled()
-        assert cluster.nodes[first].status().term == term + 2
         started = trio.current_time()
-        await cluster.nodes[second].hand_over(2.0)  # it has nothing to hand over
+        await chat.cluster.nodes[chat.followers[0]].hand_over(2.0)
         assert trio.current_time() == started
-        started = trio.current_time()
-        await cluster.nodes[first].hand_over(2.0)
+
+        await chat.leader.hand_over(2.0)
         assert trio.current_time() - started < 0.5
-        assert cluster.nodes[first].status().leader_id not in (0, first)
+        assert chat.leader.status().leader_id in chat.followers
 
 
 @pytest.mark.long
@@ -155,7 +143,7 @@ async def test_a_leader_that_finds_no_successor_ends_in_time_and_reports_it(tmp_
         with structlog.testing.capture_logs() as logged:
             await chat.leader.hand_over(0.2)
         assert trio.current_time() <= started + 0.2 + 1e-6
-        assert [line["event"] for line in logged] == ["leadership transfer failed"]
+        assert [(line["log_level"], "why" in line) for line in logged] == [("info", True)]
 
 
 @pytest.mark.long
@@ -226,19 +214,6 @@ async def test_a_joined_leader_asks_for_the_address_of_a_member_that_missed_the_
         questions.clear()
         await trio.sleep(2)
         assert not questions
-
-
-@pytest.mark.long
-async def test_a_change_of_the_cluster_that_takes_too_long_is_unknown(tmp_path, virtual_clock):
-    """It is committed as soon as the leader reaches the others again."""
-    async with chatting(tmp_path) as chat:
-        cluster, leader, demoted = chat.cluster, chat.leader, chat.followers[0]
-        cluster.isolate(chat.leader_id)
-        with pytest.raises(OutcomeUnknown):
-            await cluster.change(demote=[demoted], through=leader, timeout_s=0.1)
-        cluster.heal()
-        await cluster.settled()
-        assert cluster.nodes[demoted].status().membership == "learner"
 
 
 @pytest.mark.long

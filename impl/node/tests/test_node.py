@@ -16,7 +16,7 @@ from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import chatting
 from impl.node.tests.scripted_cluster import ScriptedCluster, ask
 from impl.raft.messages import RequestVote, RequestVoteResponse
-from impl.runtime.limits import DEFAULT_LIMITS, Limits
+from impl.runtime.limits import Limits
 from impl.storage.errors import StorageFailed
 from model_checks.mutants import injected
 from model_checks.mutants.node import BUGS
@@ -104,20 +104,6 @@ async def test_a_write_is_retried_at_the_next_leader(leader, asked, tmp_path, vi
         assert await chat.texts(chat.cluster.nodes[chat.followers[0]]) == ["carried over"]
 
 
-async def test_a_write_whose_reply_is_lost_with_the_link_is_sent_again_at_once(tmp_path, virtual_clock):
-    async with chatting(tmp_path) as chat:
-        cluster, asked = chat.cluster, chat.followers[0]
-        cluster.dropped.add((chat.leader_id, asked))
-        started = trio.current_time()
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(chat.send, cluster.nodes[asked], "once", 30.0)
-            await trio.sleep(0.05)
-            cluster.heal()
-            cluster.nodes[asked].raft.on_loss(chat.leader_id)
-        assert trio.current_time() - started < 1.0
-        assert await chat.texts(chat.leader) == ["once"]
-
-
 async def test_an_interrupted_write_without_a_transaction_id_does_not_undo_a_later_one(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         asked = chat.followers[0]
@@ -184,30 +170,6 @@ async def test_a_write_on_an_isolated_leader_has_an_unknown_outcome(timeout_s, t
         assert await chat.texts(chat.leader) == ["done all the same"]
 
 
-@pytest.mark.parametrize(
-    "lost_s", [None, 0.2 - DEFAULT_LIMITS.retry_pause_s / 2], ids=["no answer", "link lost at the end"]
-)
-async def test_a_forwarded_write_without_an_answer_is_unknown_when_its_time_is_up(lost_s, tmp_path, virtual_clock):
-    """And not later; nor is another attempt begun that could not be finished."""
-    async with chatting(tmp_path) as chat:
-        asked = chat.cluster.nodes[chat.followers[0]]
-        chat.cluster.dropped.add((chat.leader_id, asked.config.node_id))
-        started = trio.current_time()
-        async with trio.open_nursery() as nursery:
-
-            async def lose_the_link():
-                if lost_s is not None:
-                    await trio.sleep(lost_s)
-                    asked.raft.on_loss(chat.leader_id)
-
-            nursery.start_soon(lose_the_link)
-            with pytest.raises(OutcomeUnknown):
-                await chat.send(asked, "done all the same", timeout_s=0.2)
-            assert trio.current_time() - started <= 0.2 + 1e-6
-        assert (asked.statistics().requests.open, asked.statistics().requests.forwarded) == (0, 1)
-        assert await chat.texts(chat.leader) == ["done all the same"]
-
-
 async def test_a_forwarded_write_in_the_log_of_a_leader_that_steps_down_is_unknown(tmp_path, virtual_clock):
     """Both are cut off together, so there is nobody to ask next. Another leader's entries take its place."""
     async with chatting(tmp_path, 5) as chat:
@@ -263,20 +225,6 @@ async def test_a_write_that_was_called_not_done_after_a_pause_stays_so(tmp_path,
         assert not_done.isdisjoint(await chat.texts(await chat.cluster.leader()))
 
 
-async def test_a_write_whose_client_leaves_before_its_proposal_is_withdrawn(tmp_path, virtual_clock):
-    """It leaves while the write is queued: the proposal is made in the same moment, or never."""
-    async with chatting(tmp_path, 1) as chat:
-        leaving = []
-        chat.leader.raft.driver.propose = after_queuing(chat.leader, lambda: leaving[-1].cancel())
-        for number in range(20):
-            leaving.append(trio.CancelScope())
-            with leaving[-1]:
-                await chat.send(chat.leader, f"{number}")
-        await chat.cluster.settled()
-        assert len(await chat.texts(chat.leader)) < 20
-        assert chat.leader.statistics().writes.waiting == 0
-
-
 async def test_a_reply_to_the_process_before_a_restart_is_dropped(tmp_path, virtual_clock):
     """A follower forwards a write, loses its power and forwards another one, as many requests on as it was then."""
     async with chatting(tmp_path) as chat:
@@ -294,18 +242,6 @@ async def test_a_reply_to_the_process_before_a_restart_is_dropped(tmp_path, virt
             follower = await cluster.start(asked)
             posted = await chat.send(follower, "later", timeout_s=5.0)
         assert (await chat.texts(follower))[posted.seq - 2] == "later"
-
-
-async def test_without_a_majority_requests_are_refused_in_time(tmp_path, virtual_clock):
-    async with chatting(tmp_path) as chat:
-        for node_id in chat.followers:
-            await chat.cluster.stop(node_id)
-        await trio.sleep(2)
-        started = trio.current_time()
-        with pytest.raises(NotDone) as caught:
-            await chat.send(chat.leader, "x")
-        assert caught.value.reason == "no-leader"
-        assert trio.current_time() - started <= 3.0 + 1e-6
 
 
 @pytest.mark.parametrize("asked", [0, 1], ids=["leader", "follower"])

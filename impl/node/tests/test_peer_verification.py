@@ -15,7 +15,15 @@ from msgspec.structs import replace
 
 from harness.cluster.ports import free_ports
 from impl.node import peer_verification as admission_module
-from impl.node.peer_verification import UNKNOWN, MemberAt, PeerVerifier, PeerVerifierStatistics
+from impl.node.peer_verification import (
+    REMOVE_ADVICE,
+    REPLACE_ADVICE,
+    STOP_ONE_ADVICE,
+    UNKNOWN,
+    MemberAt,
+    PeerVerifier,
+    PeerVerifierStatistics,
+)
 from impl.node.tests.chatting import chatting
 from impl.node.tests.directories import DATA_DIR, empty_disk, run_blocking
 from impl.node.tests.scripted_cluster import ScriptedCluster
@@ -81,27 +89,27 @@ async def test_a_new_incarnation_is_accepted_before_its_addition_commits():
 
 
 @pytest.mark.parametrize(
-    ("refused", "words", "known"),
+    ("refused", "advice", "known"),
     [
         (
             replace(hello(PRESENT, 52), directory_id="formatted again"),
-            ("its data directory differs from the recorded one", "telegraft member remove 3"),
+            REPLACE_ADVICE,
             {"known_directory_id": f"3-{PRESENT}"},
         ),
-        (replace(hello(8), directory_id=""), ("its data directory",), {"known_directory_id": ""}),
+        (replace(hello(8), directory_id=""), REPLACE_ADVICE, {"known_directory_id": ""}),
         (
             hello(9, source=4, expects=9),
-            ("it knows another incarnation of this node", "same name: stop it"),
+            STOP_ONE_ADVICE,
             {"expected_incarnation": 9},
         ),
         (
             hello(OLD, 40, expects=1),
-            ("another incarnation of the node is known here", "telegraft member remove 3"),
+            REMOVE_ADVICE,
             {"known_incarnation": PRESENT},
         ),
     ],
 )
-async def test_an_operator_learns_once_why_a_peer_is_refused(refused, words, known):
+async def test_an_operator_learns_once_why_a_peer_is_refused(refused, advice, known):
     one = peer_verifier(1)
     await one.admit(hello(PRESENT, 52, expects=1), *group(52, PRESENT))
     with structlog.testing.capture_logs() as logged:
@@ -109,7 +117,7 @@ async def test_an_operator_learns_once_why_a_peer_is_refused(refused, words, kno
             with pytest.raises(NotAdmitted):
                 await one.admit(refused, *group(52, PRESENT))
     (said,) = logged
-    assert all(word in said["event"] + said["do"] for word in words)
+    assert (said["log_level"], said["do"]) == ("error", advice.format(node_id=refused.source))
     assert known.items() <= said.items()
     assert (said["peer"], said["incarnation"]) == (refused.source, refused.incarnation)
     assert one.statistics() == PeerVerifierStatistics(1, {refused.source: 2}, superseded=False)

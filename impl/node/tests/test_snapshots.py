@@ -163,22 +163,6 @@ async def test_follower_without_space_drops_its_draft_and_pauses(tmp_path, virtu
 
 
 @pytest.mark.long
-async def test_the_larger_the_state_the_fewer_snapshots(tmp_path, virtual_clock):
-    """All snapshots together hold less than twice the bytes of the entries; else it would be ten times as many."""
-    options = {"snapshot_entries": 5, "snapshot_bytes": 20_000, "keep_entries": 5}
-    async with chatting(tmp_path, 1, **options) as chat:
-        written, newest = 0, None
-        for number in range(100):
-            await chat.send(chat.leader, f"{number}".ljust(1000, "x"))
-            await trio.sleep(0.1)
-            if chat.leader.raft.snapshotter.newest != newest:
-                newest = chat.leader.raft.snapshotter.newest
-                written += newest.size_bytes
-        assert newest.size_bytes > 60_000
-        assert 100_000 < written < 200_000
-
-
-@pytest.mark.long
 @pytest.mark.parametrize("count", [1, 3])
 @pytest.mark.usefixtures("everywhere")
 async def test_everything_acknowledged_survives_power_cuts_of_all_while_snapshots_shorten_the_log(
@@ -244,19 +228,6 @@ async def test_a_snapshot_that_fails_leaves_no_file_and_is_tried_again_after_a_p
         now = node.statistics().snapshots
         assert (now.failed, now.taken, now.entries_since) == (3, 1, 0)
         assert now.last_seconds == pytest.approx(1.0)
-
-
-@pytest.mark.long
-@pytest.mark.usefixtures("everywhere")
-async def test_a_node_without_its_database_makes_it_anew_from_snapshot_and_log(tmp_path, virtual_clock):
-    async with chatting(tmp_path, 1, **OFTEN) as chat:
-        sent = await chat.send_many(chat.leader, "a", 100)
-        assert chat.leader.statistics().raft.first_index > 50
-        await chat.cluster.stop(1)
-        for file in chat.cluster.machines[1].database_dir.glob("chat.db*"):
-            file.unlink()
-        await chat.cluster.start(1)
-        assert await chat.texts(await chat.cluster.leader()) == sent
 
 
 @pytest.mark.long

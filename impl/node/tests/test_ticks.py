@@ -6,8 +6,9 @@ from random import Random
 import pytest
 import trio
 
-from impl.node.driver import MAX_CATCH_UP_TICKS, Driver, EffectHandlers, Ticks
+from impl.node.driver import MAX_CATCH_UP_TICKS, Driver, Ticks
 from impl.node.tests.chatting import chatting
+from impl.node.tests.effect_handlers import handlers
 from impl.raft import Core, Settings
 from impl.raft.events import Tick, Unreachable
 
@@ -76,10 +77,9 @@ async def test_elapsed_ticks_reach_the_core_before_an_event(autojump_clock):
             return super().step(event)
 
     driver = Driver(Recorded(Settings(1, (1, 2, 3))), Random(1), 100, lambda: 0)
-    nothing = EffectHandlers(*(lambda *_: None for _ in EffectHandlers.__dataclass_fields__))
     async with trio.open_nursery() as nursery:
         nursery.start_soon(driver.tick)
-        nursery.start_soon(driver.run, nothing)
+        nursery.start_soon(driver.run, handlers())
         await trio.sleep(0.25)
         assert events == []
         driver.post(Unreachable(2))

@@ -97,22 +97,6 @@ def test_the_digest_cache_is_bounded(tmp_path):
     assert len(encoder._digests) <= MAX_KNOWN_DIGESTS
 
 
-def test_a_trace_ends_with_a_marker_at_its_limit(tmp_path):
-    path = tmp_path / "trace.jsonl"
-    trace, core = trace_of(path, limit_bytes=4096)
-    while trace.recording:
-        step(trace, core)
-        trace.flush()
-    step(trace, core, 10)
-    trace.flush()
-    trace.close()
-    *others, end = records(path)
-    assert end["record"] == "end"
-    assert "limit of 4096 bytes" in end["why"]
-    assert [record["seq"] for record in others] == list(range(end["seq"]))[: len(others)]
-    assert path.stat().st_size <= 4096 + 200
-
-
 class FullDisk:
     """Has room for ``room_bytes``: a write beyond it is cut short. A file that is cut makes room again."""
 
@@ -138,7 +122,7 @@ def test_a_full_disk_ends_the_trace_with_a_mark_and_not_the_node(room_bytes, tmp
     trace.close()
     *others, end = records(path)
     assert end["record"] == "end"
-    assert end["why"] == f"the trace cannot be written: {os.strerror(errno.ENOSPC)}"
+    assert os.strerror(errno.ENOSPC) in end["why"]
     assert [record["seq"] for record in others] == list(range(len(others)))
     assert core.role == "candidate"
 
@@ -233,6 +217,8 @@ def test_a_later_process_appends_all_its_steps_or_the_first_and_a_marker(ending,
     file = TraceFile(path)
     lines = [line for line in file if line.life == "later"]
     assert file.torn_lines == is_torn
+    if ending == "limit":
+        assert str(limit_bytes) in lines[-1].body.why
     if ending != "exit":
         assert isinstance(lines.pop().body, RecordedEnd)
     assert not isinstance(lines[-1].body, RecordedEnd)

@@ -1,4 +1,4 @@
-"""Writes on a leader, from admission to their outcomes, with a real driver and core."""
+"""Writes on a leader, from admission to their outcomes and latencies, with a real driver and core."""
 
 import json
 from collections import Counter
@@ -11,11 +11,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from impl.node.alarms import AlarmKind, Alarms
-from impl.node.driver import SAMPLE_INTERVAL_S, Driver
+from impl.node.driver import SAMPLE_INTERVAL_S, SAMPLE_LIFETIME_S, Driver, WriteLatencySampler
 from impl.node.futures import LeaderChanged, Tokens
 from impl.node.request_routing import RequestRouter
 from impl.node.service import NotDone, OutcomeUnknown
-from impl.node.tests.chatting import application
+from impl.node.tests.chatting import application, chatting
 from impl.node.tests.effect_handlers import handlers
 from impl.node.tests.steps import MS, outcome_of, play, settle, step, step_lists, summary
 from impl.node.writes import Writes, WritesStatistics
@@ -395,3 +395,33 @@ async def test_first_attempt_counts_as_open_and_needs_a_node_in_service(node, is
     assert (len(node.logged), len(node.forwards)) == ((1, 0) if is_leader else (0, 1))
     reported = node.router.statistics()
     assert (reported.open, reported.failed, reported.repeated) == (0, 3, 0)
+
+
+def test_a_write_that_hangs_shows_before_it_ends():
+    times = WriteLatencySampler()
+    assert times.latest_s(1.0) is None
+    times.begin(7, since_s=1.0)
+    times.end(now_s=1.5)
+    assert (times.latest_s(9.0), times.measured, times.total_s) == (0.5, 1, 0.5)
+    times.begin(8, since_s=10.0)
+    assert times.latest_s(10.25) == 0.5
+    assert times.latest_s(1.5 + SAMPLE_LIFETIME_S) == 1.5  # the one under way
+    assert times.latest_s(12.0) == 2.0
+    times.end(now_s=12.0)
+    assert times.latest_s(12.0 + SAMPLE_LIFETIME_S) is None  # it says nothing of the present
+    times.forget()
+    assert times.latest_s(13.0) is None
+
+
+async def test_the_leader_alone_reports_the_time_from_the_arrival_to_the_reply(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        await trio.sleep(SAMPLE_INTERVAL_S)
+        began_s = trio.current_time()
+        await chat.send(chat.leader, "a")
+        took_ms = (trio.current_time() - began_s) * 1000
+        assert took_ms > 0
+        assert chat.leader.status().write_ms == pytest.approx(took_ms, abs=0.1)
+        measured = chat.leader.statistics().driver.measured_writes
+        await chat.send(chat.leader, "b")
+        assert chat.leader.statistics().driver.measured_writes == measured, "most are not measured"
+        assert [chat.cluster.nodes[other].status().write_ms for other in chat.followers] == [None, None]

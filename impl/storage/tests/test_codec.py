@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import msgspec
 import pytest
-from hypothesis import strategies as st
 
 from impl.raft.messages import Base, Configuration, Entry, HardState, Member
 from impl.storage.codec import (
@@ -27,9 +26,6 @@ from impl.storage.codec import (
 from impl.storage.identity import MAX_CLUSTER_NAME_BYTES, Identity
 
 SEED = frame_seed(Identity("town", 1))
-
-entries = st.builds(Entry, st.integers(1, 2**63), st.integers(1, 2**63), st.binary(max_size=300))
-hard_states = st.none() | st.builds(HardState, st.integers(0, 2**63), st.integers(0, 2**31))
 
 
 def test_a_frame_matches_its_golden_bytes() -> None:

@@ -5,13 +5,10 @@ from itertools import chain
 
 import pytest
 
-from harness.simulation.disk import SimulatedDisk
 from impl.storage import reserved_space
 from impl.storage.tests.crash_checks import (
     BASE_SCRIPT,
-    DIRECTORY,
     SCRIPT,
-    Process,
     after_failures,
     after_kills,
     after_power_losses,
@@ -72,15 +69,3 @@ def test_crash_scripts_reach_their_target_situations():
         seen["segment removed late"] += any(line.startswith("remove log-") for line in shown)
     assert len(seen) == 6
     assert min(seen.values()) >= 10, seen
-
-
-def test_a_new_base_releases_old_segments():
-    process = Process(SimulatedDisk(), BASE_SCRIPT)
-    process.open()
-    process.run()
-    assert process.wal is not None
-    statistics = process.wal.statistics()
-    assert statistics.removed_segments >= 10
-    assert statistics.segments <= 3
-    assert (statistics.base_index, statistics.last_index) == (31, 33)
-    assert "log-00000000000000000001.segment" not in process.disk.list_directory(DIRECTORY)

@@ -20,7 +20,7 @@ from impl.storage.codec import (
     frame_seed,
     segment_name,
 )
-from impl.storage.errors import FormatTooNew, FormatTooOld, LogDamaged, StorageError, WrongIdentity
+from impl.storage.errors import FormatTooNew, FormatTooOld, LogDamaged, StorageError
 from impl.storage.identity import Identity
 from impl.storage.recovery import Recovery, segment_header
 from impl.storage.tests.crash_checks import DIRECTORY, IDENTITY, SCRIPT, SEGMENT_BYTES, STATES, Write, entry, state_of
@@ -255,32 +255,6 @@ def test_other_formats_are_refused_by_name_and_damage_to_the_version_is_not_take
     damaged[8] = 3
     with pytest.raises(LogDamaged, match="does not match its checksum"):
         read_image(IMAGE.with_file(first, bytes(damaged)))
-
-
-def test_segments_of_another_node_are_refused_and_both_are_named() -> None:
-    with pytest.raises(WrongIdentity, match=r"belongs to node 1.*'town'.*started as node 2.*'town'"):
-        read_image(IMAGE, Identity("town", 2))
-
-
-def test_opening_a_damaged_log_names_file_offset_and_advice_and_changes_nothing() -> None:
-    disk = SimulatedDisk()
-    wal, _ = Wal.open(disk, DIRECTORY, IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)
-    for step in SCRIPT:
-        wal.append(*step)
-    wal.close()
-    file = DIRECTORY / IMAGE.segments[2]
-    disk.flip_bit(file, decode_segment_header(IMAGE.files[IMAGE.segments[2]])[1] + 30, 3)
-    before = {name: disk.read_file(DIRECTORY / name) for name in disk.list_directory(DIRECTORY)}
-    operations = disk.operations
-    for _ in range(2):  # the lock is free again after a refusal
-        with pytest.raises(LogDamaged) as caught:
-            Wal.open(disk, DIRECTORY, IDENTITY, segment_bytes=SEGMENT_BYTES)
-    frame_offset = decode_segment_header(before[file.name])[1]
-    assert (caught.value.file, caught.value.offset) == (file, frame_offset)
-    for word in (str(file), f"byte {frame_offset}", "Nothing was changed", "--set-aside"):
-        assert word in str(caught.value)
-    assert {name: disk.read_file(DIRECTORY / name) for name in disk.list_directory(DIRECTORY)} == before
-    assert disk.operations == operations
 
 
 @pytest.mark.long

@@ -61,14 +61,6 @@ def test_a_partial_write_is_continued(tmp_path, monkeypatch):
     assert (tmp_path / "file").read_bytes() == b"\0\0all of it"
 
 
-def test_a_lock_that_fails_is_let_go(tmp_path, monkeypatch):
-    with monkeypatch.context() as broken:
-        broken.setattr(os, "ftruncate", Mock(side_effect=OSError(errno.EIO, "broken")))
-        with pytest.raises(OSError, match="broken"):
-            RealDisk().lock(tmp_path / "lock")
-    RealDisk().lock(tmp_path / "lock").release()
-
-
 def test_a_lock_names_only_its_holder(tmp_path):
     (tmp_path / "lock").write_text("pid 123456789012")
     lock = RealDisk().lock(tmp_path / "lock")

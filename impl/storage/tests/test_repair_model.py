@@ -146,7 +146,8 @@ class History:
             self.open_log()
         error = raised.value
         assert (error.file, error.offset) == (DIRECTORY / segment.name, offset)
-        assert error.problem in str(error)
+        for named in (error.problem, error.file, offset, "--set-aside"):
+            assert str(named) in str(error)
         assert str(error) != str(errors.LogDamaged(error.file, offset, error.problem)), "it says what is intact"
         self.host.check_released()
 
@@ -353,6 +354,10 @@ def test_foreign_segment_is_neither_read_nor_repaired(node_id, newer_by, error):
     with host.refusing(error) as repairing:
         history.open()
     assert str(repairing.value) == str(reading.value)
+    if error is errors.WrongIdentity:
+        assert str(reading.value) == str(
+            error(DIRECTORY / segment.name, str(Identity("town", 2)), str(history.identity))
+        )
 
 
 def test_entry_that_is_damaged_while_the_log_is_open_is_reported_at_its_frame():

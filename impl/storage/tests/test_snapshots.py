@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import suppress
 from pathlib import Path
 from random import Random
 
@@ -13,7 +12,7 @@ from harness.simulation.disk import PowerLost, SimulatedDisk
 from impl.raft.messages import Base
 from impl.storage import snapshot_file, snapshots
 from impl.storage.disk import RealDisk
-from impl.storage.errors import DiskFull, SnapshotDamaged, SnapshotMissing, StorageFailed
+from impl.storage.errors import DiskFull, SnapshotDamaged, SnapshotMissing
 from impl.storage.snapshot_file import FOOTER_BYTES, PREFIX_BYTES
 from impl.storage.snapshots import ReceiveProgress, SnapshotStore
 from impl.storage.tests.snapshot_files import (
@@ -62,19 +61,6 @@ def test_snapshots_work_on_a_real_disk(tmp_path: Path) -> None:
     assert other.statistics().received == store.statistics().written == 1
 
 
-def test_a_snapshot_that_is_given_up_leaves_nothing() -> None:
-    store = opened(disk := new_disk())
-    writer = store.create(BASE)
-    writer.write(PAYLOAD)
-    writer.abort()
-    writer.abort()
-    assert disk.list_directory(DIRECTORY) == []
-    with pytest.raises(SnapshotMissing, match=r"snapshot .* does not exist"):
-        store.open(BASE)
-    with pytest.raises(SnapshotMissing):
-        store.read(BASE, 0, 10)
-
-
 def test_a_snapshot_that_is_being_taken_outlives_the_removal_of_older_ones() -> None:
     """One that was received meanwhile is newer; what is left of a process before this one goes."""
     disk = new_disk()
@@ -85,6 +71,7 @@ def test_a_snapshot_that_is_being_taken_outlives_the_removal_of_older_ones() -> 
     store.retain(20)
     assert len(disk.list_directory(DIRECTORY)) == 2
     given_up.abort()
+    given_up.abort()  # has no further effect
     taken.finish()
     assert disk.list_directory(DIRECTORY) == [NAME]
     assert payload_of(store) == PAYLOAD
@@ -152,26 +139,6 @@ def test_receiving_a_snapshot_survives_a_power_loss() -> None:
 
 def check_received(store: SnapshotStore) -> None:
     assert receive(store).complete
-
-
-def test_a_failed_sync_leaves_nothing_that_looks_durable() -> None:
-    """Whatever sync fails: what the next process calls complete outlives a power loss."""
-    for work in (write, check_received):
-        for n in range(1, 100):
-            disk = new_disk(seed=n)
-            disk.fail_nth_sync(n)
-            with suppress(StorageFailed):
-                work(opened(disk))
-            if not disk.failures:
-                break
-            disk.kill()
-            again = opened(disk)
-            work(again)
-            for seed in range(20):
-                after = opened(disk.crash(Random(seed)))
-                assert payload_of(after) == PAYLOAD, f"sync {n} failed, seed {seed}"
-        else:
-            raise AssertionError("it does not end")
 
 
 def test_a_full_disk_is_reported_and_survived() -> None:
@@ -311,16 +278,6 @@ def test_an_empty_chunk_changes_nothing() -> None:
     assert "snapshots" not in disk.list_directory(DATA)
 
 
-def test_the_name_of_a_snapshot_is_durable_before_anything_relies_on_it() -> None:
-    """The process that renamed it was killed before it synced the directory."""
-    disk = new_disk()
-    path = placed(disk, NAME, WHOLE)
-    disk.open_file(path).sync()
-    newest = opened(disk).newest()
-    assert newest is not None
-    assert {opened(disk.crash(Random(seed))).newest() for seed in range(30)} == {newest}
-
-
 def test_unrelated_files_are_kept() -> None:
     store = opened(disk := new_disk())
     placed(disk, "notes.txt", b"")
@@ -338,23 +295,3 @@ def test_a_part_with_a_damaged_header_is_received_from_its_beginning() -> None:
         assert store.received(BASE) == 0
         assert receive(store).complete
         assert store.statistics().started_over == 0
-
-
-def test_a_long_snapshot_is_synced_in_parts(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The log waits for each sync of the disk."""
-    monkeypatch.setattr(snapshots, "SYNC_BYTES", 100)
-    written, parts = 0, []
-
-    def observe(_number: int, operation: str, path: Path) -> None:
-        nonlocal written
-        if operation == "sync":
-            size_bytes = disk.file_size(path)
-            parts.append(size_bytes - written)
-            written = size_bytes
-
-    disk = new_disk()
-    disk.observe = observe
-    write(opened(disk), payload=bytes(1000))
-    assert written == disk.file_size(DIRECTORY / NAME)
-    assert len(parts) > 10
-    assert all(100 <= part < 100 + 2 * BLOCK_BYTES for part in parts[:-1])

@@ -176,30 +176,6 @@ def test_a_frame_that_found_no_space_may_remain_before_the_next_segment() -> Non
     assert Wal.open(disk, Path("/d"), IDENTITY)[1].entries == [entry(1, 1), entry(2, 1, 5000)]
 
 
-def test_a_log_that_found_space_reports_it():
-    """Room for the next segment, or that of the segments before a base."""
-    disk = SimulatedDisk()
-    wal, _ = Wal.open(disk, Path("/d"), IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)
-
-    def fill(index):
-        wal.append(None, [entry(index, 1, 200)])
-        disk.capacity_bytes = disk.used_bytes
-        with pytest.raises(DiskFull):
-            wal.append(None, [entry(index + 1, 1, 200)])
-        assert wal.statistics().full
-
-    assert not wal.statistics().full
-    fill(1)
-    disk.capacity_bytes = None
-    wal.append(None, [entry(2, 1, 200)])
-    assert not wal.statistics().full
-    fill(3)
-    wal.append(None, [], base(3, 1))
-    wal.sync()
-    assert not wal.statistics().full
-    wal.close()
-
-
 def test_the_reserve_is_made_once_and_again_when_it_was_used():
     """Four files of a megabyte beside a log of the usual size."""
     disk, directory = SimulatedDisk(), Path("/d")

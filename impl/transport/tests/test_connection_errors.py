@@ -45,7 +45,7 @@ async def test_an_unexpected_exception_is_logged_and_counted(owner, name, monkey
             await assert_delivers(one, two, reply(1))
             await assert_delivers(two, one, reply(1, source=2, target=1))
             assert sum(end.network.statistics().failed_streams for end in (one, two)) == 1
-    assert [line["event"] for line in logged if line.get("exc_info")] == ["peer connection failed"]
+    assert [line["log_level"] for line in logged if line.get("exc_info")] == ["error"]
 
 
 async def test_an_error_of_accept_is_retried(monkeypatch):

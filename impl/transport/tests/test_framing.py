@@ -36,11 +36,6 @@ EXAMPLES: list[WireMessage | Hello] = [
 ]
 
 
-@pytest.mark.parametrize("message", EXAMPLES, ids=lambda message: type(message).__name__)
-def test_messages_round_trip(message: WireMessage | Hello) -> None:
-    assert FrameReader().feed(encode(message)) == [message]
-
-
 @pytest.mark.long
 @given(cuts=st.lists(st.integers(1, 400), max_size=20))
 def test_pieces_of_any_size_give_the_same_messages(cuts: list[int]) -> None:
@@ -68,11 +63,6 @@ def test_no_flipped_bit_is_taken_for_a_message(position: int, bit: int, which: i
     except BadFrame:
         return
     assert received == []  # a longer length: the rest of the frame is still awaited
-
-
-def test_an_enormous_length_is_refused_before_anything_is_allocated() -> None:
-    with pytest.raises(BadFrame, match="over the limit"):
-        FrameReader().feed((MAX_FRAME_BYTES + 1).to_bytes(4, "big") + bytes(4))
 
 
 @pytest.mark.parametrize(

@@ -126,6 +126,8 @@ async def test_peer_that_dials_with_wrong_credentials_is_refused_and_logged(
         assert host_of(2) in line["who"]
     if changes.keys() & {"version", "has_certificate"}:
         assert line["reason"] == cause  # neither side's certificate is blamed
+    elif "name" not in changes:
+        assert line["reason"] != cause  # it also says whose certificate is at fault
 
 
 @pytest.mark.parametrize(("changes", "cause", "gets_alert"), WRONG_BOTH_WAYS + WRONG_SERVERS)

@@ -43,13 +43,16 @@ async def talk(one, two):
             assert await receiver.received.receive() == message
 
 
-async def lines(said, *wanted):
-    """Wait until the log has a line with each of these words."""
-    missing = set(wanted)
+async def until_logged(said, **wanted):
+    """Wait until the log has a warning whose fields contain these values."""
+
+    def matches(line):
+        return line["log_level"] == "warning" and all(value in line.get(field, "") for field, value in wanted.items())
+
     with trio.move_on_after(PATIENCE_S):
-        while missing := {words for words in missing if not any(words in f"{line}" for line in said)}:
+        while not any(map(matches, said)):
             await trio.sleep(0.01)
-    assert not missing, said
+    assert any(map(matches, said)), said
 
 
 async def test_peers_talk_over_tls(tmp_path):
@@ -143,12 +146,9 @@ async def test_peer_with_the_tls_stream_of_earlier_releases_is_heard_or_told_of_
 async def test_a_node_of_another_ca_is_refused_and_both_sides_log_the_cause(tmp_path):
     with structlog.testing.capture_logs() as said:
         async with pair(security(tmp_path, 1), security(tmp_path, 2, ca="theirs")) as (one, two):
-            await lines(
-                said,
-                "'who': 'node 1', 'reason': 'its certificate was rejected: ",
-                "'who': 'node 2', 'reason': 'its certificate was rejected: ",
-                "'who': 'a node at 127.0.0.1', 'reason': \"it rejected this node's certificate: unknown ca\"",
-            )
+            for who in ("node 1", "node 2"):
+                await until_logged(said, who=who, reason="certificate")
+            await until_logged(said, who="127.0.0.1", reason="unknown ca")
             assert not one.network.send(reply(1))
             assert two.received.statistics().current_buffer_used == 0
 
@@ -169,7 +169,9 @@ async def test_a_plaintext_peer_is_refused_and_both_sides_log_the_cause(tmp_path
     with structlog.testing.capture_logs() as said:
         async with pair(None, security(tmp_path, 2)) as (one, two):
             one.network.send(reply(1))
-            await lines(said, "it does not use TLS", "the peer uses TLS", "it may not support TLS")
+            await until_logged(said, who="127.0.0.1", reason="peer_allow_plain")
+            await until_logged(said, who="node 1", reason="TLS")
+            await until_logged(said, error="TLS")
             assert two.received.statistics().current_buffer_used == 0
 
 

@@ -1,6 +1,5 @@
 """Replicas find a damaged state, keep it from spreading, and rebuild it."""
 
-import sqlite3
 from contextlib import closing
 from dataclasses import replace
 from itertools import count
@@ -13,6 +12,7 @@ from impl.chat.search_index import SearchQuery
 from impl.chat.state_machine import ChatStateMachine
 from impl.node.integrity.comparison import COMPARISON_KIND, MIN_PEER_TIMEOUT_S
 from impl.node.integrity.state_marker import MARKER_FILE
+from impl.node.integrity.tests.state_damage import TEXT, alter, flip, rebuilt, send_and_commit
 from impl.node.member_versions import MemberVersions
 from impl.node.service import NotDone
 from impl.node.tests.chatting import chatting
@@ -20,36 +20,7 @@ from impl.node.tests.scripted_cluster import (
     until,
 )
 
-TEXT = "pay 1000"
 OFTEN = {"snapshot_entries": 6, "keep_entries": 0}
-
-
-def flip(file, tree="messages", mark=TEXT, mask=8):
-    """Flip a bit in the fourth last byte of ``mark``, in the root page of a table or index."""
-    with closing(sqlite3.connect(f"file:{file}?vfs=unix-excl", uri=True)) as connection:
-        connection.execute("PRAGMA wal_checkpoint(PASSIVE)")
-        (page,) = connection.execute("SELECT rootpage FROM sqlite_schema WHERE name = ?", (tree,)).fetchone()
-    content = file.read_bytes()
-    offset = content.rindex(mark.encode(), (page - 1) * 4096, page * 4096) + len(mark) - 4
-    with file.open("r+b") as opened:
-        opened.seek(offset)
-        opened.write(bytes([content[offset] ^ mask]))
-
-
-def alter(cluster, node_id, statement="UPDATE messages SET text = 'pay 9000' WHERE text = 'pay 1000'"):
-    machine = cluster.machines[node_id].process.state_machine
-    machine.commit()
-    with machine.database.conn as connection:
-        assert connection.execute(statement).rowcount
-
-
-async def send_and_commit(chat):
-    await chat.send(chat.leader, TEXT)
-    await trio.sleep(0.5)
-
-
-async def rebuilt(node, times=1):
-    await until(lambda: node.statistics().applier.rebuilds == times and not node.status().alarms)
 
 
 async def is_backup_confirmed(node):
@@ -218,16 +189,6 @@ async def test_node_with_a_damaged_snapshot_and_database_serves_only_after_its_r
         await until(lambda: not node.status().alarms)
         assert any(b"pay 9000" in file.read_bytes() for file in machine.database_dir.glob("*set-aside"))
         assert await chat.texts(node) == [TEXT]
-
-
-@pytest.mark.long
-async def test_backup_without_a_majority_is_unconfirmed_and_replaces_no_log(tmp_path, virtual_clock):
-    async with chatting(tmp_path, keep_entries=0) as chat:
-        await send_and_commit(chat)
-        chat.cluster.isolate(chat.leader_id)
-        assert not await is_backup_confirmed(chat.leader)
-        assert chat.leader.raft.snapshotter.newest is None
-        assert chat.cluster.machines[chat.leader_id].disk.list_directory(DATA_DIR / "snapshots.unconfirmed") == []
 
 
 @pytest.mark.long

@@ -9,10 +9,11 @@ import trio
 
 from harness.simulation.cluster.machines import SIMULATED_LIMITS
 from impl.chat import recovery
-from impl.node.integrity.tests.test_comparison import TEXT, alter, flip, rebuilt, send_and_commit, until
+from impl.node.integrity.tests.state_damage import TEXT, alter, flip, rebuilt, send_and_commit
 from impl.node.service import NotDone
 from impl.node.snapshots import Snapshotter
 from impl.node.tests.chatting import chatting
+from impl.node.tests.scripted_cluster import until
 from impl.node.tests.snapshotting import damage, download, files
 from impl.storage.errors import LogDamaged, StorageFailed
 from impl.storage.snapshots import SnapshotStore, SnapshotWriter

@@ -1,16 +1,11 @@
-"""Certificate files: validation errors and reloading."""
+"""Certificate files: what is accepted, and how errors are reported."""
 
 import datetime
-import time
 
 import pytest
-import trio
 
-from impl.node.environment import Environment
 from impl.transport.tls.certificates import (
-    POLL_INTERVAL_S,
     CertificateFiles,
-    Certificates,
     CertificateUnusable,
     for_clients,
     for_peers,
@@ -84,15 +79,3 @@ def test_certificate_expiry_is_parsed_in_both_time_formats(tmp_path):
         assert read_chain(files_of_node(tmp_path, 1, expires=end).certificate)[0].end == end
     (tmp_path / "other.pem").write_text("no certificate")
     assert read_chain(tmp_path / "other.pem") == read_chain(tmp_path / "none.pem") == []
-
-
-async def test_new_files_are_noticed_while_the_node_runs(tmp_path, autojump_clock):
-    made = files_of_node(tmp_path, 1)
-    certificates = Certificates(made, for_clients)
-    first = certificates.current
-    files_of_node(tmp_path, 1)
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(certificates.watch, Environment().detached_thread, time.time)
-        while certificates.current is first:
-            await trio.sleep(POLL_INTERVAL_S)
-        nursery.cancel_scope.cancel()

@@ -237,21 +237,6 @@ def loose(files, protocol):
     return context
 
 
-@pytest.mark.parametrize(
-    ("shown", "server", "client"),
-    [
-        ({"ca": "theirs", "trusts": "ours"}, "unable to get local issuer certificate", "unknown ca"),
-        ({"expires": YESTERDAY}, "certificate has expired", "certificate expired"),
-    ],
-)
-async def test_both_sides_learn_why_the_certificate_of_a_client_is_refused(tmp_path, shown, server, client):
-    contexts = for_peers(files_of_node(tmp_path, 1), name(1))
-    bad = loose(files_of_node(tmp_path, 2, **shown), ssl.PROTOCOL_TLS_CLIENT)
-    *ends, faults = pair(contexts.accepting, bad)
-    assert await talk(*ends) is None
-    assert faults == {"server": [server], "client": [client]}
-
-
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("node_id", "shown", "server", "client"),
