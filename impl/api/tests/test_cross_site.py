@@ -120,32 +120,6 @@ async def test_an_allowed_origin_may_write_and_no_other(headers):
     assert (await transfer({"Sec-Fetch-Site": "cross-site"}, FakeCluster(), (origin,))).status == 403
 
 
-ELSEWHERE = ("http://node.example.org", "https://node.example.org:8102", "http://elsewhere.example:8102", "null", "")
-
-
-async def preflight(origin):
-    """What a browser asks before it lets a page of one address write at another."""
-    service = FakeService()
-    service.current = msgspec.structs.replace(STATUS, peers={3: "http://node.example.org:8102"})
-    headers = {"Host": HERE, "Origin": origin, "Access-Control-Request-Method": "PUT"}
-    return await call(create_app(service), "OPTIONS", "/v1/chats/9/messages/t", user=None, headers=headers)
-
-
-@pytest.mark.parametrize("origin", ["http://node.example.org:8102", "http://127.0.0.1:8103", "http://localhost:8103"])
-async def test_a_page_of_a_member_may_use_every_node(origin):
-    answer = await preflight(origin)
-    assert (answer.status, answer.headers["access-control-allow-origin"]) == (204, origin)
-    assert "PUT" in answer.headers["access-control-allow-methods"]
-    assert "Authorization" in answer.headers["access-control-allow-headers"]
-
-
-@pytest.mark.parametrize("origin", ELSEWHERE)
-async def test_other_origins_get_no_cors_headers(origin):
-    answer = await preflight(origin)
-    assert answer.status == 405
-    assert not [name for name in answer.headers if name.startswith("access-control")]
-
-
 @pytest.mark.long
 async def test_every_write_is_guarded_and_every_read_can_be_linked_to():
     service = FakeService()
@@ -169,19 +143,25 @@ async def test_the_host_of_an_absolute_url_counts_and_not_the_header():
     assert (await call(app, "PUT", f"http://{HERE}/v1/chats/9/members/me", headers=headers)).status == 403
 
 
+MEMBERS = ("http://node.example.org:8102", STATUS.leader_url, "http://localhost:8103")
+ELSEWHERE = ("http://node.example.org", "https://node.example.org:8102", "http://elsewhere.example:8102", "null", "")
+
+
 @pytest.mark.parametrize(
     ("origins", "is_shared"),
     [
-        ({"Origin": STATUS.leader_url}, True),
+        *(({"Origin": origin}, True) for origin in MEMBERS),
         ({"Origin": STATUS.leader_url, "origin": "http://elsewhere.example"}, False),
-        ({"Origin": "http://elsewhere.example"}, False),
+        *(({"Origin": origin}, False) for origin in ELSEWHERE),
         ({"Origin": "http://allowed.example"}, False),
         ({"Origin": "http://node", "Host": "node"}, False),
         ({}, False),
     ],
 )
 async def test_only_a_page_of_a_member_may_read_responses(origins, is_shared):
-    app = create_app(FakeService(), allowed_origins=["http://allowed.example"])
+    service = FakeService()
+    service.current = msgspec.structs.replace(STATUS, peers={3: "http://node.example.org:8102"})
+    app = create_app(service, allowed_origins=["http://allowed.example"])
     asking = origins | {"Access-Control-Request-Method": "PUT"}
     for method, path, headers, status in (
         ("GET", "/v1/chats/9", asking, 200),
@@ -194,6 +174,10 @@ async def test_only_a_page_of_a_member_may_read_responses(origins, is_shared):
         assert (answer.status, answer.headers["cache-control"]) == (status, "no-store")
         assert answer.headers.get("access-control-allow-origin") == (origins["Origin"] if is_shared else None)
         assert "Origin" in answer.headers["vary"] or not is_shared
+        assert any(name.startswith("access-control") for name in answer.headers) == is_shared
+        if status == 204:
+            assert "PUT" in answer.headers["access-control-allow-methods"]
+            assert "Authorization" in answer.headers["access-control-allow-headers"]
 
 
 async def test_the_web_ui_may_call_every_member():

@@ -150,12 +150,6 @@ async def test_an_invalid_request_gets_its_problem(method, path, body, status, t
     assert "as_of" not in answer.json  # that would make it a reply of the state machine
 
 
-async def test_byte_order_mark_is_stripped_from_the_body():
-    service = FakeService()
-    assert (await call(create_app(service), "PUT", SEND, JSON_TEXT.encode("utf-8-sig"))).status == 201
-    assert service.commands == [commands.Send(7, 9, "t", "hello")]
-
-
 @pytest.mark.parametrize(
     ("headers", "body", "word"),
     [
@@ -168,11 +162,6 @@ async def test_malformed_json_error_quotes_the_relevant_headers(headers, body, w
     answer = await failing("PUT", SEND, body, headers=headers)
     assert (answer.status, answer.json["type"]) == (400, "urn:telegraft:problem:malformed-json")
     assert word in answer.json["detail"]
-
-
-async def test_json_is_accepted_regardless_of_content_headers():
-    wrong = {"Content-Type": "text/plain; charset=utf-16", "Content-Encoding": "gzip"}
-    assert (await call(create_app(FakeService()), "PUT", SEND, JSON_TEXT.encode(), headers=wrong)).status == 201
 
 
 async def test_every_field_at_fault_is_named():

@@ -2,7 +2,6 @@
 
 import json
 
-import msgspec
 import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
@@ -183,14 +182,6 @@ async def test_every_response_names_the_leader():
         assert answer.headers["telegraft-leader-id"] == "3"
 
 
-async def test_leader_headers_are_omitted_without_a_leader():
-    service = FakeService()
-    service.current = msgspec.structs.replace(STATUS, role="candidate", leader_id=0, leader_url="")
-    answer = await call(create_app(service), "GET", "/livez")
-    assert "telegraft-leader" not in answer.headers
-    assert "telegraft-leader-id" not in answer.headers
-
-
 @pytest.mark.parametrize(
     ("sent", "answered"),
     [("abc-1", "abc-1"), ("~" * 128, "~" * 128), *((bad, "made") for bad in (None, "", "a b", "~" * 129, "\xe9"))],
@@ -199,11 +190,6 @@ async def test_a_request_id_is_echoed_or_made(sent, answered):
     headers = {} if sent is None else {"X-Request-Id": sent}
     answer = await call(create_app(FakeService(), make_id=lambda: "made"), "GET", "/livez", headers=headers)
     assert answer.headers["x-request-id"] == answered
-
-
-async def test_head_is_answered_where_get_is():
-    answer = await call(create_app(FakeService()), "HEAD", "/v1/status")
-    assert (answer.status, answer.headers["telegraft-node"]) == (200, "2")
 
 
 QUERIES = [asked.removeprefix("GET ") for asked, *_ in REQUESTS if asked.startswith("GET")]

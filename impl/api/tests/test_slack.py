@@ -82,6 +82,7 @@ SPANS = [
     ({"text": "*a*", "style": "bold"}, "\\*a*"),
     (typed("link", "a", url=URL), f"[a]({URL})"),
     ({"type": "user", "user_id": "ann"}, "@ann"),
+    ({"type": "emoji", "name": "tea"}, ":tea:"),
     (None, ""),
 ]
 LABEL = typed("plain_text", "tea")
@@ -100,7 +101,7 @@ BLOCKS = [
     (group("actions", typed("button", LABEL, url="ftp://a")), "tea (ftp://a)"),
     (group("rich_text_quote", {"text": "a\nb\n"}), "> a\n> b"),
     (group("rich_text_preformatted", {"text": "```*a* "}, {"url": URL}), f"````\n```*a* {URL}\n````"),
-    (ITEMS, "- a\n- a"),
+    (group("rich_text", ITEMS, group("rich_text_quote", typed("text", "b"))), "- a\n- a\n> b"),
     (ITEMS | {"style": "ordered", "offset": 1}, "2. a\n3. a"),
     *((ITEMS | {"style": "ordered", "offset": offset}, "1. a\n2. a") for offset in (None, -3, 1000)),
 ]
@@ -152,17 +153,6 @@ def attachment_with(keys):
 @example([attachment_with(keys) for keys in (set(ATTACHMENT), *({key} for key in ATTACHMENT))])
 def test_attachments_show_their_parts_in_order_and_a_fallback_only_if_empty(attachments):
     assert text_of(text="Hi", attachments=in_slack(attachments)) == "Hi\n\n" + in_markdown("\n\n", attachments)
-
-
-def test_rich_text_keeps_its_styles_and_numbers():
-    spans = typed("text", "not ", style={"strike": True}), typed("link", "ready", url="http://a")
-    block = group(
-        "rich_text",
-        group("rich_text_list", group("rich_text_section", *spans), style="ordered", offset=2),
-        group("rich_text_quote", typed("text", "a\n"), {"type": "emoji", "name": "tea"}),
-        group("rich_text_preformatted", typed("text", "```")),
-    )
-    assert text_of(blocks=[block]) == "3. ~~not~~ [ready](http://a)\n> a\n> :tea:\n````\n```\n````"
 
 
 def test_only_a_text_past_the_limit_is_cut_and_between_words():

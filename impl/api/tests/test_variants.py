@@ -26,6 +26,7 @@ HEADERS = {
     "overlong id": {"X-Request-Id": "r" * 129},
     "id of two words": {"X-Request-Id": "a b"},
     "browser": {"Sec-Fetch-Site": "same-origin", "If-None-Match": '"a"'},
+    "other type": {"Content-Encoding": "gzip", "Content-Type": "text/plain; charset=utf-16"},
     "other encoding": {"Content-Encoding": "brotli", "Content-Type": "application/json; charset=latin-1"},
 }
 SPELLINGS = [*HEADERS, "escaped path", "absolute URL", "loose body", "byte order mark", "loose scheme"]

@@ -7,20 +7,22 @@ import pytest
 import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from wsproto.events import CloseConnection, Pong
+from wsproto.events import CloseConnection, Ping, Pong, TextMessage
 from wsproto.frame_protocol import Opcode
 
 from harness.chat.workloads.websocket_client import Socket, SocketClosed
 from impl.api.app import create_app
-from impl.api.tests.subscription_server import HANDSHAKE, SubscribableService, message, subscription_server
+from impl.api.tests.subscription_server import HANDSHAKE, SubscribableService, heard, message, subscription_server
 from impl.api.tests.virtual_time import in_virtual_time
 from impl.chat import commands
 from impl.chat.secrets import digest_of
 from impl.http.header_formats import token_of
 from impl.http.https import Https
+from impl.http.limits import BATCH_MAX_BYTES
 from impl.http.server import parse_bind, serve
-from impl.http.tests.memory_net import request_bytes
+from impl.http.tests.memory_net import PlainClient, request_bytes
 from impl.http.tests.tls import encrypted
+from impl.runtime.limits import DEFAULT_LIMITS
 from impl.tests.budget import examples
 from impl.transport.tls.tests.authority import files
 
@@ -129,6 +131,74 @@ async def test_a_refused_subscription_leaves_no_subscriber(path, autojump_clock)
         await stream.send_all(request_bytes("GET", path, Telegraft_User=str(service.ann), **HANDSHAKE))
         assert (await stream.receive_some()).startswith(b"HTTP/1.1 503 ")
         assert not service.subscriptions.has_subscribers()
+
+
+async def test_a_request_without_a_handshake_opens_no_web_socket(autojump_clock):
+    async with subscription_server() as (service, connect):
+        ask = {"Telegraft_User": str(service.ann)}
+        answer = await PlainClient(connect()).ask(request_bytes("GET", "/v1/socket", **ask))
+        assert (answer.status, answer.headers["upgrade"]) == (426, "websocket")
+
+
+@pytest.mark.long
+async def test_a_web_socket_takes_messages_and_gives_as_many_as_it_has_credits_for(autojump_clock):
+    async with subscription_server() as (service, connect):
+        socket = Socket(connect())
+        await socket.open(service.ann)
+        await socket.send_json({"messages": [message(service.chat, text) for text in "abcd"]})
+        assert [one["seq"] for one in (await heard(socket))["outcomes"]] == [3, 4, 5, 6]
+        await socket.send_json({"credits": 3})
+        told = [await heard(socket)]
+        while sum(len(news["items"]) for news in told) < 3:
+            told.append(await heard(socket))
+        assert [item["text"] for news in told for item in news["items"]] == ["a", "b", "c"]
+        with trio.move_on_after(DEFAULT_LIMITS.stream_keep_alive_s - 1) as scope:
+            await socket.next()
+        assert scope.cancelled_caught
+        assert isinstance(await socket.next(), Ping)
+        await socket.send_json({"messages": [message(service.chat, "e")]})
+        assert (await heard(socket))["outcomes"][0]["status"] == 201
+        await socket.send_json({"credits": 9})
+        news = await heard(socket)
+        assert [item["text"] for item in news["items"]] == ["d", "e"]
+        service.subscriptions.close("stopping")
+        assert (await socket.next()).reason == "stopping"
+
+
+async def test_a_web_socket_reports_who_is_present_if_it_was_asked_to(autojump_clock):
+    async with subscription_server() as (service, connect):
+        socket = Socket(connect())
+        await socket.open(service.ann, "/v1/socket?people=true")
+        people = {"chat_id": str(service.chat), "here": [str(service.ann)], "typing": []}
+        assert json.loads(await socket.receive_text()) == {"people": [people]}
+
+
+@pytest.mark.parametrize(
+    ("frame", "detail"),
+    [
+        ({"credits": 0}, "credits: input should be greater than or equal to 1"),
+        ({"credits": 1, "since": 2}, "since: unknown field; remove it"),
+        ({"else": 1}, "messages: missing; else: unknown field; remove it"),
+    ],
+)
+async def test_refused_frame_gets_a_specific_error(frame, detail, autojump_clock):
+    async with subscription_server() as (service, connect):
+        socket = Socket(connect())
+        await socket.open(service.ann)
+        await socket.send_json(frame)
+        assert (await heard(socket))["detail"] == detail
+
+
+async def test_endless_or_invalid_frame_closes_the_websocket(autojump_clock):
+    async with subscription_server() as (service, connect):
+        for data in (TextMessage("x" * (BATCH_MAX_BYTES + 1), message_finished=False), b"GET / HTTP/1.1\r\n\r\n"):
+            stream = connect()
+            socket = Socket(stream)
+            await socket.open(service.ann)
+            await (stream.send_all(data) if isinstance(data, bytes) else socket.send(data))
+            assert isinstance(await socket.next(), CloseConnection)
+        while service.subscriptions.statistics().subscribers:
+            await trio.sleep(0.1)
 
 
 MAX_MESSAGE_BYTES = 128 * 1024

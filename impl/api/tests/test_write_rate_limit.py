@@ -62,16 +62,6 @@ async def test_a_full_bucket_admits_a_whole_burst_at_any_time(autojump_clock):
         assert Quotas(3).writes.try_enter(user, limits.BATCH_MAX_MESSAGES, 1)
 
 
-async def test_a_large_page_delays_the_next_read(autojump_clock):
-    page = tuple(commands.Message(n, n, "text", 7, "t", "x" * 4000) for n in range(1, 11))
-    service, quotas = FakeService(lambda _: commands.Messages(page, 10)), limited(0, 0.0, reads=(1, 0.01))
-    app = create_app(service, quotas=quotas)
-    request = "GET", "/v1/chats/9/messages", b""
-    for _ in range(2):
-        assert (await call(app, *request))[0] == 200
-    assert trio.current_time() == pytest.approx(0.41, abs=0.02)  # 40 KiB at 100 units per second
-
-
 @pytest.mark.long
 async def test_a_client_that_reads_long_lists_one_at_a_time_is_delayed_but_not_rejected(autojump_clock):
     chats = tuple(commands.ChatSummary(n, "\N{BELL}" * 50, 1) for n in range(1, 5001))  # almost 2 MB

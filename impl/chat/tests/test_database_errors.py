@@ -15,11 +15,12 @@ from impl.chat.node import data_directory
 from impl.chat.out_of_process.tests.in_thread import InThread, opened
 from impl.chat.search_index import SearchIndex
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.snapshots import PreparedState
+from impl.chat.store.database import Checkpoints
+from impl.chat.store.snapshots import PreparedState, prepare_state
 from impl.chat.tests import operations
 from impl.chat.tests.failures import DEATH, EverySite
 from impl.chat.tests.history import ANN
-from impl.chat.tests.logs import snapshot_of
+from impl.chat.tests.logs import entries_of, snapshot_of
 from impl.chat.tests.replica import Replica, in_both_places
 from impl.raft.messages import Entry
 from impl.storage.disk import RealDisk
@@ -36,6 +37,26 @@ def test_closing_a_proxy_ends_its_process_after_a_failed_checkpoint(tmp_path):
     process.server._start_checkpoint = Mock(side_effect=StorageFailed("sync", path, OSError("failed")))
     proxy.close()
     assert process.server.machine is None
+
+
+def test_a_checkpoint_outlasts_a_full_disk_but_not_a_failed_sync(tmp_path, monkeypatch):
+    error = sqlite3.OperationalError("disk I/O error")
+    monkeypatch.setattr(Checkpoints, "run", Mock(side_effect=error))
+    with closing(ChatStateMachine.open(tmp_path / "chat.db")) as machine:
+        error.sqlite_errorcode = sqlite3.SQLITE_FULL
+        machine.checkpoint()
+        error.sqlite_errorcode = sqlite3.SQLITE_IOERR_FSYNC
+        with pytest.raises(StorageFailed):
+            machine.checkpoint()
+
+
+@pytest.mark.long
+def test_a_full_disk_is_fatal_once_the_old_database_is_closed_for_its_replacement(tmp_path, monkeypatch):
+    with closing(ChatStateMachine.open(tmp_path / "chat.db")) as machine:
+        prepared = prepare_state(machine.path, snapshot_of(entries_of([None])), machine.origin)
+        monkeypatch.setattr(RealDisk, "sync_directory", Mock(side_effect=OSError(errno.ENOSPC, "No space")))
+        with pytest.raises(StorageFailed, match="Free some space"):
+            machine.install(prepared)
 
 
 def test_a_failed_cleanup_does_not_turn_a_failed_install_into_a_full_disk(tmp_path, monkeypatch):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from impl.chat.snowflake import (
@@ -62,54 +62,14 @@ def test_integer_out_of_range_is_refused(number: int) -> None:
         decode(number)
 
 
-class Clock:
-    """Unix milliseconds, set by hand."""
-
-    def __init__(self, now_ms: int) -> None:
-        self.now_ms = now_ms
-
-    def __call__(self) -> int:
-        return self.now_ms
-
-
-def test_a_full_millisecond_runs_ahead_into_the_next() -> None:
-    source = Snowflakes(Clock(EPOCH_MS + 7), group=0)
-    ids = [source.next() for _ in range(SEQUENCE_MAX + 2)]
-    assert decode(ids[-2]) == Parts(7, 0, SEQUENCE_MAX)
-    assert decode(ids[-1]) == Parts(8, 0, 0)
-
-
-@pytest.mark.parametrize(
-    ("after", "wanted"),
-    [
-        (Parts(9, 1, 5), Parts(9, 2, 0)),  # another group below ours: the same millisecond still has room
-        (Parts(9, 2, 5), Parts(9, 2, 6)),
-        (Parts(9, 2, SEQUENCE_MAX), Parts(10, 2, 0)),
-        (Parts(9, 3, 5), Parts(10, 2, 0)),  # a group above ours: only the next millisecond is greater
-        (Parts(6, 3, 5), Parts(7, 2, 0)),  # older than the clock
-    ],
-)
-def test_ids_continue_those_of_an_earlier_leader(after: Parts, wanted: Parts) -> None:
-    source = Snowflakes(Clock(EPOCH_MS + 7), group=2)
-    assert decode(source.next(after=encode(*after))) == wanted
-
-
-def test_reserved_ids_share_a_millisecond() -> None:
-    source = Snowflakes(Clock(EPOCH_MS + 7), group=2)
-    firsts = [decode(source.next(count=count)) for count in (4000, 96, 4000, 97, 1)]
-    assert firsts == [Parts(7, 2, 0), Parts(7, 2, 4000), Parts(8, 2, 0), Parts(9, 2, 0), Parts(9, 2, 97)]
-    with pytest.raises(SnowflakeOutOfRange, match="do not fit"):
-        source.next(count=SEQUENCE_MAX + 2)
-
-
 def test_a_clock_beyond_the_last_millisecond_is_refused_with_advice() -> None:
     with pytest.raises(SnowflakeOutOfRange, match=r"past 2094.*check the clock"):
-        Snowflakes(Clock(EPOCH_MS + TIME_MAX_MS + 1), group=0).next()
+        Snowflakes(lambda: EPOCH_MS + TIME_MAX_MS + 1, group=0).next()
 
 
 def test_a_raft_group_out_of_range_is_refused_at_once() -> None:
     with pytest.raises(SnowflakeOutOfRange, match="group"):
-        Snowflakes(Clock(EPOCH_MS), group=GROUP_MAX + 1)
+        Snowflakes(lambda: EPOCH_MS, group=GROUP_MAX + 1)
 
 
 GROUPS = st.sampled_from([0, 1, GROUP_MAX])
@@ -134,6 +94,9 @@ def lowest_free_id(now_ms: int, group: int, last_id: int, count: int) -> int | N
     st.sampled_from([100, -1, TIME_MAX_MS - 1]),
     st.lists(st.tuples(NEARBY_MS, st.none() | LOGGED_IDS, COUNTS), min_size=3, max_size=12),
 )
+@example(0, 7, [(0, None, count) for count in (SEQUENCE_MAX, 1, 1)])
+@example(2, 7, [(0, None, count) for count in (4000, 96, 4000, 97, 1, SEQUENCE_MAX + 2)])
+@example(2, 7, [(9, logged, 1) for logged in ((2, 1, 5), (2, 2, 5), (2, 2, SEQUENCE_MAX), (2, 3, 5), (-1, 3, 5))])
 def test_an_entry_gets_the_lowest_new_ids_of_its_group_in_a_millisecond_that_is_not_past(group, now_ms, steps) -> None:
     source = Snowflakes(lambda: EPOCH_MS + now_ms, group)
     last_id = 0

@@ -60,6 +60,7 @@ async def test_complete_and_streamed_responses_alternate_on_one_connection(autoj
         answer = await client.ask(request_bytes("PUT", "/", b"hello"))
         assert (answer.status, answer.headers["x-quick"], answer.body) == (201, "test", b"PUThello")
         assert (answer.headers["content-length"], "date" in answer.headers) == ("8", True)
+        assert "server" not in answer.headers
         assert (await client.ask(request_bytes("PUT", "/slow-way", b"hello"))).body == b"PUT hello"
         with capture_logs() as logged:
             answer = await client.ask(request_bytes("GET", "/bug"))
@@ -67,23 +68,6 @@ async def test_complete_and_streamed_responses_alternate_on_one_connection(autoj
         assert [entry["event"] for entry in logged] == ["request failed"]
         assert (await client.ask(request_bytes("GET", "/"))).status == 201
     assert counters.statistics().responses == {201: 2, 200: 1, 500: 1}
-
-
-async def test_a_body_that_arrives_late_is_awaited(autojump_clock):
-    whole = request_bytes("PUT", "/", b"hello")
-    async with serving(mixed(echo)) as connect:
-        client = connect()
-        await client.stream.send_all(whole[:-3])
-        await trio.sleep(2)
-        assert (await client.ask(whole[-3:])).body == b"PUThello"
-
-
-async def test_a_body_larger_than_the_buffer_arrives_complete(autojump_clock):
-    async with serving(mixed(echo)) as connect:
-        for coding in ({}, {"Transfer_Encoding": "chunked"}):
-            body = b"x" * (BATCH_MAX_BYTES + 1)
-            sent = b"%x\r\n%b\r\n0\r\n\r\n" % (len(body), body) if coding else body
-            assert (await connect().ask(request_bytes("PUT", "/", sent, **coding))).body == b"PUT" + body
 
 
 # --- requests and their bodies -----------------------------------------------------------------------------------

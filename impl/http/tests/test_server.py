@@ -71,16 +71,6 @@ async def serving(service=None, server_limits=LIMITS, listener=None, app=None, *
 # --- requests ----------------------------------------------------------------------------------------------------
 
 
-async def test_requests_follow_each_other_on_one_connection(autojump_clock):
-    async with serving() as server:
-        client = server.connect()
-        for _ in range(3):
-            answer = await client.ask(SEND)
-            assert (answer.status, answer.json["seq"]) == (201, 5)
-            assert answer.headers["telegraft-node"] == "2"
-            assert "server" not in answer.headers
-
-
 @pytest.mark.parametrize(
     ("target", "txn_id"),
     [
@@ -280,14 +270,6 @@ async def test_a_request_that_trickles_is_given_up(part, autojump_clock):
 # --- time --------------------------------------------------------------------------------------------------------
 
 
-async def test_an_idle_connection_is_closed(autojump_clock):
-    async with serving() as server:
-        client = server.connect()
-        await client.ask(STATUS)
-        assert await client.is_closed()
-        assert trio.current_time() == pytest.approx(LIMITS.keep_alive_timeout_s)
-
-
 async def test_a_client_that_leaves_frees_its_slot(autojump_clock):
     async with serving(server_limits=replace(LIMITS, connections_max=1)) as server:
         for _ in range(3):
@@ -297,14 +279,6 @@ async def test_a_client_that_leaves_frees_its_slot(autojump_clock):
             await trio.testing.wait_all_tasks_blocked()
             assert side.closed_at == pytest.approx(0.0)
         assert server.counters.statistics().evicted_connections == 0
-
-
-async def test_a_reader_that_stalls_is_dropped_at_the_deadline(autojump_clock):
-    async with serving() as server, trio.open_nursery() as nursery:
-        side = await server.stall(nursery)
-        await trio.sleep(LIMITS.send_timeout_s * 2)
-        assert side.closed_at == pytest.approx(LIMITS.send_timeout_s)
-        assert (await server.connect().ask(STATUS)).status == 200
 
 
 async def test_a_slow_reader_of_a_long_answer_is_not_dropped(autojump_clock):

@@ -73,6 +73,7 @@ def exchange(path, size_bytes, is_chunked):
 )
 @example([(path, 40_000, True) for path in PATHS], [1, 70], ["EAGAIN", ""] * 40, True)
 @example([(path, 300, False) for path in PATHS], [100] * 5, ["", "EAGAIN"] * 40, False)
+@example([("/fast", BATCH_MAX_BYTES + 1, is_chunked) for is_chunked in (False, True)], [], [], False)
 def test_pipelined_requests_are_executed_once_and_in_order(tls, requests, pieces, spurious_wakeups, half_closes):
     exchanges = [exchange(*request) for request in requests]
     expected = [*(response for _, response in exchanges), receipt("/held")]

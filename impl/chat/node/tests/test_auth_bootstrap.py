@@ -4,7 +4,6 @@ from contextlib import nullcontext
 
 import pytest
 import trio
-from msgspec.structs import replace
 from structlog.testing import capture_logs
 
 from harness.chat.replay.specified_log import commands_in
@@ -14,17 +13,15 @@ from impl.chat.commands import (
     CreateUser,
     Done,
     ListMembers,
-    LogIn,
     Members,
     Register,
     Rejected,
     SetAdministrator,
-    UserCreated,
     WriteInSession,
 )
 from impl.chat.node import auth_bootstrap
+from impl.chat.node.tests.secured_cluster import Secured
 from impl.chat.secrets import CLAIM_FILE, digest_of
-from impl.node.node import Node
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import chatting, open_chat_in_session
 from impl.node.tests.monitoring import readiness
@@ -42,23 +39,12 @@ from spec.chat.account_types import AskForSessions
 pytestmark = pytest.mark.long
 
 
-class Reachable(ScriptedCluster):
-    """Of nodes that serve clients of other machines. The third does not stand for election."""
-
-    def config(self, node_id):
-        more = {"http": "10.0.0.1:8101", "priority": 0 if node_id == 3 else 2}
-        return super().config(node_id).model_copy(update=more)
-
-
 async def test_a_new_cluster_that_others_can_reach_requires_login(tmp_path, virtual_clock):
-    async with Reachable(tmp_path, 3, seed=1).running() as cluster:
+    async with Secured(tmp_path, 3, seed=1).running() as cluster:
         leader = await cluster.leader()
         assert await ask(leader, CreateUser("t", "eve")) == Rejected("session-needed", 0)
-        ann = (await ask(leader, Register("t", "ann", "hash"))).user_id
-        session = (await ask(leader, LogIn(ann, "hash", "secret", ""))).session_id
-        claim = (
-            cluster.machines[leader.config.node_id].disk.read_file(leader.config.data_dir / CLAIM_FILE).decode().strip()
-        )
+        ann, session = await cluster.log_in("ann")
+        claim = secret_on(cluster.machines[leader.config.node_id])
         claim = ClaimAdministration(ann, digest_of(claim))
         assert await ask(leader, WriteInSession(session, claim)) == Done()
         assert await ask(leader, WriteInSession(session, claim)) == Rejected("wrong-claim", 0)  # it serves once
@@ -72,7 +58,7 @@ async def test_the_secret_in_the_file_counts_however_often_it_takes_to_bootstrap
     tmp_path, virtual_clock, monkeypatch
 ):
     monkeypatch.setattr(auth_bootstrap, "BOOTSTRAP_TIMEOUT_S", 0.05)
-    async with Reachable(tmp_path, 3, seed=1).running() as cluster:
+    async with Secured(tmp_path, 3, seed=1).running() as cluster:
         leader = await cluster.leader()
         with capture_logs() as logs:
             for delay_s in (0.2, 0.0):  # at first each attempt ends before its outcome is known
@@ -80,16 +66,13 @@ async def test_the_secret_in_the_file_counts_however_often_it_takes_to_bootstrap
                     cluster.machines[node_id].disk_delay_s = delay_s
                 await trio.sleep(1)
         assert [CLAIM_FILE in line["do"] for line in logs if "do" in line] == [True] * 3
-        ann = (await ask(leader, Register("t", "ann", "hash"))).user_id
-        session = (await ask(leader, LogIn(ann, "hash", "secret", ""))).session_id
-        claim = (
-            cluster.machines[leader.config.node_id].disk.read_file(leader.config.data_dir / CLAIM_FILE).decode().strip()
-        )
+        ann, session = await cluster.log_in("ann")
+        claim = secret_on(cluster.machines[leader.config.node_id])
         assert await ask(leader, WriteInSession(session, ClaimAdministration(ann, digest_of(claim)))) == Done()
 
 
 async def test_the_first_leader_logs_the_secrets_path_at_each_start_until_it_is_claimed(tmp_path, virtual_clock):
-    async with Reachable(tmp_path, 1, seed=1).running() as cluster:
+    async with Secured(tmp_path, 1, seed=1).running() as cluster:
         await cluster.leader()
 
         async def named_at_start(end):
@@ -105,9 +88,8 @@ async def test_the_first_leader_logs_the_secrets_path_at_each_start_until_it_is_
         leader, named = await named_at_start(cluster.stop)  # the database is synced now
         assert named == [steps]
         assert steps.endswith(f"telegraft auth claim {leader.config.data_dir / CLAIM_FILE}")
-        ann = (await ask(leader, Register("t", "ann", "hash"))).user_id
-        session = (await ask(leader, LogIn(ann, "hash", "secret", ""))).session_id
-        claim = cluster.machines[1].disk.read_file(leader.config.data_dir / CLAIM_FILE).decode().strip()
+        ann, session = await cluster.log_in("ann")
+        claim = secret_on(cluster.machines[1])
         assert await ask(leader, WriteInSession(session, ClaimAdministration(ann, digest_of(claim)))) == Done()
         _, named = await named_at_start(cluster.crash)  # its database may be from before the claim
         assert named == []
@@ -116,10 +98,9 @@ async def test_the_first_leader_logs_the_secrets_path_at_each_start_until_it_is_
 
 
 async def test_a_node_whose_database_is_behind_its_log_creates_no_secret(tmp_path, virtual_clock):
-    async with Reachable(tmp_path, 1, seed=1).running() as cluster:
+    async with Secured(tmp_path, 1, seed=1).running() as cluster:
         leader = await cluster.leader()
-        ann = (await ask(leader, Register("t", "ann", "hash"))).user_id
-        session = (await ask(leader, LogIn(ann, "hash", "secret", ""))).session_id
+        ann, session = await cluster.log_in("ann")
         await ask(leader, WriteInSession(session, ClaimAdministration(ann, leader.raft.machine.claim)))
         machine, file = cluster.machines[1], cluster.config(1).data_dir / CLAIM_FILE
         await cluster.stop(1)
@@ -133,10 +114,9 @@ async def test_a_node_whose_database_is_behind_its_log_creates_no_secret(tmp_pat
 
 
 async def test_a_claim_that_is_proposed_again_is_not_reported_as_rejected(tmp_path, virtual_clock):
-    async with Reachable(tmp_path, 3, seed=1).running() as cluster:
+    async with Secured(tmp_path, 3, seed=1).running() as cluster:
         leader = await cluster.leader()
-        ann = (await ask(leader, Register("t", "ann", "hash"))).user_id
-        session = (await ask(leader, LogIn(ann, "hash", "secret", ""))).session_id
+        ann, session = await cluster.log_in("ann")
         claim = WriteInSession(session, ClaimAdministration(ann, leader.raft.machine.claim))
         # The connection to the leader breaks before the response arrives.
         leader.raft.on_applied.append(lambda *_: cluster.nodes[3].raft.on_loss(leader.config.node_id))
@@ -154,52 +134,13 @@ async def test_a_lost_database_does_not_make_a_node_trust_user_ids_again(require
         if requires_login:
             assert await ask(leader, SetAdministrator(ann, ann, True)) == Done()
         await cluster.settled()
+        assert leader.status().needs_sessions == requires_login
         for node_id in (1, 2, 3):
             await cluster.stop(node_id)
         cluster.machines[1].database.unlink()
         node = await cluster.start(1)
         with pytest.raises(NotDone, match="login is still not required") if requires_login else nullcontext():
             await node.execute(ListMembers(ann, 1), timeout_s=1.0, consistency="stale")
-
-
-async def test_a_development_cluster_trusts_user_ids(tmp_path, virtual_clock):
-    async with ScriptedCluster(tmp_path, 1, seed=1).running() as cluster:
-        leader = await cluster.leader()
-        assert isinstance(await ask(leader, CreateUser("t", "ann")), UserCreated)
-        assert not leader.status().needs_sessions
-
-
-async def test_accounts_and_batch_entries_wait_until_all_members_know_them(tmp_path, virtual_clock, monkeypatch):
-    introduce = Node.introduce
-
-    def as_before(node, peer):
-        hello = introduce(node, peer)
-        return hello if node.config.node_id != 3 or upgraded else replace(hello, schema=1, has_program=False)
-
-    upgraded = False
-    monkeypatch.setattr(Node, "introduce", as_before)
-    async with Reachable(tmp_path, 3, seed=1).running() as cluster:
-        leader = await cluster.leader()
-        assert isinstance(await ask(leader, CreateUser("t", "ann")), UserCreated)  # it is as it was
-        with pytest.raises(NotDone, match="node 3 runs an earlier release"):
-            await ask(leader, Register("t", "bob", "hash"))
-        assert await entries_of_three(leader, "before") == 3
-        upgraded = True
-        await cluster.stop(3)
-        await cluster.start(3)
-        await cluster.settled()
-        leader = await cluster.leader()
-        assert isinstance(await ask(leader, Register("t", "bob", "hash")), UserCreated)
-        assert await entries_of_three(leader, "after") == 1
-
-
-async def entries_of_three(leader, name):
-    """The entries of the log that three writes take which come in one batch."""
-    before = leader.status().applied_index
-    users = [CreateUser("t", f"{name}-{number}") for number in range(3)]
-    outcomes = await leader.execute_many(users, timeout_s=3.0)
-    assert {type(outcome) for outcome in outcomes} == {UserCreated}
-    return leader.status().applied_index - before
 
 
 @pytest.mark.parametrize(

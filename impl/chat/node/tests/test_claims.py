@@ -5,65 +5,26 @@ import trio
 
 from harness.simulation.cluster.claims import has_request, secret_on
 from impl.chat.commands import (
-    ClaimAdministration,
     Done,
-    LogIn,
     MayOperate,
     QueryInSession,
     RedeemResetCode,
-    Register,
     Rejected,
-    WriteInSession,
 )
 from impl.chat.node.claims import OFFER_TIMEOUT_S, POLL_S
+from impl.chat.node.tests.secured_cluster import Secured
 from impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE, digest_of
 from impl.node.tests.replayed_log import ReplayedLog, assert_specified
 from impl.node.tests.scripted_cluster import (
     QUIET,
-    ScriptedCluster,
-    ask,
     capture_node_logs,
     until,
 )
-from impl.storage.checksummed_file import replace_file
 
 pytestmark = pytest.mark.long
 
 WRONG_CLAIM = Rejected("wrong-claim", 0)
 WRONG_CODE = Rejected("wrong-reset-code", 0)
-
-
-class Secured(ScriptedCluster):
-    """A cluster that requires login. Node 3 never leads."""
-
-    def config(self, node_id):
-        changes = {"http": "10.0.0.1:8101", "priority": 0 if node_id == 3 else 2}
-        return super().config(node_id).model_copy(update=changes)
-
-    def put(self, node_id, name, content=b"\n"):
-        folder = self.config(node_id).data_dir
-        replace_file(self.machines[node_id].disk, folder / name, folder / "draft", content)
-
-    async def digest_on(self, node_id):
-        await self.leader()
-        await trio.sleep(2.5 * POLL_S)
-        content = self.machines[node_id].disk.read_file(self.config(node_id).data_dir / CLAIM_FILE)
-        return digest_of(content.decode().strip())
-
-    async def new_claim(self, node_id):
-        self.put(node_id, CLAIM_REQUEST_FILE)
-        return await self.digest_on(node_id)
-
-    async def ask(self, command):
-        return await ask(await self.leader(), command)
-
-    async def log_in(self, name):
-        user = (await self.ask(Register("t", name, "hash"))).user_id
-        return user, (await self.ask(LogIn(user, "hash", name, ""))).session_id
-
-    async def claim(self, name, digest):
-        user, session = await self.log_in(name)
-        return await self.ask(WriteInSession(session, ClaimAdministration(user, digest)))
 
 
 async def test_survivors_secret_claims_the_cluster_and_ends_all_others(tmp_path, virtual_clock):

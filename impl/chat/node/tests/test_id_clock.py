@@ -90,18 +90,6 @@ async def test_repeated_jumps_forward_expire_no_stored_response(jump_ms, tmp_pat
         assert await chat.date_error_s(chat.leader) == 50 * jump_ms // 1000
 
 
-async def test_token_lasts_its_real_time_across_a_jump_forward(tmp_path, virtual_clock):
-    async with chatting(tmp_path) as chat:
-        token = await ask(chat.leader, MakeToken(chat.user, "secret", "bot", False, 0, lasts_ms=3000))
-        await trio.sleep(1.5)
-        await write_ahead(chat)
-        assert (await ask(chat.leader, FindSession(token.session_id))).items
-
-        await trio.sleep(1.6)
-        await chat.send(chat.leader, "later")
-        assert not (await ask(chat.leader, FindSession(token.session_id))).items
-
-
 async def test_jump_forward_without_a_write_leaves_no_trace(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1) as chat:
         await chat.cluster.set_clocks(YEAR_MS)

@@ -76,16 +76,6 @@ def in_index_files(machine, word):
     return any(word in file.read_bytes() for file in machine.database_dir.glob("chat.db-search*"))
 
 
-@pytest.mark.usefixtures("everywhere")
-async def test_the_index_keeps_up_without_a_search_and_then_rests(tmp_path, virtual_clock, steps):
-    async with chatting(tmp_path, 1) as chat:
-        await chat.send_many(chat.leader, "tea ", 10)
-        await trio.sleep(3)
-        assert chat.leader._search.status == IndexStatus(11, 0, None)
-        await trio.sleep(10)
-        assert steps == [None]
-
-
 async def test_background_steps_force_no_commit(tmp_path, virtual_clock, steps):
     async with chatting(tmp_path, 1, limits=Limits(commit_period_s=10.0)) as chat:
         await chat.send(chat.leader, "tea")

@@ -14,6 +14,7 @@ from impl.chat.commands import (
     Invite,
     MakeToken,
     Posted,
+    Register,
     Send,
     SendAbout,
     SetRegistration,
@@ -107,6 +108,7 @@ async def test_leader_logs_exactly_what_its_oldest_peer_can_read_throughout_an_u
     async with cluster.running():
         chat = await open_chat(cluster)  # the oldest release cannot require login, so the cluster comes up without
         leader, upgraded, last = await cluster.by_role()
+        assert (await leader.execute(Register("t", "bob", "hash"))).reason == EARLIER_RELEASE
         upgraded.release = None
         upgraded.route = direct
         upgraded.restart()
@@ -128,8 +130,11 @@ async def test_leader_logs_exactly_what_its_oldest_peer_can_read_throughout_an_u
                     assert version <= schema or outcome.reason == EARLIER_RELEASE
                 for more in ([], [by_version[6]]):
                     batch = [chat.new_message(), chat.new_message(), *more]
+                    before = leader.node.status().last_index
                     outcomes = await via.node.execute_many(batch, timeout_s=2.0)
                     assert [*map(type, outcomes[:2])] == [Posted, Posted]
+                    if via is leader and not more and schema in (1, SCHEMA_VERSION):
+                        assert leader.node.status().last_index - before == (2 if schema == 1 else 1)
         await assert_specified(cluster)
 
 

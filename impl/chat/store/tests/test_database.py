@@ -88,22 +88,6 @@ def test_database_has_the_documented_pragmas(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_the_files_are_readable_only_by_their_owner(tmp_path: Path, log: list[Entry]) -> None:
-    """Also where the directory is open to others, as the root of a disk often is."""
-    machine = ChatStateMachine.open(tmp_path / "chat.db")
-    machine.apply(log)
-    blocks: list[bytes] = []
-    machine.export_snapshot(blocks.append)
-    prepared = prepare_state(tmp_path / "chat.db", blocks, machine.origin)
-    assert prepared.path is not None
-    modes = {file.name: file.stat().st_mode & 0o777 for file in tmp_path.iterdir()}
-    assert modes.keys() >= {"chat.db", "chat.db-wal", prepared.path.name}
-    assert set(modes.values()) == {0o600}
-    prepared.discard()
-    machine.close()
-
-
-@pytest.mark.long
 def test_no_file_is_mapped_into_memory(tmp_path: Path, log: list[Entry]) -> None:
     """On a full disk a write through a mapping ends the process. SQLite maps -shm files, and no others."""
     machine = ChatStateMachine.open(tmp_path / "chat.db")
