@@ -31,7 +31,7 @@ class Sandbox(msgspec.Struct, frozen=True):
 
     run: Callable[..., Outcome] | None = None
     """A picklable replacement for ``run_plan``, called with the plan and the keyword ``scratch``."""
-    cpu_limit_s: float = 20.0
+    cpu_limit_s: float = 60.0
     """A plan that needs more has failed with a busy loop. Unlike elapsed time, this does not depend on the load."""
     timeout_s: float = 300.0
     memory_bytes: int = 4 << 30
@@ -95,7 +95,7 @@ def run_in_child(sandbox: Sandbox, plan: Plan, *callers: Connection) -> Outcome 
         result, exit_code, cpu_s = call_in_child(run, "the simulator", sandbox.timeout_s, callers)
         if isinstance(result, Outcome):
             if result.failure is not None and result.failure.property == CHECK_FAILED:
-                return NoResult(f"a check failed, which says nothing about the nodes ({result.failure.detail})")
+                return NoResult(f"a check failed with {result.failure.detail}")
             return msgspec.structs.replace(result, cpu_s=cpu_s)
         if exit_code != -signal.SIGPROF:
             return result

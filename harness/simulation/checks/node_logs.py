@@ -101,10 +101,8 @@ class NodeLogs:
     def _check(self, _: object, level: str, fields: structlog.typing.EventDict) -> NoReturn:
         """Take a line as structlog's only processor, and keep it from being printed."""
         process = CURRENT_PROCESS.get(None)
-        if isinstance(process, NodeProcess) and process.on_log is None and not process.has_ended:
+        if isinstance(process, NodeProcess) and not process.has_ended:
             self._journal.guarded(self._check_line)(process, level, fields)
-        elif process is not None and process.on_log is not None and not process.has_ended:
-            process.on_log(level, dict(fields))
         raise structlog.DropEvent
 
     def _check_line(self, process: NodeProcess, level: str, fields: structlog.typing.EventDict) -> None:

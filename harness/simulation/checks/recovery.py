@@ -191,7 +191,7 @@ class RecoveryTrials:
         if machine is None or machine.process is None:
             return
         process = machine.process
-        is_changed = self._cluster.seed % 3 == 1  # 3 is coprime with the number of themes, so each gets both
+        is_changed = self._cluster.seed % 5 in (1, 4)  # 5 is coprime with the cycle, so each theme gets both
         scratch_path = self._random.choice((None, machine.database_dir / "verified"))
 
         def compare(_: object) -> list[str]:

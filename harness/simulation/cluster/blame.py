@@ -2,30 +2,40 @@
 
 from __future__ import annotations
 
+import sqlite3
 import traceback
 
-from harness.simulation.code_coverage import PREFIX
-
-UNDER_TEST = ("impl.", "model_checks.mutants.")
+UNDER_TEST = ("impl.", "embedded", "model_checks.mutants")
 SIMULATOR = ("harness.", "spec.", "model_checks.", "linearizability.")
 
-INJECTED_ERRORS = (OSError, MemoryError, SystemError)
-"""The simulated machine raises these on purpose: as faults, or because a node has misused it."""
+SYMPTOMS = ("impl.", "harness.", "trio", "httpx2", "wsproto")
+"""The packages whose exceptions say how a node has behaved, such as a timeout or a failed setup."""
+
+INJECTED_ERRORS = (OSError, MemoryError, SystemError, sqlite3.Error)
+"""The simulated machine raises these in a node's calls: as faults, or because the node has misused it."""
 
 
 def is_simulator_error(error: BaseException) -> bool:
-    """Return whether the simulator's own code has raised an exception by accident.
+    """Return whether the simulator's own code has raised an exception by accident."""
+    if _in_checkout(type(error).__module__).startswith(SYMPTOMS):
+        return False
 
-    What it raises on purpose is one of ``INJECTED_ERRORS``, or has a class that is not built in.
-    """
-    if isinstance(error, INJECTED_ERRORS) or type(error).__module__ != "builtins":
+    stack = [_in_checkout(frame.f_globals.get("__name__", "")) for frame, _ in traceback.walk_tb(error.__traceback__)]
+    if isinstance(error, INJECTED_ERRORS) and any(map(_is_under_test, stack)):
         return False
 
     # A library's frames count for its caller.
-    for frame, _ in reversed(list(traceback.walk_tb(error.__traceback__))):
-        module = frame.f_globals.get("__name__", "").removeprefix(PREFIX)
-        if module.startswith(UNDER_TEST) or ".tests." in module:  # tests inject bugs too
+    for module in reversed(stack):
+        if _is_under_test(module):
             return False
         if module.startswith(SIMULATOR):
             return True
     return False
+
+
+def _in_checkout(module: str) -> str:
+    return module.removeprefix("telegraft.")  # a wheel installs the packages there
+
+
+def _is_under_test(module: str) -> bool:
+    return module.startswith(UNDER_TEST) or ".tests." in module  # tests inject bugs too

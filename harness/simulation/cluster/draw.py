@@ -48,8 +48,8 @@ THEMES: dict[str, Callable[[int, int], Plan]] = {
 }
 """Each function takes the seed and its *turn*: the number of lower seeds that have the same theme."""
 
-CYCLE = (*THEMES, "busy", "mixed", "busy", "storm", "busy")
-"""The theme of a seed, by its remainder. The general themes come more than once."""
+CYCLE = (*THEMES, "busy", "busy", "mixed", "busy", "busy")
+"""The theme of a seed, by its remainder. Two general themes come more than once."""
 
 ALL_THEMES = THEMES | {"aimed": aimed.draw_aimed}
 

@@ -42,11 +42,7 @@ class SimulatedThreads:
         return BlockingCall(self._process, partial(function, *arguments), half_s, half_s)
 
     async def __call__(self, function: Callable[..., T], /, *arguments: Any) -> T:
-        self._process.blocking_calls += 1  # also while it waits for a thread
-        try:
-            return await run_once_started(self._run_on_new_thread, function, *arguments)
-        finally:
-            self._process.blocking_calls -= 1
+        return await run_once_started(self._run_on_new_thread, function, *arguments)
 
     async def _run_on_new_thread(self, function: Callable[[], T]) -> T:
         await trio.lowlevel.checkpoint_if_cancelled()

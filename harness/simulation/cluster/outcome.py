@@ -17,7 +17,7 @@ from harness.simulation.code_coverage import BlockId
 from harness.simulation.runtime.scheduler import VirtualClock
 
 CHECK_FAILED = "check-failed"
-"""The property of a run that ended with an error in the simulator's own code. It says nothing about the nodes."""
+"""The property of a run that ended with an error in a check, and so has no verdict."""
 
 Ts = TypeVarTuple("Ts")
 

@@ -113,13 +113,9 @@ class Process:
         self.is_paused = False
         self.resumed_s = -math.inf
         """When its last pause ended."""
-        self.blocking_calls = 0
-        """Positive while one of its blocking calls is in progress."""
         self.has_ended = False
         """Whether it was killed. Its tasks may still be unwinding, but nothing that they do has an effect."""
         self.cancel_scope = trio.CancelScope()
-        self.on_log: Callable[[str, dict[str, Any]], None] | None = None
-        """Receives the level and the fields of each line that it logs, unless it is a node of the plan's cluster."""
         self._held: list[Callable[[], object]] = []
 
     @contextmanager
@@ -181,7 +177,6 @@ class BlockingCall(Generic[T]):
         self._context = copy_context()
         self._result: outcome.Outcome[T] | None = None
         self._waiter: trio.lowlevel.Task | None = None
-        process.blocking_calls += 1
         process.clock.call_later(before_s, process.when_running, self._run)
 
     def _run(self) -> None:
@@ -193,7 +188,6 @@ class BlockingCall(Generic[T]):
 
     def _finish(self, result: outcome.Outcome[T]) -> None:
         self._result = result
-        self._process.blocking_calls -= 1
         if self._waiter is not None:
             trio.lowlevel.reschedule(self._waiter)
 

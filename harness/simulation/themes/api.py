@@ -88,7 +88,7 @@ def draw_tour(seed: int, turn: int) -> Plan:
         _one_node(seed, "api-logins"),
         duration_s=0.6,
         auth="required",
-        out_of_process=turn % 8 == 7,
+        out_of_process=turn % 2 == 0,
         options=SLOW_TICKS | BEHIND_PROXY | {"user_writes_per_s": 0, "tick_ms": 50},
         limits=limits,
         subscribers=(Behavior(lane=turn % 3, visitor=True, connection_s=20.0, transport="socket"),),

@@ -23,12 +23,12 @@ ACTIONS = ("transfer", "transfer", "change-role", "replace-disk", "backup", "res
 TRIGGERS = ("", "", "write", "forward", "read", "transaction", "vote", "new-leader", "snapshot-write")
 
 INCIDENTS = 4
-INCIDENT_PERIOD_S = 1.5
+INCIDENT_PERIOD_S = 1.2
 LENGTHS_S = (0.1, 0.3, 0.5, 0.8)
 """On both sides of an election timeout."""
 
-CLIENT_ACTIONS_PER_S = 80
-SMALL_LIMIT_SHARE = 0.25
+CLIENT_ACTIONS_PER_S = 200
+SMALL_LIMIT_SHARE = 0.15
 """The share of a general plan's small limits that a busy one gets. Each of its many requests pays for them."""
 
 
@@ -36,7 +36,7 @@ def draw_busy(seed: int, turn: int) -> Plan:
     """Return a plan with hundreds of recorded operations, and a series of incidents."""
     random = substream(seed, "busy")
     voters = 5 if turn % 8 == 7 else 3
-    clients = random.choice((4, 6, 8))
+    clients = random.choice((6, 8, 10))
     snapshots = {"snapshot_entries": random.choice((40, 80)), "keep_entries": random.choice((0, 10))}
     small_limits = draw_limits(random, is_calm=True)
     limits = {name: value for name, value in small_limits.items() if random.random() < SMALL_LIMIT_SHARE}
@@ -51,14 +51,14 @@ def draw_busy(seed: int, turn: int) -> Plan:
         voters=voters,
         options=random.choice(SLOW_TIMING_OPTIONS) | snapshots,
         limits=limits | random.choice((SLOW_RETRIES, NO_RETRIES)),
-        auth=random.choice(("header", "header", "required")),
+        auth=random.choice(("header", "header", "header", "required")),
         latency_s=random.choice(((0.0002, 0.001), (0.0005, 0.005))),
-        disk_latency_s=random.choice((0.001, 0.005, 0.02)),
+        disk_latency_s=random.choice((0.002, 0.01, 0.02)),
         clients=clients,
         rate_per_client=round(CLIENT_ACTIONS_PER_S / clients, 2),
-        mix=draw_mix(random) | {"read_new": 22, "send_batch": 2, "burst": 1},
+        mix=draw_mix(random) | {"read_new": 40, "send_batch": 2, "burst": 1},
         subscribers=draw_behaviors(random)[: turn % 2],
-        attempt_timeout_s=random.choice((0.3, 1.0)),
+        attempt_timeout_s=random.choice((0.2, 0.7)),
         faults=tuple(sorted(faults, key=lambda fault: fault.at_s)),
     )
 

@@ -1,5 +1,8 @@
 """An exception is blamed on the nodes only if their code has raised it."""
 
+import json
+from functools import partial
+
 import pytest
 from msgspec.structs import replace
 
@@ -46,6 +49,12 @@ def test_error_in_the_simulator_fails_the_check_and_leaves_its_traceback(place, 
     failure = run_with_broken(*PLACES[place], PLAN, out=tmp_path).failure
     assert failure.property == CHECK_FAILED
     assert "TypeError" in (tmp_path / "traceback.txt").read_text()
+
+
+@pytest.mark.parametrize("call", [partial(json.loads, ""), partial(open, "missing/file")])
+def test_error_of_a_library_in_a_check_fails_the_check(call, monkeypatch):
+    monkeypatch.setattr(RaftInvariants, "check_final_states", staticmethod(call))
+    assert run_plan(PLAN).failure.property == CHECK_FAILED
 
 
 def test_seed_with_a_failed_check_has_no_result():
