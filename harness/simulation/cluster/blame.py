@@ -17,7 +17,8 @@ INJECTED_ERRORS = (OSError, MemoryError, SystemError, sqlite3.Error)
 
 def is_simulator_error(error: BaseException) -> bool:
     """Return whether the simulator's own code has raised an exception by accident."""
-    if _in_checkout(type(error).__module__).startswith(SYMPTOMS):
+    is_not_simulated = isinstance(error, NotImplementedError)
+    if _in_checkout(type(error).__module__).startswith(SYMPTOMS) and not is_not_simulated:
         return False
 
     stack = [_in_checkout(frame.f_globals.get("__name__", "")) for frame, _ in traceback.walk_tb(error.__traceback__)]

@@ -235,14 +235,24 @@ def run_deterministically(main: Callable[[], Awaitable[T]], clock: VirtualClock,
     """Run ``main`` in virtual time. ``seed`` determines the order of the tasks that are runnable at the same time.
 
     The garbage collector is off meanwhile: its timing depends on earlier runs, and finalizers can start tasks."""
+    ended_s = clock.now
+
+    async def timed_main() -> T:
+        nonlocal ended_s
+        try:
+            return await main()
+        finally:
+            ended_s = clock.now
+
     was_deterministic = trio_internals._ALLOW_DETERMINISTIC_SCHEDULING
     was_collecting = gc.isenabled()
     gc.disable()
     trio_internals._ALLOW_DETERMINISTIC_SCHEDULING = True  # type: ignore[misc]
     trio_internals._r.seed(seed)
     try:
-        return trio.run(main, clock=clock)
+        return trio.run(timed_main, clock=clock)
     finally:
+        clock.now = ended_s  # while trio shuts down, the clock runs through the timers that are left
         trio_internals._ALLOW_DETERMINISTIC_SCHEDULING = was_deterministic  # type: ignore[misc]
         trio_internals._r.seed()
         if was_collecting:

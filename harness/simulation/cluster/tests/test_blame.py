@@ -1,6 +1,7 @@
 """An exception is blamed on the nodes only if their code has raised it."""
 
 import json
+import socket
 from functools import partial
 
 import pytest
@@ -10,6 +11,7 @@ from harness.campaign.processes import NoResult
 from harness.campaign.simulated.processes import Sandbox, run_plans
 from harness.simulation.checks.node_logs import NodeLogs
 from harness.simulation.checks.raft import RaftInvariants
+from harness.simulation.cluster.blame import is_simulator_error
 from harness.simulation.cluster.clients import Clients
 from harness.simulation.cluster.internal_events import UnloggedSteps
 from harness.simulation.cluster.machines import Machine
@@ -17,6 +19,7 @@ from harness.simulation.cluster.outcome import CHECK_FAILED
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.cluster.supervisor import Supervisor
+from harness.simulation.runtime.socket_options import SocketOptions, UnsupportedOption
 from harness.simulation.service.loading import BUILT_IN
 from impl.node.writes import Writes
 
@@ -55,6 +58,12 @@ def test_error_in_the_simulator_fails_the_check_and_leaves_its_traceback(place, 
 def test_error_of_a_library_in_a_check_fails_the_check(call, monkeypatch):
     monkeypatch.setattr(RaftInvariants, "check_final_states", staticmethod(call))
     assert run_plan(PLAN).failure.property == CHECK_FAILED
+
+
+def test_socket_option_that_is_not_simulated_is_no_fault_of_the_node():
+    with pytest.raises(UnsupportedOption) as raised:
+        SocketOptions().set(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
+    assert is_simulator_error(raised.value)
 
 
 def test_seed_with_a_failed_check_has_no_result():
