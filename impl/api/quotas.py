@@ -55,7 +55,6 @@ class QuotaStatistics(NamedTuple):
     clients_in_flight: int
     clients_waiting: int  # for their turn
     clients_paced: int  # that have their turn, and wait for the rate limiter
-    greatest_in_flight: int  # the greatest weight that one client has in flight
 
 
 class Quota:
@@ -80,7 +79,6 @@ class Quota:
             clients_in_flight=len(self._in_flight),
             clients_waiting=len(self._waiting),
             clients_paced=len(self.paced),
-            greatest_in_flight=max(self._in_flight.values(), default=0),
         )
 
     def check_invariants(self) -> None:
@@ -225,8 +223,6 @@ class Quotas:
     def check_invariants(self) -> None:
         for quota in (self.writes, self.reads):
             quota.check_invariants()
-            excess = quota.statistics().greatest_in_flight - quota.max_in_flight
-            assert excess < self.max_entry_cost, "only a client's last request exceeds its limit on work in flight"
 
     def turn(self, client: Key, cost: Cost, units: int, timeout_s: float, has_ended: Callable[[], bool]) -> Turn:
         """Prepare to admit one request of ``client`` under the read or the write quota, as ``cost`` specifies.

@@ -14,3 +14,7 @@ def limited(burst, refill_s, *, reads=(0, 0.0)):
     quotas.writes.rate = RateLimiter(burst, refill_s, TOO_MANY_WRITES)
     quotas.reads.rate = RateLimiter(*reads, TOO_MANY_REQUESTS)
     return quotas
+
+
+def weight_in_flight(quota):
+    return sum(quota._in_flight.values())

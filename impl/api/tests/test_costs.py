@@ -15,7 +15,7 @@ from impl.api.rate_limiter import RateLimiter
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import WEBHOOK_TOKEN, FakeService, default_reply
 from impl.api.tests.in_memory_api import InMemoryApi, inline_environment
-from impl.api.tests.limited_api import SEND, TEXT, limited
+from impl.api.tests.limited_api import SEND, TEXT, limited, weight_in_flight
 from impl.api.tests.subscription_server import message
 from impl.chat import commands, markdown
 from impl.runtime.config import DEFAULT_WRITES_PER_S
@@ -67,7 +67,7 @@ async def bill(method, path, body=b"", reply=default_reply):
     weights = [0]
 
     def weigh(command):
-        weights.append(sum(quota.statistics().greatest_in_flight for quota in (quotas.writes, quotas.reads)))
+        weights.append(weight_in_flight(quotas.writes) + weight_in_flight(quotas.reads))
         return reply(command)
 
     app = create_app(FakeService(weigh), quotas=quotas, environment=inline_environment())

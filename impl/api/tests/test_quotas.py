@@ -9,20 +9,21 @@ import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.api.costs import FREE, Cost
+from impl.api.costs import FREE, WEBHOOK, Cost
 from impl.api.quotas import LONG_WAIT_S, Quota, Quotas
 from impl.api.rate_limiter import RateLimiter
-from impl.api.tests.limited_api import limited
+from impl.api.tests.limited_api import limited, weight_in_flight
 from impl.api.tests.token_bucket import TokenBucket
 from impl.api.tests.virtual_time import in_virtual_time
 from impl.http.limits import BATCH_MAX_MESSAGES
 from impl.http.problems import TOO_MANY_REQUESTS, TOO_MANY_WRITES, Problem
 from impl.node.service import NotDone
+from impl.runtime.config import DEFAULT_WRITES_PER_S
 from impl.runtime.limits import DEFAULT_LIMITS
 from impl.tests.budget import examples
 
 CLIENTS = (1, "address")
-IDLE = (0, 0, 0, 0)
+IDLE = (0, 0, 0)
 MAX_IN_FLIGHT = 3
 
 
@@ -139,10 +140,12 @@ async def test_a_paced_read_keeps_its_turn_until_it_is_canceled(autojump_clock):
             nursery.start_soon(quota.enter, 1, 1, 2, 60.0)
             await trio.sleep(1)
             quota.check_invariants()
-            assert quota.statistics() == (1, clients_waiting, 1, 3)
+            assert quota.statistics() == (1, clients_waiting, 1)
+            assert weight_in_flight(quota) == 3
             assert (quota.is_waiting(1), quota.is_waiting(2)) == (True, False)
         nursery.cancel_scope.cancel()
-    assert quota.statistics() == (1, 0, 0, 1)
+    assert quota.statistics() == (1, 0, 0)
+    assert weight_in_flight(quota) == 1
 
 
 async def test_a_new_request_does_not_overtake_one_that_has_just_been_woken(nursery, autojump_clock):
@@ -200,3 +203,20 @@ async def test_limits_grow_with_a_write_rate_above_the_default(
     ):
         assert (quota.rate.burst, quota.max_in_flight, quota.rate.problem(1).kind) == (burst, in_flight, kind)
         assert quota.rate.take(1, burst + per_s) == pytest.approx(1)
+
+
+async def test_concurrent_requests_that_grow_after_admission_keep_the_invariants():
+    quotas = Quotas(DEFAULT_WRITES_PER_S)
+    *admitted, later = (quotas.turn(1, WEBHOOK, 0, 0, lambda: False) for _ in range(4))
+    for turn in admitted:
+        assert turn.try_enter()
+
+    for turn in admitted:
+        turn.raise_to(quotas.max_entry_cost)
+        quotas.check_invariants()
+    assert not later.try_enter()
+
+    for turn in admitted:
+        turn.release()
+        quotas.check_invariants()
+    assert quotas.writes.statistics() == IDLE

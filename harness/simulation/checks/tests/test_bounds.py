@@ -35,6 +35,11 @@ def with_more_room(entries, size_bytes):
     return wrap(Writes, "take_proposals", take_proposals)
 
 
+def never_flushing(original, self, size_bytes):
+    self._buffered_bytes += size_bytes
+    self.forget_responses()
+
+
 CASES = {
     "unapplied entries": ({"max_unapplied_entries": 1}, with_more_room(1, 0)),
     "unapplied bytes": ({"max_unapplied_bytes": 1}, with_more_room(0, 9999)),
@@ -42,11 +47,8 @@ CASES = {
         {"max_buffered_responses": 1},
         wrap(TableCache, "end_batch", lambda original, cache, size_bytes: cache.forget_responses()),
     ),
+    "buffered bytes": ({"max_buffered_bytes": 1}, wrap(TableCache, "end_batch", never_flushing)),
     "connection slots": ({"keep_alive_max_requests": 1}, wrap(ConnectionLimiter, "release", lambda *_: None)),
-    "cost in flight": (
-        {"max_cost_in_flight": 1, "max_entry_cost": 1},
-        wrap(Quota, "leave", lambda original, quota, client, weight: original(quota, client, -40)),
-    ),
 }
 
 
@@ -60,3 +62,8 @@ def test_exceeded_limit_stops_the_node_with_an_assertion(name):
 def test_log_that_stays_in_memory_breaks_the_contract_of_the_core():
     failure = outcome_with({"max_log_memory_bytes": 1}, wrap(RaftLog, "trim", lambda *_: None)).failure
     assert failure.property == "wrong-replication"
+
+
+def test_weight_that_stays_in_flight_blocks_the_clients():
+    failure = outcome_with({"max_cost_in_flight": 1}, wrap(Quota, "leave", lambda *_: None)).failure
+    assert "SetUpFailed" in failure.detail
