@@ -45,7 +45,7 @@ class Failures:
         finally:
             self.armings.clear()
 
-    def draw(self, call, errors):
+    def draw(self, call, errors, path=None):
         if not self.armings or not errors:
             return ""
         # If one operation had both a death and an error, its outcome could not be attributed.

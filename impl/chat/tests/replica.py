@@ -15,7 +15,6 @@ from harness.chat.replay.specified_log import execute
 from harness.simulation.cluster.database_files import PLENTY_BYTES
 from harness.simulation.cluster.databases import CORRUPT, FAILED_SYNC, FULL, NO_MEMORY, Databases
 from harness.simulation.cluster.run import scratch_folder
-from harness.simulation.cluster.state_machine_process import SimulatedProcess
 from impl.chat.commands.batch_entry import is_batch_entry
 from impl.chat.node.data_directory import DATABASE, is_disk_full
 from impl.chat.out_of_process.proxy import StateMachineProxy
@@ -23,6 +22,7 @@ from impl.chat.recovery import LogExtent, applied_in, open_or_rebuild
 from impl.chat.search_index import SearchIndex
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import StateUnusable, is_corruption
+from impl.chat.tests.failing_process import FailingProcess
 from impl.chat.tests.failures import DEATH, Failures, FileOperations
 from impl.chat.tests.history import ANN, ORIGIN, TEA, History
 from impl.node.environment import Environment
@@ -240,7 +240,7 @@ class Replica:
             timer_s=self._timer_s,
             limits=self.limits,
         )
-        return SimulatedProcess(self.path, environment, sites=self.failures, is_child=self.is_child, start_pauses=2)
+        return FailingProcess(self.path, environment, self.failures, is_child=self.is_child)
 
     def stop(self):
         self.generation += 1
