@@ -14,6 +14,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from pathlib import Path
 from random import Random
 from types import FrameType
 from typing import NamedTuple, TypeAlias
@@ -44,6 +45,8 @@ class InjectedError(NamedTuple):
     site: str
     """The calling functions, innermost first, such as "create_draft < Wal._begin_segment"."""
     process: Process
+    path: Path | None = None
+    """The file or directory of a disk call."""
 
 
 @dataclass(eq=False, kw_only=True)
@@ -129,7 +132,7 @@ class CallSites:
         finally:
             self.armings.remove(arming)
 
-    def draw(self, call: str, errors: Sequence[str]) -> str:
+    def draw(self, call: str, errors: Sequence[str], path: Path | None = None) -> str:
         """Return which of ``errors`` this call of the current process must fail with, or "" if it succeeds."""
         if not self.armings or not errors:
             return ""
@@ -139,10 +142,10 @@ class CallSites:
 
         for arming in self.armings:
             if arming.host == process.host and call.startswith(arming.calls) and len(arming.errors) < arming.limit:
-                return self._draw_for(arming, process, call, errors)
+                return self._draw_for(arming, process, call, errors, path)
         return ""
 
-    def _draw_for(self, arming: Arming, process: Process, call: str, errors: Sequence[str]) -> str:
+    def _draw_for(self, arming: Arming, process: Process, call: str, errors: Sequence[str], path: Path | None) -> str:
         site = _calling_site(self._frames)
         if not site:
             return ""
@@ -158,7 +161,7 @@ class CallSites:
         self._errors_by_site[call, site, error] += 1
         self._errors_by_call[call, error] += 1
 
-        injected = InjectedError(call, error, " < ".join(function for function, _ in site), process)
+        injected = InjectedError(call, error, " < ".join(function for function, _ in site), process, path)
         arming.errors.append(injected)
         if len(arming.errors) >= arming.limit:
             arming.exhausted.set()

@@ -168,14 +168,14 @@ class FailingDisk:
 
     def _draw(self, name: str, path: Path) -> str:
         errors = ERRORS[name]
-        if code := self._call_sites.draw(f"disk.{name}", errors.failures):
+        if code := self._call_sites.draw(f"disk.{name}", errors.failures, path):
             return code
         # A call that has nothing to do needs no space.
         if name == "remove" and not self.disk.exists(path):
             return ""
         if name == "make_directory" and self.disk.exists(path):
             return ""
-        return self._call_sites.draw(f"space.{name}", errors.no_space)
+        return self._call_sites.draw(f"space.{name}", errors.no_space, path)
 
     def _take_partial_effect(
         self, name: str, code: str, function: Callable[..., object], arguments: tuple[Any, ...]

@@ -96,7 +96,7 @@ async def stop_leader(cluster: Cluster) -> Ended:
 
 async def ended(folder: Path, *, planted: bool = False) -> Ended:
     tick_ms = round(TICK_MS * LoadMonitor(lambda: [os.getpid()]).slowdown)
-    options = {"election_ticks": ELECTION_TICKS, "tick_ms": tick_ms}
+    options = {"election_ticks": ELECTION_TICKS, "tick_ms": tick_ms, "check_invariants": True}
     cluster = prepare_direct(folder, nodes=3, name="handover", options=options)
     for node in cluster.nodes.values():
         node.move_on_after = lambda seconds: trio.move_on_after(PATIENCE_S)

@@ -81,8 +81,6 @@ class ConnectionLimiter:
         self._swept_s = -math.inf
         self.evicted = 0
         """The number of idle connections closed to admit new ones."""
-        self.peak_streams_per_address = 0
-        """The largest number of streams that one client address has ever had open at once."""
 
     @property
     def slots(self) -> int:
@@ -156,10 +154,9 @@ class ConnectionLimiter:
         self.release(slot)
         self._streams[slot] = None
         self._stream_addresses[slot.address] += 1
-        self.peak_streams_per_address = max(self.peak_streams_per_address, self._stream_addresses[slot.address])
         assert slot not in self._taken, "a connection counts against one pool"
         assert len(self._streams) <= self._streams_max, "the streams are within their limit"
-        assert self.peak_streams_per_address <= self._streams_for_address, "an address's streams are within their limit"
+        assert self._stream_addresses[slot.address] <= self._streams_for_address, "an address keeps to its stream limit"
         return ""
 
     def release(self, slot: Slot) -> None:

@@ -26,7 +26,6 @@ class HttpCounters(msgspec.Struct):
     connections_max: int = 0  # the limit on open connections
     address_connections_max: int = 0  # the limit per client address
     slots: int = 0  # now, of connections and streams
-    peak_address_streams: int = 0  # the most that one client address has had; updated when a connection begins or ends
     waiting_connections: int = 0  # now, new ones that are waiting for a slot or being rejected
 
     def statistics(self) -> HttpCounters:

@@ -118,6 +118,8 @@ class Applier(Generic[M]):
     ) -> None:
         self.machine = machine
         """Other tasks may only read its properties; method calls go through ``between_batches``."""
+        self.checks_invariants = False
+        """Whether to assert the bounds of each batch, which takes another pass over it."""
         self._read_snapshot = read_snapshot  # blocks
         self._run_blocking = run_blocking
         self._disk_monitor = disk_monitor
@@ -366,7 +368,7 @@ class Applier(Generic[M]):
                 count = min(count, job.index - self.machine.applied_index)
 
         batch = [self._entries.popleft() for _ in range(count)]
-        if count > 1:  # a single entry may exceed the limits
+        if self.checks_invariants and count > 1:  # a single entry may exceed the limits
             payloads = [entry.payload for entry in batch]
             writes = sum(map(self._application.count_writes, payloads))
             assert writes <= self._limits.max_apply_entries, "a batch has a bounded number of writes"

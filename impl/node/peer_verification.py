@@ -221,7 +221,6 @@ class PeerVerifier:
         self._refused[presented.node_id] += 1
         if presented not in self._warned and len(self._warned) < MAX_REMEMBERED_WARNINGS:
             self._warned.add(presented)
-            assert len(self._warned) <= MAX_REMEMBERED_WARNINGS, "the remembered refusals are bounded"
             log.error(
                 f"{log_events.PEER_REFUSED}: {problem}",
                 peer=presented.node_id,

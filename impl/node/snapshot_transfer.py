@@ -37,7 +37,6 @@ class SnapshotTransferStatistics(msgspec.Struct):
     sent_bytes: int = 0
     received_chunks: int = 0
     received_bytes: int = 0
-    queued_chunks: int = 0  # received, and not stored yet (gauge)
 
 
 class _Transfer(msgspec.Struct):
@@ -223,4 +222,4 @@ class SnapshotTransfers:
                 self._driver.post(ChunkStored(chunk.base, progress.bytes, progress.complete))
 
     def statistics(self) -> SnapshotTransferStatistics:
-        return msgspec.structs.replace(self._counters, queued_chunks=len(self._received))
+        return msgspec.structs.replace(self._counters)

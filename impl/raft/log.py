@@ -64,10 +64,6 @@ class RaftLog:
     # --- reading ---------------------------------------------------------------------------------------------------
 
     @property
-    def entries_in_memory(self) -> int:
-        return len(self._entries)
-
-    @property
     def last_term(self) -> int:
         return self._term_starts[-1][1] if self._term_starts else self.base.term
 

@@ -126,7 +126,6 @@ class LinkStatistics(msgspec.Struct, frozen=True):
     sent_bytes: int
     dropped_messages: int  # no stream was up, or the queue was full
     queued_bytes: int  # now
-    last_frame_bytes: int = 0  # of the newest queued frame; 0 if there is none
     unsent_bytes: int = 0  # have left the queue, and wait for room in the socket
 
 
@@ -243,7 +242,6 @@ class _Link:
             sent_bytes=self._sent_bytes,
             dropped_messages=self._dropped,
             queued_bytes=self._queued_bytes,
-            last_frame_bytes=len(self._frames[-1]) if self._frames else 0,
             unsent_bytes=0 if self._stream is None else len(self._stream.unsent),
         )
 

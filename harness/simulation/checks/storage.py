@@ -146,7 +146,7 @@ class _NodeStorage:
 
         latency_s = machine.cluster.disk_latency_s + machine.extra_disk_latency_s
         returned_s = max(process.clock.now, machine.disk_hangs_until_s) + latency_s
-        Watch(f"node {process.node_id}", process, self._journal).after(returned_s, self._journal.guarded(check))
+        Watch(f"node {process.node_id}", process, self._journal).after(returned_s, check)
 
     def _check_loaded(self, event: Loaded) -> None:
         needed = tuple(entry for entry in event.entries if entry.index > self._latest.base.index)

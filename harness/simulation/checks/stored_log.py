@@ -5,7 +5,6 @@ from __future__ import annotations
 import struct
 from collections.abc import Mapping
 from functools import lru_cache
-from itertools import pairwise
 from typing import NamedTuple
 
 import msgspec
@@ -61,21 +60,6 @@ class LogState(NamedTuple):
         if record.entries:
             entries = entries[: max(record.entries[0].index - base.index - 1, 0)] + record.entries
         return LogState(record.hard_state or self.hard_state, base, entries)
-
-    def may_become(self, later: LogState) -> bool:
-        """Return whether ``later`` is a well-formed log that takes back neither a vote nor a compaction."""
-        vote = self.hard_state
-        is_new_term = later.hard_state.term > vote.term
-        keeps_vote = later.hard_state.term == vote.term and vote.voted_for in (0, later.hard_state.voted_for)
-        is_same_base = (later.base.index, later.base.term) == (self.base.index, self.base.term)
-        is_later_base = later.base.index > self.base.index and later.base.term >= self.base.term
-        chain: tuple[Base | Entry, ...] = (later.base, *later.entries)
-        return (
-            (is_new_term or keeps_vote)
-            and (is_same_base or is_later_base)
-            and 0 <= later.base.configuration_index <= later.base.index
-            and all(new.index == old.index + 1 and new.term >= max(old.term, 1) for old, new in pairwise(chain))
-        )
 
     def __str__(self) -> str:
         return (

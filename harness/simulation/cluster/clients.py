@@ -131,7 +131,7 @@ class Clients:
     def _follow_nodes(self) -> None:
         """Make the clients call the running nodes, and every node that starts later."""
         self._connect({*self.service.urls, *self._cluster.nodes}, HEALTHY_TIMEOUTS_S)
-        self._cluster.on_start.append(self._add_node)
+        self._journal.observe(self._cluster.on_start, self._add_node)
 
     def stop(self) -> None:
         self.workload.stop()

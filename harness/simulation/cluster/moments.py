@@ -10,6 +10,7 @@ from pathlib import Path
 import trio
 
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.supervisor import Supervisor
 from harness.simulation.runtime.network import Socket
 from impl.raft import Core
@@ -80,14 +81,16 @@ def _state_matches(moment: str, process: NodeProcess, core: Core, effects: Effec
 class Moments:
     """Wakes the faults that wait for a moment, one for each occurrence, before any virtual time has passed."""
 
-    def __init__(self, cluster: SimulatedCluster, supervisor: Supervisor) -> None:
+    def __init__(self, cluster: SimulatedCluster, supervisor: Supervisor, journal: Journal) -> None:
         self._waiting: list[tuple[str, trio.MemorySendChannel[NodeProcess]]] = []
         self._forwarded: Counter[NodeProcess] = Counter()
-        cluster.on_start.append(
-            lambda process: process.node.raft.driver.on_step.append(partial(self._on_step, process))
-        )
-        cluster.network.on_send.append(self._on_send)
-        supervisor.on_disk_operation.append(self._on_disk_operation)
+
+        def observe(process: NodeProcess) -> None:
+            journal.observe(process.node.raft.driver.on_step, partial(self._on_step, process))
+
+        journal.observe(cluster.on_start, observe)
+        journal.observe(cluster.network.on_send, self._on_send)
+        journal.observe(supervisor.on_disk_operation, self._on_disk_operation)
 
     async def wait_for(self, moment: str) -> NodeProcess:
         """Wait for the next occurrence of a moment, and return the process in which it occurs."""

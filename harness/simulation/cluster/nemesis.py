@@ -61,7 +61,7 @@ class Nemesis:
             cluster.add_machine()
         self.supervisor = Supervisor(cluster, journal)
         self.supervisor.exit_explanations.append(storage_outages.explains_exit)
-        self._moments = Moments(cluster, self.supervisor)
+        self._moments = Moments(cluster, self.supervisor, journal)
         self._liveness = Liveness(cluster, journal)
         self._set_up_operator(plan, cluster, journal)
         cluster.fault_model.spreads_damage = plan.spreads_damage

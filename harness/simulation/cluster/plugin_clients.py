@@ -115,7 +115,7 @@ class PluginClients(Clients):
         self._digests = Digests(())
         cluster.options = cluster.options | {"state_machine": Path(plan.state_machine)}
         self._plugins: dict[NodeProcess, PluginProcess] = {}
-        cluster.on_start.append(self._watch)
+        journal.observe(cluster.on_start, self._watch)
 
     def _watch(self, process: NodeProcess) -> None:
         """Remember a new node's state-machine process, and compare the effects of every batch that the node applies."""
@@ -123,8 +123,12 @@ class PluginClients(Clients):
         assert isinstance(machine, ChatStateMachine)
         assert machine.plugin is not None
         self._plugins[process] = machine.plugin
+
+        def compare(entries: Iterable[Entry], _replies: object) -> None:
+            self._compare(process, machine, entries)
+
         # This observer runs first, so that no other check blames the nodes for a nondeterministic program.
-        process.node.raft.on_applied.insert(0, lambda entries, _: self._compare(process, machine, entries))
+        process.node.raft.on_applied.insert(0, self._journal.guarded(compare))
 
     def _compare(self, process: NodeProcess, machine: ChatStateMachine, entries: Iterable[Entry]) -> None:
         """Compare the effects of a node's applied entries with those on the other nodes."""

@@ -19,7 +19,6 @@ from harness.simulation.cluster.supervisor import EXIT_S
 from harness.simulation.faults.injection import FaultKinds, Injection
 from impl.node.disk_io import RETRY_S
 from impl.runtime import log_events
-from impl.storage.recovery import read_extent
 
 OPTIONAL_CALLS = ("disk.file_id", "disk.file_size", "disk.list_directory", "disk.remove", "disk.truncate", "disk.close")
 """The calls that are also used to poll or to clean up, where a node may ignore their errors."""
@@ -51,8 +50,9 @@ def _note_error(injection: Injection, injected: InjectedError) -> None:
     injection.count()
 
     is_failure = injected.call.startswith("disk.") and injected.call not in OPTIONAL_CALLS
+    is_segment = injected.path is not None and injected.path.suffix == ".segment"
     # A compaction may overtake a read of the log, so ``checks.storage`` judges that one.
-    is_log_read = injected.site.startswith(read_extent.__name__) and process.server is not None
+    is_log_read = injected.call == "disk.read_at" and is_segment and process.server is not None
     if (is_failure and not is_log_read) or injected.call == "space.sync_directory":
         injection.supervisor.require_exit(process, EXIT_S, "survived-disk-error", cause)
     else:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import inspect
 import logging
-import re
 import sys
 from collections import deque
 from collections.abc import Iterator, Mapping
@@ -28,6 +27,8 @@ class Contents:
         self.values: Values = {}
         self.layout: Values = {}
         """What may differ between equal states: the types and orders of containers, and which of them are shared."""
+        self.set_orders: set[str] = set()
+        """The attributes, as ``changes`` names them, that stand for the order of a set in ``layout``."""
         self._paths: dict[int, str] = {}  # the first of each container, by its id
         for name, value in roots.items():
             self._add(name, value, ())
@@ -38,7 +39,9 @@ class Contents:
         if isinstance(value, set | frozenset):
             members = [_text(member) for member in value]
             self.values[path] = "{" + ", ".join(sorted(members)) + "}"
-            self.layout[f"the order of the set {path}"] = ", ".join(members)
+            order = f"the order of the set {path}"
+            self.layout[order] = ", ".join(members)
+            self.set_orders.add(_attribute_of(order))
             return
 
         parts = _parts(value)
@@ -57,6 +60,10 @@ class Contents:
         for suffix, part in parts.items():
             self._add(path + suffix, part, (*ancestors, id(value)))
         self.values[path] = "present"  # after its parts, which say more about a difference
+
+
+def _attribute_of(path: str) -> str:
+    return path.partition("[")[0]
 
 
 def _text(value: object) -> str:
@@ -126,6 +133,5 @@ def changes(before: Values, after: Values, wording: str = "{path} changes from {
         if before.get(path) != after.get(path):
             old = abridged(before.get(path, "missing"))
             new = abridged(after.get(path, "missing"))
-            attribute = re.split(r"\[", path, maxsplit=1)[0]
-            found.setdefault(attribute, wording.format(path=abridged(path), before=old, after=new))
+            found.setdefault(_attribute_of(path), wording.format(path=abridged(path), before=old, after=new))
     return found

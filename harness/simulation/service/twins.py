@@ -221,6 +221,7 @@ class Twins:
         lost: dict[str, str] = {}
         kept: dict[str, str] = {}
         rearranged: dict[str, str] = {}
+        set_orders: set[str] = set()
         for step in self.steps:
             before = contents_of(copy.machine)
             snapshot = copy.snapshot()
@@ -228,12 +229,13 @@ class Twins:
             lost = changes(before.values, after.values, LOST) | lost
             kept = changes(before.values, contents_of(follower.restore(snapshot).machine).values, LOST) | kept
             rearranged = changes(before.layout, after.layout, LOST) | rearranged
+            set_orders |= before.set_orders | after.set_orders
             copy.replay([step])
 
         if leftovers := [clue for attribute, clue in kept.items() if attribute not in lost]:
             detail = f"{symptom}. restore() keeps a part of the state that it must replace{listed(leftovers)}"
             return Diagnosis(diagnosis.INCOMPLETE_RESTORE, detail)
-        if not lost and all("order of the set" in clue for clue in rearranged):
+        if not lost and set_orders.issuperset(rearranged):
             return self.not_deterministic(symptom + listed(rearranged.values())) if rearranged else None
         detail = f"{symptom}. snapshot() or restore() loses a part of the state{listed((lost or rearranged).values())}"
         return Diagnosis(diagnosis.INCOMPLETE_SNAPSHOT, detail)

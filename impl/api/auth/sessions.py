@@ -67,10 +67,6 @@ class Authenticator:
         self._request_timeout_s = request_timeout_s
         self._cache: dict[bytes, tuple[Caller, float]] = {}  # header value -> caller, expiry on trio's clock
 
-    @property
-    def cached_tokens(self) -> int:
-        return len(self._cache)
-
     async def authenticate(self, authorization: Sequence[bytes]) -> Caller:
         """Return the caller that the ``Authorization`` header identifies. Raises ``Problem`` (401) and ``NotDone``."""
         bearer = _BEARER.fullmatch(authorization[0]) if len(authorization) == 1 else None

@@ -135,7 +135,7 @@ class Host:
             return None
         return self.faults.pop(0)
 
-    def draw(self, call, errors):
+    def draw(self, call, errors, path=None):
         fault = errors and self._due_fault(ERROR if call.startswith("disk.") else NO_SPACE)
         if not fault:
             return ""

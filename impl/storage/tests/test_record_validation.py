@@ -1,6 +1,6 @@
 """A record is accepted exactly if the model of the log allows it, also if the log's beginning is unknown."""
 
-from itertools import product
+from itertools import pairwise, product
 
 import pytest
 from hypothesis import example, given, settings
@@ -13,6 +13,22 @@ from impl.storage.tests.log_changes import Change, changes
 from impl.tests.budget import examples
 
 THREE_TERMS = Change(entries=("short", "short", "of a new term", "short", "short", "of a new term"), vote=1)
+
+
+def may_become(state, later):
+    """Return whether ``later`` is a well-formed log that takes back neither a vote nor a compaction."""
+    vote = state.hard_state
+    is_new_term = later.hard_state.term > vote.term
+    keeps_vote = later.hard_state.term == vote.term and vote.voted_for in (0, later.hard_state.voted_for)
+    is_same_base = (later.base.index, later.base.term) == (state.base.index, state.base.term)
+    is_later_base = later.base.index > state.base.index and later.base.term >= state.base.term
+    chain = (later.base, *later.entries)
+    return (
+        (is_new_term or keeps_vote)
+        and (is_same_base or is_later_base)
+        and 0 <= later.base.configuration_index <= later.base.index
+        and all(new.index == old.index + 1 and new.term >= max(old.term, 1) for old, new in pairwise(chain))
+    )
 
 
 def drops(state, record):
@@ -50,7 +66,7 @@ def boundary_records(state):
 
     for base in bases:
         log = state.after(Record(base=base))
-        if not state.may_become(log):
+        if not may_become(state, log):
             continue
         for index in near(log.base.index + 1, log.last.index + 1):
             for term in near(log.term_at(index - 1) or log.last.term):
@@ -86,7 +102,7 @@ def test_log_knows_its_terms_and_accepts_exactly_the_valid_records(history, resu
             assert resumed.term_at(entry.index) in (entry.term, None)
 
     for record in boundary_records(state):
-        is_valid = state.may_become(state.after(record))
+        is_valid = may_become(state, state.after(record))
         assert accepts(whole, record, drops(state, record)) == is_valid, record
         if is_valid:
             assert accepts(resumed, record, drops(state, record)), record

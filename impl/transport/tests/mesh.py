@@ -145,13 +145,13 @@ class Mesh:
         for peer, link in sender.links.items():
             wanted = expected[peer]
             if peer not in streams:
-                wanted = replace(wanted, queued_bytes=0, last_frame_bytes=0, unsent_bytes=0)
+                wanted = replace(wanted, queued_bytes=0, unsent_bytes=0)
             elif is_batch and not wanted.unsent_bytes and any(message.target == peer for message in accepted):
                 taken_bytes = streams[peer].written_bytes - written[peer] + link.unsent_bytes
                 records = math.ceil(wanted.queued_bytes / RECORD_BYTES) if self.securities else 0
                 if taken_bytes or streams[peer] in self._spared:  # else it may be ending, and must report the loss
                     assert taken_bytes == wanted.queued_bytes + records * RECORD_OVERHEAD_BYTES
-                wanted = replace(wanted, queued_bytes=0, last_frame_bytes=0, unsent_bytes=link.unsent_bytes)
+                wanted = replace(wanted, queued_bytes=0, unsent_bytes=link.unsent_bytes)
             assert link == wanted
         sender.transport.check_invariants()
         return accepted
@@ -172,7 +172,6 @@ class Mesh:
             sent_messages=link.sent_messages + 1,
             sent_bytes=link.sent_bytes + size,
             queued_bytes=link.queued_bytes + size,
-            last_frame_bytes=size,
         )
         self._streams[message.request] = streams[message.target]
         self._in_transit[streams[message.target]].append(message)
@@ -212,7 +211,7 @@ class Mesh:
     async def check_delivers(self, source, target):
         """Check that a link is idle and delivers at once, and that the receiver counts the bytes."""
         link = self.nodes[source].links[target]
-        assert link == replace(link, connected=True, queued_bytes=0, last_frame_bytes=0, unsent_bytes=0)
+        assert link == replace(link, connected=True, queued_bytes=0, unsent_bytes=0)
         stream = self.nodes[source].stream_to(target)
         assert stream.is_urgent
         assert stream.peer.is_urgent

@@ -32,7 +32,7 @@ FAULTS = {
     "wall_clock_s": "clock-step",
     "monotonic_ms": "pause",
     "timer_s": "pause",
-    "worker": "hung-disk",  # the workload log-writer fails its start
+    "worker": "hung-disk",  # test_worker_thread fails its start
     "thread_pool": "thread-errors",
     "low_priority_thread": "thread-errors",
     "detached_thread": "thread-errors",

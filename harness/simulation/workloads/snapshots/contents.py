@@ -14,9 +14,10 @@ from harness.simulation.cluster.machines import DATA_DIR, NodeProcess
 from harness.simulation.workloads.workload import Workload
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import IN_MEMORY
-from impl.chat.store.snapshots import decode_footer, decode_header, read_blocks
+from impl.chat.store.snapshots import SnapshotUnusable, decode_footer, decode_header, read_blocks
 from impl.raft import Core
 from impl.raft.events import Compact, Effects, Event
+from impl.storage.errors import SnapshotDamaged
 from impl.storage.initialization import SNAPSHOTS_FOLDER
 from impl.storage.snapshot_file import payload
 from impl.storage.snapshots import snapshot_name
@@ -40,19 +41,26 @@ async def compare_contents(workload: Workload) -> None:
         if disk.hides_paths is not None or not disk.exists(path):
             return  # a newer one has replaced it already
 
-        first, *_rows, last = read_blocks(payload(disk, path))
-        state_index = decode_header(first).applied_index
+        try:
+            first, *_rows, last = read_blocks(payload(disk, path))
+            state_index = decode_header(first).applied_index
+            digest = decode_footer(last).digest
+        except (SnapshotDamaged, SnapshotUnusable, ValueError) as error:  # ValueError: fewer than two blocks
+            detail = f"snapshot {base.index} of node {process.node_id} cannot be decoded: {error}"
+            workload.journal.fail("snapshot-content", detail)
+            return
+
         if state_index != base.index:
             detail = f"snapshot {base.index} of node {process.node_id} has the state after entry {state_index}"
             workload.journal.fail("snapshot-content", detail)
-        digests.append((base.index, process.node_id, decode_footer(last).digest))
+        digests.append((base.index, process.node_id, digest))
 
     def observe(process: NodeProcess) -> None:
-        process.node.raft.driver.on_step.append(partial(read_snapshot, process))
+        workload.journal.observe(process.node.raft.driver.on_step, partial(read_snapshot, process))
 
     for process in workload.cluster.processes():
         observe(process)
-    workload.cluster.on_start.append(observe)
+    workload.journal.observe(workload.cluster.on_start, observe)
     await trio.sleep(workload.plan.duration_s)
     if not workload.cluster.has_wrong_row:
         _compare_with_replay(workload, digests)

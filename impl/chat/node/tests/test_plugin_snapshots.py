@@ -9,10 +9,10 @@ import trio
 from impl.chat.commands import CustomCommand, CustomQuery
 from impl.chat.rules import plugin as plugin_rules
 from impl.chat.tests.custom import KV
-from impl.node.integrity.tests.test_comparison import TEXT, alter, rebuilt, send_and_commit, until
+from impl.node.integrity.tests.state_damage import TEXT, alter, rebuilt, send_and_commit
 from impl.node.service import NotDone
 from impl.node.tests.chatting import chatting
-from impl.node.tests.scripted_cluster import ask
+from impl.node.tests.scripted_cluster import ask, until
 from impl.node.tests.snapshotting import download, files
 from impl.plugin.process import PluginProcess
 
