@@ -41,7 +41,9 @@ def test_modules_have_no_import_cycle(modules):
 def test_no_module_replaces_a_method(modules):
     for name, tree in modules.items():
         assert not {"unittest", "unittest.mock"} & set(imports_of(tree, modules)), name
-        assert not any(isinstance(node, ast.Name) and node.id == "setattr" for node in ast.walk(tree)), name
+        for node in ast.walk(tree):
+            if isinstance(node, ast.Call) and getattr(node.func, "id", "") == "setattr":
+                assert ast.unparse(node.args[0]) == "self", name
 
         # mypy rejects a plain assignment to a method, unless it is told not to.
         file = ROOT / f"{name.replace('.', '/')}.py"

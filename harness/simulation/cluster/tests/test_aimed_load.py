@@ -25,7 +25,9 @@ LEFT_BEHIND = Plan(
 
 def _keep_pages(original, machine, *arguments):
     pages = machine.cache.pages
+    messages = machine.cache._paged
     original(machine, *arguments)
+    machine.cache._paged = messages  # or the cache's own assertion would fail before an audit
     machine.cache.pages = dict.fromkeys(pages, ())
 
 
