@@ -26,6 +26,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from hypothesis import Phase, settings
 from hypothesis.internal.entropy import deterministic_PRNG
 
 PRELOADED = [
@@ -58,6 +59,13 @@ class SelectedTests:
     def __init__(self, names: list[str] | None, report: dict[str, Any]) -> None:
         self._names = names
         self._report = report
+
+    @pytest.hookimpl(trylast=True)
+    def pytest_configure(self) -> None:
+        # Any failing example kills a mutant, and shrinking one can take minutes.
+        phases = (Phase.explicit, Phase.generate)
+        settings.register_profile("mutation", settings(), phases=phases, report_multiple_bugs=False)
+        settings.load_profile("mutation")
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
