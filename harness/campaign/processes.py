@@ -39,7 +39,7 @@ LOOKAHEAD = 16
 
 
 class NoResult(msgspec.Struct, frozen=True):
-    """Stands in for the outcome of a plan whose process died or hung, or whose check failed."""
+    """Stands in for the outcome of a plan whose process died or hung."""
 
     reason: str
 

@@ -51,6 +51,8 @@ class SeedWithoutResult(msgspec.Struct, frozen=True):
     seed: int
     reason: str
     replay: str
+    traceback: str = ""
+    """Of a check that failed."""
 
 
 class BaseSummary(msgspec.Struct, kw_only=True):

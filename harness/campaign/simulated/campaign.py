@@ -31,7 +31,7 @@ from harness.run.run_folder import RunFolder
 from harness.simulation.checks import repairs
 from harness.simulation.checks.coverage import required_events
 from harness.simulation.cluster.draw import CYCLE, draw_plan
-from harness.simulation.cluster.outcome import Outcome
+from harness.simulation.cluster.outcome import CHECK_FAILED, Outcome
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.code_coverage import CodeCoverage, coverage_of
 from harness.simulation.retired import RETIRED
@@ -265,6 +265,12 @@ def _add_to_summary(summary: Summary, plan: Plan, result: Outcome | NoResult, fo
     failure = result.failure
     if failure is None:
         return
+    if failure.property == CHECK_FAILED:
+        reason = f"a check failed with {failure.detail}"
+        replay = replay_command(_save(plan, result, folder))
+        summary.without_result.append(SeedWithoutResult(plan.seed, reason, replay, failure.traceback))
+        return
+
     is_listed = summary.count_failure(failure.property)
     if is_listed:
         path = _save(plan, result, folder)

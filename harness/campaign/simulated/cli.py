@@ -123,6 +123,7 @@ def _details(summary: Summary, plan: Plan | None, *, report: bool) -> Iterator[s
     if summary.counterexample:
         yield as_text(summary.counterexample) + "\n"
     yield from failure_lines(summary)
+    yield from [lost.traceback for lost in summary.without_result if lost.traceback][:1]
     for name, command in summary.successor_commands().items():
         yield f"{name} is now tested by: {command}"
     if summary.retired_workloads:

@@ -17,7 +17,7 @@ import msgspec
 
 from harness.campaign.processes import ForkServer, NoResult, Results, call_in_child, run_in_processes
 from harness.chat.workloads.subscribers import Behavior
-from harness.simulation.cluster.outcome import CHECK_FAILED, Failure, Outcome
+from harness.simulation.cluster.outcome import Failure, Outcome
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.code_coverage import instrument_imports, reached_so_far
 from harness.simulation.service.loading import BUILT_IN
@@ -94,8 +94,6 @@ def run_in_child(sandbox: Sandbox, plan: Plan, *callers: Connection) -> Outcome 
 
         result, exit_code, cpu_s = call_in_child(run, "the simulator", sandbox.timeout_s, callers)
         if isinstance(result, Outcome):
-            if result.failure is not None and result.failure.property == CHECK_FAILED:
-                return NoResult(f"a check failed with {result.failure.detail}")
             return msgspec.structs.replace(result, cpu_s=cpu_s)
         if exit_code != -signal.SIGPROF:
             return result

@@ -6,7 +6,6 @@ history.jsonl       the clients' operations
 nodes.log           the log lines of all nodes, in virtual time
 events.txt          all events of the run, with those inside the nodes
 counterexample.txt  the events that lead to the failure
-traceback.txt       the exception that ended the run, if any
 """
 
 from __future__ import annotations
@@ -35,7 +34,7 @@ from harness.campaign.simulated.processes import Sandbox, run_plans
 from harness.campaign.simulated.shrink import Shrinker
 from harness.campaign.versions import differences, versions
 from harness.run.run_folder import NotARunFolder, RunFolder
-from harness.simulation.cluster.outcome import Outcome
+from harness.simulation.cluster.outcome import CHECK_FAILED, Outcome
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.cluster.validation import check_plan
@@ -122,7 +121,7 @@ def explain(
 ) -> Counterexample | None:
     """Record a plan's run. If it fails, shrink it for up to ``budget_s`` and return the counterexample."""
     outcome = record(plan, folder)
-    if outcome is None or outcome.failure is None:
+    if outcome is None or outcome.failure is None or outcome.failure.property == CHECK_FAILED:
         return None
 
     shrinking = ""

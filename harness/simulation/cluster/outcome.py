@@ -103,11 +103,13 @@ class Journal:
             self.cancel_scope.cancel()
 
     def fail_with(self, error: BaseException, name: str, detail: str) -> None:
-        """Record an unexpected exception as a violation of ``name``, unless it is the simulator's own mistake."""
+        """Record an unexpected exception as a violation of ``name`` or of an assertion, unless it is the simulator's."""
         if is_simulator_error(error):
             self.fail_check(error)
-        else:
-            self.fail(name, detail, traceback="".join(format_exception(error)))
+            return
+
+        violated = "assertion" if isinstance(error, AssertionError) else name
+        self.fail(violated, detail, traceback="".join(format_exception(error)))
 
     def fail_check(self, error: BaseException) -> None:
         """End the run without a verdict, because a check has raised an exception."""

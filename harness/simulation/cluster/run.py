@@ -49,8 +49,6 @@ def run_plan(plan: Plan, out: Path | None = None, *, scratch: Path | None = None
 
     journal = simulation.journal
     journal.conclude()
-    if out is not None and journal.failure is not None and journal.failure.traceback:
-        (out / "traceback.txt").write_text(journal.failure.traceback, encoding="utf-8", errors="backslashreplace")
     return Outcome(
         seed=plan.seed,
         failure=journal.failure,

@@ -57,7 +57,7 @@ def run_action(monkeypatch):
 
 # The violated property and the bug: the action that finds it, the function, and its correct and its wrong text.
 HTTP_BUGS = {
-    "unexpected-exit: lost wake-up": (pressure.write_too_much, Quota.leave, ".wake(True)", ""),
+    "assertion: lost wake-up": (pressure.write_too_much, Quota.leave, ".wake(True)", ""),
     "http-refusal: no wait": (pressure.write_too_much, Turn.enter, "self._quotas.wait_s", "0.01"),
     "http-refusal: other reason": (pressure.fail_at_each_step, error_mapping.problem_of, ": error.reason}", ": 'a'}"),
     "service-call: stale token": (routes.use_tokens, SessionService.execute, '== "stale"', "is None"),
@@ -85,8 +85,8 @@ def test_a_request_in_a_counterexample_shows_the_detail_of_its_response(inject, 
 STREAMS = replace(ONE_NODE, workloads={"streams": 300})
 
 SUBSCRIPTION_BUGS = {
-    "unexpected-exit: follows no chat": (Dispatcher._leave, "if subscriber.only_chat:", "if False:"),
-    "unexpected-exit: stays in the index": (Dispatcher._forget, "if subscriber.chats:", "if False:"),
+    "assertion: follows no chat": (Dispatcher._leave, "if subscriber.only_chat:", "if False:"),
+    "assertion: stays in the index": (Dispatcher._forget, "if subscriber.chats:", "if False:"),
     "wrong-delivery: overtaken": (Dispatcher.follow, "missed.index < self._dispatched_index", "False"),
     "late-delivery: partial read": (Subscriber.read_all_now, "_pop(count)", "_pop(1)"),
     "late-delivery: invitations": (Dispatcher._dispatch_change, "change.invited", "()"),

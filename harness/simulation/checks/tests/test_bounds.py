@@ -55,7 +55,7 @@ CASES = {
 @pytest.mark.parametrize("name", CASES)
 def test_exceeded_limit_stops_the_node_with_an_assertion(name):
     failure = outcome_with(*CASES[name]).failure
-    assert failure.property == "unexpected-exit"
+    assert failure.property == "assertion"
     assert "AssertionError" in failure.detail
 
 

@@ -7,8 +7,9 @@ from functools import partial
 import pytest
 from msgspec.structs import replace
 
-from harness.campaign.processes import NoResult
+from harness.campaign.simulated.campaign import Campaign, run_campaign
 from harness.campaign.simulated.processes import Sandbox, run_plans
+from harness.run.run_folder import new_folder
 from harness.simulation.checks.node_logs import NodeLogs
 from harness.simulation.checks.raft import RaftInvariants
 from harness.simulation.cluster.blame import is_simulator_error
@@ -48,10 +49,10 @@ def run_with_broken_check(plan, scratch):
 
 
 @pytest.mark.parametrize("place", PLACES)
-def test_error_in_the_simulator_fails_the_check_and_leaves_its_traceback(place, tmp_path):
-    failure = run_with_broken(*PLACES[place], PLAN, out=tmp_path).failure
+def test_error_in_the_simulator_fails_the_check_and_leaves_its_traceback(place):
+    failure = run_with_broken(*PLACES[place], PLAN).failure
     assert failure.property == CHECK_FAILED
-    assert "TypeError" in (tmp_path / "traceback.txt").read_text()
+    assert "TypeError" in failure.traceback
 
 
 @pytest.mark.parametrize("call", [partial(json.loads, ""), partial(open, "missing/file")])
@@ -66,11 +67,12 @@ def test_socket_option_that_is_not_simulated_is_no_fault_of_the_node():
     assert is_simulator_error(raised.value)
 
 
-def test_seed_with_a_failed_check_has_no_result():
-    [(_, result)] = run_plans([PLAN], 1, Sandbox(run=run_with_broken_check))
-    assert isinstance(result, NoResult)
-    assert result.reason.startswith("a check failed")
-    assert "TypeError at internal_events.py" in result.reason
+def test_campaign_with_a_failed_check_is_unknown_and_says_so(tmp_path):
+    runner = partial(run_plans, jobs=1, sandbox=Sandbox(run=run_with_broken_check))
+    summary = run_campaign(Campaign(range(1, 2), plan=PLAN), runner, new_folder(tmp_path, "replay", 1))
+    assert (summary.verdict, summary.failures) == ("unknown", [])
+    assert "a check failed with TypeError at internal_events.py" in summary.reason
+    assert "_on_write" in summary.without_result[0].traceback
 
 
 @pytest.mark.parametrize("service", ["", BUILT_IN])
@@ -80,5 +82,5 @@ def test_broken_invariant_stops_the_node_even_if_the_plan_does_not_ask_for_check
 
     monkeypatch.setattr(Writes, "check_invariants", broken)
     failure = run_plan(replace(PLAN, service=service)).failure
-    assert failure.property == "unexpected-exit"
+    assert failure.property == "assertion"
     assert "a write is in one place" in failure.detail
