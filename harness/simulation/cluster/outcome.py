@@ -103,7 +103,7 @@ class Journal:
             self.cancel_scope.cancel()
 
     def fail_with(self, error: BaseException, name: str, detail: str) -> None:
-        """Record an unexpected exception as a violation of ``name`` or of an assertion, unless it is the simulator's."""
+        """Record an exception as a violation of ``name`` or of an assertion, unless it is the simulator's."""
         if is_simulator_error(error):
             self.fail_check(error)
             return

@@ -375,6 +375,14 @@ async def test_latency_sample_spans_the_queue_and_the_log_and_is_taken_once_per_
     assert samples()[0] == 3
 
 
+async def test_later_write_does_not_replace_the_one_whose_latency_is_sampled(node, autojump_clock):
+    for _ in range(2):
+        await submit(node, "alone")
+        await settle(2 * SAMPLE_INTERVAL_S)
+    await node.apply(1)
+    assert node.driver.statistics().measured_writes_seconds == pytest.approx(4 * SAMPLE_INTERVAL_S)
+
+
 @pytest.mark.parametrize("is_leader", [True, False])
 async def test_first_attempt_counts_as_open_and_needs_a_node_in_service(node, is_leader, nursery, autojump_clock):
     async def execute():
