@@ -5,10 +5,12 @@ from __future__ import annotations
 import sqlite3
 import traceback
 
-UNDER_TEST = ("impl.", "embedded", "model_checks.mutants")
-SIMULATOR = ("harness.", "spec.", "model_checks.", "linearizability.")
+UNDER_TEST = ("impl", "embedded")
+SIMULATOR = ("harness", "spec", "model_checks", "linearizability")
+INJECTED_BUGS = (".mutants", ".tests.")
+"""Parts of the names of the modules whose code stands in for a node's."""
 
-SYMPTOMS = ("impl.", "harness.", "trio", "httpx2", "wsproto")
+SYMPTOMS = ("impl", "embedded", "harness", "trio", "httpx2", "wsproto")
 """The packages whose exceptions say how a node has behaved, such as a timeout or a failed setup."""
 
 INJECTED_ERRORS = (OSError, MemoryError, SystemError, sqlite3.Error)
@@ -18,10 +20,10 @@ INJECTED_ERRORS = (OSError, MemoryError, SystemError, sqlite3.Error)
 def is_simulator_error(error: BaseException) -> bool:
     """Return whether the simulator's own code has raised an exception by accident."""
     is_not_simulated = isinstance(error, NotImplementedError)
-    if _in_checkout(type(error).__module__).startswith(SYMPTOMS) and not is_not_simulated:
+    if _package_of(type(error).__module__) in SYMPTOMS and not is_not_simulated:
         return False
 
-    stack = [_in_checkout(frame.f_globals.get("__name__", "")) for frame, _ in traceback.walk_tb(error.__traceback__)]
+    stack = [frame.f_globals.get("__name__", "") for frame, _ in traceback.walk_tb(error.__traceback__)]
     if isinstance(error, INJECTED_ERRORS) and any(map(_is_under_test, stack)):
         return False
 
@@ -29,14 +31,14 @@ def is_simulator_error(error: BaseException) -> bool:
     for module in reversed(stack):
         if _is_under_test(module):
             return False
-        if module.startswith(SIMULATOR):
+        if _package_of(module) in SIMULATOR:
             return True
     return False
 
 
-def _in_checkout(module: str) -> str:
-    return module.removeprefix("telegraft.")  # a wheel installs the packages there
+def _package_of(module: str) -> str:
+    return module.removeprefix("telegraft.").partition(".")[0]  # a wheel installs the packages there
 
 
 def _is_under_test(module: str) -> bool:
-    return module.startswith(UNDER_TEST) or ".tests." in module  # tests inject bugs too
+    return _package_of(module) in UNDER_TEST or any(part in module for part in INJECTED_BUGS)
