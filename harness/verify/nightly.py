@@ -33,8 +33,8 @@ LONG_TIMEOUT_S = 3600.0
 SEED_TIMEOUT_S = 600.0
 """Well below the default budget: a seed that hangs has to end as ``unknown``, not be stopped without a verdict."""
 
-PROPERTY_TESTS = ("impl/raft impl/storage", "impl/node impl/transport", "impl/chat", "impl/http impl/api")
-"""The components whose property tests get fresh seeds, in groups that fit into that time."""
+PROPERTY_TESTS = ("impl/raft", "impl/storage", "impl/node", "impl/transport", "impl/chat", "impl/http", "impl/api")
+"""The packages whose property tests get fresh seeds."""
 
 PUBLISHED_HISTORIES = Check("published histories", "python -m linearizability.tests.corpora --test")
 
@@ -59,9 +59,9 @@ def fresh_seed_jobs(seed: int, folder: Path) -> list[Job]:
     single = [checks.fault_run(f"{name}-{seed}", options, seed, folder) for name, options in runs.items()]
     single.append(Check(f"API fuzzing {seed}", f"python -m harness.tools.api_fuzzing {seed} --max-time 60"))
     single.append(checks.simulation(2 * seed, 2 * seed + 199, folder))  # the next round's seed is 100 higher
-    for paths in PROPERTY_TESTS:
-        command = f"python -m pytest {paths} -m 'hypothesis and not slow' -n 2 --hypothesis-seed {seed}"
-        single.append(Check(f"property tests of {paths} {seed}", command))
+    for package in PROPERTY_TESTS:
+        command = f"python -m pytest {package} -m 'hypothesis and not slow' -n 2 --hypothesis-seed {seed}"
+        single.append(Check(f"property tests of {package} {seed}", command))
     for nodes in (3, 4, 5):
         campaigns = checks.invariants(nodes, seed), checks.lockstep(nodes, seed)
         single += [replace(check, name=f"{check.name} {seed}") for check in campaigns]
