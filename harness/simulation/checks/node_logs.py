@@ -116,6 +116,8 @@ class NodeLogs:
         texts = {name: str(value).replace(scratch, "") for name, value in fields.items()}
         details = "".join(f" {name}={text}" for name, text in texts.items())
         self.lines.append(f"{process.clock.now:10.6f} node {process.node_id} {level:7} {message}{details}\n")
+        if level != "info":
+            process.warned_s = process.clock.now
         if level != "info" or self._has_had_leader:  # every cluster starts alike
             note_log_line(self._journal, process.node_id, message, texts)
 

@@ -12,7 +12,7 @@ from harness.simulation.checks.node.watch import Watch
 from harness.simulation.checks.stored_log import LogState, Record, read_segments, state_of
 from harness.simulation.cluster.machines import DATA_DIR, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
-from harness.simulation.cluster.supervisor import EXIT_S, Supervisor
+from harness.simulation.cluster.supervisor import Supervisor
 from impl.node.disk_watchdog import DISK_HUNG, HANG_CHECKS, check_interval_s
 from impl.raft import Core
 from impl.raft.events import ChunkStored, Compact, Effects, Event, Loaded, Persisted, Tick
@@ -131,7 +131,7 @@ class _NodeStorage:
             self._fail("snapshot-durability", f"relies on its snapshot at entry {base.index}, which is not durable")
 
     def _check_failed_read(self, path: Path, offset: int) -> None:
-        """Require that a failed read of the log stops the node, unless its entries are compacted when it returns."""
+        """Require that a failed read of the log is not ignored, unless its entries are compacted when it returns."""
         segments = [segment for segment in read_segments(self._disk.files(path.parent)) if segment.name == path.name]
         frames = [frame for segment in segments for frame in segment.frames if frame.offset == offset]
         if not frames or not frames[0].record.entries:
@@ -139,10 +139,11 @@ class _NodeStorage:
         first = frames[0].record.entries[0].index
         process = self._process
         machine = process.machine
+        failed_s = process.clock.now
 
         def check() -> None:
             if first > self._latest.base.index:
-                self._supervisor.require_exit(process, EXIT_S, "survived-disk-error", f"a failed read of entry {first}")
+                self._supervisor.expect_failed_read(process, failed_s, f"a failed read of entry {first}")
 
         latency_s = machine.cluster.disk_latency_s + machine.extra_disk_latency_s
         returned_s = max(process.clock.now, machine.disk_hangs_until_s) + latency_s

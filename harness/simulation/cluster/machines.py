@@ -85,6 +85,8 @@ class NodeProcess(Process):
         """None until the data directory is recovered."""
         self.is_serving = False
         """Whether both of its ports have begun to listen."""
+        self.warned_s = -1.0
+        """When it last logged a warning or an error."""
         self.signals = SimulatedSignals()
         self.ended = trio.Event()
         self.companion: SimulatedProcess | None = None

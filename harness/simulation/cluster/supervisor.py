@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -12,6 +13,7 @@ import trio
 
 from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
+from harness.simulation.runtime.scheduler import wait_out
 from impl.cli.node_process import hand_over_timeout_s
 from impl.runtime.output import leaf_exceptions
 from impl.storage.errors import DiskFull, StorageFailed, is_out_of_space
@@ -50,6 +52,7 @@ class Supervisor:
         self._terminated: list[NodeProcess] = []
         self._failed: list[NodeProcess] = []
         self._exiting: list[NodeProcess] = []
+        self._reactions: list[Callable[[], bool]] = []  # each tells whether a node has reacted to a failed read
         cluster.on_exit = self._on_exit
         for machine in cluster.machines.values():
             machine.disk.observe = partial(self._observe_disk, machine)
@@ -90,6 +93,7 @@ class Supervisor:
         for process in self._exiting:
             if process.node_id in node_ids:
                 await process.ended.wait()
+        await wait_out(lambda: not all(has_reacted() for has_reacted in self._reactions), math.inf)
 
     def terminate(self, process: NodeProcess) -> None:
         """Send SIGTERM, and require that the process exits in time."""
@@ -109,11 +113,23 @@ class Supervisor:
         If a fault delays the node (see ``allow_delay``), the limit counts from the end of that delay. ``cause`` says
         why the process must exit.
         """
-        clock = self._cluster.clock
         self._exiting.append(process)
+        self._require(process, lambda: process.has_ended, limit_s, name, cause)
+
+    def expect_failed_read(self, process: NodeProcess, failed_s: float, cause: str) -> None:
+        """Require that a process exits or warns. It goes on if it has read only to verify a snapshot."""
+
+        def has_reacted() -> bool:
+            return process.has_ended or process.warned_s >= failed_s
+
+        self._reactions.append(has_reacted)
+        self._require(process, has_reacted, EXIT_S, "survived-disk-error", f"{cause}, without a warning")
+
+    def _require(self, process: NodeProcess, is_met: Callable[[], bool], limit_s: float, name: str, cause: str) -> None:
+        clock = self._cluster.clock
 
         def check() -> None:
-            if process.has_ended:
+            if is_met():
                 return
             due_s = self._delayed_until_s.get(process.node_id, 0.0) + limit_s
             if due_s > clock.now:

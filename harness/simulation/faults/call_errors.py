@@ -1,7 +1,7 @@
 """Fails the calls of a node's disk and threads by call site, and judges the node's reaction.
 
 A node waits for space and for threads. After any other error, it stops promptly with a ``StorageFailed`` that names
-that error, unless nothing depends on the call.
+that error, unless nothing depends on the call. After a failed read, it may instead warn and go on.
 """
 
 from __future__ import annotations
@@ -50,10 +50,12 @@ def _note_error(injection: Injection, injected: InjectedError) -> None:
     injection.count()
 
     is_failure = injected.call.startswith("disk.") and injected.call not in OPTIONAL_CALLS
+    is_read = injected.call == "disk.read_at" and process.server is not None
     is_segment = injected.path is not None and injected.path.suffix == ".segment"
-    # A compaction may overtake a read of the log, so ``checks.storage`` judges that one.
-    is_log_read = injected.call == "disk.read_at" and is_segment and process.server is not None
-    if (is_failure and not is_log_read) or injected.call == "space.sync_directory":
+    if is_read and not is_segment:  # a compaction may overtake a read of the log, so ``checks.storage`` judges that one
+        injection.supervisor.expect_failed_read(process, process.clock.now, cause)
+
+    if (is_failure and not is_read) or injected.call == "space.sync_directory":
         injection.supervisor.require_exit(process, EXIT_S, "survived-disk-error", cause)
     else:
         # The node may retry later, or raise an alarm until its next check.

@@ -19,6 +19,9 @@ TRIO_UNSENT_BYTES = 16 * 1024
 RETRANSMISSION_LIMIT_S = 924.6
 """How long the kernel retransmits without ``TCP_USER_TIMEOUT``."""
 
+TCP_NOTSENT_LOWAT: int = getattr(socket, "TCP_NOTSENT_LOWAT", 25)
+"""Some builds of Python lack this name, so trio cannot set the option. Their sockets start with trio's value."""
+
 _ANY = range(-(2**31), 2**31)
 
 _INTEGER_OPTIONS = {
@@ -31,10 +34,10 @@ _INTEGER_OPTIONS = {
         (socket.IPPROTO_TCP, "TCP_KEEPCNT", "probes", range(1, 128)),
         (socket.IPPROTO_TCP, "TCP_USER_TIMEOUT", "user_timeout_ms", range(2**31)),
         (socket.IPPROTO_TCP, "TCP_NODELAY", "has_no_delay", _ANY),
-        (socket.IPPROTO_TCP, "TCP_NOTSENT_LOWAT", "unsent_bytes", _ANY),
     )
     if hasattr(socket, name)
 }
+_INTEGER_OPTIONS[socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT] = ("unsent_bytes", _ANY)
 
 
 class UnsupportedOption(NotImplementedError):
@@ -52,7 +55,7 @@ class SocketOptions:
     probes: int = 9
     user_timeout_ms: int = 0
     has_no_delay: int = False
-    unsent_bytes: int = 0
+    unsent_bytes: int = 0 if hasattr(socket, "TCP_NOTSENT_LOWAT") else TRIO_UNSENT_BYTES
     resets_on_close: bool = False
 
     def set(self, level: int, option: int, value: Any) -> None:

@@ -11,6 +11,7 @@ from harness.simulation.checks import client_conclusions, liveness
 from harness.simulation.checks.subscriptions import SubscriptionChecks
 from harness.simulation.cluster import nemesis, probes
 from harness.simulation.cluster.run import run_plan
+from harness.simulation.cluster.supervisor import Supervisor
 from harness.simulation.retired import RETIRED
 from impl.api import costs
 from impl.api.auth import sessions
@@ -45,6 +46,12 @@ BUGS = {
         "send in answered",
         "False",
         "client-conclusion",
+    ),
+    "checker_demanded_exit_after_failed_read_for_verification": (
+        Supervisor.expect_failed_read,
+        " or process.warned_s >= failed_s",
+        "",
+        "survived-disk-error",
     ),
     "eraser_compacted_with_snapshot_ahead_of_state": (
         snapshots.Snapshotter.cover,

@@ -24,6 +24,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import NamedTuple, TypeVar
 
+import structlog
 import trio
 
 from impl.node.disk_io import RunBlocking
@@ -47,6 +48,8 @@ TEMPORARY_ERRNOS = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EA
 
 T = TypeVar("T")
 
+log = structlog.get_logger()
+
 
 class Written(NamedTuple):
     """A complete snapshot, and whether the live state was found to differ from it."""
@@ -66,6 +69,8 @@ def _unreadable(what: str, error: Exception | None = None) -> NotVerified:
     """Return the error for a part of a replay that cannot be read. Only a lost part lets the live state replace it."""
     if isinstance(error, StorageFailed) and error.error.errno in TEMPORARY_ERRNOS:
         return NotVerified(f"{what} cannot be read now: {error.error}")
+    if isinstance(error, StorageFailed):  # the node goes on without this part, so nothing else reports the disk's error
+        log.warning("a read for the verification of a snapshot failed", part=what, error=str(error))
     return CannotReplay(f"{what} is damaged or missing")
 
 

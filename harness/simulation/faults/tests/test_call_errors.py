@@ -111,7 +111,16 @@ def test_ignored_disk_error_is_found(monkeypatch):
             self._disk.read_file(self.path)
 
     monkeypatch.setattr(SyncMarker, "write", write)
-    assert outcome_of(Fault("read-error", 0.0, 2.0), duration_s=2.0).failure.property == "survived-disk-error"
+    failure = run_plan(Plan(seed=1, duration_s=2.0, voters=1, faults=(Fault("read-error", 0.0, 2.0),))).failure
+    assert failure.property == "survived-disk-error"
+    assert "read_file" in failure.detail
+
+
+@pytest.mark.long
+def test_node_that_cannot_read_a_snapshot_to_verify_the_next_warns_and_goes_on():
+    outcome = outcome_of(Fault("read-error", 0.0, 2.0), duration_s=2.0)
+    assert (outcome.failure, outcome.faults) == (None, {"read-error": 1})
+    assert not any(event.kind == "node" for event in outcome.events)  # no exit
 
 
 @pytest.mark.long

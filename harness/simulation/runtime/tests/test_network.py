@@ -12,7 +12,7 @@ import trio
 
 from harness.simulation.runtime.network import LinkConditions, Network
 from harness.simulation.runtime.scheduler import Process, VirtualClock, run_deterministically
-from harness.simulation.runtime.socket_options import UnsupportedOption
+from harness.simulation.runtime.socket_options import TCP_NOTSENT_LOWAT, UnsupportedOption
 
 CLIENT, SERVER = "127.0.0.2", "127.0.0.1"
 TO_SERVER, TO_CLIENT = [(CLIENT, SERVER)], [(SERVER, CLIENT)]
@@ -23,9 +23,8 @@ SETTLE_S = 0.05
 
 def set_options(sock, **options):
     for name, value in options.items():
-        sock.setsockopt(
-            socket.SOL_SOCKET if name.startswith("SO_") else socket.IPPROTO_TCP, getattr(socket, name), value
-        )
+        option = TCP_NOTSENT_LOWAT if name == "TCP_NOTSENT_LOWAT" else getattr(socket, name)
+        sock.setsockopt(socket.SOL_SOCKET if name.startswith("SO_") else socket.IPPROTO_TCP, option, value)
 
 
 class Hosts(ExitStack):
