@@ -12,7 +12,7 @@ from impl.runtime.limits import Limits
 pytestmark = pytest.mark.long
 
 LONG_TEXT = 10_000
-"""So many characters that all overheads together are less than half a text."""
+"""Large enough that all overheads together are less than half a text."""
 
 MAX_LAG_STEPS = 8
 """The steps of two searches through one chat, and of the scans that lead to them."""
