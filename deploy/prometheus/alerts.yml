@@ -45,7 +45,7 @@ groups:
           summary: "{{ $labels.job }} has no leader and accepts no writes"
           description: >-
             No scraped node knows a leader. Start or reconnect a majority of the voters. If a majority is lost for
-            good, follow docs/recovery.md.
+            good, follow docs/operations/recovery.md.
 
       - alert: TelegraftNodeWithoutLeader
         expr: telegraft_server_has_leader == 0 and on (job) max by (job) (telegraft_server_has_leader) == 1
@@ -142,7 +142,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The disk of Telegraft node {{ $labels.instance }} is full
-          description: The node stores no writes. Free some space (docs/recovery.md); it then resumes by itself.
+          description: The node stores no writes. Free some space (docs/operations/recovery.md); it then resumes by itself.
 
       - alert: TelegraftSlowDisk
         expr: histogram_quantile(0.99, rate(telegraft_disk_wal_fsync_duration_seconds_bucket[5m])) > 0.128

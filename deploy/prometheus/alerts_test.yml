@@ -105,7 +105,7 @@ tests:
               summary: telegraft has no leader and accepts no writes
               description: >-
                 No scraped node knows a leader. Start or reconnect a majority of the voters. If a majority is lost for
-                good, follow docs/recovery.md.
+                good, follow docs/operations/recovery.md.
 
   - name: TelegraftQuorumLost, where all nodes are down
     interval: 10s
@@ -124,7 +124,7 @@ tests:
               summary: telegraft has no leader and accepts no writes
               description: >-
                 No scraped node knows a leader. Start or reconnect a majority of the voters. If a majority is lost for
-                good, follow docs/recovery.md.
+                good, follow docs/operations/recovery.md.
 
   - name: TelegraftNodeWithoutLeader, where a is cut off; later the whole cluster has no leader
     interval: 10s
@@ -337,7 +337,7 @@ tests:
             exp_annotations:
               summary: The disk of Telegraft node a is full
               description: >-
-                The node stores no writes. Free some space (docs/recovery.md); it then resumes by itself.
+                The node stores no writes. Free some space (docs/operations/recovery.md); it then resumes by itself.
 
   - name: TelegraftSlowDisk, where 10% of the syncs are slow on a, and 0.5% on b
     interval: 10s

@@ -17,7 +17,7 @@ def test_code_stores_the_newest_recorded_format():
 
 
 def test_each_format_is_documented_with_its_version():
-    page = (ROOT / "docs" / "compatibility.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs" / "reference" / "compatibility.md").read_text(encoding="utf-8")
     for release in recorded():
         assert f"| {release.format} | {release.version} |" in page
 

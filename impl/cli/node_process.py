@@ -160,7 +160,7 @@ def warn_if_waiting(node: ChatNode) -> None:
             "this node is not a member yet",
             do=f"if it lost its data, run `telegraft member remove {node.config.node_id}` first; then run `telegraft "
             f"member add {shlex.quote(node.config.url)}`. Send both to a member. If a majority lost its data, see "
-            "docs/recovery.md",
+            "docs/operations/recovery.md",
         )
 
 

@@ -193,8 +193,8 @@ class NodeConfig(BaseModel):
     """Entries before a snapshot that stay in the log for lagging members, up to ``snapshot_bytes``. More stay while a
     member is catching up."""
     erase_hours: Annotated[int, Field(ge=0)] = 720
-    """The maximum time until [deleted data](docs/security.md#data-retained-after-closing-an-account) is gone from this
-    node's log, snapshots, database and search index; 0 means no limit."""
+    """The maximum time until [deleted data](docs/operations/security.md#data-retained-after-closing-an-account) is gone
+    from this node's log, snapshots, database and search index; 0 means no limit."""
     state_machine: Path | None = None
     """The [plug-in](docs/embedding/plugins.md) that executes the commands of ``/v1/state-machine``, the same on all
     nodes."""

@@ -1,7 +1,7 @@
 """The version numbers of everything that a node stores or sends.
 
-A *format* numbers all that a release stores, taken together (``docs/compatibility.md``). Each kind of file also has a
-counter of its own, which began earlier, so the numbers differ. A released number never changes.
+A *format* numbers all that a release stores, taken together (``docs/reference/compatibility.md``). Each kind of file
+also has a counter of its own, which began earlier, so the numbers differ. A released number never changes.
 """
 
 from __future__ import annotations

@@ -136,7 +136,9 @@ class Pins:
 
     def mark_superseded(self) -> None:
         """Durably record that this directory must not serve. Raises like ``add``."""
-        note = b"A majority of the cluster knows another data directory for this node. See docs/recovery.md.\n"
+        note = (
+            b"A majority of the cluster knows another data directory for this node. See docs/operations/recovery.md.\n"
+        )
         replace_file(self._disk, self._directory / SUPERSEDED_FILE, self._directory / PINS_DRAFT, note)
         self.is_superseded = True
 

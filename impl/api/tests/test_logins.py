@@ -1,4 +1,4 @@
-"""Guesses of passwords, reset codes and claims are throttled (``docs/security.md``), and tokens are cached."""
+"""Guesses of passwords, codes and claims are throttled (``docs/operations/security.md``), and tokens are cached."""
 
 import math
 from dataclasses import replace

@@ -570,7 +570,8 @@ class Comparisons:
             self.alarms.activate(
                 DISPUTED,
                 f"the states differ at entry {index} (node {groups}) and no majority agrees, so none is replaced and "
-                "no snapshot is taken: start the missing voters, or see 'States that differ' in docs/recovery.md",
+                "no snapshot is taken: start the missing voters, or see 'States that differ' in "
+                "docs/operations/recovery.md",
             )
         elif part.result != "unconfirmed":
             self.alarms.clear(DISPUTED)
