@@ -32,7 +32,7 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.logical_state import RETENTION_MS
 from impl.raft.messages import Entry
 from spec import chat as spec
-from spec.chat import account_types, accounts, directory, timeline, user_views
+from spec.chat import account_types, directory, old_rules, service, timeline, user_views
 
 T = TypeVar("T")
 
@@ -214,9 +214,9 @@ class LogicalState(NamedTuple):
     offered_claims: frozenset[str]
 
 
-def specified_state(service: account_types.State) -> LogicalState:
+def specified_state(specified: account_types.State) -> LogicalState:
     """Convert the specification's chat state to the form in which it is compared with the database."""
-    state = service.chat
+    state = specified.chat
     responses = []
     for stored in state.responses:
         scope = msgspec.msgpack.encode(stored.scope)
@@ -224,7 +224,7 @@ def specified_state(service: account_types.State) -> LogicalState:
         responses.append(LogicalResponse(scope, _body_digest(stored.command), kind, stored.reply, stored.time_ms))
 
     closed_names = frozenset(map(digest_of, state.closed_names))
-    if service.is_registration_closed:
+    if specified.is_registration_closed:
         closed_names |= {EVERY_NAME}
     return LogicalState(
         users=state.users,
@@ -234,16 +234,16 @@ def specified_state(service: account_types.State) -> LogicalState:
         time_ms=state.time_ms,
         stamp_ms=state.stamp_ms,
         corrections=state.corrections,
-        passwords=tuple(sorted(service.passwords)),
-        sessions=service.sessions,
-        administrators=tuple(sorted(service.administrators)),
-        claim=service.claim,
-        markers=tuple(sorted(service.personal.markers)),
+        passwords=tuple(sorted(specified.passwords)),
+        sessions=specified.sessions,
+        administrators=tuple(sorted(specified.administrators)),
+        claim=specified.claim,
+        markers=tuple(sorted(specified.personal.markers)),
         closed_names=closed_names,
-        profiles=tuple(sorted(service.personal.profiles)),
-        mutes=service.personal.mutes,
-        reset_codes=frozenset(service.reset_codes),
-        offered_claims=service.offered_claims,
+        profiles=tuple(sorted(specified.personal.profiles)),
+        mutes=specified.personal.mutes,
+        reset_codes=frozenset(specified.reset_codes),
+        offered_claims=specified.offered_claims,
     )
 
 
@@ -365,7 +365,7 @@ class Lockstep:
 
     def __init__(self, machine: ChatStateMachine) -> None:
         self.machine = machine
-        self.state = accounts.initial()
+        self.state = service.initial()
         self.last_index = machine.applied_index
         self.term = 1
         self.step_limit = 0
@@ -388,8 +388,7 @@ class Lockstep:
                 entries.append(self.next_entry(b""))
                 expected.append(None)
             else:
-                write = impl.with_step_limit(cast("impl.Write", to_impl(step)), self.step_limit, self.rules_version)
-                entries.append(self.next_entry(impl.encode_command(write)))
+                entries.append(self.next_entry(self._encode(step)))
                 expected.append(self._specified(step, self.step_limit, self._rules_version_for(step)))
 
         self._compare_replies(steps, expected, lambda: self.machine.apply(entries, commit=commit))
@@ -408,7 +407,7 @@ class Lockstep:
     def ask(self, query: account_types.Command) -> account_types.Reply:
         """Run a query on the specification and the state machine. Raises ``Divergence`` if the replies differ."""
         command = cast("impl.Query", to_impl(query))
-        wanted = accounts.visible_reply(self.state, query, accounts.apply(self.state, query)[1])
+        wanted = service.visible_reply(self.state, query, service.apply(self.state, query)[1])
         self._compare_replies([query], [wanted], lambda: [self.query(command)])
         return wanted
 
@@ -433,6 +432,14 @@ class Lockstep:
         self.last_index += 1
         return Entry(self.last_index, self.term, payload)
 
+    def _encode(self, command: account_types.Command) -> bytes:
+        """Return the payload that a leader logs for a write."""
+        write = cast("impl.Write", to_impl(command))
+        rules_version = self.rules_version
+        if impl.schema_of(write) > spec.RULES_V7:
+            rules_version = spec.RULES_V7  # no release has both this command and older rules
+        return impl.encode_command(impl.with_step_limit(write, self.step_limit, rules_version))
+
     def _rules_version_for(self, write: account_types.Command) -> int:
         """Return the version that a leader must give to a write. Sending a message does not depend on it, and has none.
         This does not ask the implementation, which could leave out a command whose rules have changed."""
@@ -442,8 +449,8 @@ class Lockstep:
         return self.rules_version
 
     def _specified(self, write: account_types.Command, step_limit: int, rules_version: int) -> account_types.Reply:
-        self.state, reply = accounts.apply(self.state, write, step_limit, rules_version)
-        return accounts.visible_reply(self.state, write, reply)
+        self.state, reply = old_rules.apply(self.state, write, step_limit, rules_version)
+        return service.visible_reply(self.state, write, reply)
 
     def _compare_replies(self, commands: Sequence[Any], expected: Sequence[object], call: Callable[[], Any]) -> None:
         self.agrees = False

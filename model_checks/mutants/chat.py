@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from model_checks.mutants import Bug, Original, Replacement, wrap
-from spec import chat as spec
+from spec.chat import chats as spec
 
 
 def _without_stored_responses(original: Original, state: spec.State, stamp_ms: int) -> Any:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple, TypeAlias
 
-from spec import chat
+from spec.chat import chats as chat
 from spec.chat import user_views as personal
 from spec.chat.directory import DirectoryQuery, OpenChats
 from spec.chat.user_views import PersonalQuery, PersonalReply, PersonalWrite
@@ -41,7 +41,7 @@ class ResetCode(NamedTuple):
     user_id: int
     secret: str  # a digest
     ends_ms: int  # log time at which it expires; 0 once the password has changed or the issuer is demoted
-    issuer: int = UNKNOWN_ISSUER  # recorded since ``RULES_V7``
+    issuer: int = UNKNOWN_ISSUER
 
 
 class State(NamedTuple):
@@ -109,7 +109,7 @@ class UseSession(NamedTuple):
 
 
 class CorrectClock(NamedTuple):
-    """Record how far the time in stamps is ahead from now on; see ``spec.chat``, *Corrections*."""
+    """Record how far the time in stamps is ahead from now on; see ``spec.chat.chats``, *Corrections*."""
 
     ahead_ms: int
     skip_to_ms: int = 0  # the time from the stamp to this one does not count as log time
@@ -285,7 +285,7 @@ AccountWrite: TypeAlias = (
 )
 AccountQuery: TypeAlias = FindAccount | FindSession | ListSessions | FindRegistration | MayOperate
 
-
+Write: TypeAlias = chat.Write | AccountWrite | PersonalWrite
 Request: TypeAlias = chat.Command | AccountWrite | AccountQuery | PersonalWrite | PersonalQuery | DirectoryQuery
 
 

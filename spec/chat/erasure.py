@@ -1,6 +1,6 @@
-"""Closing accounts, deleting chats and erasing texts. See ``spec.chat.accounts``.
+"""The steps in which ``spec.chat.accounts`` closes accounts, deletes chats and erases texts.
 
-``limit`` is the *step limit* of the command's log entry, in units of work. It is 0 in entries of earlier releases.
+``limit`` is the *step limit* of the command's log entry, in units of work, or 0 for none.
 A command works in *phases*. Each returns the new state and whether it is finished; only then does the next one begin.
 """
 
@@ -9,16 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import TypeVar
 
-from spec import chat
-from spec.chat import Message, Rejected, user_views
-from spec.chat.account_types import CloseAccount, DeleteChat, Done, DoneInPart, ForgetTexts, Reply, State
-from spec.chat.sessions import demote, may_administer, password_of, remove_other_sessions
-
-DELETE_LIMIT = 1000
-"""Maximum number of messages that one ``DeleteChat`` without a step limit deletes."""
-
-ERASE_SCAN_LIMIT = 10_000
-"""Maximum number of messages that one ``ForgetTexts`` without a step limit scans."""
+from spec.chat import chats as chat
+from spec.chat import user_views
+from spec.chat.account_types import CloseAccount, Done, DoneInPart, ForgetTexts, Reply, State
+from spec.chat.sessions import remove_other_sessions
+from spec.chat.types import Message
 
 LEAVE_UNITS = 5
 """The work of leaving one chat. Deleting a small row is one unit."""
@@ -31,6 +26,8 @@ BYTES_PER_UNIT = 512
 
 PERIOD_MS = 2**18
 """The responses stored for a username are deleted by periods of this length, and in each by transaction id."""
+
+TEXT_KINDS = ("text", "reply", "edit")
 
 Item = TypeVar("Item")
 
@@ -48,7 +45,7 @@ def first_step(messages: Iterable[Message], limit: int) -> list[Message]:
     taken = []
     units = 0
     for message in messages:
-        if units < limit:
+        if not limit or units < limit:
             taken.append(message)
             units += units_to_erase(message)
     return taken
@@ -58,33 +55,6 @@ def units_to_erase(message: Message) -> int:
     """Return the units of work needed to erase a message, which grow with its length and its possible mentions."""
     mentions = min(message.text.count("@"), user_views.MAX_MENTIONS)
     return 1 + len(message.text.encode()) // BYTES_PER_UNIT + mentions
-
-
-def close_account(
-    state: State, command: CloseAccount, limit: int, rules_version: int = chat.RULES_V7
-) -> tuple[State, Reply]:
-    """Remove a user from all chats, and delete the user's data.
-
-    If the work exceeds ``limit``, the response is ``DoneInPart`` and the caller repeats the command. The account stays
-    open until the last step.
-    """
-    user_id = command.user_id
-    if command.actor != user_id and not may_administer(state, command.actor):
-        return state, Rejected("not-an-administrator", 0)
-    if command.actor == user_id and password_of(state, user_id) != command.password:
-        return state, Rejected("password-changed", 0)
-    if state.administrators == {user_id}:
-        return state, Rejected("last-administrator", 0)
-    if not chat.user_exists(state.chat, user_id):
-        return state, Done()
-
-    for phase in (leave_chats, delete_markers, delete_invitations, delete_mutes, delete_registrations):
-        state, is_finished = phase(state, command, limit)
-        if not is_finished:
-            return state, DoneInPart(0)
-
-    state = demote(state, user_id, rules_version)
-    return without_user(state, user_id), Done()
 
 
 def leave_chats(state: State, command: CloseAccount, limit: int) -> tuple[State, bool]:
@@ -99,8 +69,8 @@ def leave_chats(state: State, command: CloseAccount, limit: int) -> tuple[State,
     for subject in step:
         for write in leave_commands(subject, command.user_id):
             new_id = chat.next_id(service, command.proposed_id)
-            # Under version 0, the write does not also replace an owner whose account was closed earlier.
-            service, _ = chat.write(service, write, new_id, rules_version=0)
+            # Unlike the user's own command, this does not replace an owner whose account was closed earlier.
+            service, _ = chat.execute_on_chat(service, chat.chat_of(service, subject.chat_id), new_id, write)
     return state._replace(chat=service), not rest
 
 
@@ -160,7 +130,7 @@ def without_user(state: State, user_id: int) -> State:
     return remove_other_sessions(state, user_id, session_id=0)  # no session has this id, so all of them end
 
 
-def leave_commands(subject: chat.Chat, user_id: int) -> tuple[chat.Write, ...]:
+def leave_commands(subject: chat.Chat, user_id: int) -> tuple[chat.WriteOnChat, ...]:
     """Return the commands that take a user whose account is being closed out of a chat.
 
     An owner first transfers the chat to the successor, if there is one. A direct chat, which has no owner, needs no
@@ -175,28 +145,6 @@ def leave_commands(subject: chat.Chat, user_id: int) -> tuple[chat.Write, ...]:
         return (leave,)
     transfer = chat.Manage(user_id, subject.chat_id, txn_id="", kind="owner", user_id=successor)
     return transfer, leave
-
-
-def delete_chat(
-    state: State, command: DeleteChat, limit: int, rules_version: int = chat.RULES_V7
-) -> tuple[State, Reply]:
-    """Delete a chat with its members, read markers and messages. Only its owner or an administrator may do so.
-
-    If the work exceeds ``limit``, the response is ``DoneInPart`` and the caller repeats the command.
-    """
-    if rules_version >= chat.RULES_V6:
-        state = state._replace(chat=chat.with_succession(state.chat, command.chat_id))
-    subject = chat.chat_of(state.chat, command.chat_id)
-    if not subject.as_of:  # the chat never existed, or is already deleted
-        return state, Done()
-    if command.actor != subject.owner and command.actor not in state.administrators:
-        return state, Rejected("not-allowed", 0)
-
-    for phase in (remove_people, delete_chat_markers, delete_messages):
-        state, is_finished = phase(state, chat.chat_of(state.chat, command.chat_id), limit)
-        if not is_finished:
-            return state, DoneInPart(0)
-    return state, Done()
 
 
 def remove_people(state: State, subject: chat.Chat, limit: int) -> tuple[State, bool]:
@@ -229,56 +177,31 @@ def delete_chat_markers(state: State, subject: chat.Chat, limit: int) -> tuple[S
     return without_markers(state, step), not rest
 
 
-def delete_messages(state: State, subject: chat.Chat, limit: int) -> tuple[State, bool]:
+def delete_newest_messages(state: State, subject: chat.Chat, limit: int) -> tuple[State, bool]:
     """Delete as many of the chat's newest messages as ``limit`` allows, and the chat itself once it is empty.
 
     Return the new state and whether the chat is gone.
     """
-    count = len(first_step(reversed(subject.messages), limit)) if limit else DELETE_LIMIT
+    count = len(first_step(reversed(subject.messages), limit))
     rest = subject.messages[:-count]
     return with_chat(state, subject._replace(messages=rest)), not rest
-
-
-def forget_texts(
-    state: State, command: ForgetTexts, limit: int, rules_version: int = chat.RULES_V7
-) -> tuple[State, Reply]:
-    """Erase a user's reactions, and then the user's texts with ids above ``command.after``.
-
-    The emptied messages stay in their chats. If the work exceeds ``limit``, the response is ``DoneInPart`` with the id
-    after which to continue.
-    """
-    if command.actor != command.user_id and command.actor not in state.administrators:
-        return state, Rejected("not-an-administrator", 0)
-
-    if rules_version >= chat.RULES_V6:
-        state, is_finished = erase_reactions(state, command.user_id, limit)
-        if not is_finished:
-            return state, DoneInPart(command.after)
-    return erase_texts(state, command, limit)
 
 
 def erase_reactions(state: State, user_id: int, limit: int) -> tuple[State, bool]:
     """Erase the user's oldest reactions within ``limit``. Return the new state and whether all are erased."""
     reactions = written_by(user_id, ("react",), messages_after(state, 0))
-    step = first_step(reactions, limit) if limit else reactions
+    step = first_step(reactions, limit)
     return without_texts(state, step), step == reactions
 
 
-def erase_texts(state: State, command: ForgetTexts, limit: int) -> tuple[State, Reply]:
+def erase_next_texts(state: State, command: ForgetTexts, limit: int) -> tuple[State, Reply]:
     """Erase the next batch of the user's texts, replies and edits with ids above ``command.after``.
 
     If more may remain, the response is ``DoneInPart`` with the id after which to continue.
     """
-    kinds = ("text", "reply", "edit")
-    following = messages_after(state, command.after)
-    if limit:
-        following = written_by(command.user_id, kinds, following)
-        step = first_step(following, limit)
-    else:
-        # Log entries of earlier releases have no limit. They scan a fixed number of messages, whoever wrote them.
-        step = following[:ERASE_SCAN_LIMIT]
-
-    state = without_texts(state, written_by(command.user_id, kinds, step))
+    following = written_by(command.user_id, TEXT_KINDS, messages_after(state, command.after))
+    step = first_step(following, limit)
+    state = without_texts(state, step)
     if step != following:
         return state, DoneInPart(step[-1].message_id)
     return state, Done()

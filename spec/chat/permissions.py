@@ -19,9 +19,10 @@ from itertools import permutations, product
 from typing import NamedTuple
 
 from spec import chat
-from spec.chat import RULES_V7, accounts, user_views
+from spec.chat import RULES_V7, old_rules, user_views
 from spec.chat.account_types import NARROW_SCOPES, CloseAccount, Command, InSession, Reply, Session
 from spec.chat.account_types import State as Service
+from spec.chat.service import apply
 from spec.language import Always, Disabled, EachStep, Property, Sometimes, Terminal
 
 CHAT_ID = 100
@@ -233,7 +234,7 @@ def _execute(state: State, action: Action) -> tuple[State, Reply]:
     command = command_of(action)
     reply: Reply
     if isinstance(command, CloseAccount):
-        closed, reply = accounts.apply(service, command, 0, state.rules_version)
+        closed, reply = old_rules.apply(service, command, 0, state.rules_version)
         after = closed.chat
     else:
         after, reply = chat.write(service.chat, command, CHAT_ID + 1, state.rules_version)
@@ -318,7 +319,7 @@ def _users_told(state: State, *statuses: str) -> list[int]:
 
 
 def _ask(state: State, query: Command) -> Reply:
-    _, reply = accounts.apply(_service(state), query)
+    _, reply = apply(_service(state), query)
     return reply
 
 
@@ -421,7 +422,7 @@ def narrow_tokens_change_no_rights(c: Constants, state: State) -> bool:
         if action.name != "Upgrade":
             token = Session(1, action.actor, "", "", opened_ms=0, used_ms=0, scope=scope, only_chat=CHAT_ID)
             service = _service(state)._replace(sessions=(token,))
-            after, _ = accounts.apply(service, InSession(token.session_id, command_of(action)))
+            after, _ = apply(service, InSession(token.session_id, command_of(action)))
             if after != service:
                 return False
     return True

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple, TypeAlias
 
-from spec.chat import Rejected
+from spec.chat.types import Rejected
 
 MAX_REPLY_BYTES = 64 * 1024
 """A longer reply to a command is an error, because it would be stored for retries."""

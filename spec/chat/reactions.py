@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from spec import chat
+from spec.chat import chats as chat
 from spec.chat.unicode_14 import WORD_CHARACTERS
 
 MAX_CHARACTERS = 32

@@ -19,7 +19,7 @@ import unicodedata
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from spec import chat
+from spec.chat import chats as chat
 from spec.chat.unicode_14 import WORD_CHARACTERS
 
 IGNORED = re.compile(

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from spec import chat
-from spec.chat import Rejected, user_views
+from spec.chat import chats as chat
+from spec.chat import user_views
 from spec.chat.account_types import (
     UNKNOWN_ISSUER,
     AccountQuery,
@@ -12,7 +12,6 @@ from spec.chat.account_types import (
     EndOtherSessions,
     EndSession,
     FindSession,
-    IssueResetCode,
     ListSessions,
     LogIn,
     MakeToken,
@@ -29,6 +28,7 @@ from spec.chat.account_types import (
     State,
     UseSession,
 )
+from spec.chat.types import Rejected
 from spec.chat.user_views import PersonalWrite
 
 IDLE_MS = 30 * 24 * 60 * 60 * 1000
@@ -261,17 +261,6 @@ def reset_password(state: State, command: ResetPassword) -> tuple[State, Reply]:
     return remove_other_sessions(state, command.user_id, 0), Done()
 
 
-def issue_reset_code(state: State, command: IssueResetCode, rules_version: int = chat.RULES_V7) -> tuple[State, Reply]:
-    """Store a user's reset code. A retry neither extends it nor revives it after its use."""
-    if command.actor not in state.administrators:
-        return state, Rejected("not-an-administrator", 0)
-    if not chat.user_exists(state.chat, command.user_id):
-        return state, Rejected("no-such-user", 0)
-
-    issuer = command.actor if rules_version >= chat.RULES_V7 else UNKNOWN_ISSUER
-    return with_reset_code(state, command.user_id, command.secret, issuer), Done()
-
-
 def find_reset_code(state: State, user_id: int, secret: str) -> ResetCode | None:
     """Return the user's reset code if it has this secret, even if it has ended."""
     for code in state.reset_codes:
@@ -287,18 +276,6 @@ def with_reset_code(state: State, user_id: int, secret: str, issuer: int = UNKNO
     others = tuple(code for code in state.reset_codes if code.user_id != user_id)
     issued = ResetCode(user_id, secret, state.chat.time_ms + RESET_CODE_MS, issuer)
     return state._replace(reset_codes=(*others, issued))
-
-
-def demote(state: State, user_id: int, rules_version: int) -> State:
-    """Revoke a user's administrator role, and expire the password reset codes that the user issued."""
-    if user_id not in state.administrators:
-        return state
-
-    issuers = {user_id}
-    if rules_version >= chat.RULES_V7:
-        issuers.add(UNKNOWN_ISSUER)  # a code without a recorded issuer may be this user's
-    codes = tuple(code._replace(ends_ms=0) if code.issuer in issuers else code for code in state.reset_codes)
-    return state._replace(administrators=state.administrators - {user_id}, reset_codes=codes)
 
 
 def without_claims(state: State) -> State:

@@ -1,6 +1,6 @@
 """Specification of the messages that a subscriber receives, in the same order on every transport and node.
 
-Message ids increase in log order (``spec.chat``, *Stamps*), so the id of the last message received is a subscriber's
+Message ids increase in log order (``chats``, *Stamps*), so the id of the last message received is a subscriber's
 *position*. ``events_after(state, user, position)`` returns all later messages and is the whole specification. A
 subscriber that resumes from its position misses nothing and receives nothing twice, however often and at whichever node
 it reconnects.
@@ -14,7 +14,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from spec.chat import Chat, Message, State, affected_members, departing_user
+from spec.chat.chats import affected_members, departing_user
+from spec.chat.types import Chat, Message, State
 
 
 class Event(NamedTuple):

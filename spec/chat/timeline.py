@@ -17,9 +17,9 @@ from collections import defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple, TypeAlias
 
-from spec import chat
-from spec.chat import Message, Page, Rejected
+from spec.chat import chats as chat
 from spec.chat.reactions import Reaction, ReactionEntry, entries_in, reactions_in
+from spec.chat.types import Message, Page, Rejected
 
 CHANGES = ("edit", "delete", "react")
 """Kinds of entries that are not items."""

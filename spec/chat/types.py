@@ -1,4 +1,4 @@
-"""State, commands, queries and responses of the chat service. ``spec.chat`` gives their meaning and re-exports them."""
+"""State, commands, queries and responses of the chat service. ``spec.chat.chats`` gives their meaning."""
 
 from __future__ import annotations
 

@@ -10,7 +10,7 @@ moving the marker, which spans tens of thousands of messages.
 
 from __future__ import annotations
 
-from spec import chat
+from spec.chat import chats as chat
 
 SEGMENT_LENGTH = 128
 """Number of sequence numbers in a segment."""

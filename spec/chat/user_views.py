@@ -2,7 +2,7 @@
 
 A *read marker* is the sequence number of the last message that a user has read in a chat. It is replicated, so all of
 the user's devices share it. Only members can move their marker, and it never moves back, so duplicate or late commands
-are harmless and need no transaction id. ``spec.chat.accounts`` defines who may send them. ``spec.chat.unread`` defines
+are harmless and need no transaction id. ``spec.chat.service`` defines who may send them. ``spec.chat.unread`` defines
 which messages after the marker count as unread.
 
 A member may *mute* a chat, which tells the user's clients not to announce its messages. Nothing else changes, not even
@@ -23,10 +23,11 @@ from __future__ import annotations
 
 from typing import NamedTuple, TypeAlias, assert_never
 
-from spec import chat
-from spec.chat import Message, Page, Rejected, timeline
+from spec.chat import chats as chat
+from spec.chat import timeline
 from spec.chat.mentions import MAX_MENTIONS as MAX_MENTIONS
 from spec.chat.mentions import names_in
+from spec.chat.types import Message, Page, Rejected
 from spec.chat.unread import unread_messages
 
 UNREAD_WINDOW = 100

@@ -31,7 +31,12 @@ class _LogView(list[Any]):
         return iter(self.visible)
 
     def __getitem__(self, part: Any) -> Any:
-        """Return a slice of the log as a tuple, decoding messages on demand."""
+        """Return one entry, or a slice of the log as a tuple, decoding messages on demand."""
+        if not isinstance(part, slice):
+            index = range(len(self))[part]  # resolves a negative index, and checks the bounds
+            (entry,) = self[index : index + 1]
+            return entry
+
         entries = super().__getitem__(part)
         if self.observed is None or None not in entries:
             return tuple(entries)

@@ -13,7 +13,7 @@ from impl.chat.state_machine import writes_of
 from impl.raft.messages import NORMAL, Entry
 from model_checks.conformance.chat_lockstep import to_spec
 from spec import chat
-from spec.chat import accounts
+from spec.chat import old_rules, service
 from spec.chat.account_types import DoneInPart, InSession, State
 from spec.chat.user_views import PersonalWrite
 
@@ -58,8 +58,8 @@ def execute(
     """Run a command on the specification. Return the new state, and the reply as the caller sees it."""
     if session_id:
         command = InSession(session_id, command)
-    state, reply = accounts.apply(state, command, step_limit, rules_version)
-    return state, accounts.visible_reply(state, command, reply)
+    state, reply = old_rules.apply(state, command, step_limit, rules_version)
+    return state, service.visible_reply(state, command, reply)
 
 
 def commands_in(entry: Entry) -> list[LoggedCommand]:
@@ -85,7 +85,7 @@ class States:
 
     def __init__(self, writes_by_index: Sequence[Sequence[CommittedWrite]]) -> None:
         self._writes_by_index = writes_by_index
-        self._firsts = [accounts.initial()]
+        self._firsts = [service.initial()]
         self._blocks: dict[int, list[State]] = {}  # the least recently used first
         self._count = 1
 

@@ -2,7 +2,7 @@
 
 Until a new cluster is claimed, every member has a secret of its own, so no single disk is needed. Afterward a node
 creates one only if ``CLAIM_REQUEST_FILE`` appears in its data directory. No HTTP request can cause that, and only the
-secret's digest leaves the node. ``spec.chat.accounts`` defines what a claim allows.
+secret's digest leaves the node. ``spec.chat.administrators`` defines what a claim allows.
 
 A used secret may have become known, so it must never work again. A node therefore offers only secrets that it has just
 drawn, never one from its file, which a rolled-back disk could have brought back.

@@ -15,7 +15,7 @@ from impl.raft.messages import Entry
 from model_checks.conformance.chat_lockstep import stamped, to_impl
 from model_checks.conformance.chat_rules.driver import PASSWORD
 from spec import chat
-from spec.chat import account_types, accounts
+from spec.chat import account_types, service
 
 ORIGIN = Origin("ours", 3, 7)
 
@@ -28,7 +28,7 @@ class History:
 
     def __init__(self):
         self.entries = [Entry(0, 0, b"")]
-        self.states = [accounts.initial()]
+        self.states = [service.initial()]
         self.replies = [[]]
         self._term = 1
         self._numbers = count()

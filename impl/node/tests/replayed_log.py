@@ -7,7 +7,7 @@ from harness.chat.replay.specified_log import commands_in, execute
 from impl.chat.snowflake import decode
 from model_checks.conformance.chat_lockstep import implemented_state, specified_state
 from spec import chat
-from spec.chat import accounts
+from spec.chat import service
 
 
 class ReplayedLog:
@@ -15,7 +15,7 @@ class ReplayedLog:
 
     def __init__(self, machine, restored=None):
         log = machine.raft.driver.core.log
-        self.state = restored or accounts.initial()
+        self.state = restored or service.initial()
         self.states = {log.base.index: self.state}
         self.commands = []
         self.replies = {}

@@ -16,7 +16,7 @@ from model_checks.conformance.chat_rules.driver import PASSWORD, Driver, Scenari
 from model_checks.conformance.chat_rules.steps import Event
 from spec import chat
 from spec.chat import account_types as account
-from spec.chat import erasure, sessions, timeline, unread, user_views
+from spec.chat import erasure, old_rules, sessions, timeline, unread, user_views
 from spec.chat.account_types import InSession
 
 EVERYTHING = chat.Page(0, 100)
@@ -267,7 +267,7 @@ def many_direct_chats(driver: Driver) -> None:
 def delete_limit(driver: Driver) -> None:
     (ann,) = driver.create_users("ann")
     chat_id = driver.create_chat(ann)
-    driver.take(steps.Preload(ann, chat_id, "hi", erasure.DELETE_LIMIT - 3))
+    driver.take(steps.Preload(ann, chat_id, "hi", old_rules.DELETE_LIMIT - 3))
     for _ in range(3):
         driver.send(ann, chat_id)
         driver.try_each([account.DeleteChat(ann, chat_id)])
@@ -276,7 +276,7 @@ def delete_limit(driver: Driver) -> None:
 def erase_scan_limit(driver: Driver) -> None:
     ann, bob = driver.create_users("ann", "bob")
     chat_id = driver.create_chat(ann, bob)
-    driver.take(steps.Preload(bob, chat_id, "hi", erasure.ERASE_SCAN_LIMIT - 3))
+    driver.take(steps.Preload(bob, chat_id, "hi", old_rules.ERASE_SCAN_LIMIT - 3))
     for _ in range(4):
         driver.send(ann, chat_id)
         driver.do(account.ForgetTexts(ann, ann, after=chat_id))
@@ -340,9 +340,9 @@ def deleting_in_steps(driver: Driver) -> None:
 
 
 def erasing_in_steps(driver: Driver) -> None:
-    """Delete a message with three edits, and erase a user's texts and reactions, under both versions of the rules."""
+    """Delete a message with three edits, and erase a user's texts and reactions, under each version of the rules."""
     ann, bob = driver.create_users("ann", "bob")
-    for rules_version in (0, chat.RULES_V6):
+    for rules_version in (0, chat.RULES_V6, chat.RULES_V7):
         driver.rules_version = rules_version
         chat_id = driver.create_chat(bob, ann)
         kept = driver.send(ann, chat_id, "@bob")

@@ -45,8 +45,8 @@ SIZES = {"ci": Size(walks=40, in_every_state=False), "deep": Size(walks=500, in_
 FIRST_WALKS = 3
 """The walks that run before all else, because they find most differences within a fraction of a second."""
 
-NOT_RULES = ("permissions", "tests")
-"""The modules of the specification that check its rules, and that the state machine therefore does not implement."""
+NOT_RULES = ("compat", "permissions", "tests")
+"""The modules of the specification that state no rules for the state machine to implement."""
 
 
 class Result(NamedTuple):
@@ -77,7 +77,7 @@ def parts_of(size: Size, seed: int = 0) -> dict[str, Iterable[Scenario]]:
 
 def rule_modules() -> list[ModuleType]:
     names = [module.name for module in pkgutil.iter_modules(chat.__path__) if module.name not in NOT_RULES]
-    return [chat, *(importlib.import_module(f"{chat.__name__}.{name}") for name in names)]
+    return [importlib.import_module(f"{chat.__name__}.{name}") for name in names]
 
 
 def check(

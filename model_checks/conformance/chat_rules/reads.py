@@ -13,7 +13,7 @@ from impl.chat.store.epochs import Epoch
 from model_checks.conformance.chat_lockstep import Lockstep, attempt, check_dates, expect, to_spec
 from model_checks.conformance.chat_rules.steps import CatchUp, Search, Tokenize
 from spec import chat
-from spec.chat import account_types, accounts, mentions, search, subscriptions
+from spec.chat import account_types, mentions, search, service, subscriptions
 
 MAX_PAGES = 2000
 """More pages than any read of these small states needs."""
@@ -23,7 +23,7 @@ def session_rejection(
     state: account_types.State, session_id: int, stand_in: account_types.Request
 ) -> chat.Rejected | None:
     """Return how the session checks reject a request that needs the same rights as ``stand_in``, or None."""
-    _, reply = accounts.apply(state, account_types.InSession(session_id, stand_in) if session_id else stand_in)
+    _, reply = service.apply(state, account_types.InSession(session_id, stand_in) if session_id else stand_in)
     if isinstance(reply, chat.Rejected) and reply.reason in account_types.REASONS:
         return reply
     return None

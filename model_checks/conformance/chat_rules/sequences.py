@@ -181,6 +181,31 @@ def succession(driver: Driver) -> None:
         driver.try_each(all_requests(driver, values, [user_views.ListRoles, chat.SendAbout, account.DeleteChat]))
 
 
+def rules_versions(driver: Driver) -> None:
+    """Try the commands whose rules have changed under each version, by and about each kind of user."""
+    owner, member, guest, banned = users = driver.create_users("owner", "member", "guest", "banned")
+    chat_id = driver.create_chat(*users)
+    seq = driver.send(owner, chat_id)
+    reaction = driver.do(chat.SendAbout(member, chat_id, driver.unique(), "react", seq, "+")).seq
+    driver.do(chat.MakePrivate(owner, chat_id, driver.unique()))
+    driver.do(chat.Leave(guest, chat_id, driver.unique()))
+    driver.do(chat.Manage(owner, chat_id, driver.unique(), "ban", banned))
+
+    values: Values = {
+        "actor": [owner, member, guest, UNKNOWN_ID],
+        "user_id": [member, guest, banned, chat.ID_MAX + 1],
+        "chat_id": [chat_id],
+        "seq": [1, seq, reaction],
+        "Manage.kind": ["remove", "ban"],
+        "SendAbout.kind": ["delete"],
+    }
+    kinds = [chat.Invite, chat.Manage, chat.SendAbout, account.DeleteChat, account.ForgetTexts, account.IssueResetCode]
+    for rules_version in (0, chat.RULES_V6, chat.RULES_V7):
+        driver.rules_version = rules_version
+        driver.try_each(all_requests(driver, values, kinds))
+        driver.do(InSession(UNKNOWN_ID, chat.Leave(member, chat_id, driver.unique())))
+
+
 def departures(driver: Driver) -> None:
     """Let users lose access in every way, twice, and ask what they may still learn while the chat grows."""
     owner, *users = driver.create_users("owner", "leaves", "declines", "removed", "banned")
@@ -289,6 +314,7 @@ SCENARIOS = (
     stale_caches,
     stale_results,
     succession,
+    rules_versions,
     departures,
     restored_cluster,
     mentions,

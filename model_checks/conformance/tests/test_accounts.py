@@ -22,7 +22,7 @@ from model_checks.conformance.chat_lockstep import Divergence
 from model_checks.conformance.tests.lockstep_program import BothSides
 from spec import chat as spec
 from spec.chat import account_types, user_views
-from spec.chat import erasure as spec_erasure
+from spec.chat import old_rules as spec_erasure
 from spec.chat import sessions as spec_sessions
 
 pytestmark = pytest.mark.long

@@ -10,7 +10,7 @@ import pytest
 from model_checks.counterexamples.notation import action_text
 from model_checks.explorer.explore import explore
 from model_checks.explorer.result import Verdict
-from spec import chat
+from spec.chat import chats as chat
 from spec.chat import permissions, sessions
 from spec.chat.permissions import Action, Constants
 from spec.language import Always, EachStep

@@ -1,0 +1,170 @@
+"""The entry point of the specification: ``apply`` executes any command or query under today's rules.
+
+It is total: a command that cannot be executed returns ``Rejected(reason, as_of)``. Values are NamedTuples, tuples and
+frozensets, so they are hashable, comparable and suitable for symbolic execution.
+"""
+
+from __future__ import annotations
+
+from spec.chat import accounts, directory
+from spec.chat import chats as chat
+from spec.chat import user_views as personal
+from spec.chat.account_types import (
+    OPEN_TO_ALL,
+    AccountQuery,
+    AccountReply,
+    AccountWrite,
+    Command,
+    DoneInPart,
+    InSession,
+    Register,
+    Reply,
+    Request,
+    State,
+    Write,
+)
+from spec.chat.directory import DirectoryQuery, OpenChats
+from spec.chat.erasure import (
+    excess_edits,
+    excess_invitees,
+    without_texts,
+)
+from spec.chat.sessions import (
+    open_session,
+    record_use,
+    scope_allows,
+)
+from spec.chat.types import Rejected
+from spec.chat.user_views import PersonalQuery, PersonalReply, PersonalWrite
+
+
+def initial() -> State:
+    """Return the state with no users, in which sessions are not required."""
+    return State(chat.initial())
+
+
+def apply(state: State, command: Command, step_limit: int = 0) -> tuple[State, Reply]:
+    """Return the new state and the response, without side effects. Queries leave the state as it is.
+
+    A command that needs more than ``step_limit`` units of work does a part and returns ``DoneInPart``. 0 sets no limit.
+    """
+    state, rejection = authenticate(state, command)
+    if rejection is not None:
+        return state, rejection
+
+    changed, reply = dispatch(state, request_of(command), session_id_of(command), step_limit)
+    if changed.chat is not state.chat:
+        changed = without_orphans(changed)
+    return changed, reply
+
+
+def authenticate(state: State, command: Command) -> tuple[State, Rejected | None]:
+    """Check the command's session, and record its use. Even a rejected write advances log time."""
+    request = request_of(command)
+    if isinstance(request, Write):
+        state = state._replace(chat=chat.advance_time(state.chat, request.proposed_id >> chat.TIME_SHIFT))
+
+    if not isinstance(command, InSession):
+        if state.needs_sessions and not isinstance(request, OPEN_TO_ALL):
+            return state, Rejected("session-needed", 0)
+        return state, None
+
+    session = open_session(state, command.session_id)
+    # A request that names an actor is valid only in that user's own session.
+    if session is None or getattr(request, "actor", session.user_id) != session.user_id:
+        return state, Rejected("session-ended", 0)
+    if not scope_allows(session, request):
+        return state, Rejected("out-of-scope", 0)
+
+    if isinstance(request, Write):
+        state = record_use(state, session)
+    return state, None
+
+
+def dispatch(state: State, request: Request, session_id: int, step_limit: int) -> tuple[State, Reply]:
+    """Route an authenticated request to the module that specifies it, and return the new state and the response.
+
+    ``session_id`` is 0 outside a session.
+    """
+    if isinstance(request, Register | chat.CreateUser):
+        session = open_session(state, session_id)
+        if not accounts.may_register(state, request, session.user_id if session else 0):
+            return state, Rejected("registration-closed", 0)
+
+    if isinstance(request, chat.Write):
+        return write_chat(state, request, step_limit)
+    if isinstance(request, AccountWrite):
+        return accounts.execute_write(state, request, session_id, step_limit)
+    if isinstance(request, PersonalWrite):
+        views, reply = personal.write(state.personal, state.chat, request)
+        return state._replace(personal=views), reply
+
+    if isinstance(request, AccountQuery):
+        return state, accounts.query(state, request)
+    if isinstance(request, PersonalQuery):
+        return state, personal.query(state.personal, state.chat, request)
+    if isinstance(request, DirectoryQuery):
+        return state, with_profiles(state, directory.query(state.chat, state.administrators, request))
+    return state, with_profiles(state, chat.query(state.chat, request))
+
+
+def write_chat(state: State, command: chat.Write, step_limit: int) -> tuple[State, Reply]:
+    """Apply a write that ``spec.chat.chats`` defines, and return the new state and the response.
+
+    Deleting a message with many edits, or banning a user who sent many invitations, may exceed ``step_limit``. Then
+    only the first edits or invitations are handled, and ``DoneInPart`` tells the caller to repeat the command.
+    """
+    # Try the whole command first. A rejection, a retry or a no-op assigns no id, and is never split into steps.
+    changed, reply = chat.transact(state.chat, command, chat.execute)
+    takes_effect = changed.last_id > state.chat.last_id
+
+    if isinstance(command, chat.SendAbout) and command.kind == "delete" and takes_effect:
+        edits = excess_edits(state, command, step_limit)
+        if edits:
+            state = state._replace(chat=chat.with_succession(state.chat, command.chat_id))
+            return without_texts(state, edits), DoneInPart(0)
+
+    if isinstance(command, chat.Manage) and command.kind == "ban" and takes_effect:
+        invitees = excess_invitees(state, command, step_limit)
+        if invitees:
+            service = chat.with_succession(state.chat, command.chat_id)
+            service = chat.exclude(service, chat.next_id(service, command.proposed_id), command, invitees)
+            return state._replace(chat=service), DoneInPart(0)
+
+    return state._replace(chat=changed), reply
+
+
+def without_orphans(state: State) -> State:
+    """Drop the mutes of users who are no longer members, and the reset codes of closed accounts."""
+    mutes = frozenset(
+        (user_id, chat_id)
+        for user_id, chat_id in state.personal.mutes
+        if user_id in chat.chat_of(state.chat, chat_id).members
+    )
+    codes = tuple(code for code in state.reset_codes if chat.user_exists(state.chat, code.user_id))
+    return state._replace(personal=state.personal._replace(mutes=mutes), reset_codes=codes)
+
+
+def with_profiles(state: State, reply: Reply) -> Reply:
+    """Return the response with the profile of each user that it lists."""
+    if isinstance(reply, chat.Users):
+        return personal.with_profiles(state.personal, reply, state.administrators)
+    return reply
+
+
+def visible_reply(state: State, command: Command, reply: Reply) -> Reply:
+    """Return the response with any chat length reduced to what the caller may know; see ``chat.visible_reply``."""
+    request = request_of(command)
+    if isinstance(request, AccountWrite | AccountQuery | PersonalWrite | PersonalQuery | DirectoryQuery):
+        return reply
+    if isinstance(reply, PersonalReply | AccountReply | OpenChats):
+        return reply
+    return chat.visible_reply(state.chat, request, reply)
+
+
+def request_of(command: Command) -> Request:
+    return command.command if isinstance(command, InSession) else command
+
+
+def session_id_of(command: Command) -> int:
+    return command.session_id if isinstance(command, InSession) else 0
