@@ -17,7 +17,6 @@ import msgspec
 
 from impl.chat.commands.declarations import *
 from impl.chat.commands.replies import *
-from impl.runtime.formats import CHAT_VERSIONS
 
 Transaction: TypeAlias = ChatWrite | CustomCommand
 """Commands with a transaction id, whose response is stored for retries."""
@@ -58,18 +57,8 @@ Command: TypeAlias = Write | Query
 
 W = TypeVar("W", bound=Write)
 
-RULES_V6 = CHAT_VERSIONS[5].commands
-"""The schema version that changed the rules of membership; see ``spec.chat``, *Rules versions*."""
-
-_CHANGED_IN_V6 = frozenset({Join, Leave, MakePrivate, Invite, Decline, Manage, Describe, DeleteChat, ForgetTexts})
-"""The commands that depend on a chat's owner, change its members or erase reactions. So does a message's deletion."""
-
-RULES_V7 = CHAT_VERSIONS[6].commands
-"""The schema version since which a ban withdraws invitations, a demotion ends reset codes, and deleting another user's
-message takes a higher role."""
-
-_CHANGED_IN_V7 = frozenset({Invite, IssueResetCode, SetAdministrator, CloseAccount})
-"""The commands that record or end an invitation's sender or a reset code's issuer, besides a ban."""
+MESSAGE_KINDS = {kind: text for declared in DECLARATIONS.values() for kind, text in declared.appends.items()}
+"""What the text holds, for each kind of message."""
 
 _WRITES = frozenset({*get_args(Write), WriteInSteps})  # a set lookup is ten times as fast as ``isinstance``
 
@@ -109,16 +98,13 @@ def with_step_limit(command: Write, step_limit: int, rules_version: int = 0) -> 
     have changed. The wrapper names the oldest rules that give the same result, so that older releases can apply it.
     """
     session_id, request = in_session(command)
-    is_deletion = type(request) is SendAbout and request.kind == "delete"
-    is_ban = type(request) is Manage and request.kind == "ban"
+    declared = DECLARATIONS[type(request)]
+    rules = declared.rules_by_kind.get(getattr(request, "kind", ""), declared.rules)
 
-    if rules_version >= RULES_V7 and (is_deletion or is_ban or type(request) in _CHANGED_IN_V7):
-        return WriteInSteps(session_id, request, step_limit, RULES_V7)
-    if rules_version >= RULES_V6 and (is_deletion or type(request) in _CHANGED_IN_V6):
-        return WriteInSteps(session_id, request, step_limit, RULES_V6)
-
-    is_unbounded = is_deletion or type(request) in (CloseAccount, DeleteChat, ForgetTexts, MakePrivate)
-    if is_unbounded and step_limit:
+    in_force = [version for version in rules if STEPS_SINCE < version <= rules_version]
+    if in_force:
+        return WriteInSteps(session_id, request, step_limit, max(in_force))
+    if step_limit and STEPS_SINCE in rules:
         return WriteInSteps(session_id, request, step_limit)
     return command
 
@@ -134,9 +120,6 @@ _reply_decoder: msgspec.msgpack.Decoder[Reply] = msgspec.msgpack.Decoder(Reply)
 
 _SESSIONS_SINCE = 2
 """The schema version that introduced the session wrappers."""
-
-STEPS_SINCE = CHAT_VERSIONS[3].commands
-"""The schema version that introduced ``WriteInSteps``."""
 
 _VERSION_BY_TYPE = {kind: declared.since for kind, declared in DECLARATIONS.items() if not declared.values}
 """The versions of the commands whose type alone decides, which covers nearly all log entries."""

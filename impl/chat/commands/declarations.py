@@ -1,8 +1,8 @@
-"""Declares each chat command once: its fields, schema version, reply types and HTTP routes.
+"""Declares each chat command once: its fields, schema version, reply types, HTTP routes and traits.
 
-The version gate, the client's requests and the conformance check are derived from these declarations. Class names,
-tags and field order are part of the log format and never change. A new field goes last and has a default, so that older
-entries still decode.
+The version gate, authorization, the scheduling of queries, the client's requests and the conformance check are derived
+from these declarations. Class names, tags and field order are part of the log format and never change. A new field goes
+last and has a default, so that older entries still decode.
 
 *Schema versions.* During an upgrade, nodes of two releases apply the same log, so a leader proposes a command only if
 every member knows its version. The type alone is not enough: an older node would decode an unknown ``kind``, or drop an
@@ -18,12 +18,13 @@ the snapshot and database formats need new versions too (``impl.chat.store``).
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from types import UnionType
+from types import MappingProxyType, UnionType
 from typing import Final, Literal, NamedTuple, TypeAlias, TypeVar, get_args
 
 import msgspec
 
 from impl.chat.commands import replies
+from impl.chat.commands.traits import Access, Reads, Text
 from impl.runtime import formats
 
 SCHEMA_VERSION: Final = formats.CHAT_VERSIONS[formats.FORMAT].commands
@@ -34,6 +35,19 @@ scopes and the rules of ``RULES_V7``."""
 
 UNKNOWN: Final = SCHEMA_VERSION + 1
 """The version of anything that no release knows."""
+
+STEPS_SINCE: Final = formats.CHAT_VERSIONS[3].commands
+"""The schema version that introduced ``WriteInSteps``."""
+
+RULES_V6: Final = formats.CHAT_VERSIONS[5].commands
+"""The schema version that changed the rules of membership; see ``spec.chat``, *Rules versions*."""
+
+RULES_V7: Final = formats.CHAT_VERSIONS[6].commands
+"""The schema version since which a ban withdraws invitations, a demotion ends reset codes, and deleting another user's
+message takes a higher role."""
+
+RULES_VERSIONS: Final = (STEPS_SINCE, RULES_V6, RULES_V7)
+"""The schema versions that changed what existing writes do."""
 
 MessageKind: TypeAlias = (
     Literal["create", "direct", "join", "leave", "private", "text", "name", "topic"]
@@ -68,37 +82,93 @@ class Route(NamedTuple):
 
 
 class Declaration(NamedTuple):
-    """The metadata of a command type: its schema version, reply types and HTTP routes."""
+    """The metadata of a command type. A trait that ``_declare`` is not given has its safe value."""
 
     since: int  # the first schema version that knows the type
     replies: tuple[type, ...]  # besides ``Rejected``
     routes: tuple[Route, ...]
     internal: bool  # only nodes issue the command, so it has no route
     values: dict[str, Values]  # by name, for the fields whose values have their own versions
+    is_write: bool
+    access: Access
+    tokens: bool  # API tokens may send it. A write needs the scope ``write``
+    appends: Mapping[str, Text]  # the kinds of messages that it appends to a chat
+    reads: Reads  # of a query
+    rules: tuple[int, ...]
+    """Those of ``RULES_VERSIONS`` that affect a write: by default, all up to ``since``. Its log entry names the newest
+    of them that every member knows."""
+    rules_by_kind: Mapping[str, tuple[int, ...]]  # replaces ``rules`` for some values of the field ``kind``
 
 
 DECLARATIONS: Final[dict[type, Declaration]] = {}
 
-_Type = TypeVar("_Type", bound=type)
+_NAMES_BY_TAG: Final[dict[object, str]] = {
+    22: "WriteInSession",
+    23: "QueryInSession",
+    41: "WithinBudget",
+    42: "WriteInSteps",
+}
+"""The tags in use, beginning with those of the wrappers."""
+
+_Type = TypeVar("_Type", bound=type[msgspec.Struct])
 
 
 def _declare(
-    since: int, reply: type | UnionType, *routes: Route, internal: bool = False, **values: Values
+    since: int,
+    reply: type | UnionType,
+    *routes: Route,
+    access: Access,
+    internal: bool = False,
+    tokens: bool = False,
+    appends: Mapping[str, Text] = MappingProxyType({}),
+    reads: Reads = Reads.ANYTHING,
+    rules: tuple[int, ...] | None = None,
+    rules_by_kind: Mapping[str, tuple[int, ...]] = MappingProxyType({}),
+    **values: Values,
 ) -> Callable[[_Type], _Type]:
     """Return a class decorator that adds a command to ``DECLARATIONS``. ``reply`` is a type or a union."""
+    default_rules = tuple(version for version in RULES_VERSIONS if version <= since)
 
     def add(kind: _Type) -> _Type:
-        reply_types = get_args(reply) if isinstance(reply, UnionType) else (reply,)
-        DECLARATIONS[kind] = Declaration(since, reply_types, routes, internal, values)
+        name = kind.__name__
+        fields = kind.__struct_fields__
+        tag = kind.__struct_config__.tag
+        if tag in _NAMES_BY_TAG:
+            raise TypeError(f"{name} and {_NAMES_BY_TAG[tag]} both have the tag {tag}: give the new one another")
+        if unknown := values.keys() - fields:
+            raise TypeError(f"{min(unknown)} is neither a trait nor a field of {name}")
+        if access is Access.MEMBER and "chat_id" not in fields:
+            raise TypeError(f"{name} is only for members, so it needs the field chat_id")
+
+        _NAMES_BY_TAG[tag] = name
+        DECLARATIONS[kind] = Declaration(
+            since=since,
+            replies=get_args(reply) if isinstance(reply, UnionType) else (reply,),
+            routes=routes,
+            internal=internal,
+            values=values,
+            is_write="proposed_id" in fields,
+            access=access,
+            tokens=tokens,
+            appends=appends,
+            reads=reads,
+            rules=default_rules if rules is None else rules,
+            rules_by_kind=rules_by_kind,
+        )
         return kind
 
     return add
 
 
+def commands_where(condition: Callable[[Declaration], bool]) -> frozenset[type]:
+    """Return the command types whose declarations meet a condition."""
+    return frozenset(kind for kind, declared in DECLARATIONS.items() if condition(declared))
+
+
 # --- users and chats --------------------------------------------------------------------------------------------
 
 
-@_declare(1, replies.UserCreated, Route("POST /v1/users", {"username": "username"}))
+@_declare(1, replies.UserCreated, Route("POST /v1/users", {"username": "username"}), access=Access.SESSION)
 class CreateUser(msgspec.Struct, frozen=True, array_like=True, tag=1):
     txn_id: str
     username: str
@@ -111,6 +181,9 @@ class CreateUser(msgspec.Struct, frozen=True, array_like=True, tag=1):
     Route("POST /v1/chats", {"name": "name", "is_private": "private"}, when=("private", True)),
     Route("POST /v1/chats", {"name": "name"}),
     private=Values({False: 1}, others=6),
+    access=Access.SESSION,
+    tokens=True,
+    appends={"create": Text.SETTING, "private": Text.EMPTY},
 )
 class CreateChat(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True, tag=2):
     actor: int
@@ -120,7 +193,14 @@ class CreateChat(msgspec.Struct, frozen=True, array_like=True, omit_defaults=Tru
     private: bool = False
 
 
-@_declare(2, replies.ChatCreated | replies.ChatFound, Route("PUT /v1/users/{user_id}/chat"))
+@_declare(
+    2,
+    replies.ChatCreated | replies.ChatFound,
+    Route("PUT /v1/users/{user_id}/chat"),
+    access=Access.SESSION,
+    tokens=True,
+    appends={"direct": Text.USER_ID},
+)
 class OpenDirect(msgspec.Struct, frozen=True, array_like=True, tag=62):
     """Find or create the direct (one-to-one) chat between the calling user, ``actor``, and another user."""
 
@@ -130,7 +210,15 @@ class OpenDirect(msgspec.Struct, frozen=True, array_like=True, tag=62):
     proposed_id: int = 0
 
 
-@_declare(1, replies.Posted | replies.Unchanged, Route("PUT /v1/chats/{chat_id}/members/me"))
+@_declare(
+    1,
+    replies.Posted | replies.Unchanged,
+    Route("PUT /v1/chats/{chat_id}/members/me"),
+    access=Access.USER,
+    tokens=True,
+    appends={"join": Text.EMPTY},
+    rules=(6,),
+)
 class Join(msgspec.Struct, frozen=True, array_like=True, tag=3):
     actor: int
     chat_id: int
@@ -138,7 +226,15 @@ class Join(msgspec.Struct, frozen=True, array_like=True, tag=3):
     proposed_id: int = 0
 
 
-@_declare(1, replies.Posted | replies.Unchanged, Route("DELETE /v1/chats/{chat_id}/members/me"))
+@_declare(
+    1,
+    replies.Posted | replies.Unchanged,
+    Route("DELETE /v1/chats/{chat_id}/members/me"),
+    access=Access.USER,
+    tokens=True,
+    appends={"leave": Text.EMPTY},
+    rules=(6,),
+)
 class Leave(msgspec.Struct, frozen=True, array_like=True, tag=4):
     actor: int
     chat_id: int
@@ -146,7 +242,14 @@ class Leave(msgspec.Struct, frozen=True, array_like=True, tag=4):
     proposed_id: int = 0
 
 
-@_declare(1, replies.Posted, Route("PUT /v1/chats/{chat_id}/messages/{txn_id}", {"text": "text"}))
+@_declare(
+    1,
+    replies.Posted,
+    Route("PUT /v1/chats/{chat_id}/messages/{txn_id}", {"text": "text"}),
+    access=Access.MEMBER,
+    tokens=True,
+    appends={"text": Text.WRITTEN},
+)
 class Send(msgspec.Struct, frozen=True, array_like=True, tag=5):
     actor: int
     chat_id: int
@@ -161,6 +264,10 @@ class Send(msgspec.Struct, frozen=True, array_like=True, tag=5):
     Route("DELETE /v1/chats/{chat_id}/messages/{seq}", when=("kind", "delete")),
     Route("PUT /v1/chats/{chat_id}/messages/{txn_id}", {"text": "remark", "kind": "kind", "about": "seq"}),
     kind=Values({"reply": 2, "edit": 2, "delete": 2, "react": 2}),
+    access=Access.MEMBER,
+    tokens=True,
+    appends={"reply": Text.WRITTEN, "edit": Text.WRITTEN, "delete": Text.EMPTY, "react": Text.WRITTEN},
+    rules_by_kind={"delete": (5, 6, 7)},
 )
 class SendAbout(msgspec.Struct, frozen=True, array_like=True, tag=26):
     actor: int
@@ -177,7 +284,15 @@ class SendAbout(msgspec.Struct, frozen=True, array_like=True, tag=26):
         return f"{self.seq} {self.remark}"
 
 
-@_declare(2, replies.Posted | replies.Unchanged, Route("PUT /v1/chats/{chat_id}/private"))
+@_declare(
+    2,
+    replies.Posted | replies.Unchanged,
+    Route("PUT /v1/chats/{chat_id}/private"),
+    access=Access.MEMBER,
+    tokens=True,
+    appends={"private": Text.EMPTY},
+    rules=(5, 6),
+)
 class MakePrivate(msgspec.Struct, frozen=True, array_like=True, tag=27):
     """Admit only invited users from now on; the owner and current members may rejoin. Owner and moderators only."""
 
@@ -187,7 +302,15 @@ class MakePrivate(msgspec.Struct, frozen=True, array_like=True, tag=27):
     proposed_id: int = 0
 
 
-@_declare(2, replies.Posted, Route("PUT /v1/chats/{chat_id}/invitations/{user_id}"))
+@_declare(
+    2,
+    replies.Posted,
+    Route("PUT /v1/chats/{chat_id}/invitations/{user_id}"),
+    access=Access.MEMBER,
+    tokens=True,
+    appends={"invite": Text.USER_ID},
+    rules=(6, 7),
+)
 class Invite(msgspec.Struct, frozen=True, array_like=True, tag=28):
     actor: int
     chat_id: int
@@ -196,7 +319,15 @@ class Invite(msgspec.Struct, frozen=True, array_like=True, tag=28):
     proposed_id: int = 0
 
 
-@_declare(6, replies.Posted | replies.Unchanged, Route("DELETE /v1/users/me/invitations/{chat_id}"))
+@_declare(
+    6,
+    replies.Posted | replies.Unchanged,
+    Route("DELETE /v1/users/me/invitations/{chat_id}"),
+    access=Access.USER,
+    tokens=True,
+    appends={"decline": Text.EMPTY},
+    rules=(6,),
+)
 class Decline(msgspec.Struct, frozen=True, array_like=True, tag=63):
     """Decline the calling user's pending invitation to a chat."""
 
@@ -222,6 +353,11 @@ MANAGE = ("remove", "uninvite", *ROLES, "ban", "unban")
     Route("DELETE /v1/chats/{chat_id}/bans/{user_id}", when=("kind", "unban")),
     Route("DELETE /v1/chats/{chat_id}/members/{user_id}"),
     kind=Values({"remove": 2, "uninvite": 2, "moderator": 2, "member": 2, "owner": 2, "ban": 6, "unban": 6}),
+    access=Access.MEMBER,
+    tokens=True,
+    appends=dict.fromkeys(MANAGE, Text.USER_ID),
+    rules=(6,),
+    rules_by_kind={"ban": (6, 7)},
 )
 class Manage(msgspec.Struct, frozen=True, array_like=True, tag=60):
     """Remove a member, revoke an unused invitation, assign a role, or ban or unban a user. A member removed from a
@@ -245,6 +381,10 @@ DESCRIBE = ("name", "topic")
     Route("PUT /v1/chats/{chat_id}/name", {"name": "text"}, when=("kind", "name")),
     Route("PUT /v1/chats/{chat_id}/topic", {"topic": "text"}, when=("kind", "topic")),
     kind=Values({"name": 2, "topic": 2}),
+    access=Access.MEMBER,
+    tokens=True,
+    appends=dict.fromkeys(DESCRIBE, Text.SETTING),
+    rules=(6,),
 )
 class Describe(msgspec.Struct, frozen=True, array_like=True, tag=61):
     actor: int
@@ -255,7 +395,14 @@ class Describe(msgspec.Struct, frozen=True, array_like=True, tag=61):
     proposed_id: int = 0
 
 
-@_declare(1, replies.Messages, Route("GET /v1/chats/{chat_id}/messages?after={after}&limit={limit}{options}"))
+@_declare(
+    1,
+    replies.Messages,
+    Route("GET /v1/chats/{chat_id}/messages?after={after}&limit={limit}{options}"),
+    access=Access.MEMBER,
+    tokens=True,
+    reads=Reads.BOUNDED | Reads.WITHIN_CHAT,
+)
 class ReadMessages(msgspec.Struct, frozen=True, array_like=True, tag=6):
     """Read at most ``limit`` messages with ``seq > after``, oldest first."""
 
@@ -272,20 +419,41 @@ class Page(msgspec.Struct, frozen=True, array_like=True):
     limit: int
 
 
-@_declare(1, replies.Members, Route("GET /v1/chats/{chat_id}/members{page}{options}"))
+@_declare(
+    1,
+    replies.Members,
+    Route("GET /v1/chats/{chat_id}/members{page}{options}"),
+    access=Access.MEMBER,
+    tokens=True,
+    reads=Reads.PAGED | Reads.USUALLY_SMALL | Reads.WITHIN_CHAT,
+)
 class ListMembers(msgspec.Struct, frozen=True, array_like=True, tag=7):
     actor: int
     chat_id: int
     page: Page | None = None  # None: all of them
 
 
-@_declare(1, replies.Chats, Route("GET /v1/users/me/chats{page}{options}"))
+@_declare(
+    1,
+    replies.Chats,
+    Route("GET /v1/users/me/chats{page}{options}"),
+    access=Access.USER,
+    tokens=True,
+    reads=Reads.PAGED | Reads.USUALLY_SMALL,
+)
 class ListChats(msgspec.Struct, frozen=True, array_like=True, tag=8):
     actor: int
     page: Page | None = None
 
 
-@_declare(1, replies.Users, Route("GET /v1/users?ids={user_ids}{options}"))
+@_declare(
+    1,
+    replies.Users,
+    Route("GET /v1/users?ids={user_ids}{options}"),
+    access=Access.USER,
+    tokens=True,
+    reads=Reads.BOUNDED | Reads.WITHOUT_MESSAGES,
+)
 class LookUpUsers(msgspec.Struct, frozen=True, array_like=True, tag=9):
     """Look up users by id."""
 
@@ -293,7 +461,14 @@ class LookUpUsers(msgspec.Struct, frozen=True, array_like=True, tag=9):
     user_ids: tuple[int, ...]
 
 
-@_declare(1, replies.Users, Route("GET /v1/users?username={username}{options}"))
+@_declare(
+    1,
+    replies.Users,
+    Route("GET /v1/users?username={username}{options}"),
+    access=Access.SESSION,
+    tokens=True,
+    reads=Reads.LOOKUP,
+)
 class FindUser(msgspec.Struct, frozen=True, array_like=True, tag=10):
     """Look up a user by name. Needs no caller id, so that a client that has lost its user id can recover it."""
 
@@ -305,6 +480,9 @@ class FindUser(msgspec.Struct, frozen=True, array_like=True, tag=10):
     replies.Missed,
     Route("GET /v1/sync?since={position}", when=("only_chat", 0)),
     Route("GET /v1/sync?since={position}&chat={only_chat}"),
+    access=Access.USER,
+    tokens=True,
+    reads=Reads.BOUNDED,
 )
 class CatchUp(msgspec.Struct, frozen=True, array_like=True, tag=40):
     """Read at most ``limit`` messages after the message id ``position`` from the calling user's chats, in log order."""
@@ -325,7 +503,7 @@ ChatCommand: TypeAlias = ChatWrite | ChatQuery
 # --- accounts, sessions and erasure -----------------------------------------------------------------------------
 
 
-@_declare(2, replies.UserCreated, Route("POST /v1/users"))
+@_declare(2, replies.UserCreated, Route("POST /v1/users"), access=Access.ANYONE)
 class Register(msgspec.Struct, frozen=True, array_like=True, tag=11):
     """Create a user with a password. A retry does not change the password."""
 
@@ -335,7 +513,7 @@ class Register(msgspec.Struct, frozen=True, array_like=True, tag=11):
     proposed_id: int = 0
 
 
-@_declare(2, replies.SessionOpened, Route("POST /v1/sessions"))
+@_declare(2, replies.SessionOpened, Route("POST /v1/sessions"), access=Access.ANYONE)
 class LogIn(msgspec.Struct, frozen=True, array_like=True, tag=12):
     """Open a session for a user whose password has been verified."""
 
@@ -350,7 +528,13 @@ NARROW_SCOPES = ("post", "webhook")
 """The scopes of API tokens that allow only some writes."""
 
 
-@_declare(2, replies.SessionOpened, Route("POST /v1/tokens"), scope=Values({"": 2, "post": 7, "webhook": 7}))
+@_declare(
+    2,
+    replies.SessionOpened,
+    Route("POST /v1/tokens"),
+    scope=Values({"": 2, "post": 7, "webhook": 7}),
+    access=Access.USER,
+)
 class MakeToken(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True, tag=30):
     """Create an API token: a session with a limited scope, for a program."""
 
@@ -364,7 +548,7 @@ class MakeToken(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True
     scope: str = ""  # one of NARROW_SCOPES; empty: ``may_write`` decides
 
 
-@_declare(2, replies.Done, internal=True)
+@_declare(2, replies.Done, internal=True, access=Access.ANYONE)
 class UseSession(msgspec.Struct, frozen=True, array_like=True, tag=13):
     """Mark a session as recently used, so that it does not expire while it sends only queries."""
 
@@ -372,7 +556,7 @@ class UseSession(msgspec.Struct, frozen=True, array_like=True, tag=13):
     proposed_id: int = 0
 
 
-@_declare(7, replies.Done, internal=True)
+@_declare(7, replies.Done, internal=True, access=Access.ANYONE, rules=())
 class CorrectClock(msgspec.Struct, frozen=True, array_like=True, tag=90):
     """Record how far the time in stamps is ahead of the true time from now on (``impl.chat.node.id_clock``)."""
 
@@ -381,7 +565,7 @@ class CorrectClock(msgspec.Struct, frozen=True, array_like=True, tag=90):
     proposed_id: int = 0
 
 
-@_declare(2, replies.Done, Route("PUT /v1/users/me/password"))
+@_declare(2, replies.Done, Route("PUT /v1/users/me/password"), access=Access.USER)
 class SetPassword(msgspec.Struct, frozen=True, array_like=True, tag=14):
     """Change the calling user's password and end that user's other login sessions."""
 
@@ -391,7 +575,7 @@ class SetPassword(msgspec.Struct, frozen=True, array_like=True, tag=14):
     proposed_id: int = 0
 
 
-@_declare(2, replies.Done, Route("PUT /v1/users/{user_id}/password"))
+@_declare(2, replies.Done, Route("PUT /v1/users/{user_id}/password"), access=Access.SESSION)
 class ResetPassword(msgspec.Struct, frozen=True, array_like=True, tag=29):
     """Set a user's password and end all of that user's sessions. Administrators only."""
 
@@ -401,7 +585,7 @@ class ResetPassword(msgspec.Struct, frozen=True, array_like=True, tag=29):
     proposed_id: int = 0
 
 
-@_declare(6, replies.Done, Route("POST /v1/users/{user_id}/password-reset"))
+@_declare(6, replies.Done, Route("POST /v1/users/{user_id}/password-reset"), access=Access.SESSION, rules=(7,))
 class IssueResetCode(msgspec.Struct, frozen=True, array_like=True, tag=80):
     """Give a user a one-time code for setting a new password, in place of any earlier one. Administrators only."""
 
@@ -411,7 +595,7 @@ class IssueResetCode(msgspec.Struct, frozen=True, array_like=True, tag=80):
     proposed_id: int = 0
 
 
-@_declare(6, replies.Done, Route("POST /v1/password-resets"))
+@_declare(6, replies.Done, Route("POST /v1/password-resets"), access=Access.ANYONE, rules=())
 class RedeemResetCode(msgspec.Struct, frozen=True, array_like=True, tag=81):
     """Set a user's password with a reset code, and end all of that user's sessions."""
 
@@ -421,7 +605,7 @@ class RedeemResetCode(msgspec.Struct, frozen=True, array_like=True, tag=81):
     proposed_id: int = 0
 
 
-@_declare(2, replies.Done, Route("PUT /v1/users/{user_id}/closed"))
+@_declare(2, replies.Done, Route("PUT /v1/users/{user_id}/closed"), access=Access.USER, rules=(5, 7))
 class CloseAccount(msgspec.Struct, frozen=True, array_like=True, tag=36):
     """Close a user account. Users may close their own; administrators may close any."""
 
@@ -431,7 +615,7 @@ class CloseAccount(msgspec.Struct, frozen=True, array_like=True, tag=36):
     proposed_id: int = 0
 
 
-@_declare(2, replies.Done | replies.DoneInPart, Route("DELETE /v1/chats/{chat_id}"))
+@_declare(2, replies.Done | replies.DoneInPart, Route("DELETE /v1/chats/{chat_id}"), access=Access.USER, rules=(5, 6))
 class DeleteChat(msgspec.Struct, frozen=True, array_like=True, tag=37):
     """Delete a chat; repeat while the reply is ``DoneInPart``. Only the chat's owner and administrators may do so."""
 
@@ -445,6 +629,8 @@ class DeleteChat(msgspec.Struct, frozen=True, array_like=True, tag=37):
     replies.Done | replies.DoneInPart,
     Route("DELETE /v1/users/me/messages", when=("user_id", 0)),
     Route("DELETE /v1/users/{user_id}/messages"),
+    access=Access.USER,
+    rules=(5, 6),
 )
 class ForgetTexts(msgspec.Struct, frozen=True, array_like=True, tag=38):
     """Erase the texts of a user's messages after the message id ``after``; repeat while the reply is ``DoneInPart``.
@@ -456,7 +642,7 @@ class ForgetTexts(msgspec.Struct, frozen=True, array_like=True, tag=38):
     proposed_id: int = 0
 
 
-@_declare(2, replies.Done, Route("DELETE /v1/sessions/{session_id}"))
+@_declare(2, replies.Done, Route("DELETE /v1/sessions/{session_id}"), access=Access.USER)
 class EndSession(msgspec.Struct, frozen=True, array_like=True, tag=15):
     """End one of the calling user's own login sessions."""
 
@@ -465,7 +651,7 @@ class EndSession(msgspec.Struct, frozen=True, array_like=True, tag=15):
     proposed_id: int = 0
 
 
-@_declare(2, replies.Done, Route("DELETE /v1/sessions"))
+@_declare(2, replies.Done, Route("DELETE /v1/sessions"), access=Access.USER)
 class EndOtherSessions(msgspec.Struct, frozen=True, array_like=True, tag=16):
     """End all of the calling user's login sessions except the session that sends this command."""
 
@@ -478,6 +664,8 @@ class EndOtherSessions(msgspec.Struct, frozen=True, array_like=True, tag=16):
     replies.Done,
     Route("DELETE /v1/administrators/{user_id}", when=("is_one", False)),
     Route("PUT /v1/administrators/{user_id}"),
+    access=Access.SESSION,
+    rules=(7,),
 )
 class SetAdministrator(msgspec.Struct, frozen=True, array_like=True, tag=17):
     """Grant or revoke the administrator role."""
@@ -493,6 +681,7 @@ class SetAdministrator(msgspec.Struct, frozen=True, array_like=True, tag=17):
     replies.Done,
     Route("PUT /v1/registration/closed", when=("is_open", False)),
     Route("DELETE /v1/registration/closed"),
+    access=Access.SESSION,
 )
 class SetRegistration(msgspec.Struct, frozen=True, array_like=True, tag=39):
     """Close or reopen registration. Administrators only; they can always register users."""
@@ -502,7 +691,7 @@ class SetRegistration(msgspec.Struct, frozen=True, array_like=True, tag=39):
     proposed_id: int = 0
 
 
-@_declare(2, replies.Done, internal=True)
+@_declare(2, replies.Done, internal=True, access=Access.ANYONE)
 class AskForSessions(msgspec.Struct, frozen=True, array_like=True, tag=24):
     """Make login mandatory. This is the first command of a new cluster that other hosts can reach."""
 
@@ -510,7 +699,7 @@ class AskForSessions(msgspec.Struct, frozen=True, array_like=True, tag=24):
     proposed_id: int = 0
 
 
-@_declare(7, replies.Done, internal=True)
+@_declare(7, replies.Done, internal=True, access=Access.ANYONE, rules=())
 class OfferClaim(msgspec.Struct, frozen=True, array_like=True, tag=95):
     """Add a claim whose secret a node keeps on its disk."""
 
@@ -519,7 +708,7 @@ class OfferClaim(msgspec.Struct, frozen=True, array_like=True, tag=95):
     proposed_id: int = 0
 
 
-@_declare(2, replies.Done, Route("POST /v1/administrators"))
+@_declare(2, replies.Done, Route("POST /v1/administrators"), access=Access.USER)
 class ClaimAdministration(msgspec.Struct, frozen=True, array_like=True, tag=25):
     """Make the calling user an administrator, if ``claim`` is the digest of a node's claim secret."""
 
@@ -528,33 +717,33 @@ class ClaimAdministration(msgspec.Struct, frozen=True, array_like=True, tag=25):
     proposed_id: int = 0
 
 
-@_declare(2, replies.Account, internal=True)
+@_declare(2, replies.Account, internal=True, access=Access.ANYONE, reads=Reads.LOOKUP)
 class FindAccount(msgspec.Struct, frozen=True, array_like=True, tag=18):
     """Look up an account and its password hash by username."""
 
     username: str
 
 
-@_declare(2, replies.Sessions, internal=True)
+@_declare(2, replies.Sessions, internal=True, access=Access.ANYONE, reads=Reads.LOOKUP)
 class FindSession(msgspec.Struct, frozen=True, array_like=True, tag=19):
     """Look up a session and the digest of its token."""
 
     session_id: int
 
 
-@_declare(2, replies.Sessions, Route("GET /v1/sessions{page}"))
+@_declare(2, replies.Sessions, Route("GET /v1/sessions{page}"), access=Access.SESSION, reads=Reads.LOOKUP)
 class ListSessions(msgspec.Struct, frozen=True, array_like=True, tag=20):
     """List the calling user's login sessions."""
 
     actor: int
 
 
-@_declare(6, replies.Registration, Route("GET /v1/registration"))
+@_declare(6, replies.Registration, Route("GET /v1/registration"), access=Access.ANYONE, reads=Reads.LOOKUP)
 class FindRegistration(msgspec.Struct, frozen=True, array_like=True, tag=82):
     """Look up whether anyone may register."""
 
 
-@_declare(2, replies.Done, internal=True)
+@_declare(2, replies.Done, internal=True, access=Access.SESSION, reads=Reads.LOOKUP)
 class MayOperate(msgspec.Struct, frozen=True, array_like=True, tag=21):
     """Check that the calling user may change cluster membership and take backups."""
 
@@ -587,7 +776,9 @@ AccountQuery: TypeAlias = FindAccount | FindSession | ListSessions | FindRegistr
 # --- per-user views ---------------------------------------------------------------------------------------------
 
 
-@_declare(2, replies.MarkerMoved, Route("PUT /v1/chats/{chat_id}/marker", {"read": "seq"}))
+@_declare(
+    2, replies.MarkerMoved, Route("PUT /v1/chats/{chat_id}/marker", {"read": "seq"}), access=Access.MEMBER, tokens=True
+)
 class MoveMarker(msgspec.Struct, frozen=True, array_like=True, tag=50):
     """Mark a chat as read by the calling user up to the message with the sequence number ``seq``."""
 
@@ -602,6 +793,9 @@ class MoveMarker(msgspec.Struct, frozen=True, array_like=True, tag=50):
     replies.Granted,
     Route("DELETE /v1/chats/{chat_id}/muted", when=("is_muted", False)),
     Route("PUT /v1/chats/{chat_id}/muted"),
+    access=Access.MEMBER,
+    tokens=True,
+    rules=(),
 )
 class SetMuted(msgspec.Struct, frozen=True, array_like=True, tag=83):
     """Mute or unmute one of the calling user's chats."""
@@ -612,7 +806,14 @@ class SetMuted(msgspec.Struct, frozen=True, array_like=True, tag=83):
     proposed_id: int = 0
 
 
-@_declare(6, replies.OwnChat, Route("GET /v1/chats/{chat_id}?consistency={consistency}"))
+@_declare(
+    6,
+    replies.OwnChat,
+    Route("GET /v1/chats/{chat_id}?consistency={consistency}"),
+    access=Access.MEMBER,
+    tokens=True,
+    reads=Reads.ALWAYS_SHORT,
+)
 class FindOwnChat(msgspec.Struct, frozen=True, array_like=True, tag=84):
     """Look up one of the calling user's chats, as ``ListOwnChats`` lists it."""
 
@@ -620,7 +821,7 @@ class FindOwnChat(msgspec.Struct, frozen=True, array_like=True, tag=84):
     chat_id: int
 
 
-@_declare(6, replies.OwnTexts, internal=True)
+@_declare(6, replies.OwnTexts, internal=True, access=Access.USER, tokens=True, reads=Reads.BOUNDED)
 class ListOwnTexts(msgspec.Struct, frozen=True, array_like=True, tag=85):
     """List the calling user's undeleted texts, replies, edits and reactions, even in chats that the user has left."""
 
@@ -628,7 +829,14 @@ class ListOwnTexts(msgspec.Struct, frozen=True, array_like=True, tag=85):
     page: Page  # by message id
 
 
-@_declare(2, replies.OwnChats, Route("GET /v1/users/me/chats{page}&consistency={consistency}"))
+@_declare(
+    2,
+    replies.OwnChats,
+    Route("GET /v1/users/me/chats{page}&consistency={consistency}"),
+    access=Access.USER,
+    tokens=True,
+    reads=Reads.USUALLY_SMALL,
+)
 class ListOwnChats(msgspec.Struct, frozen=True, array_like=True, tag=51):
     """List the calling user's chats, with the numbers of unread messages and mentions."""
 
@@ -637,7 +845,11 @@ class ListOwnChats(msgspec.Struct, frozen=True, array_like=True, tag=51):
 
 
 @_declare(
-    2, replies.FoundMessages, Route("GET /v1/users/me/mentions?before={before}&limit={limit}&consistency={consistency}")
+    2,
+    replies.FoundMessages,
+    Route("GET /v1/users/me/mentions?before={before}&limit={limit}&consistency={consistency}"),
+    access=Access.USER,
+    tokens=True,
 )
 class ListMentions(msgspec.Struct, frozen=True, array_like=True, tag=52):
     """List other users' messages that mention the calling user and have ids below ``before``, newest first."""
@@ -647,7 +859,14 @@ class ListMentions(msgspec.Struct, frozen=True, array_like=True, tag=52):
     limit: int
 
 
-@_declare(2, replies.Roles, Route("GET /v1/chats/{chat_id}/roles{page}&consistency={consistency}"))
+@_declare(
+    2,
+    replies.Roles,
+    Route("GET /v1/chats/{chat_id}/roles{page}&consistency={consistency}"),
+    access=Access.MEMBER,
+    tokens=True,
+    reads=Reads.PAGED | Reads.USUALLY_SMALL | Reads.WITHIN_CHAT,
+)
 class ListRoles(msgspec.Struct, frozen=True, array_like=True, tag=57):
     """List the owner and the moderators of one of the calling user's chats."""
 
@@ -656,7 +875,14 @@ class ListRoles(msgspec.Struct, frozen=True, array_like=True, tag=57):
     page: Page | None = None  # of the moderators; None: all of them
 
 
-@_declare(6, replies.Members, Route("GET /v1/chats/{chat_id}/bans{page}{options}"))
+@_declare(
+    6,
+    replies.Members,
+    Route("GET /v1/chats/{chat_id}/bans{page}{options}"),
+    access=Access.MEMBER,
+    tokens=True,
+    reads=Reads.BOUNDED | Reads.PAGED,
+)
 class ListBans(msgspec.Struct, frozen=True, array_like=True, tag=64):
     """List the users who are banned from one of the calling user's chats."""
 
@@ -665,7 +891,14 @@ class ListBans(msgspec.Struct, frozen=True, array_like=True, tag=64):
     page: Page
 
 
-@_declare(6, replies.Members, Route("GET /v1/chats/{chat_id}/invitations{page}{options}"))
+@_declare(
+    6,
+    replies.Members,
+    Route("GET /v1/chats/{chat_id}/invitations{page}{options}"),
+    access=Access.MEMBER,
+    tokens=True,
+    reads=Reads.BOUNDED | Reads.PAGED,
+)
 class ListInvited(msgspec.Struct, frozen=True, array_like=True, tag=66):
     """List the users with a pending invitation to one of the calling user's chats."""
 
@@ -674,7 +907,14 @@ class ListInvited(msgspec.Struct, frozen=True, array_like=True, tag=66):
     page: Page
 
 
-@_declare(6, replies.Invitations, Route("GET /v1/users/me/invitations{page}{options}"))
+@_declare(
+    6,
+    replies.Invitations,
+    Route("GET /v1/users/me/invitations{page}{options}"),
+    access=Access.USER,
+    tokens=True,
+    reads=Reads.BOUNDED | Reads.PAGED,
+)
 class ListInvitations(msgspec.Struct, frozen=True, array_like=True, tag=65):
     """List the calling user's pending invitations."""
 
@@ -683,7 +923,12 @@ class ListInvitations(msgspec.Struct, frozen=True, array_like=True, tag=65):
 
 
 @_declare(
-    2, replies.Messages, Route("GET /v1/chats/{chat_id}/messages?around={seq}&limit={limit}&consistency={consistency}")
+    2,
+    replies.Messages,
+    Route("GET /v1/chats/{chat_id}/messages?around={seq}&limit={limit}&consistency={consistency}"),
+    access=Access.MEMBER,
+    tokens=True,
+    reads=Reads.BOUNDED,
 )
 class ReadAround(msgspec.Struct, frozen=True, array_like=True, tag=58):
     """Read at most ``limit`` messages centered on the sequence number ``seq``, with their edits applied."""
@@ -694,7 +939,14 @@ class ReadAround(msgspec.Struct, frozen=True, array_like=True, tag=58):
     limit: int
 
 
-@_declare(7, replies.Timeline, Route("GET /v1/chats/{chat_id}/timeline?{direction}={seq}&limit={limit}{options}"))
+@_declare(
+    7,
+    replies.Timeline,
+    Route("GET /v1/chats/{chat_id}/timeline?{direction}={seq}&limit={limit}{options}"),
+    access=Access.MEMBER,
+    tokens=True,
+    reads=Reads.USUALLY_SMALL | Reads.WITHIN_CHAT,
+)
 class ReadTimeline(msgspec.Struct, frozen=True, array_like=True, tag=110):
     """Read at most ``limit`` items of a chat's timeline next to the sequence number ``seq``."""
 
@@ -705,7 +957,14 @@ class ReadTimeline(msgspec.Struct, frozen=True, array_like=True, tag=110):
     limit: int
 
 
-@_declare(7, replies.Timeline, Route("GET /v1/chats/{chat_id}/timeline?seqs={seqs}{options}"))
+@_declare(
+    7,
+    replies.Timeline,
+    Route("GET /v1/chats/{chat_id}/timeline?seqs={seqs}{options}"),
+    access=Access.MEMBER,
+    tokens=True,
+    reads=Reads.WITHIN_CHAT,
+)
 class FindTimelineItems(msgspec.Struct, frozen=True, array_like=True, tag=111):
     """Look up the items of a chat's timeline that the entries with these sequence numbers are or change."""
 
@@ -714,7 +973,14 @@ class FindTimelineItems(msgspec.Struct, frozen=True, array_like=True, tag=111):
     seqs: tuple[int, ...]
 
 
-@_declare(7, replies.ReactionEntries, Route("GET /v1/chats/{chat_id}/timeline/{seq}/reactions{page}{options}"))
+@_declare(
+    7,
+    replies.ReactionEntries,
+    Route("GET /v1/chats/{chat_id}/timeline/{seq}/reactions{page}{options}"),
+    access=Access.MEMBER,
+    tokens=True,
+    reads=Reads.BOUNDED | Reads.PAGED,
+)
 class ListReactions(msgspec.Struct, frozen=True, array_like=True, tag=112):
     """List the undeleted entries that gave or took back a reaction to the message ``seq``."""
 
@@ -724,7 +990,9 @@ class ListReactions(msgspec.Struct, frozen=True, array_like=True, tag=112):
     page: Page  # by sequence number
 
 
-@_declare(2, replies.Granted, Route("PUT /v1/users/me/profile", {"name": "name", "about": "about"}))
+@_declare(
+    2, replies.Granted, Route("PUT /v1/users/me/profile", {"name": "name", "about": "about"}), access=Access.SESSION
+)
 class SetProfile(msgspec.Struct, frozen=True, array_like=True, tag=53):
     """Set the calling user's display name and bio."""
 
@@ -734,7 +1002,7 @@ class SetProfile(msgspec.Struct, frozen=True, array_like=True, tag=53):
     proposed_id: int = 0
 
 
-@_declare(2, replies.Granted, internal=True)
+@_declare(2, replies.Granted, internal=True, access=Access.USER, tokens=True, reads=Reads.LOOKUP)
 class MaySearch(msgspec.Struct, frozen=True, array_like=True, tag=56):
     """Check that the calling user is authorized to search messages."""
 
@@ -761,7 +1029,14 @@ PersonalQuery: TypeAlias = (
 # --- directories ------------------------------------------------------------------------------------------------
 
 
-@_declare(6, replies.OpenChats, Route("GET /v1/directory/chats{page}{options}"))
+@_declare(
+    6,
+    replies.OpenChats,
+    Route("GET /v1/directory/chats{page}{options}"),
+    access=Access.USER,
+    tokens=True,
+    reads=Reads.BOUNDED,
+)
 class ListOpenChats(msgspec.Struct, frozen=True, array_like=True, tag=86):
     """List the chats that are neither private nor direct."""
 
@@ -769,7 +1044,14 @@ class ListOpenChats(msgspec.Struct, frozen=True, array_like=True, tag=86):
     page: Page
 
 
-@_declare(6, replies.Users, Route("GET /v1/directory/users?prefix={prefix}&after={after}&limit={limit}{options}"))
+@_declare(
+    6,
+    replies.Users,
+    Route("GET /v1/directory/users?prefix={prefix}&after={after}&limit={limit}{options}"),
+    access=Access.USER,
+    tokens=True,
+    reads=Reads.BOUNDED,
+)
 class ListUsers(msgspec.Struct, frozen=True, array_like=True, tag=87):
     """List at most ``limit`` users whose usernames begin with ``prefix`` and sort after ``after``, in that order."""
 
@@ -779,7 +1061,14 @@ class ListUsers(msgspec.Struct, frozen=True, array_like=True, tag=87):
     limit: int
 
 
-@_declare(6, replies.Members, Route("GET /v1/administrators{page}{options}"))
+@_declare(
+    6,
+    replies.Members,
+    Route("GET /v1/administrators{page}{options}"),
+    access=Access.USER,
+    tokens=True,
+    reads=Reads.BOUNDED,
+)
 class ListAdministrators(msgspec.Struct, frozen=True, array_like=True, tag=88):
     actor: int
     page: Page
@@ -790,7 +1079,13 @@ DirectoryQuery: TypeAlias = ListOpenChats | ListUsers | ListAdministrators
 # --- plug-in state machine --------------------------------------------------------------------------------------
 
 
-@_declare(2, replies.CustomReply | replies.CustomError, Route("POST /v1/state-machine/commands"))
+@_declare(
+    2,
+    replies.CustomReply | replies.CustomError,
+    Route("POST /v1/state-machine/commands"),
+    access=Access.SESSION,
+    tokens=True,
+)
 class CustomCommand(msgspec.Struct, frozen=True, array_like=True, tag=70):
     """A command for the plug-in state machine."""
 
@@ -801,7 +1096,12 @@ class CustomCommand(msgspec.Struct, frozen=True, array_like=True, tag=70):
 
 
 @_declare(
-    2, replies.CustomReply | replies.CustomError, Route("POST /v1/state-machine/queries?consistency={consistency}")
+    2,
+    replies.CustomReply | replies.CustomError,
+    Route("POST /v1/state-machine/queries?consistency={consistency}"),
+    access=Access.SESSION,
+    tokens=True,
+    reads=Reads.BOUNDED,
 )
 class CustomQuery(msgspec.Struct, frozen=True, array_like=True, tag=71):
     """A read-only query for the plug-in state machine."""
@@ -810,7 +1110,14 @@ class CustomQuery(msgspec.Struct, frozen=True, array_like=True, tag=71):
     query: str
 
 
-@_declare(2, replies.CustomDigests, Route("GET /v1/state-machine/digests"))
+@_declare(
+    2,
+    replies.CustomDigests,
+    Route("GET /v1/state-machine/digests"),
+    access=Access.SESSION,
+    tokens=True,
+    reads=Reads.BOUNDED,
+)
 class ListCustomDigests(msgspec.Struct, frozen=True, array_like=True, tag=72):
     """List this node's digests of the effects of recent plug-in commands, for comparison with other nodes."""
 

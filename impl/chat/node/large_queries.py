@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Final
 
 import trio
 
-from impl.chat import commands
-from impl.chat.commands import Query, Reply
+from impl.chat.commands import Query, Reply, commands_where
+from impl.chat.commands.traits import Reads
 from impl.chat.node.maintenance import try_commit
 from impl.chat.rules.dispatch import OVER_BUDGET, WithinBudget
 from impl.chat.state_machine import ChatStateMachine, query_reader
@@ -29,18 +29,7 @@ from impl.node.service import Consistency, NotDone
 if TYPE_CHECKING:
     from impl.chat.out_of_process.proxy import AnyMachine
 
-MAY_BE_LARGE: Final = frozenset(
-    {
-        commands.ListChats,
-        commands.ListMembers,
-        commands.ListRoles,
-        commands.ListOwnChats,
-        commands.ListMentions,
-        commands.FindOwnChat,
-        commands.ReadTimeline,
-        commands.FindTimelineItems,
-    }
-)
+MAY_BE_LARGE: Final = commands_where(lambda declared: not declared.is_write and Reads.BOUNDED not in declared.reads)
 
 
 class LargeQueries:

@@ -7,10 +7,11 @@ cached. Deleting any session clears that cache, because logouts are rare.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final, get_args
+from typing import Final
 
 from impl.chat import commands
-from impl.chat.commands import Done, Rejected, Reply, Session, SessionOpened, Transaction
+from impl.chat.commands import Done, Rejected, Reply, Session, SessionOpened, commands_where
+from impl.chat.commands.traits import Access
 from impl.chat.rules import reset_codes
 from impl.chat.rules.context import Handlers, State, user_exists
 from impl.chat.snowflake import ID_MAX, TIME_MAX_MS
@@ -43,28 +44,13 @@ RESET_CODE_MS: Final = 24 * 60 * 60 * 1000
 EVERY_NAME: Final = "*"
 """The row of the table ``closed_names`` that means registration is closed. Its other rows are digests of names."""
 
-SESSIONLESS: Final = frozenset(
-    {
-        commands.Register,
-        commands.LogIn,
-        commands.RedeemResetCode,
-        commands.UseSession,
-        commands.CorrectClock,
-        commands.AskForSessions,
-        commands.OfferClaim,
-        commands.FindAccount,
-        commands.FindSession,
-        commands.FindRegistration,
-    }
-)
+SESSIONLESS: Final = commands_where(lambda declared: declared.access is Access.ANYONE)
 """Commands and queries that precede a session or look one up."""
 
-DENIED_TO_TOKENS: Final = frozenset(
-    get_args(commands.AccountWrite | commands.AccountQuery | commands.CreateUser | commands.SetProfile)
-)
+DENIED_TO_TOKENS: Final = commands_where(lambda declared: not declared.tokens)
 """Commands and queries that no API token permits."""
 
-NEED_WRITE_SCOPE: Final = frozenset(get_args(Transaction | commands.PersonalWrite))
+NEED_WRITE_SCOPE: Final = commands_where(lambda declared: declared.tokens and declared.is_write)
 """Commands that an API token permits only with the scope ``write``, or in part with ``post``."""
 
 NO_CHAT: Final = -1

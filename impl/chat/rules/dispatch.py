@@ -29,12 +29,13 @@ writes. The path tests types with ``type``, because an ``isinstance`` that fails
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any, Final, get_args
+from typing import Any, Final
 
 import msgspec
 
 from impl.chat import commands
-from impl.chat.commands import Rejected, Reply, Transaction, Write, decode_reply, in_session
+from impl.chat.commands import Rejected, Reply, Transaction, Write, commands_where, decode_reply, in_session
+from impl.chat.commands.traits import Access, Reads
 from impl.chat.rules import accounts, admission, chats, directory, erasure, idempotency, plugin, timeline, user_views
 from impl.chat.rules.context import (
     ON_CHAT,
@@ -55,50 +56,28 @@ from impl.runtime.limits import DEFAULT_LIMITS, Limits
 REGISTRATIONS: Final = frozenset({commands.CreateUser, commands.Register})
 """Commands that create a user."""
 
-NEED_ACTOR: Final = frozenset(
-    get_args(commands.MakeToken | commands.SetPassword | commands.EndSession | commands.EndOtherSessions)
-    + get_args(commands.ClaimAdministration | commands.CloseAccount | commands.DeleteChat | commands.ForgetTexts)
-    + get_args(commands.LookUpUsers | commands.ListChats | commands.ListInvitations | commands.CatchUp)
-    + get_args(commands.MaySearch | commands.ListOwnChats | commands.ListMentions | commands.ListOwnTexts)
-    + get_args(commands.DirectoryQuery)
-)
-"""Account writes and queries whose handler runs only if the actor exists."""
+_FOR_USERS: Final = commands_where(lambda declared: declared.access is Access.USER)
+_FOR_MEMBERS: Final = commands_where(lambda declared: declared.access is Access.MEMBER)
+_QUERIES: Final = commands_where(lambda declared: not declared.is_write)
 
-ON_MEMBERSHIP: Final = (commands.MoveMarker, commands.SetMuted)
+OPEN_TO_ALL: Final = _FOR_USERS & ON_CHAT & (TRANSACTIONS | _QUERIES)
+"""Commands whose handler receives a ``Membership``, but also runs for other users."""
+
+NEED_ACTOR: Final = _FOR_USERS - OPEN_TO_ALL
+"""The other commands whose handler runs only if the actor exists."""
+
+ON_MEMBERSHIP: Final = _FOR_MEMBERS - TRANSACTIONS - _QUERIES
 """Writes of a member's own settings for a chat. They have no transaction id."""
-
-OPEN_TO_ALL: Final = (commands.Join, commands.Leave, commands.Decline)
-"""Commands on a chat that do not require membership."""
 
 REVEAL_LENGTH: Final = frozenset({Rejected, commands.Unchanged})
 """Replies that could reveal the length of a chat to a caller who is not a member."""
 
-WITHOUT_MESSAGES: Final = frozenset(
-    get_args(commands.AccountQuery | commands.FindUser | commands.LookUpUsers | commands.MaySearch)
-)
-"""Frequent queries that read neither messages nor markers."""
-
-WITHIN_CHAT: Final = frozenset(
-    {commands.ReadMessages, commands.ListMembers, commands.ListRoles, commands.ReadTimeline, commands.FindTimelineItems}
-)
-"""Frequent queries that read neither markers nor the messages of other chats, and reject no member."""
-
-ALWAYS_SHORT: Final = frozenset(
-    get_args(commands.AccountQuery | commands.FindUser | commands.FindOwnChat | commands.MaySearch)
-)
-"""Queries that may run on the event loop, whatever their arguments."""
-
-PAGED: Final = frozenset(
-    get_args(commands.ListMembers | commands.ListChats | commands.ListRoles | commands.ListReactions)
-    + get_args(commands.ListBans | commands.ListInvited | commands.ListInvitations)
-)
-"""Queries that may run on the event loop if they ask for a small page."""
-
-USUALLY_SMALL: Final = frozenset(
-    {commands.ListChats, commands.ListMembers, commands.ListOwnChats, commands.ListRoles, commands.ReadTimeline}
-)
-"""Frequent queries that ask for far more items than they usually get. Their budget decides where they run, because the
-switch to a thread costs more than most of them."""
+# A set lookup is much faster than a test of a flag.
+WITHOUT_MESSAGES: Final = commands_where(lambda declared: Reads.WITHOUT_MESSAGES in declared.reads)
+WITHIN_CHAT: Final = commands_where(lambda declared: Reads.WITHIN_CHAT in declared.reads)
+ALWAYS_SHORT: Final = commands_where(lambda declared: Reads.ALWAYS_SHORT in declared.reads)
+PAGED: Final = commands_where(lambda declared: Reads.PAGED in declared.reads)
+USUALLY_SMALL: Final = commands_where(lambda declared: Reads.USUALLY_SMALL in declared.reads)
 
 INSTRUCTIONS_PER_MESSAGE: Final = 30
 """Converts a budget of SQLite instructions into a rough number of scanned messages."""
@@ -227,13 +206,15 @@ def run_transaction(state: State, progress: Progress, command: Any, new_id: int)
     """Check membership and run the handler of a write whose transaction id has not been seen before."""
     handler = HANDLERS[type(command)]
     if type(command) not in ON_CHAT:
+        if _lacks_actor(state, command):
+            return Rejected("unknown-user", 0)
         return handler(state, progress, command, new_id)
 
     membership = membership_of(state, command.actor, command.chat_id)
     user_and_chat_exist = membership.user_exists and membership.as_of > 0  # every chat has at least one message
     if user_and_chat_exist and state.rules_version >= commands.RULES_V6:
         chats.settle_succession(state, command.chat_id)
-    if membership.is_member or (user_and_chat_exist and isinstance(command, OPEN_TO_ALL)):
+    if membership.is_member or (user_and_chat_exist and type(command) in OPEN_TO_ALL):
         return handler(state, progress, command, new_id, membership)
     return _reject_outsider(membership)
 
@@ -297,7 +278,7 @@ def needs_flush(state: State, query: commands.Query | WithinBudget) -> bool:
 
 
 def is_short(query: commands.Query | WithinBudget, limits: Limits = DEFAULT_LIMITS) -> bool:
-    """Return whether a query is cheap enough to run on the event loop. Unlisted query types are not."""
+    """Return whether a query is cheap enough to run on the event loop. By default, it is not."""
     request = _request_in(query)
     kind = type(request)
     if type(query) is WithinBudget and kind in USUALLY_SMALL:
@@ -319,8 +300,8 @@ def is_short(query: commands.Query | WithinBudget, limits: Limits = DEFAULT_LIMI
     return items <= limits.max_items_in_place
 
 
-def _run_unstored(state: State, query: commands.PlainQuery | commands.MoveMarker | commands.SetMuted) -> Reply:
-    """Authorize and run a query, ``MoveMarker`` or ``SetMuted``, whose replies are not stored for retries."""
+def _run_unstored(state: State, query: commands.PlainQuery | commands.PersonalWrite) -> Reply:
+    """Authorize and run a query or a write of ``ON_MEMBERSHIP``, whose replies are not stored for retries."""
     handler = HANDLERS[type(query)]
     if not is_on_chat(query):
         if _lacks_actor(state, query):
@@ -328,9 +309,9 @@ def _run_unstored(state: State, query: commands.PlainQuery | commands.MoveMarker
         return handler(state, query)
 
     membership = membership_of(state, query.actor, query.chat_id)
-    if not membership.is_member:
-        return _reject_outsider(membership)
-    return handler(state, query, membership)
+    if membership.is_member or (membership.user_exists and membership.as_of > 0 and type(query) in OPEN_TO_ALL):
+        return handler(state, query, membership)
+    return _reject_outsider(membership)
 
 
 def _reject_outsider(membership: Membership) -> Rejected:

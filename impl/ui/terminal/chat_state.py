@@ -9,7 +9,8 @@ from typing import ParamSpec, TypeVar
 
 import trio
 
-from impl.chat.commands import DESCRIBE, Message, OwnChat, Timeline, TimelineItem
+from impl.chat.commands import DESCRIBE, MESSAGE_KINDS, Message, OwnChat, Timeline, TimelineItem
+from impl.chat.commands.traits import Text
 from impl.chat.subscriptions.subscriber import ChatPresence
 from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
@@ -44,7 +45,7 @@ CLOSED_ACCOUNT = "(closed account)"
 TEXTS = ("text", "reply")
 """Kinds of messages that users write."""
 
-USER_KINDS = ("direct", "invite", "uninvite", "remove", "ban", "unban", "owner", "moderator", "member")
+USER_KINDS = frozenset(kind for kind, text in MESSAGE_KINDS.items() if text is Text.USER_ID)
 """Kinds of messages about a user, whose id is the text of the message."""
 
 

@@ -19,13 +19,13 @@ from typing import NamedTuple
 
 import trio
 
-from impl.chat.commands import DESCRIBE, Posted, TimelineItem
+from impl.chat.commands import Posted, TimelineItem
 from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.http.header_formats import ID_MAX
 from impl.http.limits import TEXT_MAX_CHARACTERS
 from impl.runtime.event_loop import Wakeup
-from impl.ui.terminal.chat_state import PAGE, TEXTS, Chat, ChatList, subject_of
+from impl.ui.terminal.chat_state import PAGE, TEXTS, USER_KINDS, Chat, ChatList, subject_of
 from impl.ui.terminal.invitations import Invitations
 from impl.ui.terminal.line_editor import LineEditor, trim
 from impl.ui.terminal.screen import Tab, View
@@ -548,7 +548,7 @@ class Controller:
     def _event_text(self, item: TimelineItem) -> str:
         if item.kind == "topic" and not item.text:
             return "removed the topic"
-        what = item.text if item.kind in DESCRIBE else self.chats.name_of(subject_of(item))
+        what = self.chats.name_of(subject_of(item)) if item.kind in USER_KINDS else item.text
         return EVENTS.get(item.kind, item.kind).format(what)
 
     def _message_text(self, item: TimelineItem) -> str:

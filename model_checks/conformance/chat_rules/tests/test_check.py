@@ -160,7 +160,7 @@ def test_a_limit_that_is_off_by_one_is_found(module, limit, scenario, error, mon
         (erasure.delete_chat, "steps.record_erasure(state, progress)", "pass", "last erasure"),
         (dispatch.execute, "type(request) is commands.Register", "False", "count of rejections"),
         (idempotency.body_of, "getattr(command, field)", "[getattr(command, field)]", "state of responses"),
-        (commands.with_step_limit, "step_limit, RULES_V7)", "step_limit)", "invitations"),
+        (commands.with_step_limit, "step_limit, max(in_force))", "step_limit)", "invitations"),
     ],
 )
 def test_a_difference_that_no_response_shows_is_found(edit, function, old, new, what):
@@ -169,15 +169,16 @@ def test_a_difference_that_no_response_shows_is_found(edit, function, old, new, 
 
 
 @pytest.mark.parametrize(
-    ("rule", "scenario"),
+    ("traits", "scenario"),
     [
-        (" or type(request) in _CHANGED_IN_V6", sequences.succession),
-        (" or type(request) in _CHANGED_IN_V7", grants.replaced_limit),
-        (" or is_ban", grants.replaced_limit),
+        ({"rules": ()}, sequences.succession),
+        ({"rules": (commands.RULES_V6,)}, grants.replaced_limit),
+        ({"rules_by_kind": {}}, grants.replaced_limit),
     ],
 )
-def test_command_that_lacks_its_rules_version_is_found(edit, rule, scenario):
-    edit(commands.with_step_limit, rule, "")
+def test_command_that_lacks_its_rules_version_is_found(monkeypatch, traits, scenario):
+    for command, declared in commands.DECLARATIONS.items():
+        monkeypatch.setitem(commands.DECLARATIONS, command, declared._replace(**traits))
     assert failure_of(scenario) is not None
 
 
