@@ -74,7 +74,10 @@ def _choices(command: str, field: str, values: Values) -> Sequence[Any]:
         for table in (values, TYPICAL):
             if key in table:
                 return table[key]
-    raise LookupError(f"there are no values for {command}.{field}: add some to TYPICAL in {__name__}")
+    raise LookupError(
+        f"there are no values for {command}.{field}: "
+        "add some to TYPICAL in model_checks/conformance/chat_rules/arguments.py"
+    )
 
 
 def all_requests(driver: Driver, values: Values, kinds: Iterable[Any] = REQUESTS) -> Iterator[account_types.Request]:

@@ -1,4 +1,4 @@
-"""Executes the steps of a trace on the specification and on a state machine in memory.
+"""Executes the steps of a trace on the specification and on a state machine, which begins in memory.
 
 As in a node, the transaction stays open between entries, so the rules work on buffered rows and warm caches.
 """
@@ -6,6 +6,9 @@ As in a node, the transaction stays open between entries, so the rules work on b
 from __future__ import annotations
 
 import traceback
+from contextlib import suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import assert_never
 
 from impl.chat import commands as impl
@@ -42,12 +45,19 @@ class Executor:
         self.lockstep.machine.changes.is_enabled = True
         self._plugin_state = PluginState()
         self._epoch: Epoch | None = None
+        self._folder: TemporaryDirectory[str] | None = None
         self._limits = DEFAULT_LIMITS
         self._index = self._new_index()
 
     def close(self) -> None:
         self._index.close()
-        self.lockstep.machine.database.conn.close()  # without a commit, which may fail after a divergence
+        if self._folder is None:
+            self.lockstep.machine.database.conn.close()  # without a commit, which may fail after a divergence
+            return
+
+        with suppress(Exception):  # only this releases the file's lock, but it commits
+            self.lockstep.machine.close()
+        self._folder.cleanup()
 
     def execute(self, step: Step) -> object:
         """Return the response on which both sides agree, if the step has one. Raises ``Divergence``."""
@@ -183,10 +193,16 @@ class Executor:
             case Event.ROLL_BACK:
                 machine.database.conn.rollback()
                 machine.commit()
+            case Event.RESTART if machine.path is not None:
+                machine.close()
+                self._use(ChatStateMachine.open(machine.path))
             case Event.RESTART:
                 machine.commit()
                 self._use(ChatStateMachine(machine.database))
             case Event.SNAPSHOT:
+                self._move_to_another_replica()
+            case Event.USE_FILES:
+                self._folder = TemporaryDirectory()
                 self._move_to_another_replica()
             case Event.NEW_TERM:
                 self.lockstep.apply([NO_OP])
@@ -210,7 +226,8 @@ class Executor:
         rows = side_effects.added_rows(old)
         old.close()
 
-        self._use(ChatStateMachine.open(IN_MEMORY))
+        path = IN_MEMORY if self._folder is None else Path(self._folder.name, f"{self.lockstep.last_index}.db")
+        self._use(ChatStateMachine.open(path))
         self.lockstep.machine.restore(blocks)
         expect("the digest of the state after a snapshot", digest, self.lockstep.machine.digest())
         side_effects.check_import(rows, blocks, self.lockstep.machine)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from functools import partial
 from random import Random
 
-from model_checks.conformance.chat_rules import boundaries, grants, sequences
+from model_checks.conformance.chat_rules import boundaries, grants, sequences, walks
 from model_checks.conformance.chat_rules.driver import Driver, Scenario
 from model_checks.conformance.chat_rules.steps import Event
 
@@ -23,6 +23,12 @@ def interrupted(driver: Driver, scenario: Scenario, seed: str) -> None:
     scenario(driver)
     driver.take(Event.ROLL_BACK)
     driver.take(Event.SNAPSHOT)
+
+
+def walk_on_file(driver: Driver, seed: str) -> None:
+    """Take a random walk with the database in a file, which each restart closes and opens again."""
+    driver.take(Event.USE_FILES)
+    interrupted(driver, partial(walks.walk, seed=seed), seed)
 
 
 def scenarios(seed: int, *, are_all: bool) -> list[Scenario]:

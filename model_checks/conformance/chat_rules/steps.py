@@ -97,6 +97,7 @@ class Event(Enum):
     ROLL_BACK = "roll back the transaction and apply its entries again"
     RESTART = "restart the state machine"
     SNAPSHOT = "move to another replica through a snapshot"
+    USE_FILES = "move to a replica whose database is a file, as are all later ones"
     NEW_TERM = "apply the empty entry of a new leader"
     SMALL_LIMITS = "use tiny caches, buffers and scans"
     UNSUBSCRIBE = "stop recording changes for subscribers"

@@ -1,58 +1,30 @@
-"""Base class for random programs that run on the state machine and its specification in lockstep."""
+"""Base classes for examples that run on the state machine and its specification in lockstep."""
 
 from __future__ import annotations
-
-from typing import ClassVar
 
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.snapshots import prepare_state
 from model_checks.conformance.chat_lockstep import Lockstep
 from spec import chat as spec
 
-STRANGER = 77
-"""An id that no user and no chat has."""
-
 
 class BothSides:
-    """A state machine of any class, and the specification. Subclasses have the steps of a program, in words that always
-    mean something."""
+    """A state machine in memory, and the specification."""
 
-    reached: ClassVar[set[str]]
-    """The outcome of each kind of command, in all programs of the class: one that reached little proves little."""
-
-    def __init_subclass__(cls) -> None:
-        cls.reached = set()
-
-    def __init__(self, machine_type: type[ChatStateMachine] = ChatStateMachine) -> None:
-        self.machine_type = machine_type
-        self.lockstep = Lockstep(machine_type.open(":memory:"))
-
-    @classmethod
-    def run(cls, steps) -> None:
-        both = cls()
-        try:
-            for step in steps:
-                both.step(*step)
-        finally:
-            both.end()
+    def __init__(self) -> None:
+        self.lockstep = Lockstep(ChatStateMachine.open(":memory:"))
 
     def user(self, which: int) -> int:
-        users = self.lockstep.state.chat.users
-        return users[which].user_id if which < len(users) else STRANGER
+        return self.lockstep.state.chat.users[which].user_id
 
     def chat(self, which: int = 0) -> int:
-        chats = self.lockstep.state.chat.chats
-        return chats[which].chat_id if which < len(chats) else STRANGER
-
-    def note(self, command, reply) -> None:
-        outcome = reply.reason if isinstance(reply, spec.Rejected) else type(reply).__name__
-        self.reached.add(f"{type(command).__name__}: {outcome}")
+        return self.lockstep.state.chat.chats[which].chat_id
 
     def move_to_another_replica(self) -> None:
         old = self.lockstep.machine
         with old.open_snapshot() as snapshot:
             blocks = list(snapshot.blocks())
-        new = self.machine_type.open(":memory:")
+        new = ChatStateMachine.open(":memory:")
         new.install(prepare_state(":memory:", blocks, new.origin))
         assert new.digest() == old.digest()
         old.close()
@@ -62,3 +34,28 @@ class BothSides:
         if self.lockstep.agrees:
             self.lockstep.compare_states()
         self.lockstep.machine.close()
+
+
+class ThreeUsers(BothSides):
+    """Ann, Bob and Cid, and Ann's two chats. The others have joined the first, ``tea``."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        for name in ("ann", "bob", "cid"):
+            self.write(spec.CreateUser(self.txn_id(), name))
+        self.ann, self.bob, self.cid = map(self.user, range(3))
+
+        for name in ("tea", "milk"):
+            self.write(spec.CreateChat(self.ann, self.txn_id(), name))
+        self.tea = self.chat(0)
+        for user in (self.bob, self.cid):
+            self.write(spec.Join(user, self.tea, self.txn_id()))
+
+    def txn_id(self) -> str:
+        return f"t{self.lockstep.last_index}"
+
+    def write(self, command) -> None:
+        self.lockstep.apply([command])
+
+    def close(self) -> None:
+        self.end()

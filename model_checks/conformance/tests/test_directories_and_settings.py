@@ -1,16 +1,13 @@
-"""Directories, muting, own texts and password reset codes in lockstep with the specification, and their format."""
+"""Directories, muting and password reset codes in lockstep with the specification, and their format."""
 
 from __future__ import annotations
 
 from contextlib import closing
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from impl.chat.store import database, snapshots
-from model_checks.conformance.tests import user_programs
-from model_checks.conformance.tests.user_programs import QUICK
+from model_checks.conformance.tests.lockstep_program import ThreeUsers
 from spec import chat as spec
 from spec.chat import account_types as accounts
 from spec.chat import directory, sessions, user_views
@@ -19,91 +16,36 @@ pytestmark = pytest.mark.long
 
 
 ALL = spec.Page(0, 99)
-NAMES = ("an", "ann-b", "anna", "b", "bo\U0010ffff")
-
-
-class Program(user_programs.Program):
-    """Ann, Bob and Cid, and Ann's two chats, the first of which the others have joined."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.ann, self.bob, self.cid, self.tea = self.user(0), self.user(1), self.user(2), self.chat(0)
-        for user in (self.bob, self.cid):
-            self.write(spec.Join(user, self.tea, self.txn_id()))
-        self.lockstep.step_limit = 1
-
-    def close(self) -> None:
-        self.end()
-
-    def step(self, what: str, one: int, two: int, three: int) -> None:
-        actor, chat, other = self.user(one), self.chat(two), self.user(three)
-        match what:
-            case "mute":
-                self.write(user_views.SetMuted(actor, chat, three > 0))
-            case "remove" | "ban":
-                self.write(spec.Manage(self.user(0), chat, self.txn_id(), what, other))
-            case "private":
-                self.write(spec.MakePrivate(actor, chat, self.txn_id()))
-            case "create":
-                self.write(spec.CreateChat(actor, self.txn_id(), "new", private=three > 1))
-            case "direct":
-                self.write(spec.OpenDirect(actor, self.txn_id(), other))
-            case "topic":
-                self.write(spec.Describe(actor, chat, self.txn_id(), "topic", "x" * three))
-            case "delete chat":
-                self.write(accounts.DeleteChat(actor, chat))
-            case "close":
-                self.write(accounts.CloseAccount(actor, actor, ""))
-            case "name":
-                self.write(spec.CreateUser(self.txn_id(), NAMES[two + three - 1]))
-            case _:
-                super().step(what, one, two, three)
-        page = spec.Page(chat * (three == 0), three + 1)
-        self.ask(user_views.FindOwnChat(actor, chat))
-        self.ask(user_views.ListOwnTexts(actor, page))
-        self.ask(directory.ListOpenChats(actor, page))
-        self.ask(directory.ListUsers(actor, ("", "an", "ann", "bo")[three], ("", "ann", "b")[two], 1 + one))
-
-
-WHAT = ["mute"] * 4 + ["remove", "ban", "private", "create", "direct", "topic", "delete chat", "close", "name"]
-WHAT += ["text", "text", "react", "edit", "delete", "join", "leave", "replica"]
-small = st.integers(0, 3)
-
-
-def test_random_programs_match_the_specification():
-    @QUICK
-    @given(st.lists(st.tuples(st.sampled_from(WHAT), small, st.integers(0, 2), small), min_size=15, max_size=40))
-    def run(steps):
-        Program.run(steps)
-
-    run()
-    outcomes = ("unknown-user", "unknown-chat", "not-a-member")
-    assert Program.reached >= {f"{kind}: {outcome}" for kind in ("SetMuted", "FindOwnChat") for outcome in outcomes}
-    assert Program.reached >= {"SetMuted: Granted", "ListOpenChats: OpenChats", "ListUsers: unknown-user"}
 
 
 @pytest.mark.parametrize("what", ["leave", "remove"])
 def test_muting_is_personal_and_ends_with_the_membership(what):
-    with closing(Program()) as both:
+    with closing(ThreeUsers()) as both:
 
         def muted():
             return [both.lockstep.ask(user_views.FindOwnChat(user, both.tea)).muted for user in (both.ann, both.bob)]
 
-        both.step("mute", 1, 0, 1)
+        both.write(user_views.SetMuted(both.bob, both.tea, True))
         both.move_to_another_replica()
         assert muted() == [False, True]
-        both.step(what, 1, 0, 1)
-        both.step("join", 1, 0, 0)
+        if what == "leave":
+            both.write(spec.Leave(both.bob, both.tea, both.txn_id()))
+        else:
+            both.write(spec.Manage(both.ann, both.tea, both.txn_id(), what, both.bob))
+        both.write(spec.Join(both.bob, both.tea, both.txn_id()))
         assert muted() == [False, False]
 
 
 def test_the_directories_omit_private_direct_and_deleted_chats_and_closed_accounts():
-    with closing(Program()) as both:
-        for step in (("create", 0, 0, 2), ("direct", 0, 0, 1), ("create", 0, 0, 0), ("private", 0, 1, 0)):
-            both.step(*step)
+    with closing(ThreeUsers()) as both:
+        both.lockstep.step_limit = 1
+        both.write(spec.CreateChat(both.ann, both.txn_id(), "secret", private=True))
+        both.write(spec.OpenDirect(both.ann, both.txn_id(), both.bob))
+        both.write(spec.CreateChat(both.ann, both.txn_id(), "new"))
+        both.write(spec.MakePrivate(both.ann, both.chat(1), both.txn_id()))
         both.write(accounts.DeleteChat(both.ann, both.tea))  # only its first step
         for _ in range(2):
-            both.step("close", 2, 0, 0)
+            both.write(accounts.CloseAccount(both.cid, both.cid, ""))
         for _ in range(2):
             chats = both.lockstep.ask(directory.ListOpenChats(both.bob, ALL)).items
             assert chats == ((both.chat(4), "new", "", False),)
@@ -112,7 +54,7 @@ def test_the_directories_omit_private_direct_and_deleted_chats_and_closed_accoun
             both.move_to_another_replica()
 
 
-class Resets(Program):
+class Resets(ThreeUsers):
     """Ann is the administrator, and Bob has a password and a session."""
 
     def __init__(self) -> None:
@@ -157,7 +99,6 @@ def test_a_reset_code_works_once_for_one_user_however_commands_are_repeated():
 @pytest.mark.parametrize("end", ["change", "reset", "close"])
 def test_a_reset_code_ends_with_the_password_or_the_account(end):
     with closing(Resets()) as both:
-        both.lockstep.step_limit = 0
         both.issue("code")
         commands = {
             "change": accounts.SetPassword(both.bob, "old", "other"),

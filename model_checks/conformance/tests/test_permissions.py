@@ -31,7 +31,6 @@ class Team(BothSides):
 
     def do(self, command):
         (reply,) = self.lockstep.apply([command])
-        self.note(command, reply)
         self.lockstep.compare_states()
         return reply
 

@@ -113,8 +113,8 @@ def fail_each_statement(machine, call, check):
     raise AssertionError("the call never succeeds")
 
 
-def compare(machine, healthy, log, queries, batch_size):
-    """Apply the rest of a log to both replicas, two batches per transaction."""
+def compare(machine, healthy, log, queries, batch_size, *, commit=False):
+    """Apply the rest of a log to both replicas, two batches per transaction or, with ``commit``, one."""
 
     def check():
         # A proxy applies a batch frame by frame, so its state may be that of any entry in the batch.
@@ -128,7 +128,7 @@ def compare(machine, healthy, log, queries, batch_size):
     expected = []
     replies = []
     for number, start in enumerate(range(machine.applied_index, len(log), batch_size)):
-        apply = partial(machine.apply, log[start : start + batch_size], commit=False)
+        apply = partial(machine.apply, log[start : start + batch_size], commit=commit)
         replies += fail_each_statement(machine, apply, check)
         if number % 2:
             fail_each_statement(machine, replay, check)
@@ -144,6 +144,12 @@ def compare(machine, healthy, log, queries, batch_size):
 def test_a_change_of_the_login_mode_is_rolled_back_with_its_transaction(name, batch_size, undoes_transaction):
     with new_machine(undoes_transaction=undoes_transaction) as machine, new_machine() as healthy:
         compare(machine, healthy, LOGS[name], QUERIES, batch_size)
+
+
+@pytest.mark.parametrize("name", LOGS)
+def test_a_batch_whose_own_commit_fails_gives_the_same_result_when_reapplied(name):
+    with new_machine() as machine, new_machine() as healthy:
+        compare(machine, healthy, LOGS[name], QUERIES, 1, commit=True)
 
 
 def test_the_first_entry_after_a_restore_is_rolled_back_with_its_epoch():

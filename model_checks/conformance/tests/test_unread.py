@@ -5,14 +5,14 @@ from __future__ import annotations
 from contextlib import closing
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from impl.chat import commands
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store import unread as impl_unread
 from impl.chat.tests.logs import entries_of
-from model_checks.conformance.tests.user_programs import QUICK, Program
+from model_checks.conformance.tests.lockstep_program import ThreeUsers
 from spec import chat as spec
 from spec.chat import unread, user_views
 from spec.chat.account_types import ForgetTexts
@@ -23,18 +23,12 @@ pytestmark = pytest.mark.long
 MANY = unread.SEGMENT_LENGTH + 2
 
 
-class Tea(Program):
+class Tea(ThreeUsers):
     """A chat of three users, in which message 4 is Ann's and mentions Bob. Bob's id lies between the others'."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.ann, self.bob, self.cid, self.tea = self.user(0), self.user(1), self.user(2), self.chat(0)
-        for user in (self.bob, self.cid):
-            self.write(spec.Join(user, self.tea, self.txn_id()))
         self.add("text", self.ann)
-
-    def close(self) -> None:
-        self.end()
 
     @property
     def length(self) -> int:
@@ -86,7 +80,7 @@ def test_deleted_and_erased_messages_are_neither_unread_nor_mentions():
 RUNS = st.tuples(st.sampled_from(["text", "react", "deleted reply"]), st.integers(0, 2), st.sampled_from([1, 41, 83]))
 
 
-@settings(QUICK, max_examples=6)
+@settings(max_examples=6, derandomize=True, database=None, deadline=None, suppress_health_check=list(HealthCheck))
 @given(st.lists(RUNS, min_size=3, max_size=4))
 def test_both_sides_agree_wherever_the_marker_is(runs):
     with closing(Tea()) as both:

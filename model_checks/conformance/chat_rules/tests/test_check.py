@@ -227,8 +227,11 @@ def test_cached_result_that_outlives_a_change_is_found(edit, function, removed):
 
 
 @pytest.mark.long
-def test_both_sides_agree_amid_rollbacks_and_restarts():
-    assert failure_of(*interruptions.scenarios(0, are_all=False)) is None
+def test_snapshot_that_is_not_installed_in_the_file_is_found(edit):
+    scenario = partial(interruptions.walk_on_file, seed="0")
+    assert failure_of(scenario) is None
+    edit(ChatStateMachine.install, "place_database(disk or RealDisk(), prepared.path, self.path)", "pass")
+    assert failure_of(scenario) is not None
 
 
 @pytest.mark.long
