@@ -83,7 +83,7 @@ def scope_allows(session: Session, request: Request) -> bool:
     if session.scope == "webhook":
         return isinstance(request, chat.Send) and request.chat_id == session.only_chat
 
-    if isinstance(request, AccountWrite | AccountQuery | chat.CreateUser | user_views.SetProfile):
+    if isinstance(request, (AccountWrite, AccountQuery, chat.DENIED_TO_TOKENS, user_views.SetProfile)):
         return False
     if isinstance(request, chat.Write | PersonalWrite) and not allows_write(session.scope, request):
         return False

@@ -267,6 +267,9 @@ OnChat: TypeAlias = WriteOnChat | ReadMessages | ListMembers
 Query: TypeAlias = ReadMessages | ListMembers | ListChats | LookUpUsers | FindUser
 Command: TypeAlias = Write | Query
 
+DENIED_TO_TOKENS = (CreateUser,)
+"""The commands of this module that no API token may send."""
+
 
 # --- replies ---------------------------------------------------------------------------------------------------
 

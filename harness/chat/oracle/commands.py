@@ -1,8 +1,8 @@
-"""The command table: everything that the oracle needs to know about each chat command.
+"""The command table: everything that the oracle needs to know about the commands of a history.
 
-To add a command, specify it in ``spec.chat`` and add one row to ``COMMANDS``. Histories are decoded from the field
-types of the specification, and the specification computes every effect, so no other module here changes. A command that
-changes who is a member also needs its message kind in ``MEMBERSHIP``.
+The table is frozen. The oracle serves recorded runs and histories without a log, and the simulator's saved plans depend
+on the workload that makes these commands. A new command or kind of message goes only into ``workloads/api_calls.py``
+and, if it needs a particular state, a scenario. ``harness.chat.replay`` then checks it in the order of the log.
 
 Each chat is a log, and so is the user directory, whose entries are represented as messages of the kind ``user``.
 """
@@ -53,6 +53,11 @@ PRIVILEGED = (*MEMBER_WRITE, "not-allowed")
 POSTED = (spec.Posted,)
 IDEMPOTENT = (spec.Posted, spec.Unchanged)
 
+# The specification may gain kinds, but histories keep these.
+MANAGE = ("remove", "uninvite", "moderator", "member", "owner", "ban", "unban")
+DESCRIBE = ("name", "topic")
+ABOUT = ("reply", "edit", "delete", "react")
+
 # fmt: off
 COMMANDS = (
     CommandInfo("create_user", spec.CreateUser, Target.DIRECTORY, (spec.UserCreated,), ("username-taken",),
@@ -69,11 +74,11 @@ COMMANDS = (
     CommandInfo("invite", spec.Invite, Target.CHAT, POSTED, (*PRIVILEGED, "banned"), kinds=("invite",), text="text"),
     CommandInfo("decline", spec.Decline, Target.CHAT, IDEMPOTENT, (*NOT_FOUND, REUSED), kinds=("decline",)),
     CommandInfo("manage", spec.Manage, Target.CHAT, IDEMPOTENT, (*PRIVILEGED, "no-such-member"),
-                kinds=spec.MANAGE, text="text"),
+                kinds=MANAGE, text="text"),
     CommandInfo("describe", spec.Describe, Target.CHAT, IDEMPOTENT, PRIVILEGED,
-                kinds=spec.DESCRIBE, text="text", is_listed=True),
+                kinds=DESCRIBE, text="text", is_listed=True),
     CommandInfo("send_about", spec.SendAbout, Target.CHAT, POSTED, (*PRIVILEGED, "no-such-message", "not-the-author"),
-                kinds=spec.ABOUT, text="text"),
+                kinds=ABOUT, text="text"),
     CommandInfo("read", spec.ReadMessages, Target.CHAT, (spec.Messages,), MEMBER_READ),
     CommandInfo("list_members", spec.ListMembers, Target.CHAT, (spec.Members,), MEMBER_READ),
     CommandInfo("list_chats", spec.ListChats, Target.OWN_CHATS, (spec.Chats,), ("unknown-user",)),
@@ -108,6 +113,7 @@ NEW_ID: Mapping[type, str] = {spec.UserCreated: "user_id", spec.ChatCreated: "ch
 
 BY_NAME: Mapping[str, CommandInfo] = {info.name: info for info in COMMANDS}
 BY_TYPE: Mapping[type, CommandInfo] = {info.command: info for info in COMMANDS}
+REPLY_TYPES = (*dict.fromkeys(reply for info in COMMANDS for reply in info.replies), spec.Rejected)
 QUERIES = frozenset(info.name for info in COMMANDS if not info.kinds)
 MESSAGE_KINDS = frozenset(kind for info in COMMANDS if info.target is not Target.DIRECTORY for kind in info.kinds)
 CREATIONS = frozenset(kind for info in COMMANDS if info.target is Target.NEW_CHAT for kind in info.kinds)

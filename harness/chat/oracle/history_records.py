@@ -1,7 +1,7 @@
 """Converts commands and replies to and from the JSON records of a history, in which ids are decimal strings.
 
 An operation has the input ``(f, request)`` and the output ``reply``. Their fields are those of the named tuples in
-``spec.chat`` and are converted by type, so a new command needs no code here. A missing or malformed value raises
+``spec.chat`` and are converted by type. A missing or malformed value raises
 ``HistoryError``. A well-formed reply of the wrong type is decoded normally, and the check reports it as a violation.
 """
 
@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from functools import lru_cache, partial
 from typing import Any, NamedTuple, TypeAlias
 
-from harness.chat.oracle.commands import BY_NAME, BY_TYPE, Scope, Target
+from harness.chat.oracle.commands import BY_NAME, BY_TYPE, REPLY_TYPES, Scope, Target
 from linearizability import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.values import literal
 from spec import chat as spec
@@ -158,7 +158,7 @@ def _field(name: str, hint: Any, key: str) -> Field:
 
 REQUESTS: Mapping[str, Codec] = {name: Codec(info.command, is_request=True) for name, info in BY_NAME.items()}
 REPLIES: Mapping[str, Codec] = {
-    re.sub("(?<!^)(?=[A-Z])", "_", reply.__name__).lower(): Codec(reply) for reply in typing.get_args(spec.Reply)
+    re.sub("(?<!^)(?=[A-Z])", "_", reply.__name__).lower(): Codec(reply) for reply in REPLY_TYPES
 }
 """Reply codecs by their name in a history, such as ``chat_created`` for ``ChatCreated``."""
 

@@ -1,6 +1,7 @@
 """Lists the calls that visitors make (``harness.chat.workloads.visitors``): at least one for each route of the API.
 
 Subscriptions, cluster operations and plug-ins have workloads of their own. A new route needs a row in ``CALLS``.
+``scenarios`` then makes the call in every real run, and needs new steps only if it is always rejected there.
 """
 
 from __future__ import annotations

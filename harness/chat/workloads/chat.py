@@ -30,7 +30,7 @@ from typing import Any, Final
 
 import trio
 
-from harness.chat.oracle.commands import BY_NAME
+from harness.chat.oracle.commands import ABOUT, BY_NAME, DESCRIBE, MANAGE
 from harness.chat.oracle.directory_size import OPEN_DIRECTORY
 from harness.chat.oracle.history_records import REQUESTS
 from harness.randomness import substream
@@ -50,7 +50,6 @@ from harness.run.recorded_calls import (
 )
 from harness.run.recorder import Recorder, Value
 from impl.runtime.supervisor import TimeLimit
-from spec.chat import ABOUT, DESCRIBE, MANAGE
 
 KINDS = tuple(BY_NAME)
 """All operation kinds in the workload; a run in which one never succeeded proves little."""

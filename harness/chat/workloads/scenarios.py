@@ -56,19 +56,21 @@ TOKEN_S: Final = 600
 
 
 class Step(NamedTuple):
-    """A call of ``ALL_CALLS`` about the scenario's newest chat and text, and about ``user``."""
+    """A call of ``ALL_CALLS`` about the scenario's newest chat, and about ``user``."""
 
     actor: str
     call: str
     user: str = MEMBER
     arguments: Mapping[str, Any] = {}
+    about: str = ""  # the name of the message that it refers to; empty for the chat's creation
+    posts: str = ""  # a name for the message that it appends
 
 
-def _calls(actor: str, *names: str, user: str = MEMBER, **arguments: Any) -> list[Step]:
-    return [Step(actor, name, user, arguments) for name in names]
+def _calls(actor: str, *names: str, user: str = MEMBER, about: str = "", **arguments: Any) -> list[Step]:
+    return [Step(actor, name, user, arguments, about) for name in names]
 
 
-SCENARIOS: Final[Mapping[str, Sequence[Step]]] = {
+_SCRIPTED: Final[Mapping[str, Sequence[Step]]] = {
     "admission": [
         *_calls(OWNER, "create_chat"),
         *_calls(MEMBER, "chat_directory", "join"),
@@ -87,11 +89,12 @@ SCENARIOS: Final[Mapping[str, Sequence[Step]]] = {
     "grants": [
         *_calls(OWNER, "create_private", "invite", "make_post_token"),
         *_calls(MEMBER, "join", "invite", user=OTHER),
-        *_calls(PROGRAM, "send", "ban", "delete"),
+        Step(PROGRAM, "send", posts="report"),
+        *_calls(PROGRAM, "ban", "delete", about="report"),
         *_calls(OWNER, "end_session", "make_webhook", user=PROGRAM),
         *_calls(PROGRAM, "send", "post_to_webhook", "read"),
         *_calls(OWNER, "give_role"),
-        *_calls(MEMBER, "delete"),
+        *_calls(MEMBER, "delete", about="report"),
         *_calls(OWNER, "ban"),
         *_calls(OTHER, "invitations", "join"),
         *_calls(OWNER, "end_session", "delete_chat", user=PROGRAM),
@@ -99,15 +102,19 @@ SCENARIOS: Final[Mapping[str, Sequence[Step]]] = {
     "messages": [
         *_calls(OWNER, "create_chat"),
         *_calls(MEMBER, "join"),
-        *_calls(OWNER, "send"),
-        *_calls(MEMBER, "mentions", "own_chats", "mark_read", "mute", "chat", "react", "search"),
-        *_calls(OWNER, "edit", text="coffee instead"),
-        *_calls(MEMBER, "search", "read_around", "reactions", "timeline_items", "reply", "timeline_after"),
+        Step(OWNER, "send", posts="offer"),
+        *_calls(MEMBER, "mentions", "own_chats", "mark_read", "mute", "chat", "react", "search", about="offer"),
+        *_calls(OWNER, "edit", about="offer", text="coffee instead"),
+        *_calls(MEMBER, "search", "read_around", "reactions", "timeline_items", about="offer"),
+        Step(MEMBER, "reply", about="offer", posts="answer"),
+        *_calls(MEMBER, "timeline_after", about="answer"),
         *_calls(MEMBER, "export_account", "forget_own", "search", "read", "timeline"),
-        *_calls(OWNER, "send", "delete", "export_chat"),
-        *_calls(MEMBER, "unmute", "chat", "own_chats", "read_before"),
-        *_calls(OWNER, "send", "delete_by_seq", "use_webhook", "post_to_webhook"),
-        *_calls(OWNER, "delete_chat"),
+        Step(OWNER, "send", posts="mistake"),
+        *_calls(OWNER, "delete", "export_chat", about="mistake"),
+        *_calls(MEMBER, "unmute", "chat", "own_chats", "read_before", about="mistake"),
+        Step(OWNER, "send", posts="typo"),
+        *_calls(OWNER, "delete_by_seq", about="typo"),
+        *_calls(OWNER, "use_webhook", "post_to_webhook", "delete_chat"),
     ],
     "account": [
         *_calls(ADMIN, "register"),
@@ -141,6 +148,25 @@ SCENARIOS: Final[Mapping[str, Sequence[Step]]] = {
         *_calls(OWNER, "sessions"),
     ],
 }
+
+LEFT_TO_VISITORS: Final = (
+    *("say_typing", "send_many", "parse_markdown"),
+    *("status", "metrics", "livez", "readyz", "openapi", "openapi_at_root"),
+)
+
+
+def _other_calls() -> list[Step]:
+    """Return a scenario for the calls that no other has. Each is about a member and that member's message, and is made
+    by the member, the chat's owner and an administrator."""
+    scripted = {step.call for steps in _SCRIPTED.values() for step in steps}
+    steps = [Step(OWNER, "create_chat"), Step(MEMBER, "join"), Step(MEMBER, "send", posts="question")]
+    for name in ALL_CALLS:
+        if name not in scripted and name not in LEFT_TO_VISITORS:
+            steps += [Step(actor, name, about="question") for actor in (MEMBER, OWNER, ADMIN)]
+    return steps + _calls(OWNER, "read", "timeline", "delete_chat")
+
+
+SCENARIOS: Final[Mapping[str, Sequence[Step]]] = {**_SCRIPTED, "others": _other_calls()}
 
 RANDOM_CALLS: Final = tuple(
     name for name, call in ALL_CALLS.items() if "{chat}" in call.route and name != "delete_chat"
@@ -223,7 +249,7 @@ class _Player:
         self._created: dict[str, Identity] = {}
         self._username = name
         self._chat = int(NO_SUCH_CHAT)
-        self._seq = 1
+        self._seqs: dict[str, int] = {}  # of the newest chat's messages, by name
 
     async def repeat(self) -> None:
         rng = self._rng
@@ -234,13 +260,17 @@ class _Player:
             else:
                 await trio.sleep(rng.uniform(0, 2 * STEP_PAUSE_S))
             if rounds and rng.random() < RANDOM_CALL_SHARE:
-                await self._try_on_any_node(Step(rng.choice(CAST), rng.choice(RANDOM_CALLS), user=rng.choice(CAST)))
+                await self._try_on_any_node(self._random_step())
 
             step = self._steps[position]
             await self._complete(step, [caller.client for caller in self._scenarios.service.callers])
             shown_by = ALL_CALLS[step.call].shown_by
             if shown_by in ALL_CALLS and ALL_CALLS[shown_by].route.startswith("GET "):
                 await self._try_on_any_node(step._replace(call=shown_by))
+
+    def _random_step(self) -> Step:
+        choice = self._rng.choice
+        return Step(choice(CAST), choice(RANDOM_CALLS), user=choice(CAST), about=choice([*self._seqs] or [""]))
 
     async def finish(self, client: Client) -> None:
         """Complete the current round and play another. A fault may have lost the only success of a command, whose
@@ -283,7 +313,7 @@ class _Player:
             username=self._username,
             administrator=subject.user_id if self._scenarios.needs_login else NOBODY.user_id,
             chat=self._chat,
-            seq=self._seq,
+            seq=self._seqs.get(step.about, 1),
             session=session_of(subject.token) if subject.token else 1,
             text=f"Tea for @{MEMBER}, step {self._done}",
             word="tea",
@@ -317,8 +347,9 @@ class _Player:
                 self._created[PROGRAM] = actor._replace(token=result)
             case commands.ChatCreated():
                 self._chat = result.chat_id
-            case commands.Posted() if step.call in ("send", "reply"):
-                self._seq = result.seq
+                self._seqs.clear()
+            case commands.Posted() if step.posts:
+                self._seqs[step.posts] = result.seq
 
     async def _get(self, client: Client, path: str) -> None:
         service = self._scenarios.service

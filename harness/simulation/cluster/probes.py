@@ -295,7 +295,7 @@ def _valid_request(operation: Operation, chat_id: int, user_id: int) -> dict[str
 
     return {
         "method": {"": operation.method},
-        "path": {"chat": chat_id, "user": user_id, "session": 1, "txn_id": 1, "seq": 1, "token": 1},
+        "path": dict.fromkeys(re.findall(r"\{(\w+)", operation.path), 1) | {"chat": chat_id, "user": user_id},
         "suffix": {"": ""},
         "query": {key: 1 for key in ("ids", "text", "since") if key in operation.query_names},
         "header": {USER_HEADER: str(user_id)},

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 
-from harness.chat.oracle.commands import BY_NAME, DIRECTORY, entry_of, log_of
+from harness.chat.oracle.commands import ABOUT, BY_NAME, DESCRIBE, DIRECTORY, MANAGE, entry_of, log_of
 from spec import chat as spec
 from spec.chat import LOG_TIME_STEP_MS, RETENTION_MS, TIME_SHIFT, State, Write
 
@@ -88,7 +88,7 @@ def command_of(symbol: Symbol, state: State, written: list[Write], now_ms: int) 
     if symbol.kind == "repeat" and written:
         return written[-1 - symbol.actor % len(written)]._replace(proposed_id=now_ms << TIME_SHIFT)
     bans = ("ban", "unban")
-    kinds = {"manage": spec.MANAGE[: -len(bans)], "ban": bans, "describe": spec.DESCRIBE}.get(symbol.kind, spec.ABOUT)
+    kinds = {"manage": MANAGE[: -len(bans)], "ban": bans, "describe": DESCRIBE}.get(symbol.kind, ABOUT)
     fields = {
         "actor": actor,
         "chat_id": chat_id,
@@ -239,7 +239,7 @@ def only_those_with_a_role_rule_others(step: Transition) -> None:
         owner = chat.messages[0].author if chat.messages[0].kind == "create" else 0
         moderators: set[int] = set()
         for message in chat.messages:
-            if message.kind not in spec.MANAGE:
+            if message.kind not in MANAGE:
                 assert message.kind != "private" or message.author in {owner, *moderators}
                 moderators.discard(spec.departing_user(message) or 0)
                 continue
@@ -262,7 +262,7 @@ def two_people_have_one_direct_chat_for_good(step: Transition) -> None:
     for chat in step.after.chats:
         if chat.chat_id in direct:
             assert chat.members == {chat.messages[0].author, int(chat.messages[0].text)}
-            assert {message.kind for message in chat.messages[1:]} <= {"text", *spec.ABOUT}
+            assert {message.kind for message in chat.messages[1:]} <= {"text", *ABOUT}
     for user in step.after.users:
         listed = spec.query(step.after, spec.ListChats(user.user_id))
         assert isinstance(listed, spec.Chats)

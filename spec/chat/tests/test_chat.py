@@ -8,6 +8,7 @@ import pytest
 from hypothesis import Phase, example, given, settings
 from hypothesis import strategies as st
 
+from harness.chat.oracle.commands import COMMANDS
 from model_checks.mutants import Bug, injected
 from model_checks.mutants.chat import CHAT_BUGS
 from spec import chat as spec
@@ -67,7 +68,7 @@ def test_every_invariant_holds() -> None:
 
     keeps_them()
     wanted = {
-        *spec.REASONS,
+        *(reason for info in COMMANDS for reason in info.rejections),
         "UserCreated",
         "ChatCreated",
         "ChatFound",

@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from harness.chat.oracle.commands import BY_NAME, name_of
+from harness.chat.oracle.commands import ABOUT, BY_NAME, DESCRIBE, name_of
 from harness.chat.oracle.history_records import REQUESTS, reply_record
 from harness.chat.oracle.non_log_checks import run_side_checks
 from linearizability import UNKNOWN, Operation, Outcome
@@ -97,7 +97,7 @@ PRIVATE = replace(
 """What is allowed depends on more than on who is a member."""
 
 
-KINDS = {"send_about": spec.ABOUT, "describe": spec.DESCRIBE}
+KINDS = {"send_about": ABOUT, "describe": DESCRIBE}
 """Of commands that are several."""
 
 WRONG_REASONS = ("unknown-user", "unknown-chat", "username-taken", "not-a-member", "transaction-reused")

@@ -7,13 +7,13 @@ from collections import Counter
 
 import pytest
 
-from harness.chat.oracle.commands import COMMANDS
-from harness.chat.oracle.incremental_spec import IncrementalSpec
+from harness.chat.oracle.commands import ABOUT, COMMANDS, DESCRIBE, MANAGE
+from harness.chat.oracle.incremental_spec import IncrementalSpec, _LogView
 from spec import chat as spec
 
 STEPS_MS = (0, 0, 1, 5, -3, 60_000, spec.LOG_TIME_STEP_MS, 3 * spec.LOG_TIME_STEP_MS, -spec.LOG_TIME_STEP_MS)
 TEXTS = ("", "a", "b")
-KINDS = {spec.Manage: spec.MANAGE, spec.Describe: spec.DESCRIBE}
+KINDS = {spec.Manage: MANAGE, spec.Describe: DESCRIBE}
 SEEDS, COUNT = 30, 500
 
 OFTEN = [kind for kind in COMMANDS if kind.name in ("join", "send", "send_about", "make_private", "manage")] * 6
@@ -54,7 +54,7 @@ def steps(seed):
             "remark": draw.choice(TEXTS),
         }
         made = draw.choice((*COMMANDS, *OFTEN)).command
-        fields["kind"] = draw.choice(KINDS.get(made, spec.ABOUT))
+        fields["kind"] = draw.choice(KINDS.get(made, ABOUT))
         if fields["kind"] == "ban" and fields["user_id"] in spec.chat_of(state, chat).members:
             fields["kind"] = "remove"  # histories have no bans of members
         command = made(**{name: fields[name] for name in made._fields if name in fields})
@@ -86,3 +86,13 @@ def test_replies_equal_those_of_the_specification_for_every_reply_in_the_command
         assert_same_replies(made)
         seen |= {(type(command), getattr(reply, "reason", type(reply))) for command, _, reply in made}
     assert seen == {(kind.command, answer) for kind in COMMANDS for answer in (*kind.replies, *kind.rejections)}
+
+
+def test_log_view_gives_one_message_for_an_index_as_a_tuple_does() -> None:
+    messages = tuple(spec.Message(seq, seq, "text", 1, "", "tea") for seq in (1, 2, 3))
+    view = _LogView()
+    view.extend(messages)
+    for index in range(-3, 3):
+        assert view[index].seq == messages[index].seq
+    with pytest.raises(IndexError):
+        view[3]

@@ -8,7 +8,7 @@ import pytest
 from harness.chat.replay.run_files import LOG_FILE, REQUESTS_FILE, RecordWriter
 from harness.chat.replay.tests.recorded_service import CLAIM, URLS, checked, record
 from harness.chat.workloads.client_calls import PASSWORD
-from impl.chat.commands import UseSession
+from impl.chat.commands import DECLARATIONS, SCHEMA_VERSION, Describe, UseSession
 from impl.chat.rules.accounts import USE_STEP_MS
 from impl.chat.secrets import digest_of
 from impl.http.header_formats import USER_HEADER, read_token
@@ -343,6 +343,28 @@ def test_guest_in_one_chat_does_not_hide_a_violation_of_the_history_in_another(t
     # As if the client library had garbled a response, which the requests cannot show.
     history = tmp_path / "history.jsonl"
     history.write_bytes(b'"garbled"'.join(history.read_bytes().rsplit(b'"sent"', 1)))
+    assert checked(tmp_path).verdict == "invalid"
+
+
+def test_guests_message_of_a_kind_that_the_oracle_lacks_is_checked_by_the_log(tmp_path, monkeypatch):
+    async def with_new_kind(run):
+        actor = (await run.call("create_user", username="ann", txn_id="a"))["user_id"]
+        chat = (await run.call("create_chat", actor=actor, name="tea", txn_id="b"))["chat_id"]
+        run.recording.admit_guests()
+        guest = run.guest.as_user((await run.guest.create_user("guest")).user_id)
+        await guest.join(int(chat))
+        await run.client.as_user(int(actor)).give_role(int(chat), guest.user_id, "moderator")
+        await run.node.execute(Describe(guest.user_id, int(chat), "c", "unheard-of", "milk"), timeout_s=1)
+        page = await run.call("read", actor=actor, chat=chat, after=0, limit=9)
+        assert page["items"][-1]["kind"] == "unheard-of"
+
+    monkeypatch.setitem(DECLARATIONS[Describe].values["kind"].since, "unheard-of", SCHEMA_VERSION)
+    record(tmp_path, with_new_kind)
+    result = checked(tmp_path)
+    assert result.verdict == "valid", result.reason
+    assert "without 1 chat that guests changed" in result.reason
+
+    forge(tmp_path, lambda _, requests: requests[-1]["response"]["items"][-1].update(kind="topic"))
     assert checked(tmp_path).verdict == "invalid"
 
 

@@ -7,25 +7,68 @@ import pytest
 import trio
 
 from harness.chat.replay import specified_log
+from harness.chat.replay.api_model import is_specified
 from harness.chat.replay.tests.recorded_service import checked, play_scenarios, record
 from harness.chat.run import coverage_rows
 from harness.chat.workloads.api_calls import ALL_CALLS
-from harness.chat.workloads.scenarios import Scenarios
+from harness.chat.workloads.scenarios import SCENARIOS, Scenarios
 from impl.api.endpoints import webhooks
+from impl.api.openapi import OPERATIONS
 from impl.chat.rules import accounts, admission, chats, reset_codes
 from impl.chat.store import reactions
 from model_checks.mutants import injected
 from model_checks.mutants.node import BUGS
 from spec.chat import account_types
 
+UNSPECIFIED_ENDPOINTS = {
+    "parse_markdown",
+    "events",
+    "socket",
+    "sync",
+    "custom_command",
+    "custom_query",
+    "cluster_health",
+    "status",
+    "metrics",
+    "livez",
+    "readyz",
+    "openapi",
+    "openapi_at_the_root",
+}
+"""Subscriptions and plug-ins have checks of their own, and the rest do not depend on the chat's state."""
+
+
+def test_every_endpoint_is_translated_for_the_specification():
+    endpoints = {operation.endpoint for operation in OPERATIONS if not operation.admin_only}
+    missing = sorted(name for name in endpoints - UNSPECIFIED_ENDPOINTS if not is_specified(name))
+    assert not missing, f"add {missing} to WRITES or QUERIES in harness/chat/replay/api_model.py"
+
+
+@pytest.mark.parametrize("name", SCENARIOS)
+def test_step_refers_only_to_a_known_call_and_to_one_earlier_message(name):
+    posted = []
+    for step in SCENARIOS[name]:
+        assert step.call in ALL_CALLS, f"add {step.call} to CALLS in harness/chat/workloads/api_calls.py"
+        assert not step.about or posted.count(step.about) == 1, (
+            f"let exactly one earlier step post {step.about!r} in harness/chat/workloads/scenarios.py"
+        )
+        posted.append(step.posts)
+
 
 def test_every_command_and_query_of_the_specification_is_accepted_and_checked(tmp_path):
-    """If this fails for a new command, add it to ``api_model``, ``api_calls`` and ``scenarios``."""
     record(tmp_path, play_scenarios, needs_login=True)
     result = checked(tmp_path)
-    assert result.verdict == "valid", result
-    accepted = {name for name, counts in result.coverage.items() if counts["checked"] > counts["rejected"]}
-    assert accepted == {kind.__name__ for kind in get_args(account_types.Command)} - {"InSession"}
+    assert result.verdict == "valid", f"{result.reason}: correct the endpoint, or harness/chat/replay/api_model.py"
+
+    assert result.coverage.keys() == {kind.__name__ for kind in get_args(account_types.Request)}
+    for name, counts in result.coverage.items():
+        assert counts["checked"], (
+            f"{name} is never checked: it needs a row in harness/chat/workloads/api_calls.py, "
+            "and one in harness/chat/replay/api_model.py"
+        )
+        assert counts["checked"] > counts["rejected"], (
+            f"{name} is always rejected: add steps in which it succeeds to harness/chat/workloads/scenarios.py"
+        )
 
 
 @pytest.mark.long

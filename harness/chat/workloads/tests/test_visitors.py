@@ -51,7 +51,10 @@ async def call(name, respond):
 
 def test_every_route_of_the_api_is_exercised():
     routes = {f"{operation.method} {operation.path}" for operation in OPERATIONS}
-    assert {call.route for call in CALLS.values()} | EXERCISED_ELSEWHERE == routes
+    exercised = {call.route for call in CALLS.values()} | EXERCISED_ELSEWHERE
+    assert exercised == routes, (
+        f"add or correct the rows for {sorted(exercised ^ routes)} in CALLS in harness/chat/workloads/api_calls.py"
+    )
 
 
 def test_the_table_refers_only_to_its_own_rows():

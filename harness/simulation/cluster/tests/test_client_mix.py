@@ -29,6 +29,14 @@ def test_every_route_is_required_of_the_chat_or_of_a_state_machine():
 
 
 @pytest.mark.long
+def test_new_call_does_not_shift_a_plan(monkeypatch):
+    plan = Plan(seed=1, duration_s=0.3, voters=1, visits={"send": 1, "join": 1}, visit_rate=10.0)
+    digest = run_plan(plan).digest
+    monkeypatch.setitem(CALLS, "new", CALLS["mute"])
+    assert run_plan(plan).digest == digest
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("auth", ["header", "required"])
 def test_each_enabled_call_is_made_even_in_a_short_run(auth, monkeypatch):
     made, call = [], Visitors._call
