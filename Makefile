@@ -21,7 +21,7 @@ export PYTHONDONTWRITEBYTECODE :=
 export PYTHONPYCACHEPREFIX := $(CURDIR)/$(VENV)/compiled
 
 .DEFAULT_GOAL := help
-.PHONY: help setup setup-newest-python demo simulate soak verify nightly mutation lint check style types clean
+.PHONY: help setup setup-newest-python demo simulate soak verify nightly mutation generate lint check style types clean
 .PHONY: test test-default test-long test-smoke test-newest-python test-slow test-browser test-deploy
 
 help:
@@ -38,6 +38,7 @@ help:
 	@echo "make test-browser  the web UI in Chromium while a node is killed (SEEDS=1..50); see docs/internals/browser_test.md"
 	@echo "make test-deploy   the files in deploy/, with nginx, Prometheus and validators; see docs/operations/deployment.md"
 	@echo "make mutation      mutation testing, up to half an hour; see docs/internals/mutation.md"
+	@echo "make generate      update docs/reference and the records of commands, formats, public names and responses"
 	@echo "make check         linters, types and import rules only"
 	@echo "make setup         create the virtual environment in $(VENV), with the development tools"
 	@echo "make clean         remove $(VENV) (recorded runs in runs/ are kept)"
@@ -69,6 +70,14 @@ verify: $(READY)
 
 nightly: $(READY)
 	$(BIN)/python -m harness.verify.nightly --minutes $(MINUTES) $(if $(value SEED),--seed "$$SEED")
+
+# The first three refuse to change anything that is released.
+generate: $(READY)
+	$(BIN)/python -m harness.tools.released_commands
+	$(BIN)/python -m harness.tools.stored_formats
+	$(BIN)/python -m harness.tools.public_surface
+	$(BIN)/python -m harness.tools.api_reference
+	$(BIN)/python -m impl.api.tests.test_recorded_responses
 
 check: style types
 

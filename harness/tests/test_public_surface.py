@@ -11,7 +11,7 @@ from telegraft.compat import released_name
 def test_public_surface_matches_the_recorded_list():
     now = surface()
     assert broken(load(), now) == []
-    assert merged(load(), now) == load(), f"{LIST.name} lacks what is new: run python -m harness.tools.public_surface"
+    assert merged(load(), now) == load(), f"{LIST.name} lacks what is new: run make generate"
 
 
 @pytest.mark.parametrize(

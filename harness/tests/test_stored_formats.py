@@ -1,11 +1,13 @@
 """Every change to what is stored gets a new format number and a new version."""
 
+import shutil
 import struct
 from pathlib import Path
 
 import msgspec
 import pytest
 
+from harness.tools import stored_formats
 from harness.tools.stored_formats import ROOT, current, problems, recorded
 from impl.chat.store import epochs
 from impl.storage import codec
@@ -19,7 +21,7 @@ def test_code_stores_the_newest_recorded_format():
 def test_each_format_is_documented_with_its_version():
     page = (ROOT / "docs" / "reference" / "compatibility.md").read_text(encoding="utf-8")
     for release in recorded():
-        assert f"| {release.format} | {release.version} |" in page
+        assert f"| {release.format} | {release.version} |" in page, "docs/reference/compatibility.md: add a row"
 
 
 def test_changed_record_layout_number_and_table_are_each_reported(monkeypatch, tmp_path):
@@ -47,3 +49,21 @@ def test_new_format_needs_both_a_number_and_a_version(raised, remedy):
 
     complete = new._replace(format=99, version="99.0.0")
     assert not list(problems(complete, [*releases, complete]))
+
+
+def test_generator_rewrites_a_format_only_until_it_is_released(monkeypatch, tmp_path):
+    *earlier, newest = recorded()
+    changed = newest._replace(lines=newest.lines | {"EXAMPLE = 1"})
+    table = tmp_path / "compatibility.md"
+    monkeypatch.setattr(stored_formats, "FOLDER", shutil.copytree(stored_formats.FOLDER, tmp_path / "formats"))
+    monkeypatch.setattr(stored_formats, "TABLE", table)
+    monkeypatch.setattr(stored_formats, "current", lambda: changed)
+
+    table.write_text(f"| {newest.format} | {newest.version} | 0123abcd | something |")
+    with pytest.raises(SystemExit, match="raise FORMAT"):
+        stored_formats.main()
+    assert recorded() == [*earlier, newest]
+
+    table.write_text(f"| {newest.format} | {newest.version} | | something |")
+    stored_formats.main()
+    assert recorded() == [*earlier, changed]

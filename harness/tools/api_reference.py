@@ -1,4 +1,4 @@
-"""Generates the pages in ``docs/reference`` from the code: ``python -m harness.tools.api_reference``.
+"""Generates the pages in ``docs/reference`` from the code: ``make generate``.
 
 Each page begins with an introduction that is edited by hand. Everything after ``MARKER`` is replaced.
 """
@@ -14,7 +14,7 @@ from harness.tools.reference import commands, configuration, metrics, python, ro
 
 FOLDER = Path(__file__).parents[2] / "docs" / "reference"
 
-MARKER = "<!-- The rest of this page is generated from the code by: python -m harness.tools.api_reference -->"
+MARKER = "<!-- The rest of this page is generated from the code by: make generate -->"
 
 PAGES: dict[str, Callable[[], Iterable[str]]] = {
     "commands.md": commands.blocks,

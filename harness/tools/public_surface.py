@@ -1,11 +1,8 @@
 """Lists the public surface: every name, option, route and metric that a user's program can depend on.
 
 ``harness/tests/public_surface.txt`` records the released surface, one item per line, with its parts after the colon.
-``!`` marks a required part. To record additions, run
-
-    python -m harness.tools.public_surface
-
-which refuses to drop anything, because existing programs must keep working.
+``!`` marks a required part. ``make generate`` records additions. It refuses to drop anything, because existing programs
+must keep working.
 """
 
 import enum
@@ -257,5 +254,6 @@ if __name__ == "__main__":
     released = load() if LIST.exists() else {}
     now = surface()
     if errors := broken(released, now):
-        raise SystemExit("\n".join(errors))
+        remedy = f"Restore what was released. Delete anything else from harness/tests/{LIST.name} first."
+        raise SystemExit("\n".join([*errors, remedy]))
     LIST.write_text(text(merged(released, now)), encoding="utf-8")

@@ -1,7 +1,7 @@
 """Describes what this release stores, so that a test notices a format that changes without a new version.
 
 The description is derived from the code: the fields of stored records, binary layouts, SQL definitions, file names and
-version numbers. ``python -m harness.tools.stored_formats`` records it for a new format.
+version numbers. ``make generate`` records it, until ``docs/reference/compatibility.md`` lists the format as released.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from impl.runtime.formats import FORMAT
 
 ROOT = Path(__file__).parents[2]
 FOLDER = ROOT / "harness" / "tests" / "formats"
+TABLE = ROOT / "docs" / "reference" / "compatibility.md"
 
 STORING_PACKAGES = ("impl/storage", "impl/chat/store")
 STORING_MODULES = (
@@ -135,6 +136,12 @@ def recorded() -> list[Release]:
     return sorted(releases)
 
 
+def last_released() -> int:
+    """Return the newest released format: this one if the manual names its commit, and otherwise the one before."""
+    has_commit = re.search(rf"^\| {FORMAT} \|[^|]+\| *[^ |]", TABLE.read_text(encoding="utf-8"), re.MULTILINE)
+    return FORMAT if has_commit else FORMAT - 1
+
+
 def _numbers(version: str) -> list[int]:
     return [int(part) for part in re.findall(r"\d+", version)[:3]]
 
@@ -149,19 +156,31 @@ def problems(now: Release, releases: list[Release]) -> Iterator[str]:
 
     newest = releases[-1]
     if now.format != newest.format:
-        yield f"format {now.format} is not recorded: run python -m harness.tools.stored_formats"
+        yield f"format {now.format} is not recorded: run make generate"
     elif now.lines != newest.lines:
         changes = [f"{'+' if line in now.lines else '-'} {line}" for line in sorted(now.lines ^ newest.lines)]
-        yield "\n".join([f"format {now.format} has changed; see 'Change a stored format' in CONTRIBUTING.md", *changes])
+        remedy = "run make generate"
+        if now.format <= last_released():
+            remedy = "it is released, so raise FORMAT in impl/runtime/formats.py (see CONTRIBUTING.md)"
+        yield "\n".join([f"format {now.format} has changed: {remedy}", *changes])
     if _numbers(now.version) < _numbers(newest.version):
         yield f"version {now.version} is older than format {newest.format}"
 
 
 def main() -> None:
     now = current()
-    if found := list(problems(now, [*recorded(), now])):
-        sys.exit("\n".join(found))
-    FOLDER.mkdir(exist_ok=True)
+    is_released = now.format <= last_released()
+    releases = recorded()
+    if not is_released:
+        releases = [release for release in releases if release.format != now.format] + [now]
+    if errors := list(problems(now, releases)):
+        sys.exit("\n".join(errors))
+    if is_released or now in recorded():
+        return
+
+    print(f"Describing format {now.format}, which {TABLE.name} does not list as released")
+    for outdated in FOLDER.glob(f"{now.format}-*.txt"):
+        outdated.unlink()
     (FOLDER / f"{now.format}-{now.version}.txt").write_text("\n".join(sorted(now.lines)) + "\n", encoding="utf-8")
 
 

@@ -3,8 +3,8 @@
 Commands are written in the specification's types, translated into the implementation's structs, encoded as log entries
 and given to both sides. The replies are compared after each entry, and the whole logical state on request.
 
-Types are paired by name, starting from ``impl.chat.commands.DECLARATIONS``, and translated by position. Importing this
-module asserts that both sides have the same commands with the same fields in the same order.
+Types are paired by name, starting from ``impl.chat.commands.DECLARATIONS``, and translated by position. ``MISMATCHES``
+is empty if both sides have the same commands with the same fields in the same order.
 
 Named tuples of different types are equal if their fields are, so ``same`` compares types as well. Stored responses are
 compared by scope and body digest, which is all that the database keeps of a command. Expired ones are ignored.
@@ -17,7 +17,7 @@ from __future__ import annotations
 import hashlib
 import re
 import sqlite3
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import cache
 from typing import Any, NamedTuple, TypeAlias, TypeVar, cast, get_args
 
@@ -72,7 +72,7 @@ def pair_with_spec(kind: Any) -> None:
     # ``user_views`` comes first, because it extends the chat's ``User`` and ``Users`` with profiles.
     modules = (user_views, account_types, directory, timeline, spec)
     found = next((vars(module)[name] for module in modules if name in vars(module)), None)
-    assert found is not None, f"{name} is declared in impl.chat.commands but not in spec.chat: specify it"
+    assert found is not None, f"spec/chat/types.py: add {name} and its rule, here or in the modules beside it"
     assert found._fields == fields, (
         f"{name} has the fields {found._fields} in spec.chat and {fields} in impl.chat.commands: "
         "give both the same, in the same order"
@@ -82,16 +82,28 @@ def pair_with_spec(kind: Any) -> None:
         pair_with_spec(field.type)
 
 
-def _assert_same_declarations() -> None:
+def _pair_declarations() -> Iterator[str]:
+    """Fill ``SPEC_TYPES``, and yield the remedy for each command that has no counterpart."""
+    specified = set(get_args(account_types.Request))
     for command, declared in impl.DECLARATIONS.items():
-        if command not in SPECIFIED_ELSEWHERE:
+        if command in SPECIFIED_ELSEWHERE:
+            continue
+        try:
             for kind in (command, impl.Rejected, *declared.replies):
                 pair_with_spec(kind)
-    missing = set(get_args(account_types.Command)) - {account_types.InSession, *SPEC_TYPES.values()}
-    assert not missing, f"{missing} are in spec.chat but not in impl.chat.commands: declare them"
+        except AssertionError as error:
+            yield str(error)
+            continue
+        if SPEC_TYPES[command] not in specified:
+            file = SPEC_TYPES[command].__module__.replace(".", "/")
+            yield f"{file}.py: add {command.__name__} to its union"
+
+    for name in sorted({kind.__name__ for kind in specified} - {kind.__name__ for kind in impl.DECLARATIONS}):
+        yield f"impl/chat/commands/declarations.py: declare {name}, which spec.chat has"
 
 
-_assert_same_declarations()
+MISMATCHES = tuple(_pair_declarations())
+"""They are not raised, because an error during the import would hide the results of many tests."""
 
 IMPL_TYPES: dict[type, Any] = {theirs: ours for ours, theirs in SPEC_TYPES.items()}
 

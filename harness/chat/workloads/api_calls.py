@@ -1,6 +1,6 @@
 """Lists the calls that visitors make (``harness.chat.workloads.visitors``): at least one for each route of the API.
 
-Subscriptions, cluster operations and plug-ins have workloads of their own. A new route needs a row in ``CALLS``.
+Subscriptions, cluster operations and plug-ins have workloads of their own. A new route needs a row in ``ADDED_CALLS``.
 ``scenarios`` then makes the call in every real run, and needs new steps only if it is always rejected there.
 """
 
@@ -107,7 +107,7 @@ async def _use_webhook(client: Client, a: Arguments) -> None:
     await _post_to_webhook(client, a, token)
 
 
-CALLS: Final[dict[str, Call]] = {
+DRAWN_CALLS: Final[dict[str, Call]] = {
     "register": Call("POST /v1/users", lambda c, a: c.create_user(a.word, password=a.new_password, **a.txn)),
     "log_in": Call("POST /v1/sessions", lambda c, a: c.log_in(a.username, a.password, label=a.word)),
     "make_token": Call("POST /v1/tokens", lambda c, a: c.make_token(a.word, scope="write", lasts_s=a.seq)),
@@ -199,6 +199,12 @@ CALLS: Final[dict[str, Call]] = {
     "openapi": Call("GET /v1/openapi.json", lambda c, a: a.get(c, "/v1/openapi.json")),
     "openapi_at_root": Call("GET /openapi.json", lambda c, a: a.get(c, "/openapi.json")),
 }
+"""The calls from which every seed of the simulation draws. Another row would change the plans of all seeds."""
+
+ADDED_CALLS: Final[dict[str, Call]] = {}
+"""The calls of later routes. Real runs make them like the others, and so do simulations beyond the gate's seeds."""
+
+CALLS: Final = DRAWN_CALLS | ADDED_CALLS
 
 ALL_CALLS: Final = CALLS | {
     "create_user": Call("POST /v1/users", lambda c, a: c.create_user(a.word, **a.txn), "find_user"),

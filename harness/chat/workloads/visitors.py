@@ -18,7 +18,16 @@ from typing import Final, NamedTuple
 import httpx2
 import trio
 
-from harness.chat.workloads.api_calls import ADMINISTRATIVE, CALLS, CLOSING, REVOKED, THEMES, UNRECORDABLE, Arguments
+from harness.chat.workloads.api_calls import (
+    ADMINISTRATIVE,
+    CALLS,
+    CLOSING,
+    DRAWN_CALLS,
+    REVOKED,
+    THEMES,
+    UNRECORDABLE,
+    Arguments,
+)
 from harness.chat.workloads.chat import NO_SUCH_USER
 from harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, Service
 from harness.chat.workloads.sessions import ADMINISTRATOR
@@ -273,7 +282,7 @@ class Visitors:
         people = [*self._visitors]
         if self._needs_login:
             people += [Visitor(ADMINISTRATOR, int(NO_SUCH_USER))] * 2  # its token identifies it
-        others = [name for name in rng.sample([*CALLS], len(CALLS)) if name not in CLOSING]
+        others = [name for name in rng.sample([*DRAWN_CALLS], len(DRAWN_CALLS)) if name not in CLOSING]
         themes = cycle(rng.sample(THEMES, len(THEMES)))
         deck = cycle(others)
 

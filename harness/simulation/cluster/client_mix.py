@@ -5,8 +5,9 @@ from __future__ import annotations
 from random import Random
 from typing import Any, Final
 
-from harness.chat.workloads.api_calls import CALLS, REVOKED, UNRECORDABLE
+from harness.chat.workloads.api_calls import ADDED_CALLS, DRAWN_CALLS, REVOKED, UNRECORDABLE
 from harness.chat.workloads.chat import MIX
+from harness.randomness import substream
 from impl.api.openapi import OPERATIONS, template
 
 ACTIONS: Final[tuple[int, ...]] = (50, 24, 16, 16, 12, 12, 8, 8)
@@ -24,14 +25,21 @@ TIMEOUTS_S: Final = ((0.05, 0.1), (0.3, 0.7), (0.4, 1.5), (1.0, 2.5), (1.0, 2.5)
 CALL_SHARE: Final = 0.4
 """The share of plans with visitors that enable a call. Each is made at least once, so 60 seeds cover every route."""
 
+FIXED_SEEDS: Final = 100
+"""The gate relies on the rare events of the seeds below this one, so ``ADDED_CALLS`` must not change their plans."""
+
 
 def route_events(*, has_state_machine: bool) -> tuple[str, ...]:
     """Return the name of a coverage event for each HTTP route that a campaign must use.
 
-    These are the operators' routes, plus either the routes of a user's state machine or those of the chat.
+    These are the operators' routes, plus either the routes of a user's state machine or those of the chat. Routes
+    that no fixed seed calls are left out.
     """
+    optional = {call.route for call in ADDED_CALLS.values()} - {call.route for call in DRAWN_CALLS.values()}
     events = []
     for operation in OPERATIONS:
+        if f"{operation.method} {operation.path}" in optional:
+            continue
         is_for_operators = operation.path.startswith("/v1/cluster")
         is_for_state_machine = operation.path.startswith("/v1/state-machine")
         if is_for_operators or is_for_state_machine == has_state_machine:
@@ -59,7 +67,7 @@ def _draw_calls(random: Random) -> dict[str, int]:
     has_unrecordable = random.random() < CALL_SHARE
 
     weights = {}
-    for name, call in CALLS.items():
+    for name, call in DRAWN_CALLS.items():
         if name in UNRECORDABLE:
             if has_unrecordable:
                 weights[name] = 1
@@ -67,6 +75,13 @@ def _draw_calls(random: Random) -> dict[str, int]:
             ends_session = call.shown_by == REVOKED
             weights[name] = 8 if ends_session else 1
     return weights
+
+
+def draw_added_calls(seed: int) -> dict[str, int]:
+    """Choose which of ``ADDED_CALLS`` the visitors of a seed also make, and return their weights by name."""
+    if seed < FIXED_SEEDS:
+        return {}
+    return {name: 1 for name in ADDED_CALLS if substream(seed, "added call", name).random() < CALL_SHARE}
 
 
 def draw_clients(random: Random, duration_s: float, *, is_calm: bool = False, is_light: bool = False) -> dict[str, Any]:

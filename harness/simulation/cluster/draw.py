@@ -11,7 +11,7 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from harness.randomness import substream
-from harness.simulation.cluster.client_mix import draw_key_value_clients
+from harness.simulation.cluster.client_mix import draw_added_calls, draw_key_value_clients
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.service.plans import draw_embedded, draw_service_plan
 from harness.simulation.themes import aimed, api, busy, connections, disks, general, operations, raft, repair, storm
@@ -69,6 +69,8 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "", service: str
     theme = cycle[remainder]
     turn = cycles * cycle.count(theme) + cycle[:remainder].count(theme)
     plan = replace(ALL_THEMES[theme](seed, turn), bug=bug, theme=theme)
+    if plan.visits:
+        plan = replace(plan, visits={**plan.visits, **draw_added_calls(seed)})
     if not state_machine:
         return plan
 

@@ -10,6 +10,8 @@ from harness.tools.reference.markdown import link_to_heading, table
 from impl.api import openapi
 from impl.api.openapi import OPERATIONS
 from impl.api.routing import ALWAYS, BODY_PROBLEMS, WRITE_PROBLEMS, Operation
+from impl.chat.commands import MESSAGE_KINDS
+from impl.chat.commands.traits import Text
 from impl.http import header_formats, problems
 from impl.http.problems import KINDS, Kind
 
@@ -32,8 +34,15 @@ def blocks() -> Iterator[str]:
         yield operation.summary
         yield "\n".join(f"- {label}: {text}" for label, text in _details(operation, description).items() if text)
 
+    yield "## Kinds of messages"
+    yield table(("`kind`", "`text`"), [(kinds, text.value) for text in Text if (kinds := _kinds_with(text))])
+
     yield "## Problems"
     yield table(("status", "problem", "title"), [(str(kind.status), _short(kind), kind.title) for kind in KINDS])
+
+
+def _kinds_with(text: Text) -> str:
+    return ", ".join(f"`{kind}`" for kind, held in MESSAGE_KINDS.items() if held is text)
 
 
 def _route(operation: Operation) -> str:

@@ -7,7 +7,7 @@ from impl.runtime.config import NodeConfig
 
 def test_generated_pages_match_the_code():
     stale = [page for page in PAGES if (FOLDER / page).read_text(encoding="utf-8") != current_text(page)]
-    assert stale == [], "run: python -m harness.tools.api_reference"
+    assert stale == [], "run: make generate"
 
 
 def test_every_node_option_has_a_description():

@@ -131,4 +131,5 @@ def _check_problem(operation, answer):
         if answer.status not in UNIVERSAL_STATUSES:
             raise NotDescribed(f"{answer.status} for something that is no operation")
     elif kinds[0] not in operation.problems:
-        raise NotDescribed(f"{operation.endpoint} is not described to answer {problem.type}")
+        file = operation.function.__module__.replace(".", "/") + ".py"
+        raise NotDescribed(f"{file}: add {problem.type} to the problems of {operation.endpoint}")

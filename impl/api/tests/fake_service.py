@@ -1,7 +1,10 @@
 """A fake chat service that returns scripted replies and records the commands it receives."""
 
 from contextlib import asynccontextmanager
+from types import UnionType
+from typing import get_args
 
+import msgspec
 import trio
 
 from impl.chat import commands
@@ -104,8 +107,19 @@ def default_reply(command):
             return commands.CustomReply("[1]")
         case commands.ListCustomDigests():
             return commands.CustomDigests((commands.CustomDigest(7, "ab", "1"),))
-        case _:
-            return commands.Posted(5, MESSAGE_ID, 5)
+
+    declared = commands.DECLARATIONS.get(type(command))
+    if declared is None or commands.Posted in declared.replies:
+        return commands.Posted(5, MESSAGE_ID, 5)
+    return _example_of(declared.replies[0])
+
+
+def _example_of(kind):
+    if isinstance(kind, UnionType):
+        return _example_of(get_args(kind)[0])
+    if isinstance(kind, msgspec.StructMeta):
+        return kind(*(_example_of(field.type) for field in msgspec.structs.fields(kind) if field.required))
+    return 1 if kind is int else kind()
 
 
 class FakeService:

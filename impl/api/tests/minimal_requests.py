@@ -28,11 +28,11 @@ def minimal_value(schema):
     return "1" if "pattern" in schema else "kettle drums"[: schema.get("minLength", 1)]
 
 
-def minimal_request(operation, user, chat):
+def minimal_request(operation, user, chat, seq=1):
     """The smallest request for an operation: its target, its body and its headers."""
-    path = openapi.template(operation.path).format(
-        user=user, chat=chat, session=1, txn_id=1, seq=1, token=WEBHOOK_TOKEN
-    )
+    values = {one["name"]: minimal_value(one["schema"]) for one in operation.parameters if one["in"] == "path"}
+    values |= {"user": user, "chat": chat, "session": 1, "txn_id": 1, "seq": seq, "token": WEBHOOK_TOKEN}
+    path = openapi.template(operation.path).format_map(values)
     needed = [parameter for parameter in operation.parameters if parameter["in"] == "query" and parameter["required"]]
     query = {one["name"]: minimal_value(one["schema"]) for one in needed} | (
         {"ids": 1} if operation.endpoint == "users" else {}

@@ -14,7 +14,7 @@ from impl.api.cross_site import UNSAFE_GET_PATHS
 from impl.api.openapi import OPERATIONS
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import STATUS, FakeService
-from impl.chat.commands import ABOUT, DESCRIBE, MANAGE, SendAbout
+from impl.chat.commands import MESSAGE_KINDS, SendAbout
 from impl.http import problems
 
 DOCUMENT = json.loads(openapi.document())
@@ -29,7 +29,7 @@ async def test_the_document_is_served():
 
 def test_document_lists_every_message_kind():
     kinds = json.dumps(DOCUMENT["components"]["schemas"]["MessageItem"]["properties"]["kind"])
-    assert [kind for kind in (*ABOUT, *MANAGE, *DESCRIBE) if f'"{kind}"' not in kinds] == []
+    assert [kind for kind in MESSAGE_KINDS if f'"{kind}"' not in kinds] == []
 
 
 def test_every_reference_resolves():

@@ -1,7 +1,7 @@
 """The server's responses to thousands of generated requests, and the commands that it executes, match a record.
 
-The record has the status and a digest for each request. After an intended change of the API, rewrite it with
-``python -m impl.api.tests.test_recorded_responses``, and check that only the expected operations differ.
+The record has the status and a digest for each request. After an intended change of the API, ``make generate`` rewrites
+it, and shows the responses that differ.
 """
 
 import hashlib
@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from structlog.testing import capture_logs
 from trio.testing import MockClock
 
+from harness.tests.new_commands import unless_commands_are_new
 from impl.api.app import create_app
 from impl.api.tests.fake_service import MESSAGE_ID, STATUS, WEBHOOK, FakeCluster, FakeService, default_reply
 from impl.api.tests.generated_requests import SECRET, generate
@@ -187,17 +188,34 @@ def summary(outcome):
     return f"{outcome[:3].decode()}:{hashlib.sha256(outcome).hexdigest()[:5]}"
 
 
-@pytest.mark.long
-async def test_responses_to_generated_requests_match_the_record(autojump_clock):
+def differences(results):
+    """Describe each operation whose responses differ from the record, with the first such response."""
     record = {name: summaries for name, *summaries in map(str.split, RECORD.read_text().splitlines())}
-    results = await exchanges()
-    assert results.keys() == record.keys()
+    for name in sorted(record.keys() - results.keys()):
+        yield f"{name}: removed"
+
     for name, outcomes in results.items():
-        for (case, outcome), recorded in zip(outcomes, record[name], strict=True):
-            assert summary(outcome) == recorded, f"{str(case)[:1000]} gets {outcome[:1000]}"
+        recorded = record.get(name, [])
+        if len(recorded) != len(outcomes):
+            yield f"{name}: {len(outcomes)} requests instead of {len(recorded)}"
+        changed = [
+            f"{case.pieces()[0][:300]}\n    had the status {before[:3]}, and now gets {outcome[:700]}"
+            for (case, outcome), before in zip(outcomes, recorded, strict=False)
+            if summary(outcome) != before
+        ]
+        if changed:
+            yield f"{name}: {len(changed)} of {len(outcomes)} responses have changed, such as that to {changed[0]}"
+
+
+@unless_commands_are_new(pytest.mark.long)
+async def test_responses_to_generated_requests_match_the_record(autojump_clock):
+    changes = "\n".join(differences(await exchanges()))
+    assert not changes, f"run make generate if these changes are intended:\n{changes}"
 
 
 def write_record(results):
+    for difference in differences(results):
+        print(difference)
     lines = [" ".join([name, *(summary(outcome) for _, outcome in outcomes)]) for name, outcomes in results.items()]
     RECORD.write_text("\n".join(lines) + "\n")
 

@@ -60,13 +60,14 @@ VALUES = {
     "user_ids": [[8]],
     "username": ["ann"],
 }
-"""For each argument that a method needs."""
+"""For the arguments that methods need."""
+
+BY_TYPE = {"int": [2], "str": ["tea"], "bool": [True, False]}
+"""For those with other names."""
 
 NO_REQUEST = {"aclose", "as_user", "in_session", "statistics"}
 
 SPECIAL = (
-    lambda client: client.set_administrator(8, False),
-    lambda client: client.set_muted(9, False),
     lambda client: client.forget_messages(8),
     lambda client: client.events().begin(),
     lambda client: client.execute(commands.CatchUp(0, 0, 0)),
@@ -87,8 +88,13 @@ def calls_of(client):
         if name.startswith(("_", "iter_")) or name in {*NO_REQUEST, "call", "execute", "events"}:
             continue
         parameters = list(inspect.signature(method).parameters.values())[1:]
-        needed = [parameter.name for parameter in parameters if parameter.default is parameter.empty]
-        for values in product(*(VALUES[name] for name in needed)):
+        # A flag may select another route, so it gets both values even if it is optional.
+        needed = {
+            parameter.name: VALUES.get(parameter.name) or BY_TYPE[parameter.annotation]
+            for parameter in parameters
+            if parameter.default is parameter.empty or parameter.annotation == "bool"
+        }
+        for values in product(*needed.values()):
             yield getattr(client, name)(**dict(zip(needed, values, strict=True)))
     for call in SPECIAL:
         yield call(client)
@@ -107,5 +113,5 @@ async def test_the_client_makes_every_request_that_is_for_clients():
             with suppress(RequestInvalid):
                 await call
     everything = {f"{method} {path}" for method, path in ROUTES}
-    assert everything - asked - ELSEWHERE.keys() == set(), "give Client a method for it, or say here who asks for it"
+    assert everything - asked - ELSEWHERE.keys() == set(), "impl/client/client.py: add a method, or extend ELSEWHERE"
     assert asked & ELSEWHERE.keys() == set()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import product
-from typing import Any, TypeAlias, get_args
+from typing import Any, TypeAlias, get_args, get_type_hints
 
 from model_checks.conformance.chat_rules.driver import PASSWORD, Driver
 from spec import chat
@@ -63,17 +63,23 @@ TYPICAL: Values = {
     "ListUsers.after": [""],
 }
 
+BY_TYPE: Mapping[type, Sequence[Any]] = {bool: [False, True], int: [0, 1, 2], str: ["", "tea"]}
+"""The values for the fields that ``TYPICAL`` lacks."""
+
 
 def choices_for(kind: Any, values: Values) -> list[Sequence[Any]]:
     """Return the values for each field of a command type. ``TYPICAL`` supplies those that ``values`` lacks."""
-    return [_choices(kind.__name__, field, values) for field in kind._fields]
+    return [_choices(kind, field, values) for field in kind._fields]
 
 
-def _choices(command: str, field: str, values: Values) -> Sequence[Any]:
+def _choices(kind: Any, field: str, values: Values) -> Sequence[Any]:
+    command = kind.__name__
     for key in (f"{command}.{field}", field):
         for table in (values, TYPICAL):
             if key in table:
                 return table[key]
+    if choices := BY_TYPE.get(get_type_hints(kind)[field]):
+        return choices
     raise LookupError(
         f"there are no values for {command}.{field}: "
         "add some to TYPICAL in model_checks/conformance/chat_rules/arguments.py"

@@ -15,7 +15,7 @@ from functools import partial
 from types import ModuleType
 from typing import Literal, NamedTuple
 
-from model_checks.conformance.chat_lockstep import Divergence
+from model_checks.conformance.chat_lockstep import MISMATCHES, Divergence
 from model_checks.conformance.chat_rules import (
     boundaries,
     counterexample,
@@ -85,6 +85,10 @@ def check(
     parts: Mapping[str, Iterable[Scenario]], *, shrink: bool = True, progress: Callable[[str], None] = lambda text: None
 ) -> Result:
     """Run each part up to its first difference, and report the shortest. Without ``shrink``, stop at the first."""
+    if MISMATCHES:
+        reason = "the state machine and the specification have different commands"
+        return Result("unknown", reason, "\n".join(MISMATCHES), commands={}, branches=0, branches_taken=0)
+
     counts: Counter[str] = Counter()
     failures = []
     with BranchCoverage(rule_modules()) as coverage:

@@ -48,7 +48,7 @@ def test_every_endpoint_is_translated_for_the_specification():
 def test_step_refers_only_to_a_known_call_and_to_one_earlier_message(name):
     posted = []
     for step in SCENARIOS[name]:
-        assert step.call in ALL_CALLS, f"add {step.call} to CALLS in harness/chat/workloads/api_calls.py"
+        assert step.call in ALL_CALLS, f"add {step.call} to ADDED_CALLS in harness/chat/workloads/api_calls.py"
         assert not step.about or posted.count(step.about) == 1, (
             f"let exactly one earlier step post {step.about!r} in harness/chat/workloads/scenarios.py"
         )

@@ -53,7 +53,7 @@ def test_every_route_of_the_api_is_exercised():
     routes = {f"{operation.method} {operation.path}" for operation in OPERATIONS}
     exercised = {call.route for call in CALLS.values()} | EXERCISED_ELSEWHERE
     assert exercised == routes, (
-        f"add or correct the rows for {sorted(exercised ^ routes)} in CALLS in harness/chat/workloads/api_calls.py"
+        f"add or correct {sorted(exercised ^ routes)} in ADDED_CALLS in harness/chat/workloads/api_calls.py"
     )
 
 

@@ -6,26 +6,37 @@ from random import Random
 
 import pytest
 
-from harness.chat.workloads.api_calls import ADMINISTRATIVE, CALLS, UNRECORDABLE
+from harness.chat.workloads.api_calls import ADDED_CALLS, ADMINISTRATIVE, CALLS, DRAWN_CALLS, UNRECORDABLE
 from harness.chat.workloads.chat import MIX
 from harness.chat.workloads.visitors import Visitors
 from harness.simulation.checks.coverage import required_events
-from harness.simulation.cluster.client_mix import draw_clients
+from harness.simulation.cluster.client_mix import FIXED_SEEDS, draw_clients
+from harness.simulation.cluster.draw import draw_plan
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.run import run_plan
+from harness.tests.new_commands import unless_commands_are_new
 from impl.api.openapi import OPERATIONS, template
 
 
 def test_fifty_plans_enable_every_action_call_and_mode():
     drawn = [draw_clients(Random(seed), 6.0) for seed in range(50)]
     assert {name for fields in drawn for name in fields["mix"]} == MIX.keys()
-    assert {name for fields in drawn for name in fields["visits"]} == CALLS.keys()
+    assert {name for fields in drawn for name in fields["visits"]} == DRAWN_CALLS.keys()
     assert {fields["auth"] for fields in drawn} == {"header", "sessions", "required"}
 
 
-def test_every_route_is_required_of_the_chat_or_of_a_state_machine():
+def test_added_call_changes_no_fixed_seed_and_is_enabled_in_others(monkeypatch):
+    before = [draw_plan(seed) for seed in range(30)]
+    monkeypatch.setitem(ADDED_CALLS, "example", CALLS["read"])
+    monkeypatch.setitem(CALLS, "example", CALLS["read"])
+    assert [draw_plan(seed) for seed in range(30)] == before
+    assert any("example" in draw_plan(FIXED_SEEDS + number).visits for number in range(100))
+
+
+def test_every_route_is_required_of_a_campaign_or_has_an_added_call():
+    added = {f"route: {template(call.route)}" for call in ADDED_CALLS.values()}
     required = {*required_events(), *required_events(has_state_machine=True)}
-    assert {f"route: {operation.method} {template(operation.path)}" for operation in OPERATIONS} <= required
+    assert {f"route: {operation.method} {template(operation.path)}" for operation in OPERATIONS} <= required | added
 
 
 @pytest.mark.long
@@ -36,7 +47,7 @@ def test_new_call_does_not_shift_a_plan(monkeypatch):
     assert run_plan(plan).digest == digest
 
 
-@pytest.mark.long
+@unless_commands_are_new(pytest.mark.long)
 @pytest.mark.parametrize("auth", ["header", "required"])
 def test_each_enabled_call_is_made_even_in_a_short_run(auth, monkeypatch):
     made, call = [], Visitors._call

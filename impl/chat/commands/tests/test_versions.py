@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import shutil
 from itertools import product
 from pathlib import Path
-from typing import get_args
 
 import msgspec
 import pytest
 
+from harness.tools import released_commands
+from harness.tools.released_commands import current, problems, recorded, released_version
 from impl.chat import commands
 from impl.chat.commands import (
     ABOUT,
@@ -21,7 +23,6 @@ from impl.chat.commands import (
     SendAbout,
     SetRegistration,
     UnknownSchema,
-    Write,
     WriteInSession,
     decode_command,
     encode_command,
@@ -34,90 +35,50 @@ from model_checks.conformance.chat_rules import walks
 from model_checks.conformance.chat_rules.arguments import choices_for
 from spec.chat import account_types
 
-LIST = Path(__file__).with_name("released_commands.txt")
-
 KINDS = {SendAbout: ABOUT, Manage: MANAGE, Describe: DESCRIBE}
-
-WRITES = [kind for kind in get_args(Write) if kind is not WriteInSession]
-
-
-def sample(kind, /, **held):
-    """A command of this type, with the given arguments, and with defaults where there are some."""
-    fields = msgspec.structs.fields(kind)
-    return kind(**{**{field.name: None for field in fields if field.required}, **held})
-
-
-def known():
-    """What nodes of this release know: each command with its arguments, and each kind, with its version."""
-    for name in commands.WriteInSteps.__struct_fields__:
-        rules_version = commands.RULES_V6 if name == "rules_version" else 0
-        yield f"WriteInSteps.{name}", schema_of(commands.WriteInSteps(0, CreateUser("t", "ann"), 1, rules_version))
-    for command in WRITES:
-        kinds = KINDS.get(command, ())
-        given = {"kind": kinds[0]} if kinds else {}
-        for field in msgspec.structs.fields(command):
-            values = DECLARATIONS[command].values.get(field.name)
-            is_later = values is not None and not field.required
-            if is_later and values.others == UNKNOWN:  # it has a fixed set of values
-                for value in values.since.keys() - {field.default}:
-                    yield f"{command.__name__}.{field.name} {value}", schema_of(sample(command, **{field.name: value}))
-                continue
-            version = values.others if is_later else schema_of(sample(command, **given))
-            yield f"{command.__name__}.{field.name}", version
-        for kind in kinds:
-            yield f"{command.__name__} {kind}", schema_of(sample(command, kind=kind))
-
-
-def problems(now, released, schema_version=SCHEMA_VERSION):
-    """How this release, which announces ``schema_version``, differs from what earlier ones know, with the remedy."""
-    newest = max(released.values())
-    for name in released.keys() - now.keys():
-        yield f"{name} has gone, and logs have it"
-    for name, version in now.items():
-        if released.get(name, version) != version:
-            yield f"{name} is of version {released[name]}, and not {version}"
-        elif name not in released and not newest < version <= schema_version:
-            yield f"{name} is new: give it version {newest + 1} in impl/chat/commands/declarations.py"
-        elif name not in released:
-            yield f"{name} is new: add the line `{version} {name}` to {LIST.name}"
-
-
-def released():
-    lines = [line.split(" ", 1) for line in LIST.read_text().splitlines() if not line.startswith("#")]
-    return {name: int(version) for version, name in lines}
 
 
 def test_each_version_has_what_it_was_released_with():
-    assert sorted(problems(dict(known()), released())) == []
+    errors = "\n".join(problems(current(), recorded(), released_version()))
+    assert not errors, errors
+    assert current() == recorded(), "run make generate"
 
 
 def test_every_argument_that_names_a_kind_has_a_version_for_each():
-    assert {kind for kind in WRITES if "kind" in kind.__struct_fields__} == KINDS.keys()
+    for command, declared in DECLARATIONS.items():
+        if declared.is_write and "kind" in command.__struct_fields__:
+            assert "kind" in declared.values, f"impl/chat/commands/declarations.py: {command} needs kind=Values(...)"
     assert {kind: (*DECLARATIONS[kind].values["kind"].since,) for kind in KINDS} == KINDS
 
 
-@pytest.mark.long
 def test_a_new_kind_needs_a_new_version(monkeypatch):
-    following = SCHEMA_VERSION + 1
-    monkeypatch.setitem(KINDS, SendAbout, (*ABOUT, "pin"))
-    wanted = [f"SendAbout pin is new: give it version {following} in impl/chat/commands/declarations.py"]
-    assert [*problems(dict(known()), released())] == wanted  # it has none
-    monkeypatch.setitem(DECLARATIONS[SendAbout].values["kind"].since, "pin", 2)
-    assert [*problems(dict(known()), released())] == wanted  # it has that of the other kinds
-    monkeypatch.setitem(DECLARATIONS[SendAbout].values["kind"].since, "pin", following)
-    wanted = [f"SendAbout pin is new: add the line `{following} SendAbout pin` to {LIST.name}"]
-    assert [*problems(dict(known()), released(), following)] == wanted
+    before = {name: version for name, version in current().items() if version <= SCHEMA_VERSION}
+    monkeypatch.setitem(DECLARATIONS[SendAbout].values["kind"].since, "example", 2)
+    in_declarations, in_formats = problems(current(), before, SCHEMA_VERSION)
+    assert f"SendAbout example is new, so give it the version {SCHEMA_VERSION + 1}" in in_declarations
+    assert f"commands={SCHEMA_VERSION + 1}" in in_formats
 
 
-def test_released_versions_cannot_change():
-    before = {"Send.text": 1, "Send.actor": 1}
-    assert [*problems({"Send.text": 2, "Send.actor": 1}, before)] == ["Send.text is of version 1, and not 2"]
-    assert [*problems({"Send.text": 1}, before)] == ["Send.actor has gone, and logs have it"]
+def test_only_an_unreleased_version_may_change():
+    before = {"Send.text": 1, "Send.color": 2}
+    assert [*problems({"Send.text": 2}, before, 1)] == ["Send.text was released in version 1, not 2"]
+    assert [*problems({}, before, 1)] == ["Send.text was released in version 1, and must stay"]
+    assert [*problems({"Send.text": 1, "Send.size": 2}, before, 1)] == []
+
+
+@pytest.mark.parametrize("rules", [(), (6, 7)])
+def test_generator_refuses_other_rules_for_a_released_write(rules, monkeypatch, tmp_path):
+    monkeypatch.setattr(released_commands, "LIST", Path(shutil.copy(released_commands.LIST, tmp_path)))
+    before = recorded()
+    monkeypatch.setitem(DECLARATIONS, Describe, DECLARATIONS[Describe]._replace(rules=rules))
+    with pytest.raises(SystemExit, match="Describe name under rules"):
+        released_commands.main()
+    assert recorded() == before
 
 
 def test_a_command_of_an_unknown_kind_is_of_a_version_that_no_node_reads():
-    pin = SendAbout(1, 2, "t", "pin", 3, "")
-    for command in (pin, WriteInSession(4, pin)):
+    unknown = SendAbout(1, 2, "t", "unknown", 3, "")
+    for command in (unknown, WriteInSession(4, unknown)):
         assert schema_of(command) == UNKNOWN == SCHEMA_VERSION + 1
         with pytest.raises(UnknownSchema, match=f"schema version {UNKNOWN}"):
             decode_command(encode_command(command))

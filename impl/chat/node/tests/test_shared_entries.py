@@ -168,7 +168,7 @@ async def test_refused_or_oversized_write_fails_alone(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1) as chat:
         async with burst_in(chat) as burst:
             await burst.add(send(chat, "a"))
-            await burst.add(SendAbout(chat.user, chat.chat, "p", "pin", 1, ""))
+            await burst.add(SendAbout(chat.user, chat.chat, "p", "unknown", 1, ""))
             await burst.add([Send(chat.user, chat.chat, "huge", "." * MAX_ENTRY_BYTES)])
             await burst.add(send(chat, "b"))
             await burst.add(send(chat, "c"))

@@ -79,7 +79,7 @@ async def test_a_new_kind_of_a_command_waits_until_all_members_know_it(tmp_path,
 async def test_a_kind_that_no_member_knows_never_enters_the_log(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         text = await chat.send(chat.leader, "tea?")
-        unknown = SendAbout(chat.user, chat.chat, "t", "pin", text.seq, "")
+        unknown = SendAbout(chat.user, chat.chat, "t", "unknown", text.seq, "")
         last = chat.leader.status().last_index
         for node in chat.cluster.nodes.values():
             with pytest.raises(NotDone) as refused:

@@ -1,0 +1,148 @@
+"""Everything that a chat command needs exists. Each failure names the file to edit.
+
+The tests start from the declarations, so that one omission does not hide the next.
+"""
+
+import re
+from pathlib import Path
+from typing import get_args
+from unittest.mock import MagicMock
+
+import pytest
+
+from harness.chat.replay.api_model import is_specified
+from harness.chat.workloads.api_calls import ALL_CALLS, CALLS, DRAWN_CALLS
+from harness.chat.workloads.scenarios import SCENARIOS
+from impl.api.openapi import OPERATIONS
+from impl.api.tests import test_bounded_work
+from impl.chat import commands
+from impl.chat.commands import DECLARATIONS, MESSAGE_KINDS
+from impl.chat.rules.dispatch import HANDLERS
+from impl.client.client import Client
+from impl.client.sync import SyncClient
+from impl.ui.terminal import controller
+from model_checks.conformance.chat_lockstep import MISMATCHES, SPECIFIED_ELSEWHERE
+
+ROOT = Path(__file__).parents[2]
+DECLARING = "impl/chat/commands/declarations.py"
+
+
+def shape_of(route):
+    """Return a route without its query and the names of its parameters."""
+    path = re.split(r"\?|\{page\}|\{options\}", route)[0]
+    return re.sub(r"\{[\w:]+\}", "{}", path)
+
+
+SERVED = {shape_of(f"{operation.method} {operation.path}"): operation for operation in OPERATIONS}
+ROUTES = {
+    command: {shape_of(route.template) for route in declared.routes}
+    for command, declared in DECLARATIONS.items()
+    if not declared.internal
+}
+DECLARED_ROUTES = set().union(*ROUTES.values())
+SPECIFIED = {command: routes for command, routes in ROUTES.items() if command not in SPECIFIED_ELSEWHERE}
+SPECIFIED_ROUTES = set().union(*SPECIFIED.values())
+
+EVENT_KINDS = MESSAGE_KINDS.keys() - {"text", *commands.ABOUT}
+"""The kinds of messages that a UI describes in its own words."""
+
+
+def require(file, remedy, missing):
+    """Fail if any commands, routes or kinds are ``missing`` from a file."""
+    assert (ROOT / file).exists()
+    if names := sorted(getattr(item, "__name__", item) for item in missing):
+        pytest.fail(f"{file}: {remedy} {', '.join(names)}", pytrace=False)
+
+
+def test_every_command_is_declared_and_in_a_union():
+    in_unions = {*get_args(commands.Command)} - {*commands.IN_SESSION}
+    require(DECLARING, "add @_declare to", in_unions - DECLARATIONS.keys())
+    require(DECLARING, "extend a union, such as WriteOnChat, by", DECLARATIONS.keys() - in_unions)
+
+    stamped = commands.commands_where(lambda declared: declared.is_write)
+    require(DECLARING, "exactly the writes have proposed_id; see", stamped ^ {*get_args(commands.PlainWrite)})
+
+
+def test_every_command_has_a_route_or_is_internal():
+    unclear = commands.commands_where(lambda declared: bool(declared.routes) == declared.internal)
+    require(DECLARING, "declare either a route or internal=True for", unclear)
+
+
+def test_every_command_is_specified():
+    if MISMATCHES:
+        pytest.fail("\n".join(MISMATCHES), pytrace=False)
+
+
+def test_every_command_has_a_handler():
+    require("impl/chat/rules/chats.py", "HANDLERS, here or beside it, needs", DECLARATIONS.keys() ^ HANDLERS.keys())
+
+
+def test_every_route_has_an_endpoint():
+    require("impl/api/endpoints/chats.py", "add, here or beside it,", DECLARED_ROUTES - SERVED.keys())
+
+
+def test_every_declared_body_fits_its_command_and_its_endpoint():
+    for command, declared in DECLARATIONS.items():
+        for route in declared.routes:
+            operation = SERVED.get(shape_of(route.template))
+            if route.body and operation:
+                keys = operation.request.model_fields.keys() if operation.request else ()
+                require("impl/api/schemas/requests.py", f"the body of {operation} needs", route.body.keys() - keys)
+                require(DECLARING, f"{command.__name__} needs", {*route.body.values()} - {*command.__struct_fields__})
+
+
+def test_every_route_has_a_case_of_bounded_work():
+    data = MagicMock()
+    cases = [*test_bounded_work.chat_cases(data, data), *test_bounded_work.plugin_cases(data, data)]
+    missing = {*SERVED, *DECLARED_ROUTES} - {shape_of(case.route) for case in cases}
+    require("impl/api/tests/test_bounded_work.py", "add to chat_cases", missing)
+
+
+def test_every_command_is_used_by_the_client():
+    source = "".join(file.read_text(encoding="utf-8") for file in (ROOT / "impl/client").glob("*.py"))
+    missing = {command.__name__ for command in SPECIFIED} - set(re.findall(r"commands\.(\w+)", source))
+    require("impl/client/client.py", "add a method, and its line in sync.py, for", missing)
+
+
+def test_every_client_method_has_a_blocking_form():
+    methods = {name for name in vars(Client) if not name.startswith("_")} - {"aclose"}
+    require("impl/client/sync.py", "add a line for", methods - set(dir(SyncClient)))
+
+
+def test_every_route_is_in_the_model_of_the_api():
+    modeled = {route for route, operation in SERVED.items() if is_specified(operation.endpoint)}
+    require("harness/chat/replay/api_model.py", "add to WRITES or QUERIES the endpoint of", SPECIFIED_ROUTES - modeled)
+
+
+def test_every_route_has_a_call():
+    called = {shape_of(call.route) for call in CALLS.values()}
+    require("harness/chat/workloads/api_calls.py", "add to ADDED_CALLS", SPECIFIED_ROUTES - called)
+
+
+def test_calls_of_fixed_seeds_stay_the_same():
+    assert len(DRAWN_CALLS) == 88, "harness/chat/workloads/api_calls.py: a new call belongs in ADDED_CALLS"
+
+
+def test_every_command_has_a_step_in_a_scenario():
+    names = {step.call for steps in SCENARIOS.values() for step in steps}
+    played = {shape_of(call.route) for name, call in ALL_CALLS.items() if name in names}
+    missing = [command for command, routes in SPECIFIED.items() if routes.isdisjoint(played)]
+    require("harness/chat/workloads/scenarios.py", "add a step with the call of", missing)
+
+
+def test_every_kind_of_message_is_declared():
+    silent = commands.commands_where(lambda declared: commands.Posted in declared.replies and not declared.appends)
+    require(DECLARING, "declare `appends` for", silent)
+
+    typed = {kind for literal in get_args(commands.MessageKind) for kind in get_args(literal)}
+    require(DECLARING, "both MessageKind and `appends` need", typed ^ MESSAGE_KINDS.keys())
+
+
+def test_terminal_ui_describes_every_kind_of_event():
+    require("impl/ui/terminal/controller.py", "add to EVENTS", EVENT_KINDS - controller.EVENTS.keys())
+
+
+def test_web_ui_describes_every_kind_of_event():
+    file = "impl/ui/web/assets/message_row.js"
+    (table,) = re.findall(r"const EVENTS = \{(.*?)\n\};", (ROOT / file).read_text(encoding="utf-8"), re.DOTALL)
+    require(file, "add to EVENTS", EVENT_KINDS - set(re.findall(r'^  "?([\w-]+)"?:', table, re.MULTILINE)))
