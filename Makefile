@@ -91,14 +91,15 @@ style: $(READY)
 types: $(READY)
 	$(BIN)/mypy
 
-# mypy uses one core, so it runs in parallel with the tests. Its output is printed last.
-test: style
-	$(BIN)/mypy > $(VENV)/types & types=$$!; \
+# mypy uses one core, so the checks run in parallel with the tests. Their output is printed last. No failure hides another.
+test: $(READY)
+	$(MAKE) --no-print-directory --keep-going check > $(VENV)/checks 2>&1 & checks=$$!; \
 	$(MAKE) --no-print-directory test-default; status=$$?; \
-	wait $$types || status=1; cat $(VENV)/types; exit $$status
+	wait $$checks || status=1; cat $(VENV)/checks; exit $$status
 
 test-default: $(READY)
-	$(BIN)/python -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder -o faulthandler_timeout=$(TEST_LIMIT_S)
+	$(BIN)/python -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder --continue-on-collection-errors \
+		-o faulthandler_timeout=$(TEST_LIMIT_S)
 
 test-long: $(READY)
 	$(BIN)/python -m pytest -m "long and not slow" -n $(WORKERS) --dist worksteal -o faulthandler_timeout=$(TEST_LIMIT_S)

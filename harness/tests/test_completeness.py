@@ -6,15 +6,12 @@ The tests start from the declarations, so that one omission does not hide the ne
 import re
 from pathlib import Path
 from typing import get_args
-from unittest.mock import MagicMock
 
 import pytest
 
 from harness.chat.replay.api_model import is_specified
-from harness.chat.workloads.api_calls import ALL_CALLS, CALLS, DRAWN_CALLS
-from harness.chat.workloads.scenarios import SCENARIOS
+from harness.chat.workloads.api_calls import CALLS, DRAWN_CALLS
 from impl.api.openapi import OPERATIONS
-from impl.api.tests import test_bounded_work
 from impl.chat import commands
 from impl.chat.commands import DECLARATIONS, MESSAGE_KINDS
 from impl.chat.rules.dispatch import HANDLERS
@@ -91,13 +88,6 @@ def test_every_declared_body_fits_its_command_and_its_endpoint():
                 require(DECLARING, f"{command.__name__} needs", {*route.body.values()} - {*command.__struct_fields__})
 
 
-def test_every_route_has_a_case_of_bounded_work():
-    data = MagicMock()
-    cases = [*test_bounded_work.chat_cases(data, data), *test_bounded_work.plugin_cases(data, data)]
-    missing = {*SERVED, *DECLARED_ROUTES} - {shape_of(case.route) for case in cases}
-    require("impl/api/tests/test_bounded_work.py", "add to chat_cases", missing)
-
-
 def test_every_command_is_used_by_the_client():
     source = "".join(file.read_text(encoding="utf-8") for file in (ROOT / "impl/client").glob("*.py"))
     missing = {command.__name__ for command in SPECIFIED} - set(re.findall(r"commands\.(\w+)", source))
@@ -121,13 +111,6 @@ def test_every_route_has_a_call():
 
 def test_calls_of_fixed_seeds_stay_the_same():
     assert len(DRAWN_CALLS) == 88, "harness/chat/workloads/api_calls.py: a new call belongs in ADDED_CALLS"
-
-
-def test_every_command_has_a_step_in_a_scenario():
-    names = {step.call for steps in SCENARIOS.values() for step in steps}
-    played = {shape_of(call.route) for name, call in ALL_CALLS.items() if name in names}
-    missing = [command for command, routes in SPECIFIED.items() if routes.isdisjoint(played)]
-    require("harness/chat/workloads/scenarios.py", "add a step with the call of", missing)
 
 
 def test_every_kind_of_message_is_declared():

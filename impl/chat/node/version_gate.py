@@ -6,7 +6,16 @@ A node stops at a committed entry that its release does not know, and at a plug-
 
 from __future__ import annotations
 
-from impl.chat.commands import RULES_V6, RULES_V7, SCHEMA_VERSION, CustomCommand, Send, Write, in_session, schema_of
+from impl.chat.commands import (
+    RULES_VERSIONS,
+    SCHEMA_VERSION,
+    STEPS_SINCE,
+    CustomCommand,
+    Send,
+    Write,
+    in_session,
+    schema_of,
+)
 from impl.chat.commands.batch_entry import BATCH_SCHEMA, BatchEntry
 from impl.node import reasons
 from impl.node.member_versions import MemberVersions
@@ -51,8 +60,8 @@ class VersionGate:
 
     def rules_version(self) -> int:
         """Return the newest version of the rules that every member can apply."""
-        for version in (RULES_V7, RULES_V6):
-            if self.supports(version):
+        for version in reversed(RULES_VERSIONS):
+            if version > STEPS_SINCE and self.supports(version):
                 return version
         return 0
 
