@@ -1,35 +1,20 @@
-"""Represents replies, edits, deletions and reactions as the HTTP API does.
+"""Converts a client's replies, edits, deletions and reactions to their form in the log.
 
 The log stores the number of the message that they refer to at the start of their text. The API has a field for it.
 """
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from impl.chat.commands import Message
 
-
-class MessageAbout(Message, frozen=True):
-    """A message that refers to the one with the sequence number ``about``. ``text`` is what its author wrote."""
-
-    about: int = 0
-
-    @property
-    def remark(self) -> str:
-        """The same as ``text``."""
-        return self.text
+MessageAbout = Message
+"""The name under which versions 0.3.0 to 0.5.0 pickled a message that refers to another."""
 
 
 def as_logged(message: Message) -> Message:
     """Return a message from the client in the form that the log and the specification have."""
-    if not isinstance(message, MessageAbout):
+    if not message.about:
         return message
-    text = f"{message.about} {message.text}"
-    return Message(
-        message.seq,
-        message.message_id,
-        message.kind,
-        message.author,
-        message.txn_id,
-        text,
-        id_ahead_ms=message.id_ahead_ms,
-    )
+    return replace(message, text=f"{message.about} {message.remark}", about=0)

@@ -20,7 +20,6 @@ import msgspec
 from impl.chat import commands
 from impl.chat.commands import Command
 from impl.client.errors import Unsendable as Unsendable
-from impl.client.messages import MessageAbout
 from impl.http import header_formats
 from impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
 from impl.node.service import Consistency
@@ -241,8 +240,9 @@ class _Message(msgspec.Struct, gc=False):
     id_ahead_ms: int = 0
 
     def to_message(self) -> commands.Message:
-        fields = self.seq, self.message_id, self.kind, self.author, self.txn_id, self.text, self.id_ahead_ms
-        return MessageAbout(*fields, self.about) if self.about else commands.Message(*fields)
+        return commands.Message(
+            self.seq, self.message_id, self.kind, self.author, self.txn_id, self.text, self.id_ahead_ms, self.about
+        )
 
 
 class _MessagePage(msgspec.Struct):

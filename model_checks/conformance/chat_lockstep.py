@@ -173,7 +173,7 @@ def stamped(write: Any, proposed_id: int) -> Any:
 def to_spec(value: object) -> Any:
     """Translate a reply of the state machine, or a part of one, into the specification's types."""
     if type(value) is impl.Message:
-        return spec.Message(*msgspec.structs.astuple(value)[:-1])
+        return spec.Message(value.seq, value.message_id, value.kind, value.author, value.txn_id, value.text)
     if isinstance(value, DATED):
         return SPEC_TYPES[type(value)](*map(to_spec, msgspec.structs.astuple(value)[:-1]))
     if isinstance(value, msgspec.Struct):

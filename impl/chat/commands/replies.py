@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Literal, TypeAlias
 
@@ -33,6 +34,7 @@ class Message(msgspec.Struct, frozen=True, cache_hash=True, array_like=True, omi
     txn_id: str  # the transaction id with which it was sent
     text: str  # empty once it is deleted
     id_ahead_ms: int = 0  # how far the time in the id is ahead of ``sent_at``; 0 unless a clock was set back
+    about: int = 0  # the sequence number of the message that this one refers to; 0 if there is none
 
     @property
     def sent_at(self) -> datetime:
@@ -40,20 +42,25 @@ class Message(msgspec.Struct, frozen=True, cache_hash=True, array_like=True, omi
         return _time_of(self.message_id, self.id_ahead_ms)
 
     @property
-    def about(self) -> int:
-        """The sequence number of the message that this one refers to; 0 if there is none."""
-        if self.kind not in ABOUT:
-            return 0
-        seq, _, _ = self.text.partition(" ")
-        return int(seq)
-
-    @property
     def remark(self) -> str:
         """The same as ``text`` in a client's results. Inside a node, ``text`` without its leading ``about``."""
-        if self.kind not in ABOUT:
+        if self.kind not in ABOUT or _about_field(self):
             return self.text
         _, _, remark = self.text.partition(" ")
         return remark
+
+
+def _about(message: Message) -> int:
+    if message.kind not in ABOUT:
+        return 0
+    return _about_field(message) or int(message.text.partition(" ")[0])
+
+
+# A client sets the field ``about``. Nodes leave it unset and start the text with the number, as do messages that a
+# program saved before version 0.3.0. msgspec encodes and copies the field itself, so each form stays as it is, while
+# the attribute understands both. ``__post_init__`` would cost a call for every message that is read.
+_about_field: Callable[[Message], int] = vars(Message)["about"].__get__
+setattr(Message, "about", property(_about))  # noqa: B010 (to type checkers, it remains a field)
 
 
 class ChatSummary(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -2,7 +2,6 @@
 
 import inspect
 import json
-import pickle
 from io import BytesIO
 from typing import get_args, get_type_hints
 
@@ -11,6 +10,7 @@ import pytest
 import telegraft
 from impl.client.messages import as_logged
 from impl.client.tests.clients import INVALID, client
+from impl.client.tests.round_trips import assert_survives
 from impl.client.tests.scripted import answers
 from impl.client.tests.team import team
 from impl.runtime.limits import Limits
@@ -30,10 +30,9 @@ def test_text_of_a_reply_is_that_of_http_everywhere(nodes, ann):
     selections = [{"after": seq - 1}, {"before": seq + 1}, {"around": seq}]
     copies += [bob.read(nodes.chat, limit=1, **selection).items[0] for selection in selections]
     copies += [next(bob.iter_mentions()).message, next(bob.iter_search("boxes")).message]
-    copies.append(pickle.loads(pickle.dumps(copies[0])))
 
     assert {(one.text, one.remark, one.about) for one in copies} == {(text, text, question.seq)}
-    assert all(isinstance(one, telegraft.Message) for one in copies)
+    assert {type(one) for one in copies} == {telegraft.Message}
     bob.export_chat(nodes.chat, file := BytesIO())
     assert text in [json.loads(line).get("text") for line in file.getvalue().splitlines()]
 
@@ -99,6 +98,8 @@ async def test_iterators_yield_every_item_once_at_any_page_size():
             items = [item async for item in iterate(**arguments)]
             assert len(set(items)) == len(items) == counts.get(name.removeprefix("iter_"), 2), name
             assert [item async for item in iterate(**arguments, page_size=1)] == items, name
+            for item in items:
+                assert_survives(item)
 
 
 async def test_search_continues_after_an_empty_page_and_after_an_error():
