@@ -20,7 +20,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from linearizability import formats, models
 from linearizability.checker import check
@@ -101,7 +101,7 @@ class Arguments:
 
     history: Path
     model: str = ""
-    format: str = ""
+    format: formats.FormatName | Literal[""] = ""
     partition: str = ""
     deadline_s: float = DEADLINE_S
     out: Path | None = None
@@ -110,10 +110,10 @@ class Arguments:
     follow: bool = False
     program: str = "telegraft check"
     initial: str = ""
-    replies: str = ""
+    replies: models.ReplyMeaning | Literal[""] = ""
     junit: Path | None = None
     markdown: Path | None = None
-    level: str = ""
+    level: models.LevelName | Literal[""] = ""
     availability: str = ""
 
 

@@ -11,8 +11,9 @@ import sys
 from collections.abc import Mapping, Sequence
 from hashlib import blake2b
 from pathlib import Path
-from typing import Any
+from typing import Any, Unpack
 
+from harness.campaign.flags import RunFlags, SimulationFlags
 from harness.simulation.service.definition import Service
 from harness.simulation.service.loading import import_file
 from impl.runtime.output import EXIT_USAGE
@@ -60,7 +61,7 @@ def assert_valid_under_faults(
     options: Mapping[str, object] | None = None,
     out: str | os.PathLike[str] = "runs",
     shrink: bool = False,
-    **flags: object,
+    **flags: Unpack[RunFlags],
 ) -> dict[str, Any]:
     """Run a campaign on a system, given by its name, or its adapter's path or class. Return the campaign's summary.
 
@@ -75,13 +76,14 @@ def assert_valid_under_faults(
     folder = Path(out).absolute()
     if seeds is None and flags.get("minutes") is None:
         seeds = 1
-    flags |= {
+    all_flags = {
+        **flags,
         "system": _write_adapter(system, folder) if isinstance(system, type) else os.fspath(system),
         "seeds": _seeds_flag(seeds),
         "out": folder,
         "no_shrink": not shrink,
     }
-    return _run_campaign(["run", *(f"--option={name}={value}" for name, value in (options or {}).items())], flags)
+    return _run_campaign(["run", *(f"--option={name}={value}" for name, value in (options or {}).items())], all_flags)
 
 
 def assert_valid_in_simulation(
@@ -90,7 +92,7 @@ def assert_valid_in_simulation(
     seeds: int | range | None = None,
     out: str | os.PathLike[str] = "runs",
     shrink: bool = True,
-    **flags: object,
+    **flags: Unpack[SimulationFlags],
 ) -> dict[str, Any]:
     """Simulate a service, given as an object or as for ``--service``. Return the campaign's summary.
 
@@ -107,8 +109,14 @@ def assert_valid_in_simulation(
     elif not isinstance(service, str | os.PathLike):
         raise ValueError(f"Invalid service {service!r}; expected Service(machine, operations) or the path of a file")
 
-    flags |= {"service": os.fspath(service), "seeds": _seeds_flag(seeds), "out": folder, "no_shrink": not shrink}
-    return _run_campaign(["simulate"], flags)
+    all_flags = {
+        **flags,
+        "service": os.fspath(service),
+        "seeds": _seeds_flag(seeds),
+        "out": folder,
+        "no_shrink": not shrink,
+    }
+    return _run_campaign(["simulate"], all_flags)
 
 
 def _seeds_flag(seeds: int | range | None) -> int | str | None:

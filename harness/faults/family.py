@@ -15,7 +15,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, ClassVar, Literal, TypeAlias
+from typing import Any, ClassVar, Literal, TypeAlias, get_args
 
 import msgspec
 
@@ -23,7 +23,9 @@ from harness.cluster.fault_interface import FaultableCluster
 
 Aim: TypeAlias = Literal["leader", "follower", "anyone"]
 
-TARGETS = ("leader", "follower", "minority", "majority", "all")
+TargetName: TypeAlias = Literal["leader", "follower", "minority", "majority", "all"]
+
+TARGETS: tuple[str, ...] = get_args(TargetName)
 """The choices of ``--targets``."""
 
 POWER_LOSS = "power loss"

@@ -98,7 +98,7 @@ def parse_checker_output(done: subprocess.CompletedProcess[bytes], seconds: floa
 
 
 def load_model(
-    name: str, partition_by: str, options: Mapping[str, str], operations: Sequence[Operation] = ()
+    name: str, partition_by: str, options: Mapping[str, Any], operations: Sequence[Operation] = ()
 ) -> tuple[Model[Any], list[Operation]]:
     """Return the model, and the operations that establish its initial value before ``operations``. Raises
     ``ModelError`` or ``ValueError``."""

@@ -12,7 +12,7 @@ import re
 from collections.abc import Iterator
 from importlib import import_module
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal, get_args, get_origin
 
 import click
 import msgspec
@@ -121,6 +121,8 @@ def signature(function: Any) -> list[str]:
     """Return the parameter names, prefixed with ``!`` if required and ``*`` if keyword-only."""
     if isinstance(function, enum.EnumType):  # Python's own signature differs between its versions
         return ["!value"]
+    if get_origin(function) is Literal:  # programs depend on its values
+        return list(get_args(function))
     try:
         parameters = inspect.signature(function).parameters.values()
     except (ValueError, TypeError):

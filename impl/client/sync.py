@@ -12,7 +12,7 @@ import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping, Sequence
 from copy import copy
 from functools import update_wrapper
-from typing import Any, Concatenate, ParamSpec, Self, TypeVar
+from typing import Any, Concatenate, ParamSpec, Self, TypeVar, Unpack
 
 import httpx2
 
@@ -23,6 +23,7 @@ from impl.client.client import Client
 from impl.client.errors import ClientClosed
 from impl.client.exchange import Http
 from impl.client.forks import ProcessLocal
+from impl.client.options import ClientOptions
 from impl.client.retry_loop import ClientStatistics
 from impl.client.scheduling import BlockingScheduler, run_blocking
 from impl.client.subscriptions import Events, Link
@@ -135,7 +136,7 @@ class SyncClient:
     A forked child can keep using it, and gets its own connections and transaction ids.
     """
 
-    def __init__(self, nodes: Sequence[str] | Mapping[int, str], **options: Any) -> None:
+    def __init__(self, nodes: Sequence[str] | Mapping[int, str], **options: Unpack[ClientOptions]) -> None:
         """Create a client. The arguments are those of ``Client``."""
         self._client: Client = _BlockingClient(nodes, **options)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import IO, NamedTuple
+from typing import IO, Literal, NamedTuple, TypeAlias
 
 from linearizability.formats import jepsen_edn, jepsen_log, jsonl, porcupine_kv
 from linearizability.formats.reader import HEAD_BYTES as HEAD_BYTES
@@ -18,6 +18,8 @@ class Format(NamedTuple):
     reader: Callable[[str], RecordReader]
 
 
+FormatName: TypeAlias = Literal["jsonl", "porcupine-kv", "edn", "jepsen-log"]
+
 FORMATS: dict[str, Format] = {
     jsonl.NAME: Format(jsonl.recognises, jsonl.Reader),
     porcupine_kv.NAME: Format(porcupine_kv.recognises, porcupine_kv.Reader),
@@ -26,7 +28,7 @@ FORMATS: dict[str, Format] = {
 }
 
 
-def read(path: str | Path, format: str | None = None) -> History:
+def read(path: str | Path, format: FormatName | None = None) -> History:
     """Read a history file in the named format, or else in the detected one.
 
     Raise ``HistoryError`` for an empty or malformed file or an unknown format, and ``OSError`` if it cannot be read.

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from importlib.metadata import EntryPoint, entry_points
 from importlib.util import module_from_spec, spec_from_file_location
 from pkgutil import resolve_name
-from typing import Any
+from typing import Any, Literal
 
 from linearizability.model import Model, ModelError
 from linearizability.models.bank import Bank
@@ -29,10 +29,12 @@ from linearizability.models.multi_register import MultiRegister
 from linearizability.models.queue import PriorityQueue, Queue, Stack, UnorderedQueue
 from linearizability.models.register import CasRegister, Register
 from linearizability.models.register_transactions import RegisterTransactions
+from linearizability.models.reply_modes import ReplyMeaning as ReplyMeaning
 from linearizability.models.reply_modes import WithReplies
 from linearizability.models.set import Set
 from linearizability.models.sparse_log import SparseLog
 from linearizability.models.unique_ids import UniqueIds
+from linearizability.transactions.levels import LevelName as LevelName
 from linearizability.transactions.list_append import ListAppend
 
 GROUP = "linearizability.models"
@@ -86,7 +88,7 @@ def names() -> list[str]:
     return sorted({*BUILT_IN, *OTHER_GUARANTEES, *_external()})
 
 
-def find(name: str, *, replies: str = "", level: str = "") -> Model[Any]:
+def find(name: str, *, replies: ReplyMeaning | Literal[""] = "", level: LevelName | Literal[""] = "") -> Model[Any]:
     """Return a new instance of the named model. ``replies`` and ``level`` are values of the options so named.
 
     An entry point must load to a callable without arguments that returns a ``Model``; it is imported only here. Raise

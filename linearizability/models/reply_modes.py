@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple, TypeAlias
 
 from linearizability.fast_check import FastResult
 from linearizability.history import OK, UNKNOWN, Operation
@@ -22,6 +22,8 @@ from linearizability.search.witness import replay_error
 from linearizability.subclass_overrides import built_in
 from linearizability.values import as_integer, as_value, equal, literal
 from linearizability.verdict import Verdict
+
+ReplyMeaning: TypeAlias = Literal["new-value", "old-value", "new-length", "changed", "ack"]
 
 NEW_VALUE = "new-value"
 OLD_VALUE = "old-value"

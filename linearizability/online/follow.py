@@ -17,7 +17,7 @@ from typing import Any
 from linearizability import formats
 from linearizability.checker import check, run_trial
 from linearizability.failed_writes import name_failed_writes
-from linearizability.formats import FORMATS, HEAD_BYTES, recognised, unknown_format
+from linearizability.formats import FORMATS, HEAD_BYTES, FormatName, recognised, unknown_format
 from linearizability.formats.reader import GZIP_MAGIC, UTF_8_BOM, UTF_16_BOMS, RecordReader
 from linearizability.history import History, HistoryError, Operation
 from linearizability.limits import Limits
@@ -45,7 +45,7 @@ class StopReason(enum.StrEnum):
 def follow(
     model: Model[Any],
     path: Path,
-    format: str | None = None,
+    format: FormatName | None = None,
     *,
     deadline_s: float | None = None,
     on_start: Callable[[], None] = lambda: None,
@@ -145,7 +145,7 @@ def _read_lines(tail: Tail, watcher: Watcher, on_wait: Callable[[str], None]) ->
     return StopReason.VIOLATION if watcher.has_contradiction() else None
 
 
-def _reread(path: Path, format: str | None, size_bytes: int) -> History | None:
+def _reread(path: Path, format: FormatName | None, size_bytes: int) -> History | None:
     """Read the first ``size_bytes`` of the file again, because an interrupt may have come in the middle of a line."""
     with closing(Tail(path, format)) as tail:
         while tail.offset < size_bytes and tail.read():
@@ -161,7 +161,7 @@ READ_BYTES = 1 << 20
 class Tail:
     """Reads the complete lines of a growing file, and detects its format. May raise ``OSError``."""
 
-    def __init__(self, path: Path, format: str | None = None) -> None:
+    def __init__(self, path: Path, format: FormatName | None = None) -> None:
         if format is not None and format not in FORMATS:
             raise unknown_format(format)
         self.source = str(path)

@@ -51,7 +51,9 @@ class SavedRun:
         return self.objection
 
 
-def read_run(location: Location, format: str | None, file: Path | None = None, *, follow: bool = False) -> SavedRun:
+def read_run(
+    location: Location, format: formats.FormatName | None, file: Path | None = None, *, follow: bool = False
+) -> SavedRun:
     """Read a run from ``file``, or else from the best of its files. Raise ``HistoryError`` or ``OSError``.
 
     With ``follow``, the operations of a run that may still be going on are left unread.
@@ -108,7 +110,7 @@ def _with_own_verdict(run: SavedRun) -> SavedRun:
     return replace(run, notes=(*run.notes, f"{sentence}; see {VERDICT}"))
 
 
-def _with_history(run: SavedRun, files: Sequence[Path], format: str | None) -> SavedRun:
+def _with_history(run: SavedRun, files: Sequence[Path], format: formats.FormatName | None) -> SavedRun:
     """Add the first history that is whole, or else the longest. All files of a run hold the same operations."""
     errors = []
     truncated = []
@@ -135,7 +137,7 @@ def _with_history(run: SavedRun, files: Sequence[Path], format: str | None) -> S
     return replace(run, history=longest, is_truncated=not had_no_operations)
 
 
-def _read(file: Path, format: str | None, settings: Settings) -> History:
+def _read(file: Path, format: formats.FormatName | None, settings: Settings) -> History:
     """Read a history. A run that ended early leaves an empty file, or a log without operations."""
     with open_history(file) as opened:
         is_empty = not opened.read(HEAD_BYTES).strip()
@@ -150,7 +152,7 @@ def _read(file: Path, format: str | None, settings: Settings) -> History:
     return replace(history, operations=tuple(ended))
 
 
-def _without_unfinished_line(file: Path, format: str | None) -> History | None:
+def _without_unfinished_line(file: Path, format: formats.FormatName | None) -> History | None:
     """Read a file up to its last newline. Return None if nothing follows that, or nothing precedes it."""
     with open_history(file) as opened:
         lines, newline, rest = opened.read().rpartition(b"\n")

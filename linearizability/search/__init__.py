@@ -9,7 +9,7 @@ history. ``frontier`` and ``resumed_search`` support growing histories.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Literal, Protocol, TypeAlias
 
 from linearizability.history import Operation
 from linearizability.limits import Limits
@@ -53,12 +53,14 @@ class Engine(Protocol):
 
 EngineType: TypeAlias = Callable[[Model[Any], Sequence[Operation], Limits], Engine]
 
+EngineName: TypeAlias = Literal["just-in-time", "wing-gong-lowe"]
+
 ENGINES: dict[str, EngineType] = {
     "just-in-time": GuidedSearch,
     "wing-gong-lowe": WingGong,
 }
 
-DEFAULT_ENGINE = "just-in-time"
+DEFAULT_ENGINE: EngineName = "just-in-time"
 
 
 def find_engine(name: str) -> EngineType:

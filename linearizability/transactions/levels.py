@@ -7,7 +7,7 @@ dependencies: none, that of each client (strong session), or also real time (str
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import NamedTuple
+from typing import Literal, NamedTuple, TypeAlias
 
 READ_UNCOMMITTED, READ_COMMITTED, MONOTONIC_ATOMIC_VIEW, READ_ATOMIC, SNAPSHOT_ISOLATION, SERIALIZABLE = range(6)
 PLAIN, SESSION, STRONG = range(3)
@@ -82,6 +82,32 @@ LEVELS = {
     for form, prefix in enumerate(("", "strong-session-", "strong-"))
     for name, noun, strength in _BASES
 } | {DEFAULT_LEVEL: Level(DEFAULT_LEVEL, "strict serializability", SERIALIZABLE, STRONG)}
+
+LevelName: TypeAlias = Literal[
+    "read-uncommitted",
+    "read-committed",
+    "monotonic-atomic-view",
+    "read-atomic",
+    "snapshot-isolation",
+    "repeatable-read",
+    "serializable",
+    "strong-session-read-uncommitted",
+    "strong-session-read-committed",
+    "strong-session-monotonic-atomic-view",
+    "strong-session-read-atomic",
+    "strong-session-snapshot-isolation",
+    "strong-session-repeatable-read",
+    "strong-session-serializable",
+    "strong-read-uncommitted",
+    "strong-read-committed",
+    "strong-monotonic-atomic-view",
+    "strong-read-atomic",
+    "strong-snapshot-isolation",
+    "strong-repeatable-read",
+    "strong-serializable",
+    "strict-serializable",
+]
+"""The keys of ``LEVELS``, for type checkers."""
 
 KNOWN_LEVELS = (
     f"{', '.join(name for name, _, _ in _BASES)}, each also as strong-session-LEVEL and strong-LEVEL; {DEFAULT_LEVEL}"

@@ -70,7 +70,7 @@ def _on_registers(op: Operation) -> Operation:
     return replace(op, input=("txn", convert(op.input[1])), output=output)
 
 
-def _check(folder: Path, model: str, level: str) -> int:
+def _check(folder: Path, model: str, level: Any) -> int:
     code = command.run(command.Arguments(folder / f"{model}.jsonl", model, level=level, deadline_s=DEADLINE_S))
     print(peak_rss_bytes())
     return code

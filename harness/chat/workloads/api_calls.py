@@ -16,6 +16,7 @@ import msgspec
 from impl.chat import commands
 from impl.client.client import Client
 from impl.client.credentials import session_of
+from impl.client.options import Role
 from impl.client.requests import Request, ignore_body, request_of
 from impl.http.header_formats import TXN_HEADER
 from impl.node.service import Consistency
@@ -33,7 +34,7 @@ class Arguments:
     session: int
     text: str
     word: str  # occurs in some texts
-    role: str
+    role: Role
     flag: bool
     password: str  # the caller's, as far as it is known
     new_password: str

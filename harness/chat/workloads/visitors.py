@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from itertools import chain, cycle, islice
 from random import Random
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, get_args
 
 import httpx2
 import trio
@@ -39,6 +39,7 @@ from impl.chat import commands
 from impl.client.client import Client
 from impl.client.credentials import session_of
 from impl.client.errors import NotDone, RequestInvalid, RequestRejected
+from impl.client.options import Role, Scope
 from impl.http import problems
 from impl.node import reasons
 
@@ -419,7 +420,7 @@ class Visitors:
         if rng.random() < 0.3:
             return await self._log_in(visitor, client)
 
-        scope = rng.choice(("read", "write", "write", "post", "post", "webhook"))
+        scope: Scope = rng.choice(("read", "write", "write", "post", "post", "webhook"))
         lasts_s = rng.choice((None, None, 1))
         only_chat = chat if scope == "webhook" else rng.choice((None, chat))
         token = await client.make_token("a program", scope=scope, chat_id=only_chat, lasts_s=lasts_s)
@@ -446,7 +447,7 @@ class Visitors:
             session=1,
             text=rng.choice(TEXTS),
             word=rng.choice(WORDS),
-            role=rng.choice(sorted(commands.ROLES)),
+            role=rng.choice(sorted(get_args(Role))),
             flag=rng.random() < 0.7,
             password=visitor.password,
             new_password=rng.choice(PASSWORDS),

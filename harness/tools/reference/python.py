@@ -31,7 +31,7 @@ EMBEDDED = {
     "telegraft.state_machine": "run State",
 }
 
-CLIENTS = ("Client", "SyncClient", "Events", "SyncEvents")
+CLIENTS = ("Client", "SyncClient", "ClientOptions", "Events", "SyncEvents")
 
 CONSTRUCTED_BY_USERS = ("Client", "SyncClient", "Recording")
 """The classes whose ``__init__`` is shown."""

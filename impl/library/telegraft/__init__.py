@@ -17,8 +17,6 @@ compat.install()  # telegraft.pth does this too, but Python does not read it aft
 
 TYPE_CHECKING = False  # importing typing would slow down every start of the interpreter, see compat.py
 if TYPE_CHECKING:
-    from typing import Any
-
     from harness.campaign.testing import assert_valid_under_faults
     from impl.chat.commands import (
         Activity,
@@ -66,10 +64,11 @@ if TYPE_CHECKING:
         TelegraftError,
         Unsendable,
     )
+    from impl.client.options import ClientOptions, Role, Scope
     from impl.client.retry_loop import Answer, ClientStatistics, SendOutcome
     from impl.client.subscriptions import Events, Link
     from impl.client.sync import SyncClient, SyncEvents
-    from impl.node.service import LastComparison, NodeStatus
+    from impl.node.service import Consistency, LastComparison, NodeStatus
 
 __all__ = [
     "Activity",
@@ -81,7 +80,9 @@ __all__ = [
     "Chats",
     "Client",
     "ClientClosed",
+    "ClientOptions",
     "ClientStatistics",
+    "Consistency",
     "Event",
     "Events",
     "Found",
@@ -111,7 +112,9 @@ __all__ = [
     "RequestInvalid",
     "RequestRejected",
     "ResetCode",
+    "Role",
     "Roles",
+    "Scope",
     "SendOutcome",
     "Session",
     "SyncClient",
@@ -143,21 +146,24 @@ _NAMES_BY_MODULE = {
         "TelegraftError",
         "Unsendable",
     ),
+    "impl.client.options": ("ClientOptions", "Role", "Scope"),
     "impl.client.retry_loop": ("Answer", "ClientStatistics", "SendOutcome"),
     "impl.client.subscriptions": ("Events", "Link"),
     "impl.client.sync": ("SyncClient", "SyncEvents"),
-    "impl.node.service": ("LastComparison", "NodeStatus"),
+    "impl.node.service": ("Consistency", "LastComparison", "NodeStatus"),
 }
 """Where names are imported from at their first use. All others are replies of the chat."""
 
 
-def __getattr__(name: str) -> "Any":
-    from importlib import import_module
+if not TYPE_CHECKING:  # a type checker that sees this function accepts every name
 
-    if name not in __all__:
-        raise AttributeError(f"module 'telegraft' has no attribute {name!r}")
-    module = next((module for module, names in _NAMES_BY_MODULE.items() if name in names), "impl.chat.commands")
-    return getattr(import_module(module), name)
+    def __getattr__(name: str) -> object:
+        from importlib import import_module
+
+        if name not in __all__:
+            raise AttributeError(f"module 'telegraft' has no attribute {name!r}")
+        module = next((module for module, names in _NAMES_BY_MODULE.items() if name in names), "impl.chat.commands")
+        return getattr(import_module(module), name)
 
 
 def __dir__() -> list[str]:
