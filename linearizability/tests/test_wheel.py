@@ -72,6 +72,7 @@ def test_the_wheel_works_by_itself(tmp_path: Path) -> None:
         assert b"Requires-Dist" not in archive.read(metadata)
         assert b"linearizability.pytest_plugin" in archive.read(metadata.replace("METADATA", "entry_points.txt"))
     here = {f"linearizability/{path.relative_to(PACKAGE).as_posix()}" for path in modules()}
+    here.remove("linearizability/build_version.py")
     assets = {f"linearizability/report/assets/{path.name}" for path in (PACKAGE / "report" / "assets").iterdir()}
     assert assets
     assert {name for name in names if ".dist-info/" not in name} == here | assets | {"linearizability/py.typed"}
