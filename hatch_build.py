@@ -58,10 +58,14 @@ class Relocation(BuildHookInterface):
             build_data["force_include"][str(path)] = name
 
     def _sources(self) -> dict[str, Path]:
-        """Return the Python sources by their path in the wheel, and the files of the package ``telegraft`` itself."""
+        """Return the Python sources by their path in the wheel, and the files that ``pyproject.toml`` cannot map."""
         included = self.build_config.builder.recurse_included_files()
         sources = {file.distribution_path: Path(file.path) for file in included if file.path.endswith(".py")}
-        return sources | {f"telegraft/{path.name}": path for path in Path(self.root).glob("impl/library/telegraft/*.*")}
+        root = Path(self.root)
+        library = {f"telegraft/{path.name}": path for path in root.glob("impl/library/telegraft/*.*")}
+        # The manual links to its own copy of the examples. Programs use this one.
+        examples = {f"telegraft/examples/{path.name}": path for path in root.glob("docs/examples/*.*")}
+        return sources | library | examples
 
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:
         self._folder.cleanup()

@@ -27,6 +27,7 @@ from harness.run.options import (
     parse_fault_duration,
     parse_faults,
     parse_targets,
+    require_certificates,
     require_system,
     split_names,
     validated_params,
@@ -45,6 +46,7 @@ from harness.run.params import (
 )
 from impl.cli.help import Application, PlainCommand, PlainGroup
 from impl.cli.options import JsonOption
+from impl.runtime.extras import missing_for_certificates
 from impl.runtime.output import EXIT_INTERRUPTED, EXIT_USAGE
 from linearizability.ci_report import CheckResult, write_ci_reports
 from linearizability.verdict import Verdict
@@ -224,6 +226,8 @@ def verify(
             results.expect(check)
     if omitted := [name for name in all_names if name not in results.checks]:
         results.notes.append(f"--only omitted {len(omitted)} of {len(all_names)} checks ({', '.join(omitted)}).")
+    if "fault run chat" in results.checks and (missing := missing_for_certificates()):
+        results.notes.append(f"The fault run had neither TLS nor logins ({missing}).")
 
     results.progress(f"running {len(results.checks)} checks on the code in {Path(__file__).parents[1]}")
     results.collect(lambda: results.run_stages(plan, jobs, fail_fast=fail_fast))
@@ -554,6 +558,8 @@ def replay_command(
         schedule = load_schedule(single_run(run_dir), params)
     except NotARunFolder as error:
         raise typer.BadParameter(str(error), param_hint="RUN_DIR") from None
+    if params.secured:
+        require_certificates("RUN_DIR")
     raise typer.Exit(execute_run(params, out, json=json, report=not no_report, schedule=schedule))
 
 

@@ -1,4 +1,4 @@
-# Alerts for Telegraft. Each cluster is one job, with "telegraft" in its name. See docs/operations/monitoring.md.
+# Alerts for Telegraft. Each cluster is one job, with "telegraft" in its name. See `telegraft manual operations/monitoring`.
 # After a change: promtool test rules alerts_test.yml
 groups:
   - name: telegraft
@@ -35,7 +35,7 @@ groups:
           summary: The leader of {{ $labels.job }} cannot reach node {{ $labels.peer }}
           description: >-
             The cluster tolerates fewer failures. Start the node, repair the network between the nodes, or replace the
-            node (docs/operations/operating.md).
+            node (see `telegraft manual operations/operating`).
 
       - alert: TelegraftQuorumLost
         expr: max by (job) (telegraft_server_has_leader or 0 * up{job=~".*telegraft.*"}) == 0
@@ -45,7 +45,7 @@ groups:
           summary: "{{ $labels.job }} has no leader and accepts no writes"
           description: >-
             No scraped node knows a leader. Start or reconnect a majority of the voters. If a majority is lost for
-            good, follow docs/operations/recovery.md.
+            good, follow `telegraft manual operations/recovery`.
 
       - alert: TelegraftNodeWithoutLeader
         expr: telegraft_server_has_leader == 0 and on (job) max by (job) (telegraft_server_has_leader) == 1
@@ -108,7 +108,7 @@ groups:
           summary: "{{ $labels.job }} refuses a process that claims to be node {{ $labels.peer }}"
           description: >-
             Its data directory is not the one that the cluster knows. Stop that process, or replace the node
-            (docs/operations/operating.md).
+            (see `telegraft manual operations/operating`).
 
       - alert: TelegraftAlarm
         # The series exists only while the alarm is active. The range bridges the gaps of one that recurs.
@@ -117,7 +117,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Telegraft node {{ $labels.instance }} has the alarm {{ $labels.alarm }}
-          description: Run `telegraft cluster health`, which says what happened and what to do (docs/operations/monitoring.md).
+          description: Run `telegraft cluster health`, which says what happened and what to do (see `telegraft manual operations/monitoring`).
 
       - alert: TelegraftStateNotCompared
         expr: >-
@@ -142,7 +142,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The disk of Telegraft node {{ $labels.instance }} is full
-          description: The node stores no writes. Free some space (docs/operations/recovery.md); it then resumes by itself.
+          description: The node stores no writes. Free some space (see `telegraft manual operations/recovery`); it then resumes by itself.
 
       - alert: TelegraftSlowDisk
         expr: histogram_quantile(0.99, rate(telegraft_disk_wal_fsync_duration_seconds_bucket[5m])) > 0.128
@@ -195,14 +195,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A certificate of Telegraft node {{ $labels.instance }} expires within 30 days
-          description: Renew it (docs/operations/encryption.md).
+          description: Renew it (see `telegraft manual operations/encryption`).
 
       - alert: TelegraftCertificateExpiresVerySoon
         expr: telegraft_server_certificate_remaining_seconds < 7 * 86400
         labels: {severity: critical}
         annotations:
           summary: A certificate of Telegraft node {{ $labels.instance }} expires within 7 days, or has expired
-          description: Peers and clients reject an expired certificate. Renew it now (docs/operations/encryption.md).
+          description: Peers and clients reject an expired certificate. Renew it now (see `telegraft manual operations/encryption`).
 
       - alert: TelegraftWritesRefused
         expr: rate(telegraft_server_writes_refused_total[1m]) > 0

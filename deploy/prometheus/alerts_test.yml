@@ -77,7 +77,7 @@ tests:
               summary: The leader of telegraft cannot reach node 3
               description: >-
                 The cluster tolerates fewer failures. Start the node, repair the network between the nodes, or replace
-                the node (docs/operations/operating.md).
+                the node (see `telegraft manual operations/operating`).
 
   - name: TelegraftQuorumLost, where an election, then one node down, then two
     interval: 10s
@@ -105,7 +105,7 @@ tests:
               summary: telegraft has no leader and accepts no writes
               description: >-
                 No scraped node knows a leader. Start or reconnect a majority of the voters. If a majority is lost for
-                good, follow docs/operations/recovery.md.
+                good, follow `telegraft manual operations/recovery`.
 
   - name: TelegraftQuorumLost, where all nodes are down
     interval: 10s
@@ -124,7 +124,7 @@ tests:
               summary: telegraft has no leader and accepts no writes
               description: >-
                 No scraped node knows a leader. Start or reconnect a majority of the voters. If a majority is lost for
-                good, follow docs/operations/recovery.md.
+                good, follow `telegraft manual operations/recovery`.
 
   - name: TelegraftNodeWithoutLeader, where a is cut off; later the whole cluster has no leader
     interval: 10s
@@ -248,7 +248,7 @@ tests:
               summary: telegraft refuses a process that claims to be node 2
               description: >-
                 Its data directory is not the one that the cluster knows. Stop that process, or replace the node
-                (docs/operations/operating.md).
+                (see `telegraft manual operations/operating`).
 
   - name: TelegraftAlarm, where the alarm of a lasts, that of b ends at once, and that of c recurs
     interval: 10s
@@ -268,12 +268,12 @@ tests:
             exp_annotations:
               summary: Telegraft node a has the alarm fenced
               description: >-
-                Run `telegraft cluster health`, which says what happened and what to do (docs/operations/monitoring.md).
+                Run `telegraft cluster health`, which says what happened and what to do (see `telegraft manual operations/monitoring`).
           - exp_labels: {severity: critical, job: telegraft, instance: c, alarm: fenced}
             exp_annotations:
               summary: Telegraft node c has the alarm fenced
               description: >-
-                Run `telegraft cluster health`, which says what happened and what to do (docs/operations/monitoring.md).
+                Run `telegraft cluster health`, which says what happened and what to do (see `telegraft manual operations/monitoring`).
 
   - name: TelegraftStateNotCompared, where a stops comparing, b gets no confirmation, and c misses one
     interval: 1m
@@ -337,7 +337,7 @@ tests:
             exp_annotations:
               summary: The disk of Telegraft node a is full
               description: >-
-                The node stores no writes. Free some space (docs/operations/recovery.md); it then resumes by itself.
+                The node stores no writes. Free some space (see `telegraft manual operations/recovery`); it then resumes by itself.
 
   - name: TelegraftSlowDisk, where 10% of the syncs are slow on a, and 0.5% on b
     interval: 10s
@@ -459,7 +459,7 @@ tests:
           - exp_labels: {severity: warning, job: telegraft, instance: a}
             exp_annotations:
               summary: A certificate of Telegraft node a expires within 30 days
-              description: Renew it (docs/operations/encryption.md).
+              description: Renew it (see `telegraft manual operations/encryption`).
 
   - name: TelegraftCertificateExpiresVerySoon
     interval: 10s
@@ -474,7 +474,7 @@ tests:
           - exp_labels: {severity: critical, job: telegraft, instance: a}
             exp_annotations:
               summary: A certificate of Telegraft node a expires within 7 days, or has expired
-              description: Peers and clients reject an expired certificate. Renew it now (docs/operations/encryption.md).
+              description: Peers and clients reject an expired certificate. Renew it now (see `telegraft manual operations/encryption`).
 
   - name: TelegraftWritesRefused, where b refuses a few during a leader change
     interval: 10s

@@ -11,7 +11,6 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
-from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +19,7 @@ import typer
 
 from harness.campaign.processes import Jobs, P, R, Results, Runner
 from harness.campaign.seeds import BaseSummary, seed_name
+from impl.runtime.extras import missing_extra
 from impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error, print_result
 from linearizability.ci_report import CheckResult, write_ci_reports
 from linearizability.report.formatting import plural
@@ -70,8 +70,8 @@ def choose_runner(
     if not re.fullmatch(r"(\w+://)?[^\s/]+:[0-9]{1,5}", scheduler):
         message = f"expected an address such as tcp://127.0.0.1:8786, not {scheduler!r}"
         raise typer.BadParameter(message, param_hint="--scheduler")
-    if find_spec("distributed") is None:
-        message = "this needs Dask, an optional package, here and on every worker: pip install distributed"
+    if missing := missing_extra("dask", "distributed"):
+        message = f"this needs Dask, here and on every worker, but {missing}"
         raise typer.BadParameter(message, param_hint="--scheduler")
     from harness.campaign.dask_cluster import run_plans_on_cluster
 

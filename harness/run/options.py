@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping, Sequence
-from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +15,7 @@ from harness.faults.family import TARGETS, group_sizes
 from harness.faults.registry import FAMILIES
 from harness.run.params import ALL_FAULTS, DEFAULT_FAULTS, RUNS, RunParams
 from impl.cli.arguments import given_arguments
+from impl.runtime.extras import missing_for_certificates
 from model_checks.mutants.demo_bug_names import IN_SESSIONS
 
 LINK_FAULTS = frozenset({"partition", "partial-partition", "slow-link", "client-link"})
@@ -55,6 +55,12 @@ def parse_fault_duration(text: str) -> tuple[float, float] | None:
         raise typer.BadParameter(message, param_hint="--fault-duration") from None
 
 
+def require_certificates(parameter: str) -> None:
+    """Raise ``BadParameter`` if this installation cannot create the certificates of a secured run."""
+    if missing := missing_for_certificates():
+        raise typer.BadParameter(missing, param_hint=parameter)
+
+
 def check_workload(model: str, *, system: str, has_plugin: bool, sessions: bool, secured: bool, bug: str) -> None:
     """Check that the options agree on what is tested: the chat, a plug-in or another system."""
     _check_model(model, system=system, has_plugin=has_plugin)
@@ -66,9 +72,8 @@ def check_workload(model: str, *, system: str, has_plugin: bool, sessions: bool,
         )
     if secured and (system or has_plugin):
         raise typer.BadParameter("--secured requires the chat workload", param_hint="--secured")
-    if secured and find_spec("cryptography") is None:
-        message = "generating certificates requires an optional package: pip install cryptography"
-        raise typer.BadParameter(message, param_hint="--secured")
+    if secured:
+        require_certificates("--secured")
 
     if system and (has_plugin or sessions or bug):
         message = "--system cannot be combined with --state-machine, --sessions or --bug"

@@ -33,6 +33,7 @@ import tomli_w
 from harness.bench.load.cluster import temporary_cluster
 from impl.api import openapi
 from impl.http import header_formats
+from impl.runtime.extras import missing_extra
 from impl.runtime.output import crash_guard
 
 CONFIGURATION = Path(__file__).with_name("schemathesis.toml")
@@ -219,6 +220,9 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m harness.tools.api_fuzzing", description="Fuzz the HTTP API.")
     parser.add_argument("seed", type=int)
     options, others = parser.parse_known_args()
+    if missing_tool := missing_extra("dev", "schemathesis"):
+        parser.error(missing_tool)
+
     limits = ["--seed", str(options.seed), *others]
     with temporary_cluster(3, None) as urls:
         url = urls[options.seed % len(urls)]

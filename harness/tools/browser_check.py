@@ -14,7 +14,6 @@ import traceback
 from collections import Counter
 from collections.abc import Sequence
 from functools import partial
-from importlib.util import find_spec
 from pathlib import Path
 from textwrap import indent
 from typing import Any
@@ -27,6 +26,7 @@ from harness.tools.browser.nodes import Nodes, run_with_nodes
 from harness.tools.browser.patches import BUGS
 from harness.tools.browser.walkthrough import run_scenario
 from harness.tools.browser_user import inspect_layout
+from impl.runtime.extras import missing_extra
 from linearizability.verdict import EXIT_CODES, Verdict
 
 COMMAND = "python -m harness.tools.browser_check"
@@ -103,8 +103,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if (options.bug or options.keep_going) and not options.seeds:
         parser.error("--bug and --keep-going need --seeds")
 
-    if not find_spec("playwright") or not shutil.which("chromium"):
-        print("this needs Chromium (Debian: apt install chromium) and Playwright (make test-browser)", file=sys.stderr)
+    if missing := missing_extra("browser", "playwright"):
+        print(missing, file=sys.stderr)
+        return EXIT_CODES[Verdict.UNKNOWN]
+    if not shutil.which("chromium"):
+        print("this needs Chromium (Debian: apt install chromium)", file=sys.stderr)
         return EXIT_CODES[Verdict.UNKNOWN]
     try:
         return EXIT_CODES[trio.run(run_with_nodes, partial(check_in_browser, options))]

@@ -43,6 +43,7 @@ from harness.chat.workloads.client_calls import ServiceCaller
 from impl.client.client import Client
 from impl.client.connections import open_http
 from impl.client.operator import NodeApi, OperatorError
+from impl.runtime.extras import missing_for_certificates
 from linearizability.verdict import EXIT_CODES, Verdict
 
 NODES = 3
@@ -146,6 +147,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m harness.tools.rolling_upgrade", description="Test an upgrade.")
     parser.add_argument("program", type=Path, help="the `telegraft` command of an earlier release")
     program = parser.parse_args(arguments).program
+    if missing := missing_for_certificates():
+        parser.error(missing)
     try:
         print(f"upgrading from version {version_of(program)}")
     except BenchmarkError as error:

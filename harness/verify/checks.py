@@ -8,6 +8,7 @@ from pathlib import Path
 
 from harness.run.summary import headline_text
 from harness.verify.runner import Check, Record, Summary
+from impl.runtime.extras import missing_for_certificates
 from model_checks.contracts.contract import format_arguments
 from model_checks.profiles import DEFAULT_PROFILES as DEFAULT_PROFILES
 from model_checks.profiles import PROFILES
@@ -24,7 +25,10 @@ def fault_run(name: str, options: str, seed: int, folder: Path) -> Check:
 
 def traced_run(name: str, seed: int, folder: Path) -> tuple[Check, Check]:
     """Return two checks to run in order: a fault-injection run that records traces, and the traces' validation."""
-    run = fault_run(name, "--secured --duration 15 --rate 10 --faults kill,pause,partition --trace", seed, folder)
+    options = "--duration 15 --rate 10 --faults kill,pause,partition --trace"
+    if not missing_for_certificates():
+        options = f"--secured {options}"
+    run = fault_run(name, options, seed, folder)
     command = f"telegraft model trace {shlex.quote(str(folder / name / 'latest'))}"
     return run, Check(f"trace validation {name}", command, lambda record: Summary(record["why"]), needs=(run.name,))
 

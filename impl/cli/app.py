@@ -30,6 +30,7 @@ class _Commands(PlainGroup):
         "Use the chat": "cluster chat send auth",
         "Run a node": "validate init node statemachine certs",
         "Operate a cluster": "member transfer backup restore recover doctor bench",
+        "Read the manual": "manual",
     }
 
 
@@ -120,13 +121,32 @@ def statemachine(
     raise typer.Exit(run_state_machine(str(data_dir), parent_id=parent_id))
 
 
+@app.command()
+def manual(
+    page: Annotated[
+        str | None, typer.Argument(help="A page or example, as a message or a link names it. Default: the index.")
+    ] = None,
+    path: Annotated[bool, typer.Option("--path", help="Print the path of the file, to open it elsewhere.")] = False,
+) -> None:
+    """Print a page of the manual, in Markdown.
+
+    Examples:
+        telegraft manual
+        telegraft manual operations/recovery
+        telegraft manual examples/kv.py --path
+    """
+    from impl.cli import manual as command
+
+    raise typer.Exit(command.main(page, show_path=path))
+
+
 app.add_typer(commands.app)
 
 OWN_COMMANDS = frozenset(
-    {"node", "statemachine", "cluster", "chat", "send"}
+    {"node", "statemachine", "cluster", "chat", "send", "manual"}
     | {"init", "member", "transfer", "backup", "restore", "recover", "doctor", "auth", "certs", "validate"}
 )
-"""The commands that need no other package: those that run a program, and those that administer a cluster."""
+"""The commands that need no other package."""
 
 
 POSIX_MODULES = frozenset({"fcntl", "resource", "termios"})

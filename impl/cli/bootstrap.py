@@ -46,7 +46,7 @@ REPORT_INTERVAL_S = 30.0
 
 WAITING_ADVICE = (
     "start these nodes, with the same cluster name and peers, and check that their addresses resolve. If one is gone "
-    "for good, see docs/operations/deployment.md"
+    "for good, see `telegraft manual operations/deployment`"
 )
 
 log = structlog.get_logger()

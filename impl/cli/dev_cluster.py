@@ -164,7 +164,7 @@ def _check_resumed(configs: Mapping[int, NodeConfig], data_dir: Path, *, tls: bo
     if tls and any(config.http_certificate is None for config in configs.values()):
         raise ClusterError(
             f"--tls is for a new cluster, and the one in {data_dir} has no certificates: use another --data-dir, or "
-            "create certificates and set them in every node.toml (docs/operations/encryption.md)"
+            "create certificates and set them in every node.toml (see `telegraft manual operations/encryption`)"
         )
     if state_machine is not None and any(config.state_machine != state_machine for config in configs.values()):
         raise ClusterError(

@@ -182,7 +182,7 @@ def check_folders(data_dir: Path, nodes: int) -> None:
     else:
         advice = (
             "a folder is missing. Restore it, or use another --data-dir. A node whose folder is permanently lost "
-            "must be replaced, not bootstrapped again (docs/operations/operating.md)"
+            "must be replaced, not bootstrapped again (see `telegraft manual operations/operating`)"
         )
     raise ClusterError(f"{data_dir} holds a cluster of {len(existing)} nodes ({names}), not {nodes}: {advice}")
 

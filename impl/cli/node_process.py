@@ -148,7 +148,7 @@ def warn_about_plaintext(config: NodeConfig) -> None:
             log.warning(
                 f"{who} can connect without TLS on a non-loopback address",
                 address=address,
-                do="keep the port on a private network, or use TLS: see docs/operations/encryption.md",
+                do="keep the port on a private network, or use TLS: see `telegraft manual operations/encryption`",
             )
 
 
@@ -160,7 +160,7 @@ def warn_if_waiting(node: ChatNode) -> None:
             "this node is not a member yet",
             do=f"if it lost its data, run `telegraft member remove {node.config.node_id}` first; then run `telegraft "
             f"member add {shlex.quote(node.config.url)}`. Send both to a member. If a majority lost its data, see "
-            "docs/operations/recovery.md",
+            "`telegraft manual operations/recovery`",
         )
 
 

@@ -22,6 +22,7 @@ from impl.cli.options import (
     operate,
     parse_chat_link,
 )
+from impl.runtime.extras import missing_for_certificates
 from impl.runtime.node_ids import MAX_NODE_ID
 from impl.runtime.output import ERROR, EXIT_FAILED, print_error, print_result
 from impl.runtime.shutdown import sigterm_as_interrupt
@@ -93,10 +94,8 @@ def certs(
 
 def _require_cryptography() -> None:
     """Exit with a message if the optional ``cryptography`` package is missing."""
-    from importlib.util import find_spec
-
-    if find_spec("cryptography") is None:
-        raise typer.Exit(print_error("creating certificates requires an optional package: pip install cryptography"))
+    if missing := missing_for_certificates():
+        raise typer.Exit(print_error(missing))
 
 
 @cluster_app.command()

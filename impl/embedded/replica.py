@@ -58,7 +58,7 @@ from telegraft.state_machine import Refused
 
 MISMATCH_ADVICE = (
     "Either apply() has changed, or it is not deterministic. Run the previous code, or make the change depend on "
-    "context.version; see docs/embedding/upgrades.md"
+    "context.version; see `telegraft manual embedding/upgrades`"
 )
 
 

@@ -290,7 +290,7 @@ class DiskWatchdog:
             details[FILES_MISSING] = (
                 f"the data directory, or its file {self._missing}, was deleted, moved or replaced: move it back, or "
                 "restart or replace the node. If no other node has the data, do not stop this one before you have "
-                "rescued it (see docs/operations/recovery.md)"
+                "rescued it (see `telegraft manual operations/recovery`)"
             )
 
         for kind in (FILES_MISSING, DISK_HUNG, STATE_MACHINE_HUNG):

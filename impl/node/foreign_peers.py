@@ -39,8 +39,8 @@ SEPARATE_ADVICE = (
 SUPERSEDED_DETAIL = (
     "Another data directory has superseded this one, which comes from a second bootstrap or restore. Stop this node "
     "and mount the right directory, or move this one away and replace the node: telegraft member remove, init --join, "
-    "member add. If a majority was lost, see docs/operations/recovery.md. To keep this directory instead, stop the "
-    f"other cluster for good, delete the file {SUPERSEDED_FILE} if it exists, and restart this node"
+    "member add. If a majority was lost, see `telegraft manual operations/recovery`. To keep this directory "
+    f"instead, stop the other cluster for good, delete the file {SUPERSEDED_FILE} if it exists, and restart this node"
 )
 
 

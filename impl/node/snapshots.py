@@ -286,7 +286,7 @@ class Snapshotter:
                 self._comparisons.alarms.activate(
                     SNAPSHOT_LOST,
                     "its snapshot is damaged or missing, and too few voters are up to date to confirm another: start "
-                    "the missing voters, or see 'When a majority is lost' in docs/operations/recovery.md",
+                    "the missing voters, or see 'When a majority is lost' in `telegraft manual operations/recovery`",
                 )
             if self._counters.failed == failed_before:  # the peers may just not have been ready
                 pause_s = ASK_S
@@ -438,7 +438,7 @@ class Snapshotter:
 
     def _note_dispute(self, error: ReplayDisputed, store: SnapshotStore) -> None:
         self._note_failure(f"{error}: {error.__cause__}" if error.__cause__ else str(error))
-        self._dispute = f"{error}. See 'A snapshot that cannot be verified' in docs/operations/recovery.md"
+        self._dispute = f"{error}. See 'A snapshot that cannot be verified' in `telegraft manual operations/recovery`"
         if store is self._store:
             self._comparisons.alarms.activate(SNAPSHOT_UNVERIFIED, f"it keeps its log, because {self._dispute}")
 

@@ -14,8 +14,9 @@ NO_SPACE_ERRNOS = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 """The errno values for a full file system, an exhausted quota and the file size limit (``ulimit -f``)."""
 
 RECOVERY_ADVICE = (
-    "Nothing was changed. A starting node repairs its log if it can (docs/operations/log_repair.md). If no majority is "
-    "intact, stop all nodes and run `telegraft recover`. To replace the node instead, `telegraft doctor "
+    "Nothing was changed. A starting node repairs its log if it can (see `telegraft manual operations/log_repair`). "
+    "If no majority is intact, stop all nodes and run `telegraft recover`. "
+    "To replace the node instead, `telegraft doctor "
     "--set-aside` keeps the files and prints the steps. "
     "Do not empty the directory and format it as the same member, and do not use an older copy: the node could vote "
     "twice in one term and forget what it has acknowledged."

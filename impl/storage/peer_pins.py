@@ -137,7 +137,8 @@ class Pins:
     def mark_superseded(self) -> None:
         """Durably record that this directory must not serve. Raises like ``add``."""
         note = (
-            b"A majority of the cluster knows another data directory for this node. See docs/operations/recovery.md.\n"
+            b"A majority of the cluster knows another data directory for this node. "
+            b"See `telegraft manual operations/recovery`.\n"
         )
         replace_file(self._disk, self._directory / SUPERSEDED_FILE, self._directory / PINS_DRAFT, note)
         self.is_superseded = True

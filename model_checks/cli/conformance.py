@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib.util
 import json
 import os
 import time
@@ -13,6 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from impl.cli.options import JsonOption
+from impl.runtime.extras import missing_extra
 from model_checks.ci_options import Junit, Markdown
 from model_checks.cli.common import CiReports, CommandError, parse_size, print_list, status_line
 from model_checks.contracts.contract import NoSuchContract, all_contracts, find_contract
@@ -190,10 +190,8 @@ def contracts_command(
         telegraft model contracts
         telegraft model contracts --target up_to_date
     """
-    if importlib.util.find_spec("crosshair") is None:
-        raise CommandError(
-            "crosshair-tool is not installed; install the project with the `verify` extra, or run `make setup`"
-        )
+    if missing := missing_extra("verify", "crosshair"):
+        raise CommandError(missing)
     try:
         chosen = [find_contract(name) for name in target] if target else list(all_contracts())
     except NoSuchContract as error:

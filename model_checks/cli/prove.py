@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib.util
 import json
 from collections.abc import Iterator, Sequence
 from typing import Annotated, NamedTuple
@@ -10,6 +9,7 @@ from typing import Annotated, NamedTuple
 import typer
 
 from impl.cli.options import JsonOption
+from impl.runtime.extras import missing_extra
 from linearizability.verdict import EXIT_CODES, Verdict
 from model_checks.cli.common import CommandError
 from model_checks.profiles import DEFAULT_PROFILES, PROFILES
@@ -63,9 +63,8 @@ def prove_command(
 
 
 def _proof() -> Part:
-    if importlib.util.find_spec("z3") is None:
-        reason = "z3-solver is not installed; install the project with the `verify` extra, or run `make setup`"
-        return Part("proof", Verdict.UNKNOWN, reason)
+    if missing := missing_extra("verify", "z3"):
+        return Part("proof", Verdict.UNKNOWN, missing)
 
     from model_checks.proof.prover import prove
     from spec.raft_protocol import theorems

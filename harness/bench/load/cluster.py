@@ -10,7 +10,7 @@ import tomllib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlsplit
 
 import httpx2
@@ -24,11 +24,14 @@ from harness.bench.load.tls import tls_context
 from harness.chat.cluster import Cluster, Node, prepare_direct
 from harness.cluster.fault_interface import NodeFailed
 from harness.cluster.node import SupervisedNode
-from impl.cli.certificates import Authority
 from impl.cli.dev_cluster import node_command
 from impl.client.connections import CA_VARIABLE, client_tls_context, open_http
 from impl.client.operator import NodeApi
 from impl.node.service import NodeStatus
+from impl.runtime.extras import missing_for_certificates
+
+if TYPE_CHECKING:
+    from impl.cli.certificates import Authority
 
 RESPONSE_TIMEOUT_S = 5.0
 READY_TIMEOUT_S = 30.0
@@ -208,7 +211,14 @@ def tmpfs_warning(directory: Path | None, mounts: Path = MOUNTS) -> str:
 
 @contextmanager
 def temporary_authority(nodes: int) -> Iterator[Authority]:
-    """Create a CA with certificates for this many nodes. This process and its children trust it in the block."""
+    """Create a CA with certificates for this many nodes. This process and its children trust it in the block.
+
+    Raises ``InputError`` without the extra that creates certificates.
+    """
+    if missing := missing_for_certificates():
+        raise InputError(missing)
+    from impl.cli.certificates import Authority
+
     previous = os.environ.get(CA_VARIABLE)
     with tempfile.TemporaryDirectory(prefix="telegraft-certs-") as folder:
         authority = Authority(Path(folder), CLUSTER_NAME)

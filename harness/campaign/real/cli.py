@@ -16,6 +16,7 @@ from harness.campaign.real.pace import OVERHEAD_S, Pace
 from harness.campaign.real.processes import FORK_SERVER, RunOutcome, run_plans
 from harness.campaign.real.report import detail_lines, write_report
 from harness.campaign.real.suspects import read_timeline
+from harness.run.options import require_certificates
 from harness.run.run_folder import CAMPAIGN_FILE, RunFolder, load_params, load_schedule, mark_latest, new_folder
 from impl.runtime.output import ERROR, print_error
 from impl.runtime.shutdown import sigterm_as_interrupt
@@ -77,6 +78,8 @@ def recorded_campaign(path: Path, shrink_s: float, *, report: bool) -> Campaign:
         read_timeline(params, outcome)
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise typer.BadParameter(f"{path} cannot be shrunk: {error}", param_hint="RUN_DIR") from None
+    if params.secured:
+        require_certificates("RUN_DIR")
     command = shlex.join(["telegraft", "harness", "shrink", str(outcome.folder)])
     seeds = range(params.seed, params.seed + 1)
     return Campaign(lambda _: params, lambda _: command, seeds, shrink_s=shrink_s, report=report, recorded=outcome)

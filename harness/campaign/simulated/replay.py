@@ -57,7 +57,7 @@ def load_plan(path: Path) -> Plan:
         raise NotARunFolder(f"{file} does not exist: expected the folder or the plan of a failed simulation") from None
     except (OSError, ValueError, RecursionError) as error:
         raise NotARunFolder(
-            f"{file} is not a usable plan: {error}. docs/faults/simulation.md describes plans"
+            f"{file} is not a usable plan: {error}. `telegraft manual faults/simulation` describes plans"
         ) from None
     return plan
 

@@ -70,7 +70,7 @@ def program_problem(program: Path) -> str:
                 error = plugin.ask(line, rows).error
                 if error:
                     refusal = f"the state machine {program} refuses {msgspec.json.encode(request).decode()}: {error}"
-                    return f"{refusal}. It must accept put, compare and get, as docs/examples/kv.py does"
+                    return f"{refusal}. It must accept put, compare and get; see `telegraft manual examples/kv.py`"
         except ProcessFailed as failure:
             return f"the state machine {program} cannot be simulated: its process {failure}. {ADVICE}"
     return ""

@@ -37,7 +37,7 @@ def load_service(reference: str) -> Service:
 
     services = {key: value for key, value in vars(module).items() if isinstance(value, Service)}
     if not services:
-        raise ServiceUnusable(f"{file} has no `service = Service(...)`; see docs/embedding/simulation.md")
+        raise ServiceUnusable(f"{file} has no `service = Service(...)`; see `telegraft manual embedding/simulation`")
     if not name and len(services) == 1:
         (name,) = services
     if name not in services:

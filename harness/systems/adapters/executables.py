@@ -1,4 +1,4 @@
-"""Locates third-party executables and client libraries, and queries versions."""
+"""Locates third-party executables, and queries versions."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ import re
 import shutil
 import subprocess
 import sys
-from importlib import import_module
 from pathlib import Path
 
 VERSION = re.compile(r"\d+(?:\.\d+)+")
@@ -19,15 +18,6 @@ def find(program: str, *folders: str) -> str:
     """Return a program's path, or "". Searches PATH, this Python's folder, and then ``folders``."""
     places = [os.environ.get("PATH", os.defpath), str(Path(sys.executable).parent), *folders]
     return shutil.which(program, path=os.pathsep.join(places)) or ""
-
-
-def missing_library(module: str, package: str) -> str:
-    """Return a message on how to install ``package`` if its ``module`` cannot be imported, and otherwise ""."""
-    try:
-        import_module(module)
-    except ImportError:
-        return f"the client library is not installed: `python -m pip install {package}`"
-    return ""
 
 
 def version(*command: str) -> str:

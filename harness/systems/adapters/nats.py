@@ -22,6 +22,7 @@ from typing import Any, ClassVar
 
 from harness.systems.adapters import executables
 from harness.systems.system import HOST, NotDone, Site, System
+from impl.runtime.extras import missing_extra
 
 BUCKET = "tested"
 STREAM = "sets"
@@ -164,7 +165,7 @@ cluster {{
     def missing(self) -> str:
         if not executables.find("nats-server", "/usr/sbin"):
             return "nats-server is not installed: `apt install nats-server` (2.10 or newer; its service need not run)"
-        return executables.missing_library("nats", "nats-py")
+        return missing_extra("systems", "nats")
 
     def version(self) -> str:
         return executables.version(executables.find("nats-server", "/usr/sbin"), "--version")

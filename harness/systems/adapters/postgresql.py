@@ -16,6 +16,7 @@ from typing import Any, ClassVar
 
 from harness.systems.adapters import executables
 from harness.systems.system import HOST, NotDone, Site, System
+from impl.runtime.extras import missing_extra
 
 PRIMARY = 1
 
@@ -196,7 +197,7 @@ class PostgreSQL(System):
             return "PostgreSQL is not installed: `apt install postgresql` (its service need not run)"
         if os.geteuid() == 0 and USER not in {entry.pw_name for entry in pwd.getpwall()}:
             return f"PostgreSQL does not run as root, and there is no user {USER}"
-        return executables.missing_library("psycopg", "'psycopg[binary]'")
+        return missing_extra("systems", "psycopg")
 
     def version(self) -> str:
         return executables.version(find_program("postgres"), "--version")

@@ -10,7 +10,6 @@ import json
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -18,6 +17,7 @@ import trio
 
 from harness.systems.adapters import executables, pysyncobj_server
 from harness.systems.system import HOST, Site, System
+from impl.runtime.extras import missing_extra
 
 STATUS_TIMEOUT_S = 0.3
 
@@ -110,7 +110,7 @@ class PySyncObj(System):
             if not (text.isdecimal() and int(text) in limits):
                 return f"invalid --option {name}={text}; expected an integer from {limits[0]} to {limits[-1]}"
         if (folder := self._library()) is None:
-            return "" if find_spec("pysyncobj") else "PySyncObj is not installed: `python -m pip install pysyncobj`"
+            return missing_extra("systems", "pysyncobj")
         if not (folder / "pysyncobj" / "__init__.py").is_file():
             return f"{folder} has no package pysyncobj: `python -m pip install --target FOLDER pysyncobj==VERSION`"
         return ""

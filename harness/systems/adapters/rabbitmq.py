@@ -30,6 +30,7 @@ import trio
 
 from harness.systems.adapters import executables
 from harness.systems.system import HOST, NotDone, Site, System
+from impl.runtime.extras import missing_extra
 
 PROGRAM = "/usr/lib/rabbitmq/bin/rabbitmq-server"
 """The one on the PATH is a wrapper that switches to the user and the settings of the system service."""
@@ -259,7 +260,7 @@ class RabbitMQ(System):
     def missing(self) -> str:
         if not executables.find(PROGRAM):
             return "RabbitMQ is not installed: `apt install rabbitmq-server` (its service need not run)"
-        return executables.missing_library("amqp", "amqp")
+        return missing_extra("systems", "amqp")
 
     def version(self) -> str:
         """Read the version from the installation path, since querying the server takes seconds."""

@@ -13,6 +13,7 @@ from typing import Any, ClassVar
 
 from harness.systems.adapters import executables
 from harness.systems.system import HOST, NotDone, Site, System
+from impl.runtime.extras import missing_extra
 
 GROUP = "tested"
 
@@ -138,7 +139,7 @@ class Redis(System):
     def missing(self) -> str:
         if not executables.find(self.program):
             return f"{self.program} is not installed: `apt install {self.program}` {self.install_hint}"
-        return executables.missing_library("redis", "redis")
+        return missing_extra("systems", "redis")
 
     def version(self) -> str:
         return executables.version(executables.find(self.program), "--version")

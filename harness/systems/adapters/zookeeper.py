@@ -14,6 +14,7 @@ from typing import Any, ClassVar
 
 from harness.systems.adapters import executables
 from harness.systems.system import HOST, NotDone, Site, System
+from impl.runtime.extras import missing_extra
 
 JARS = Path("/usr/share/java")
 
@@ -138,7 +139,7 @@ class ZooKeeper(System):
     def missing(self) -> str:
         if not executables.find("java") or not (JARS / "zookeeper.jar").exists():
             return "ZooKeeper is not installed: `apt install zookeeper default-jre-headless`"
-        return executables.missing_library("kazoo", "kazoo")
+        return missing_extra("systems", "kazoo")
 
     def version(self) -> str:
         found = [executables.VERSION.search(path.name) for path in JARS.glob("zookeeper-[0-9]*.jar")]

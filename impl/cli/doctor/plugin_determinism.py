@@ -15,7 +15,7 @@ from impl.client.operator import NodeApi, OperatorError
 from impl.runtime.output import print_error, print_result
 
 ADVICE = (
-    "The program is not deterministic: see docs/embedding/plugins.md for alternatives to clocks and random "
+    "The program is not deterministic: see `telegraft manual embedding/plugins` for alternatives to clocks and random "
     "numbers. Fix it, and restore the cluster from a backup of one node"
 )
 

@@ -1,6 +1,6 @@
 """The options of the operator's commands."""
 
-import importlib.util
+import sys
 
 import httpx2
 import pytest
@@ -64,9 +64,9 @@ def test_membership_changes_are_forced_only_with_the_flag(command, flags, monkey
 
 
 @pytest.mark.parametrize("command", [("certs", "chat", "1"), ("cluster", "up", "--tls")], ids=" ".join)
-def test_certs_without_cryptography_names_the_package(command, monkeypatch, tmp_path):
-    monkeypatch.setattr(importlib.util, "find_spec", lambda name: None)
+def test_certs_without_cryptography_names_the_extra(command, monkeypatch, tmp_path):
+    monkeypatch.setitem(sys.modules, "cryptography", None)
     monkeypatch.chdir(tmp_path)
     result = CliRunner().invoke(app, command)
     assert (result.exit_code, list(tmp_path.iterdir())) == (2, [])
-    assert "pip install cryptography" in result.stderr
+    assert "`certs` extra" in result.stderr

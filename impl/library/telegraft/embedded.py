@@ -1,6 +1,6 @@
 """Runs a Raft node inside your own trio or asyncio program, to replicate your own state machine.
 
-See docs/embedding/library.md. The implementation is in ``impl.embedded``.
+See ``telegraft manual embedding/library``. The implementation is in ``impl.embedded``.
 """
 
 from __future__ import annotations

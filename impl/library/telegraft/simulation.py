@@ -1,4 +1,4 @@
-"""Simulates your embedded state machine under faults. See docs/embedding/simulation.md."""
+"""Simulates your embedded state machine under faults. See ``telegraft manual embedding/simulation``."""
 
 from harness.campaign.testing import assert_valid_in_simulation
 from harness.simulation.service.definition import Client, Service

@@ -1,4 +1,4 @@
-"""Replicate your own deterministic state machine with Telegraft. See docs/embedding/plugins.md.
+"""Replicate your own deterministic state machine with Telegraft. See ``telegraft manual embedding/plugins``.
 
     def apply(state: State, command):
         state["count"] = state.get("count", 0) + command["add"]

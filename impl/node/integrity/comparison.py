@@ -571,7 +571,7 @@ class Comparisons:
                 DISPUTED,
                 f"the states differ at entry {index} (node {groups}) and no majority agrees, so none is replaced and "
                 "no snapshot is taken: start the missing voters, or see 'States that differ' in "
-                "docs/operations/recovery.md",
+                "`telegraft manual operations/recovery`",
             )
         elif part.result != "unconfirmed":
             self.alarms.clear(DISPUTED)

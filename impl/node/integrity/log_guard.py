@@ -51,7 +51,7 @@ FENCED = AlarmKind("fenced", stops_service=True)
 LOG_DIVERGED = AlarmKind("log-diverged", stops_service=True)
 LOG_END_LOST = AlarmKind("log-end-lost", stops_service=False)
 
-WAITING = "It waits for the leader to repair it (docs/operations/log_repair.md)"
+WAITING = "It waits for the leader to repair it (see `telegraft manual operations/log_repair`)"
 
 T = TypeVar("T")
 

@@ -54,7 +54,8 @@ POLL_S = 0.05
 
 NO_STATE = (
     "its snapshot and its state are lost, and it waits for a peer's. If no peer has one, put the snapshot back, or "
-    "stop all nodes and run `telegraft recover`, or recover() if they are embedded (docs/operations/recovery.md)"
+    "stop all nodes and run `telegraft recover`, or recover() if they are embedded "
+    "(see `telegraft manual operations/recovery`)"
 )
 
 REMEDY = "it serves again once a majority has confirmed or replaced the state. Check its disk and memory"

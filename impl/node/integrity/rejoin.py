@@ -25,7 +25,8 @@ STEP_TIMEOUT_S = 3.0
 
 NO_LEADER = (
     "It waits for a leader, which takes a majority of intact voters: start them. If there is no such majority, stop "
-    "all nodes and run `telegraft recover`, or recover() if they are embedded (docs/operations/recovery.md)"
+    "all nodes and run `telegraft recover`, or recover() if they are embedded "
+    "(see `telegraft manual operations/recovery`)"
 )
 NOT_LISTED = "It is not a member: stop it. To add it again, format a new directory with `telegraft init --join`"
 IN_PROGRESS = "Its repair has begun, and goes on while it runs"

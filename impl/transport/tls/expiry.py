@@ -13,7 +13,7 @@ from impl.transport.tls.chain import read_chain
 WARNING_DAYS: Final = (30, 7, 0)
 """Days before the expiry at which a warning is logged."""
 
-HOW_TO_RENEW: Final = "replace the certificate file; no restart is needed, see docs/operations/encryption.md"
+HOW_TO_RENEW: Final = "replace the certificate file; no restart is needed, see `telegraft manual operations/encryption`"
 
 log = structlog.get_logger()
 

@@ -292,7 +292,7 @@ def test_an_unknown_name_is_rejected_with_the_valid_ones() -> None:
 
 
 def test_without_crosshair_the_command_reports_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("importlib.util.find_spec", lambda name: None)
+    monkeypatch.setitem(sys.modules, "crosshair", None)
     result = invoke()
     assert result.exit_code == 2
     assert "`verify` extra" in " ".join(result.stderr.split())

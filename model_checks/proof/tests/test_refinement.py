@@ -65,7 +65,7 @@ def no_solver(monkeypatch):
 def test_missing_solver_is_unknown(no_solver):
     exit_code, record = run("--profile", "liveness-repair")
     assert (exit_code, record["proof"], record["refinement"]) == (3, "unknown", "valid")
-    assert "z3-solver is not installed" in record["reason"]
+    assert "`verify` extra" in record["reason"]
 
 
 def test_command_names_the_guard_that_figure_8_fails(no_solver):

@@ -183,9 +183,3 @@ def test_a_state_machine_is_tried_before_the_first_seed(simulate, tmp_path):
     (tmp_path / "broken.py").write_text("raise SystemExit(1)")
     result = simulate(f"--state-machine {tmp_path}/broken.py")
     assert (result.exit_code, "cannot be simulated" in " ".join(result.stderr.split())) == (2, True)
-
-
-def test_scheduler_without_dask_prints_the_install_command(simulate, monkeypatch):
-    monkeypatch.setattr(shared_cli, "find_spec", lambda _: None)
-    result = simulate("--scheduler 127.0.0.1:1")
-    assert (result.exit_code, "pip install distributed" in result.stderr) == (2, True)

@@ -1,0 +1,28 @@
+"""Tells a user which extra of the distribution a command lacks."""
+
+import shlex
+import sys
+from importlib import import_module
+
+
+def install_hint(extra: str) -> str:
+    """Return the advice to install an extra of ``pyproject.toml``."""
+    # Only this interpreter's pip knows the installed Telegraft. Another would look the name up in a package index.
+    return f"add the `{extra}` extra: {shlex.quote(sys.executable)} -m pip install 'telegraft[{extra}]'"
+
+
+def missing_extra(extra: str, module: str) -> str:
+    """Return a message that names ``extra`` if its ``module`` cannot be imported, and otherwise ""."""
+    try:
+        import_module(module)
+    except ImportError as error:
+        is_absent = isinstance(error, ModuleNotFoundError) and error.name == module
+        problem = "is not installed" if is_absent else f"cannot be imported ({error})"
+        return f"the Python package {module} {problem}; {install_hint(extra)}"
+    return ""
+
+
+def missing_for_certificates() -> str:
+    """Return why this installation cannot create certificates, or "" if it can."""
+    missing = missing_extra("certs", "cryptography")
+    return f"cannot create certificates for TLS: {missing}" if missing else ""
