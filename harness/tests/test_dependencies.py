@@ -5,17 +5,14 @@ import re
 import sys
 import tomllib
 from collections.abc import Iterable
-from importlib import metadata
-from pathlib import Path
 
 import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-ROOT = Path(__file__).parents[2]
+from harness.tests.installation import EXTRAS, REQUIRED, ROOT, distributions_for
+
 SETTINGS = tomllib.loads((ROOT / "pyproject.toml").read_text())
-REQUIRED = SETTINGS["project"]["dependencies"]
-EXTRAS = SETTINGS["project"]["optional-dependencies"]
 PACKAGES = SETTINGS["tool"]["importlinter"]["root_packages"]
 
 NOT_LIBRARIES = {*sys.stdlib_module_names, *PACKAGES, "telegraft", "conftest", "hatch_build"}
@@ -62,15 +59,5 @@ def test_every_imported_library_is_declared(package: str) -> None:
 
 
 def test_everything_that_is_installed_for_development_is_pinned() -> None:
-    needed: set[tuple[str, str]] = set()
-    waiting = [Requirement(line) for line in REQUIRED + EXTRAS["dev"]]
-    while waiting:
-        requirement = waiting.pop()
-        name = canonicalize_name(requirement.name)
-        for extra in ("", *requirement.extras):
-            if (name, extra) not in needed:
-                needed.add((name, extra))
-                indirect = map(Requirement, metadata.requires(name) or ())
-                waiting += [each for each in indirect if not each.marker or each.marker.evaluate({"extra": extra})]
     pinned = names((ROOT / "constraints.txt").read_text().splitlines())
-    assert {name for name, _ in needed} - pinned == set()
+    assert distributions_for(REQUIRED + EXTRAS["dev"]) - pinned == set()

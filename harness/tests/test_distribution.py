@@ -2,31 +2,46 @@
 
 import ast
 import json
-import os
 import re
-import site
 import subprocess
-import sys
-import venv
 import zipfile
 from collections.abc import Iterator
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 
 import pytest
-from hatchling.builders.wheel import WheelBuilder
 
+from harness.tests.installation import ROOT, USER_MODULES, activated, build_wheel, create_environment, pip, write_files
 from hatch_build import LABELS, relocate
+from impl.cli.manual import pages
 from telegraft.compat import MOVED, PACKAGES
 
 pytestmark = pytest.mark.long
 
-ROOT = Path(__file__).parents[2]
 LIBRARY = ROOT / "linearizability"
-PIP = [sys.executable, "-P", "-m", "pip", "--quiet", "--disable-pip-version-check"]
 
 NOT_MODULES = {*LABELS, "harness.systems.zookeeper"}
 """Strings that only look like module names: labels in reports, and the name of a logger."""
+
+NEEDS_A_LIBRARY = {
+    "linearizability.pytest_plugin": "pytest",
+    "telegraft.harness.bench.load.pysyncobj_node": "pysyncobj",
+    "telegraft.harness.campaign.dask_cluster": "distributed",
+    "telegraft.harness.tools.browser.session": "playwright",
+    "telegraft.impl.cli.certificates": "cryptography",
+    "telegraft.model_checks.contracts.crosshair_analysis": "crosshair",
+    "telegraft.model_checks.proof.counterexample": "z3",
+    "telegraft.model_checks.proof.obligations": "z3",
+    "telegraft.model_checks.proof.prover": "z3",
+    "telegraft.model_checks.proof.small_scope": "z3",
+    "telegraft.model_checks.proof.solver": "z3",
+    "telegraft.model_checks.proof.translation": "z3",
+}
+"""The modules that cannot be imported without an extra. A command calls ``missing_extra`` before it imports one."""
+
+TOOLS = {"api_fuzzing 1": "dev", "browser_check": "browser", "rolling_upgrade telegraft": "certs"}
+"""The maintainers' tools that work in an installation, and their extras."""
 
 TAKES_A_MODULE_NAME = {"import_module", "__import__", "find_spec", "files", "run_module", "resolve_name"}
 
@@ -34,6 +49,9 @@ TAKES_A_MODULE_NAME = {"import_module", "__import__", "find_spec", "files", "run
 def missed_names(source: str) -> Iterator[str]:
     """Yield each import and string of a relocated source that still uses a top-level name of the checkout."""
     package = f"(?:{'|'.join(PACKAGES)})"
+    if not re.search(rf"""(?:from |import |-m |, |["']){package}\b""", source):  # parsing every file takes seconds
+        return
+
     nodes = list(ast.walk(ast.parse(source)))
     docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
     casts = {node.args[0] for node in nodes if isinstance(node, ast.Call) and getattr(node.func, "id", "") == "cast"}
@@ -87,14 +105,20 @@ def test_the_hook_leaves_other_strings_alone(text: str):
     assert relocate(f'"{text}"', ROOT) == f'"{text}"'
 
 
-def build(project: Path, folder: Path) -> Path:
-    (wheel,) = WheelBuilder(str(project)).build(directory=str(folder), versions=["standard"])
-    return Path(wheel)
+@pytest.fixture(scope="module")
+def wheel(installation) -> Path:
+    return installation.wheel
 
 
 @pytest.fixture(scope="module")
-def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return build(ROOT, tmp_path_factory.mktemp("wheel"))
+def checker_wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return build_wheel(LIBRARY, tmp_path_factory.mktemp("checker"))
+
+
+@pytest.fixture(scope="module")
+def sources(wheel: Path) -> dict[str, str]:
+    with zipfile.ZipFile(wheel) as archive:
+        return {name: archive.read(name).decode() for name in archive.namelist() if name.endswith(".py")}
 
 
 def files_of(wheel: Path) -> set[str]:
@@ -102,85 +126,85 @@ def files_of(wheel: Path) -> set[str]:
         return {name for name in archive.namelist() if ".dist-info/" not in name}
 
 
-def test_the_wheel_owns_one_folder_with_types_and_examples_and_without_tests(wheel: Path, tmp_path: Path):
+def test_the_wheel_owns_one_folder_with_types_and_examples_and_without_tests(wheel: Path, checker_wheel: Path):
     files = files_of(wheel)
     assert {name.partition("/")[0] for name in files} == {"telegraft", "telegraft.pth"}
     assert {"telegraft/py.typed", "telegraft/_bundled/linearizability/py.typed", "telegraft/examples/kv.py"} <= files
     assert [name for name in files if re.search(r"/tests/|/test_\w+\.py$|conftest", name)] == []
     library = ROOT / "impl" / "library"
     assert {path.relative_to(library).as_posix() for path in library.rglob("*.py")} <= files
-    assert not files & files_of(build(LIBRARY, tmp_path))
+    assert not files & files_of(checker_wheel)
 
 
-def test_no_module_name_is_left_behind(wheel: Path):
-    with zipfile.ZipFile(wheel) as archive:
-        names = [name for name in archive.namelist() if name.endswith(".py") and name != "telegraft/compat.py"]
-        sources = {name: archive.read(name).decode() for name in names}
-    missed = {name: list(missed_names(source)) for name, source in sources.items()}
+def test_no_module_name_is_left_behind(sources: dict[str, str]):
+    missed = {name: list(missed_names(source)) for name, source in sources.items() if name != "telegraft/compat.py"}
     assert len(sources) > 300
     assert {name: found for name, found in missed.items() if found} == {}
     relocated_labels = [name for name, source in sources.items() if '"telegraft.spec.' in source]
-    assert relocated_labels == ["telegraft/harness/tools/public_surface.py"], "add labels to LABELS in hatch_build.py"
+    assert relocated_labels == [], "add labels to LABELS in hatch_build.py"
 
 
-class Environment:
-    """A virtual environment that borrows the dependencies of this one, and a user's working directory."""
-
-    def __init__(self, folder: Path, *wheels: Path) -> None:
-        venv.create(folder / "venv", with_pip=False)
-        self.python = str(folder / "venv" / "bin" / "python")
-        self.cwd = folder / "project"
-        self.cwd.mkdir()
-        self.search_path: list[Path] = []
-        if wheels:
-            self.pip("install", "--no-index", "--no-deps", "--no-compile", *map(str, wheels))
-        # A folder named in a .pth file is not searched for further .pth files, so the checkout stays out of reach.
-        (self.packages,) = (folder / "venv").glob("lib/*/site-packages")
-        (self.packages / "with_dependencies.pth").write_text("\n".join(site.getsitepackages()))
-
-    def pip(self, *arguments: str) -> None:
-        subprocess.run([*PIP, "--python", self.python, *arguments], check=True, cwd=self.cwd)
-
-    def write(self, files: dict[str, str]) -> None:
-        for name, text in files.items():
-            (self.cwd / name).parent.mkdir(exist_ok=True)
-            (self.cwd / name).write_text(text)
-
-    def run(self, program: str, *arguments: str) -> str:
-        """Run a program of the environment with the user's modules on the path of its child processes too."""
-        command = [str(Path(self.python).with_name(program)), *arguments]
-        folders = [str(self.cwd), *(os.path.relpath(folder, self.cwd) for folder in self.search_path)]
-        environment = os.environ | {"PYTHONPATH": os.pathsep.join(folders)}
-        done = subprocess.run(command, cwd=self.cwd, env=environment, capture_output=True, text=True, timeout=200)
-        assert done.returncode == 0, done.stdout + done.stderr
-        return done.stdout.strip()
+def module_name(file: str) -> str:
+    return file.removeprefix("telegraft/_bundled/").removesuffix(".py").removesuffix("/__init__").replace("/", ".")
 
 
-@pytest.fixture(scope="module")
-def _installed(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Environment:
-    return Environment(tmp_path_factory.mktemp("installed"), wheel)
+def test_no_module_refers_to_one_that_the_wheel_leaves_out(sources: dict[str, str]):
+    """This also covers imports inside of functions, and modules that run as child processes."""
+    files = (file.relative_to(ROOT).as_posix() for package in PACKAGES for file in (ROOT / package).rglob("*.py"))
+    left_out = {module_name(f"telegraft/{file}") for file in files} - set(map(module_name, sources))
+    assert {"telegraft.harness.mutation", "telegraft.harness.verify.nightly"} <= left_out
+
+    for file, source in sources.items():
+        named = set(re.findall(r"telegraft(?:\.\w+)+", source))
+        for package, names in re.findall(r"from (telegraft\S+) import (\([^)]*|.*)", source):
+            named |= {f"{package}.{name}" for name in re.findall(r"\w+", names)}
+        assert named & left_out == set(), f"{file} needs a module that pyproject.toml excludes"
 
 
 @pytest.fixture
-def installed(_installed: Environment, tmp_path: Path) -> Environment:
-    _installed.cwd = tmp_path
-    return _installed
+def run(installation, tmp_path: Path):
+    """Runs a program of the installation, with the user's modules on the path of its child processes too."""
+
+    def run(*command: str, adding: str = "", variables: dict[str, str] | None = None, exit_codes=(0,)) -> str:
+        additions = [installation.addition(adding)] if adding else []
+        variables = variables or installation.variables(tmp_path, *additions)
+        done = subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, encoding="utf-8", timeout=200)
+        assert done.returncode in exit_codes, done.stdout + done.stderr
+        assert "Traceback" not in done.stderr
+        return done.stderr if done.returncode else done.stdout.strip()
+
+    return run
 
 
-@pytest.fixture
-def targeted(_installed: Environment, tmp_path: Path) -> Environment:
-    """As after ``pip install --target``: the files are on a relative PYTHONPATH, so telegraft.pth is not read."""
-    environment = Environment(tmp_path)
-    environment.search_path = [_installed.packages]
-    return environment
+def test_every_module_imports_without_extras_or_is_known_to_need_one(run, sources: dict[str, str]):
+    program = """
+import importlib, json, sys
+missing = {}
+for name in sys.argv[1:]:
+    try:
+        importlib.import_module(name)
+    except ModuleNotFoundError as error:
+        missing[name] = error.name
+print(json.dumps(missing))
+"""
+    modules = sorted(module_name(file) for file in sources if "/examples/" not in file)
+    assert json.loads(run("python", "-c", program, *modules)) == NEEDS_A_LIBRARY
 
 
-USER_MODULES = {f"{name}.py": "OWNER = 'user'" for name in ("impl", "harness", "model_checks")} | {
-    "spec/constants.py": "OWNER = 'user'"
-}
+def test_every_tool_in_the_wheel_names_its_extra(run, sources: dict[str, str]):
+    programs = {Path(file).stem for file, source in sources.items() if "/tools/" in file and '"__main__"' in source}
+    assert programs == {line.split()[0] for line in TOOLS}
+    for line, extra in TOOLS.items():
+        assert f"`{extra}` extra" in run("python", "-m", *f"telegraft.harness.tools.{line}".split(), exit_codes=(2, 3))
 
 
-def test_old_names_work_when_installed(installed: Environment):
+def test_the_wheel_has_every_page_of_the_manual(wheel: Path):
+    assert {f"telegraft/{file.relative_to(ROOT)}" for file in pages().values()} <= files_of(wheel)
+
+
+def test_old_names_work_when_installed(run):
+    need_a_checkout = ("harness.tools.api_reference", "harness.tools.public_surface")
+    moved = {old: new for old, new in MOVED.items() if new not in need_a_checkout}
     program = f"""
 import impl.client.client, pickle, sys, telegraft
 from importlib import import_module
@@ -189,17 +213,17 @@ from model_checks.story import telling
 assert impl.client.client.Client is telegraft.Client
 assert System is import_module("telegraft.harness.systems").System
 assert pickle.loads(b"cspec.constants\\nConstants\\n.").__module__ == "telegraft.spec.raft.constants"
-for old, new in {MOVED}.items():
+for old, new in {moved}.items():
     assert import_module(old) is import_module("telegraft." + new), old
 print(telegraft.__file__)
 """
-    assert "site-packages" in installed.run("python", "-c", program)
-    assert installed.run("python", "-m", "impl", "--version") == installed.run("telegraft", "--version")
+    assert "site-packages" in run("python", "-c", program)
+    assert run("python", "-m", "impl", "--version") == run("telegraft", "--version")
 
 
 @pytest.mark.parametrize("package", [{}, {"spec/__init__.py": ""}], ids=["namespace package", "regular package"])
-def test_modules_of_a_user_keep_their_names(installed: Environment, package: dict[str, str]):
-    installed.write(USER_MODULES | package)
+def test_modules_of_a_user_keep_their_names(run, tmp_path: Path, package: dict[str, str]):
+    write_files(tmp_path, USER_MODULES | package)
     program = """
 from importlib.util import find_spec
 from linearizability.models import find
@@ -210,48 +234,17 @@ import harness, impl, model_checks, spec.constants
 assert find_spec("spec.raft") is find_spec("spec.by_hand") is None
 print({module.OWNER for module in (harness, impl, model_checks, spec.constants)})
 """
-    assert installed.run("python", "-c", program) == "{'user'}"
+    assert run("python", "-c", program) == "{'user'}"
 
 
-def test_demo_is_recorded_and_checked_without_the_pth_file_next_to_modules_of_a_user(targeted: Environment):
-    targeted.write(USER_MODULES)
-
-    def telegraft(line: str):
-        return json.loads(targeted.run("python", "-m", "telegraft.impl", *line.split(), "--json"))
-
-    record = telegraft("demo --duration 6 --seed 1 --trace")
-    assert (record["verdict"], record["seed"]) == ("valid", 1)
-    assert_demo_is_recorded(record, targeted.cwd)
-
-    checked = telegraft("check runs/latest/history.jsonl --model chat")
-    assert (checked["verdict"], checked["coverage"]) == ("valid", record["coverage"])
-    assert telegraft("model trace runs/latest")["committed"] > 50
+def test_pytest_plugin_loads_without_the_pth_file(run, installation, tmp_path: Path):
+    write_files(tmp_path, {"test_user.py": "def test_fixture(linearizable): ..."})
+    variables = installation.variables_as_target(tmp_path, installation.addition("pytest"))
+    run("python", "-m", "pytest", "--setup-plan", "-W", "error", variables=variables)
 
 
-def assert_demo_is_recorded(record, cwd: Path):
-    assert record["history_verdict"] == "valid"
-    assert record["crashes"] == record["problems"] == []
-    assert sum(record["faults"].values()) >= 2
-    assert sum(counts["ok"] for counts in record["operations"].values()) > 20
-    assert {"leader_changes", "check_s"} <= record.keys()
-    assert all(record["coverage"][name]["checked"] for name in ("Send", "ListBans", "CloseAccount", "UseSession"))
-
-    run_dir = cwd / record["run_dir"]
-    assert (cwd / "runs/latest").resolve() == run_dir.resolve()
-    for name in ("history.jsonl", "schedule.json", "params.json", "replay.txt"):
-        assert (run_dir / name).stat().st_size > 0, name
-    assert {path.name for path in (run_dir / "nodes").glob("*.log")} == {"1.log", "2.log", "3.log"}
-    assert "ListBans" in (run_dir / "report.html").read_text()
-    assert json.loads((run_dir / "verdict.json").read_text()) == record
-
-
-def test_pytest_plugin_loads_without_the_pth_file(targeted: Environment):
-    targeted.write({"test_user.py": "def test_fixture(linearizable): ..."})
-    targeted.run("python", "-m", "pytest", "--setup-plan", "-W", "error", "-p", "no:schemathesis")
-
-
-def test_the_checks_of_verify_run_when_installed(installed: Environment):
-    installed.write(USER_MODULES)
+def test_the_checks_of_verify_run_when_installed(run, tmp_path: Path):
+    write_files(tmp_path, USER_MODULES)
     program = """
 import dataclasses, pathlib, trio
 from telegraft.harness.verify import checks, runner
@@ -260,22 +253,30 @@ one_run = dataclasses.replace(lockstep, command=lockstep.command + " --kind faul
 for check in one_run, checks.model("election", "ci"):
     print(trio.run(runner.run_check, check, pathlib.Path()).verdict)
 """
-    assert installed.run("python", "-c", program).split() == ["valid", "valid"]
-    result = json.loads(installed.run("telegraft", "model", "contracts", "--target", "up_to_date", "--json"))
-    assert [contract["module"] for contract in result["contracts"]] == ["model_checks.contracts.elections"]
+    assert run("python", "-c", program).split() == ["valid", "valid"]
 
 
-def test_saved_names_of_specifications_do_not_depend_on_the_layout(installed: Environment):
+def test_reported_module_of_a_contract_does_not_depend_on_the_layout(run):
+    program = """
+from telegraft.model_checks.cli.conformance import find_contract
+from telegraft.model_checks.contracts.run import Exploration, Finding, to_json
+finding = Finding(find_contract("up_to_date"), Exploration("confirmed"), ())
+print(to_json([finding])["contracts"][0]["module"])
+"""
+    assert run("python", "-c", program) == "model_checks.contracts.elections"
+
+
+def test_saved_names_of_specifications_do_not_depend_on_the_layout(run):
     program = """
 from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
 from telegraft.model_checks.profiles import two_phase
 from telegraft.spec import raft
 print(*(ModelInstance("", module, None).specification_name() for module in (raft, two_phase)))
 """
-    assert installed.run("python", "-c", program) == "spec.raft model_checks.models.two_phase"
+    assert run("python", "-c", program) == "spec.raft model_checks.models.two_phase"
 
 
-def test_a_users_pytest_and_mypy_accept_the_package(installed: Environment):
+def test_a_users_pytest_and_mypy_accept_the_package(run, tmp_path: Path):
     source = """
 from linearizability import Verdict
 from telegraft.spec.raft.constants import Constants
@@ -284,16 +285,18 @@ def test_types() -> None:
     servers: str = Constants(servers=3).servers  # type: ignore[assignment]
     assert servers and Verdict.VALID
 """
-    installed.write({"test_user.py": source})
-    installed.run("python", "-m", "pytest", "-W", "error", "-p", "no:schemathesis", "test_user.py")
-    installed.run("python", "-m", "mypy", "--strict", "test_user.py")  # fails if the ignore comment is unused
+    write_files(tmp_path, {"test_user.py": source})
+    run("python", "-m", "pytest", "-W", "error", "test_user.py", adding="pytest")
+    run("python", "-m", "mypy", "--strict", "test_user.py", adding="mypy")  # fails if the ignore comment is unused
 
 
-def test_the_separate_library_can_be_installed_and_removed(wheel: Path, tmp_path: Path):
-    both = Environment(tmp_path, wheel, build(LIBRARY, tmp_path))
+def test_the_separate_library_can_be_installed_and_removed(run, wheel: Path, checker_wheel: Path, tmp_path: Path):
+    both = tmp_path / "both"
+    create_environment(both, wheel, checker_wheel)
+    run = partial(run, variables=activated(both))
     locate = "import linearizability.cli as cli; print(cli.__file__.split('/')[-3])"
-    assert both.run("python", "-c", locate) == "site-packages"
-    both.run("telegraft", "check", "--help")
-    both.pip("uninstall", "--yes", "linearizability")
-    assert both.run("python", "-c", locate) == "_bundled"
-    both.run("telegraft", "check", "--help")
+    assert run("python", "-c", locate) == "site-packages"
+    run("telegraft", "check", "--help")
+    pip(both, "uninstall", "--yes", "linearizability")
+    assert run("python", "-c", locate) == "_bundled"
+    run("telegraft", "check", "--help")

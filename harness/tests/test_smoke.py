@@ -1,5 +1,7 @@
 """One short run of every command, in a real process and with fixed seeds: ``make test-smoke``.
 
+The commands are those of the wheel, installed without extras. Each must work there, or name the extra that it needs.
+
 The ``smoke`` marker names the commands that a test runs. A test in the default tier fails if a command is run neither
 here nor by a tutorial (``test_tutorials``).
 """
@@ -9,13 +11,13 @@ import os
 import pty
 import select
 import shlex
+import shutil
+import socket
 import subprocess
-import sys
 import termios
 import time
 import urllib.request
 from contextlib import ExitStack
-from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
@@ -23,42 +25,39 @@ import tomli_w
 import typer.main
 
 from harness.cluster.ports import free_ports
-from harness.systems.adapters import executables
 from harness.tests.local_cluster import contiguous_ports
-from harness.tests.tutorial_runner import is_run_by_a_page
+from harness.tests.tutorial_runner import DOCS, is_run_by_a_page
 from impl.cli.app import build
 from telegraft import SyncClient
 
 TIMEOUT_S = 240.0
 PASSWORD = "a long password\n"
 
-RUN_BY_THE_GATE = {"verify", "model chat", "model prove"}
-"""``.ci/run`` runs ``verify``, which runs the other two."""
-
 
 class Shell:
     """Runs ``telegraft`` in a folder, and remembers the command lines."""
 
-    def __init__(self, folder, exit_stack):
+    def __init__(self, folder, environment, exit_stack):
         self.folder = folder
         self.exit_stack = exit_stack
-        self.environment = {name: value for name, value in os.environ.items() if not name.startswith("TELEGRAFT_")}
+        self.environment = environment
         self.lines = []
 
     def popen(self, line, **options):
         self.lines.append(line)
-        argv = [Path(sys.executable).with_name("telegraft"), *shlex.split(line)]
+        argv = ["telegraft", *shlex.split(line)]
         process = subprocess.Popen(argv, cwd=self.folder, env=self.environment, text=True, **options)
         self.exit_stack.enter_context(process)
         self.exit_stack.callback(process.terminate)
         return process
 
-    def run(self, line, *, stdin="", exit_code=0):
-        """Returns the standard output."""
+    def run(self, line, *, stdin="", exit_code=0, error=""):
+        """Returns the standard output. Standard error must contain ``error``."""
         process = self.popen(line, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
         output, errors = process.communicate(stdin, TIMEOUT_S)
         assert process.returncode == exit_code, f"telegraft {line}\n{output}\n{errors}"
         assert "Traceback" not in errors
+        assert error in errors
         return output
 
     def json(self, line, **options):
@@ -82,9 +81,9 @@ class Shell:
 
 
 @pytest.fixture
-def shell(request, tmp_path):
+def shell(request, installation, tmp_path):
     with ExitStack() as exit_stack:
-        shell = Shell(tmp_path, exit_stack)
+        shell = Shell(tmp_path, installation.variables(), exit_stack)
         yield shell
     for command in (command for mark in request.node.iter_markers("smoke") for command in mark.args):
         assert any(f"{line} ".startswith(f"{command} ") for line in shell.lines), f"{command} was not run"
@@ -122,7 +121,42 @@ def test_every_command_has_a_smoke_test():
     marks = [mark for test in globals().values() for mark in getattr(test, "pytestmark", ())]
     covered = {command for mark in marks if mark.name == "smoke" for command in mark.args}
     commands = commands_of(typer.main.get_command(build()))
-    assert covered | RUN_BY_THE_GATE | set(filter(is_run_by_a_page, commands)) == commands
+    assert covered | set(filter(is_run_by_a_page, commands)) == commands
+
+
+@pytest.mark.smoke
+@pytest.mark.parametrize(
+    ("line", "extra"),
+    [
+        ("certs smoke 1", "certs"),
+        ("cluster up --tls --nodes 1 --http-port {port}", "certs"),
+        ("harness run --secured", "certs"),
+        ("bench load --workload team", "certs"),
+        ("harness simulate --scheduler 127.0.0.1:{port}", "dask"),
+        ("harness run --system pysyncobj", "systems"),
+    ],
+)
+def test_command_without_its_extra_names_it(shell, line, extra):
+    listener = shell.exit_stack.enter_context(socket.create_server(("127.0.0.1", contiguous_ports(1))))
+    shell.run(line.format(port=listener.getsockname()[1]), exit_code=2, error=f"pip install 'telegraft[{extra}]'")
+
+
+@pytest.mark.smoke("verify", "model prove")
+def test_checks_without_their_solvers_are_unknown_and_name_the_extra(shell):
+    (contracts,) = shell.json("verify --only contracts", exit_code=3)["checks"]
+    assert "`verify` extra" in contracts["reason"]
+    assert "`verify` extra" in shell.json("model prove --profile liveness-repair", exit_code=3)["reason"]
+
+
+@pytest.mark.smoke("model chat")
+def test_check_of_the_chat_rules_loads(shell):
+    """It has no short size, and ``make verify`` runs it whole. It reads the size after its imports."""
+    shell.run("model chat --size none", exit_code=2, error="deep")
+
+
+@pytest.mark.smoke("manual")
+def test_manual_prints_an_installed_page(shell):
+    assert shell.run("manual operations/recovery") == (DOCS / "operations/recovery.md").read_text()
 
 
 @pytest.mark.smoke("harness day")
@@ -131,18 +165,24 @@ def test_scripted_day_passes(shell):
     assert "telegraft harness day: valid" in (shell.folder / "summary.md").read_text()
 
 
-@pytest.mark.smoke("harness run")
-def test_secured_run_is_valid_and_writes_ci_reports(shell):
+@pytest.mark.smoke("harness run", "certs")
+def test_secured_run_is_valid_with_the_extra_and_writes_ci_reports(shell, installation):
     """With this seed, clients probed without a token before logins were required, which gave a false INVALID."""
-    shell.run("harness run --secured --seed 6 --duration 15 --junit junit.xml --markdown summary.md")
+    shell.environment = installation.variables(installation.addition("certs"))
+    assert "certs" in shell.run("certs smoke 1=127.0.0.1 2 3")
+    record = shell.json("harness run --secured --seed 6 --duration 6 --junit junit.xml --markdown summary.md")
+    assert json.loads((shell.folder / "runs/latest/verdict.json").read_text()) == record
     suite = ElementTree.parse(shell.folder / "junit.xml").getroot()
     assert (suite.get("tests"), suite.get("failures"), suite.get("errors")) == ("1", "0", "0")
     assert "telegraft harness run: valid" in (shell.folder / "summary.md").read_text()
 
+    shell.environment = installation.variables()
+    shell.run("harness replay runs/latest", exit_code=2, error="`certs` extra")
+
 
 @pytest.mark.smoke("harness run", "harness replay")
 def test_an_injected_bug_is_found_and_replayed(shell):
-    line = "harness run --bug open-door --seed 1 --duration 4 --faults none --nodes 1 --junit junit.xml"
+    line = "harness run --bug open-door --seed 1 --duration 2 --faults none --nodes 1 --junit junit.xml"
     assert shell.json(line, exit_code=1)["verdict"] == "invalid"
     assert "--bug open-door" in ElementTree.parse(shell.folder / "junit.xml").find(".//failure").text
     assert shell.json("harness replay runs/latest --no-report", exit_code=1)["seed"] == 1
@@ -151,7 +191,7 @@ def test_an_injected_bug_is_found_and_replayed(shell):
 @pytest.mark.smoke("harness simulate")
 def test_short_simulation_is_unknown_for_lack_of_coverage(shell):
     """Two seeds pass, but cannot reach every required event."""
-    record = shell.json("harness simulate --seeds 1..2 --junit junit.xml", exit_code=3)
+    record = shell.json("harness simulate --seeds 1..2 --jobs 1 --junit junit.xml", exit_code=3)
     assert (record["seeds"], record["failures"], record["without_result"]) == (2, [], [])
     assert "never occurred" in ElementTree.parse(shell.folder / "junit.xml").find(".//error").text
     assert json.loads((shell.folder / "runs/latest/verdict.json").read_text()) == record
@@ -161,7 +201,7 @@ def test_short_simulation_is_unknown_for_lack_of_coverage(shell):
 def test_systems_can_be_listed_created_and_run(shell):
     assert "chat: installed" in shell.run("harness run --list-systems")
     assert "--system mine.py" in shell.run("harness new-system mine.py")
-    assert shell.json("harness run --system chat --seed 1 --duration 8 --faults kill --no-report")["faults"]["kill"] > 0
+    assert shell.json("harness run --system chat --seed 1 --duration 5 --faults kill --no-report")["faults"]["kill"] > 0
 
 
 @pytest.mark.smoke("model explore", "model replay", "model why")
@@ -178,7 +218,10 @@ def test_load_results_can_be_saved_and_compared(shell):
     short = "--workload send --clients 2 --duration 0.5 --warm-up 0"
     (shell.folder / "load.json").write_text(shell.run(f"bench load --nodes 1 {short} --json"))
     assert "send" in shell.run("bench compare load.json load.json")
-    shell.run(f"bench peers {short} --rounds 1", exit_code=0 if executables.find("etcd") else 2)  # 2: how to get etcd
+    if shutil.which("etcd"):
+        shell.run(f"bench peers {short} --rounds 1")
+    else:
+        shell.run(f"bench peers {short} --rounds 1", exit_code=2, error="`peers` extra")
 
 
 @pytest.mark.smoke("bench growth")
@@ -190,13 +233,12 @@ def test_growth_benchmark_measures_a_new_node_and_a_backup(shell):
 
 @pytest.mark.smoke("bench core", "bench model", "bench check", "bench client")
 def test_quick_benchmarks_report_figures(shell):
-    for line in ("core --trials 1", "model", "check --only reading", "client"):
+    for line in ("core --trials 1", "model --jobs 1", "check --only reading", "client"):
         assert shell.json(f"bench {line} --quick")["figures"]
 
 
-@pytest.mark.smoke("cluster up", "chat", "certs", "send")
+@pytest.mark.smoke("cluster up", "chat", "send")
 def test_terminal_chat_registers_a_user_who_can_send(shell):
-    assert "certs" in shell.run("certs smoke 1=127.0.0.1 2 3")
     port = contiguous_ports(6)
     shell.start(f"cluster up --nodes 1 --http-port {port} --peer-port {port + 3}")
     url = f"http://127.0.0.1:{port}"

@@ -1,13 +1,19 @@
-"""The commands of the tutorials and guides work as written, and print what the pages show."""
+"""The commands of the tutorials and guides work as written in a plain installation, and print what the pages show."""
 
+import json
 import os
 import re
+import shlex
 import shutil
+import subprocess
 
 import pytest
 
+from harness.tests.installation import USER_MODULES, write_files
 from harness.tests.local_cluster import contiguous_ports
 from harness.tests.tutorial_runner import DOCS, PAGES, follow
+
+FAULTS_TUTORIAL = DOCS / "faults/tutorial.md"
 
 
 def on_free_ports(page):
@@ -18,23 +24,63 @@ def on_free_ports(page):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("name", [page.relative_to(DOCS).as_posix() for page in PAGES])
-def test_commands_print_what_the_page_shows(name, tmp_path):
+@pytest.mark.parametrize("name", [page.relative_to(DOCS).as_posix() for page in PAGES if page != FAULTS_TUTORIAL])
+def test_commands_print_what_the_page_shows(name, installation, tmp_path):
     page = (DOCS / name).read_text("utf-8")
     if "curl " in page and shutil.which("curl") is None:
         pytest.skip("this page needs curl (Debian: apt install curl)")
     shutil.copytree(DOCS / "examples", tmp_path / "docs/examples")
-    follow(on_free_ports(page), tmp_path)
+    write_files(tmp_path, USER_MODULES)
+    with_extra = f"PYTHONPATH=$PYTHONPATH:{shlex.quote(str(installation.addition('verify')))}"
+    page = page.replace("$ telegraft model contracts", f"$ {with_extra} telegraft model contracts")
+    follow(on_free_ports(page), tmp_path, installation.variables(tmp_path))
+
+
+@pytest.mark.long
+def test_faults_tutorial_works_without_the_pth_file_next_to_modules_of_a_user(installation, tmp_path):
+    write_files(tmp_path, USER_MODULES)
+    variables = installation.variables_as_target(tmp_path, tmp_path)
+    demo, other_sections = FAULTS_TUTORIAL.read_text("utf-8").split("## Catch a bug")
+
+    def telegraft(line):
+        command = ["python", "-m", "telegraft.impl", *line.split(), "--json"]
+        return json.loads(subprocess.check_output(command, cwd=tmp_path, env=variables))
+
+    follow(demo.replace("$ telegraft demo", "$ telegraft demo --trace"), tmp_path, variables)
+    record = json.loads((tmp_path / "runs/latest/verdict.json").read_text())
+    assert (record["verdict"], record["seed"]) == ("valid", 1)
+    assert_demo_is_recorded(record, tmp_path)
+
+    checked = telegraft("check runs/latest/history.jsonl --model chat")
+    assert (checked["verdict"], checked["coverage"]) == ("valid", record["coverage"])
+    assert telegraft("model trace runs/latest")["committed"] > 50
+
+    follow(other_sections, tmp_path, variables)
+
+
+def assert_demo_is_recorded(record, cwd):
+    assert record["history_verdict"] == "valid"
+    assert record["crashes"] == record["problems"] == []
+    assert sum(record["faults"].values()) >= 2
+    assert sum(counts["ok"] for counts in record["operations"].values()) > 20
+    assert {"leader_changes", "check_s"} <= record.keys()
+    assert all(record["coverage"][name]["checked"] for name in ("Send", "ListBans", "CloseAccount", "UseSession"))
+
+    run_dir = cwd / record["run_dir"]
+    assert (cwd / "runs/latest").resolve() == run_dir.resolve()
+    for name in ("history.jsonl", "schedule.json", "params.json", "replay.txt"):
+        assert (run_dir / name).stat().st_size > 0, name
+    assert {path.name for path in (run_dir / "nodes").glob("*.log")} == {"1.log", "2.log", "3.log"}
+    assert "ListBans" in (run_dir / "report.html").read_text()
 
 
 @pytest.mark.long
 @pytest.mark.skipif(shutil.which("curl") is None, reason="the HTTP guide needs curl (Debian: apt install curl)")
-def test_requests_of_the_http_guide_get_the_shown_responses(tmp_path, monkeypatch):
+def test_requests_of_the_http_guide_get_the_shown_responses(installation, tmp_path):
     # The later pages continue the session of the first.
     names = ("http_api", "timeline", "subscriptions", "http_protocol", "accounts")
     guide = "\n".join((DOCS / f"chat/{name}.md").read_text("utf-8") for name in names)
-    monkeypatch.setenv("TMPDIR", str(tmp_path))
-    follow(on_free_ports(guide), tmp_path)
+    follow(on_free_ports(guide), tmp_path, installation.variables() | {"TMPDIR": str(tmp_path)})
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,6 @@ import select
 import shlex
 import signal
 import subprocess
-import sys
 import time
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -108,9 +107,7 @@ class Session:
 
 
 @contextmanager
-def open_session(folder):
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("TELEGRAFT_")}
-    environment["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+def open_session(folder, environment):
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "encoding": "utf-8"}
     with subprocess.Popen(["bash"], cwd=folder, env=environment, start_new_session=True, **pipes) as bash:
         # The shell outlives its jobs, so that waiting for it also waits until a cluster has stopped.
@@ -123,12 +120,12 @@ def open_session(folder):
                 os.killpg(bash.pid, signal.SIGTERM)
 
 
-def follow(page, folder):
+def follow(page, folder, environment=None):
     """Take the steps of a page in ``folder``. Raises ``AssertionError`` at the first result that differs."""
     steps = list(steps_of(page))
     assert any(isinstance(step, Command) for step in steps), "the page has no commands"
 
-    with open_session(folder) as session:
+    with open_session(folder, environment) as session:
         for number, (step, next_step) in enumerate(zip(steps, [*steps[1:], None], strict=True)):
             if isinstance(step, File):
                 (folder / step.name).write_text(step.text, "utf-8")

@@ -1,6 +1,6 @@
 """``telegraft demo`` with real nodes: an injected bug, an interruption, and a killed harness.
 
-``harness/tests/test_distribution.py`` examines the files of a valid run.
+``harness/tests/test_tutorials.py`` examines the files of a valid run.
 """
 
 from __future__ import annotations
