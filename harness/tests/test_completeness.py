@@ -11,6 +11,7 @@ import pytest
 
 from harness.chat.replay.api_model import is_specified
 from harness.chat.workloads.api_calls import CALLS, DRAWN_CALLS
+from harness.tools.released_commands import current, problems, recorded, released_version
 from impl.api.openapi import OPERATIONS
 from impl.chat import commands
 from impl.chat.commands import DECLARATIONS, MESSAGE_KINDS
@@ -58,6 +59,12 @@ def test_every_command_is_declared_and_in_a_union():
 
     stamped = commands.commands_where(lambda declared: declared.is_write)
     require(DECLARING, "exactly the writes have proposed_id; see", stamped ^ {*get_args(commands.PlainWrite)})
+
+
+def test_every_addition_has_the_unreleased_version_and_is_recorded():
+    if errors := list(problems(current(), recorded(), released_version())):
+        pytest.fail("\n".join(errors), pytrace=False)
+    assert current() == recorded(), "run make generate"
 
 
 def test_every_command_has_a_route_or_is_internal():

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from harness.tools import released_commands
-from harness.tools.released_commands import current, problems, recorded, released_version
+from harness.tools.released_commands import current, problems, recorded
 from impl.chat import commands
 from impl.chat.commands import (
     ABOUT,
@@ -36,12 +36,6 @@ from model_checks.conformance.chat_rules.arguments import choices_for
 from spec.chat import account_types
 
 KINDS = {SendAbout: ABOUT, Manage: MANAGE, Describe: DESCRIBE}
-
-
-def test_each_version_has_what_it_was_released_with():
-    errors = "\n".join(problems(current(), recorded(), released_version()))
-    assert not errors, errors
-    assert current() == recorded(), "run make generate"
 
 
 def test_every_argument_that_names_a_kind_has_a_version_for_each():

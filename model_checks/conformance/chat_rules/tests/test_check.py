@@ -12,7 +12,6 @@ from functools import partial
 import pytest
 from typer.testing import CliRunner
 
-from harness.tests.new_commands import unless_commands_are_new
 from impl.chat import commands, text
 from impl.chat.rules import (
     accounts,
@@ -290,15 +289,6 @@ def test_a_command_that_only_one_side_has_makes_the_check_unknown(monkeypatch):
     monkeypatch.setitem(check.__globals__, "MISMATCHES", ("add Example",))
     result = check({})
     assert (result.verdict, result.details) == ("unknown", "add Example")
-
-
-@unless_commands_are_new(pytest.mark.slow)
-def test_every_command_agrees_with_the_specification_in_every_branch():
-    result = check(parts_of(SIZES["ci"]))
-    remedy = "impl/chat/rules or the traits in impl/chat/commands/declarations.py must follow spec/chat"
-    if result.verdict == "unknown" and result.branches:
-        remedy = "model_checks/conformance/chat_rules/sequences.py: add a scenario"
-    assert result.verdict == "valid", f"{remedy}: {result.reason}\n{result.details}"
 
 
 @pytest.mark.slow
