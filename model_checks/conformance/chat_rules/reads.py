@@ -88,6 +88,7 @@ def _implemented_search(lockstep: Lockstep, index: SearchIndex, step: Search) ->
     if not query.words:
         return ()  # the API does not pass such a query on
 
+    lockstep.machine.commit()  # the reader of a file sees only committed rows
     hits: list[search.Hit] = []
     with closing(lockstep.machine.open_reader()) as reader:
         for _ in range(MAX_PAGES):
