@@ -8,6 +8,7 @@ from typing import get_args, get_type_hints
 import pytest
 
 import telegraft
+from harness.tests.new_commands import unless_commands_are_new
 from impl.client.messages import as_logged
 from impl.client.tests.clients import INVALID, client
 from impl.client.tests.round_trips import assert_survives
@@ -72,7 +73,7 @@ def test_every_paged_method_has_an_iterator():
     assert {f"iter_{renamed.get(name, name)}" for name in paged} == {name for name in METHODS if "iter_" in name}
 
 
-@pytest.mark.long
+@unless_commands_are_new(pytest.mark.long)
 async def test_iterators_yield_every_item_once_at_any_page_size():
     async with team() as (service, _, ann, bob):
         chat = service.chat
@@ -96,7 +97,8 @@ async def test_iterators_yield_every_item_once_at_any_page_size():
             iterate = getattr(ann, name)
             arguments = {key: values[key] for key in inspect.signature(iterate).parameters if key in values}
             items = [item async for item in iterate(**arguments)]
-            assert len(set(items)) == len(items) == counts.get(name.removeprefix("iter_"), 2), name
+            remedy = f"impl/client/tests/test_results.py: create two items for {name}, or enter their number in counts"
+            assert len(set(items)) == len(items) == counts.get(name.removeprefix("iter_"), 2), remedy
             assert [item async for item in iterate(**arguments, page_size=1)] == items, name
             for item in items:
                 assert_survives(item)
