@@ -9,7 +9,7 @@ from typing import Any, TypedDict
 
 import pydantic
 
-from impl.embedded.records import FIRST_VERSION
+from impl.embedded.records import FIRST_VERSION, UNLIMITED_BYTES
 from impl.runtime.config import ConfigError, NodeConfig
 
 
@@ -29,7 +29,7 @@ class Options(TypedDict, total=False):
     snapshot_bytes: int  # bytes of entries between snapshots
     keep_entries: int  # entries before a snapshot that stay in the log
     keep_responses: int  # responses stored for retries, in memory and in each snapshot; 100,000 by default
-    keep_response_bytes: int  # the total size of the stored results of over 64 bytes; 16 MiB by default
+    keep_response_bytes: int  # the total size of the stored results of over 64 bytes; unlimited by default
     peer_certificate: Path  # enables mutual TLS; without it, anyone who reaches the peer port can impersonate a member
     peer_key: Path  # the private key, if it is not in the certificate's file
     peer_ca: Path  # the certificate authority of all nodes
@@ -41,7 +41,7 @@ class EmbeddedConfig(NodeConfig):
     cluster: str = pydantic.Field("embedded", pattern=r"^[A-Za-z0-9._-]{1,64}$")
     http: str = ""
     keep_responses: pydantic.PositiveInt = 100_000
-    keep_response_bytes: int = pydantic.Field(16 * 1024 * 1024, ge=0, lt=2**63)
+    keep_response_bytes: int = pydantic.Field(UNLIMITED_BYTES, ge=0, le=UNLIMITED_BYTES)
     version: int = pydantic.Field(FIRST_VERSION, ge=FIRST_VERSION, lt=2**63, strict=True)
     check_results: bool = True
     machine_factory: Callable[[], Any] | None = None

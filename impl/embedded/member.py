@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
@@ -16,6 +17,7 @@ from impl.embedded.confirmation import Confirmation
 from impl.embedded.log_time import LogTime
 from impl.embedded.records import FIRST_VERSION, Call, Command, Receipt, Request, Response
 from impl.embedded.replica import Answer, CapturedState, Replica
+from impl.embedded.responses import anonymous_caller
 from impl.embedded.snapshot_replay import replay
 from impl.embedded.state_hashes import REPLAY_DIFFERS, StateHashes
 from impl.embedded.values import fingerprint
@@ -28,7 +30,7 @@ from impl.node.member_versions import ASSUMED
 from impl.node.node import Node
 from impl.node.service import Consistency, NodeStatus, NotDone, OutcomeUnknown
 from impl.node.state_machine import Application
-from impl.runtime.formats import FORMAT_7
+from impl.runtime.formats import FORMAT_7, FORMAT_9
 from impl.storage.peer_pins import PeerVersion
 from impl.transport.framing import Hello
 from impl.transport.peer_tls import PeerSecurity
@@ -57,6 +59,7 @@ class EmbeddedMember:
         self.security = security
         self.replica = opened.machine
         self._changed = trio.Event()
+        self._anonymous_calls: OrderedDict[str, int] = OrderedDict()  # the commit index at the start of each open one
 
         application = Application(
             to_entry=self._to_entry,
@@ -130,10 +133,19 @@ class EmbeddedMember:
         """Return the confirmed response to a call. Raises ``NotDone`` or ``OutcomeUnknown``."""
         deadline = trio.current_time() + timeout_s
         self.raft.alarms.check_in_service()
-        response = Response("expired", index=self.raft.driver.core.commit_index)
-        while response.status == "expired":  # only if no copy was applied; ends with NotDone at the deadline
-            call = replace(call, seen_index=response.index)
-            response = await self.raft.requests.run_on_leader(self._writes, call, deadline)
+        commit_index = self.raft.driver.core.commit_index
+        if anonymous_caller(call.request_id) == self.config.node_id:
+            self._anonymous_calls[call.request_id] = commit_index
+            # Every open or future call lands after what was committed when the oldest open one began.
+            call = replace(call, finished_index=next(iter(self._anonymous_calls.values())))
+
+        response = Response("expired", index=commit_index)
+        try:
+            while response.status == "expired":  # only if no copy was applied; ends with NotDone at the deadline
+                call = replace(call, seen_index=response.index)
+                response = await self.raft.requests.run_on_leader(self._writes, call, deadline)
+        finally:
+            self._anonymous_calls.pop(call.request_id, None)
         return response
 
     async def _write(self, call: Call, deadline: float) -> Response:
@@ -179,6 +191,8 @@ class EmbeddedMember:
             time_ms=self._time.stamp_ms(),
             version=min([self.config.version, *map(version_of, peers)]),
             needs_receipt=self.config.check_results,
+            # An earlier release would ignore it, and then have other snapshots.
+            finished_index=call.finished_index if self.raft.versions.supports(FORMAT_9) else 0,
         )
         return msgpack.encode(command)
 

@@ -25,6 +25,7 @@ from impl.embedded.machine import ResultError
 from impl.embedded.member import EmbeddedMember
 from impl.embedded.records import Call, Response
 from impl.embedded.replica import Answer
+from impl.embedded.responses import anonymous_id
 from impl.embedded.values import CODEC_ERRORS, fingerprint, serialize
 from impl.node import reasons
 from impl.node.service import BackupView, ClusterView, Consistency, NodeStatus, NotDone, OutcomeUnknown
@@ -57,7 +58,7 @@ class Node:
         cancelled call is unknown too.
         """
         if request_id is None:
-            request_id = self._member.environment.entropy.randbytes(16).hex()
+            request_id = anonymous_id(self._member.config.node_id, self._member.environment.entropy)
         if not isinstance(request_id, str) or not 0 < len(request_id.encode()) <= MAX_REQUEST_ID_BYTES:
             raise ValueError(f"Invalid request_id; expected a string of 1 to {MAX_REQUEST_ID_BYTES} bytes")
         try:

@@ -13,6 +13,9 @@ import msgspec
 FIRST_VERSION = 1
 """The version of a program that declares none."""
 
+UNLIMITED_BYTES = 2**63 - 1
+"""The ``keep_response_bytes`` of a program that sets none. It is a number, so that formats 7 and 8 apply it too."""
+
 SET_ASIDE_FILE = "state.set-aside"
 """Holds the result of ``snapshot`` for the last state that differed from the majority's."""
 
@@ -28,13 +31,14 @@ class Request(msgspec.Struct, frozen=True, array_like=True, tag=1):
     keep_responses: int  # in the entry, so that replicas evict alike even if their options differ
 
 
-class Call(Request, frozen=True, tag=1):
-    """A request on its way to the leader. A leader of an earlier release ignores the added field."""
+class Call(Request, frozen=True, omit_defaults=True, tag=1):
+    """A request on its way to the leader. A leader of an earlier release ignores the added fields."""
 
     fingerprint: bytes = b""  # only the caller can compute it, because a set is serialized like a list
+    finished_index: int = 0  # no anonymous call of the same node still waits for a response up to this index
 
 
-class Command(Request, frozen=True, tag=2):
+class Command(Request, frozen=True, omit_defaults=True, tag=2):
     """A user's command, with what the leader has decided about it."""
 
     fingerprint: bytes
@@ -42,6 +46,7 @@ class Command(Request, frozen=True, tag=2):
     time_ms: int
     version: int
     needs_receipt: bool
+    finished_index: int = 0  # the call's, once every member can read format 9
 
 
 class Outcome(NamedTuple):

@@ -40,6 +40,9 @@ FORMAT_6: Final = 6
 FORMAT_7: Final = 7
 """The first format whose embedded nodes log times, versions and results."""
 
+FORMAT_9: Final = 9
+"""The first format whose embedded nodes drop the results of finished calls that had no request id."""
+
 # The other files of a data directory.
 LOG_SEGMENT: Final = 2
 SNAPSHOT_FILE: Final = 1  # the container around an exported state

@@ -27,9 +27,6 @@ from impl.node import reasons
 from impl.node.data_directory import check_owner
 from impl.node.service import NotDone, OutcomeUnknown
 
-KEEP_RESPONSE_BYTES = 2**40
-"""Clients retry until they have a result, so none may be dropped."""
-
 T = TypeVar("T")
 
 
@@ -64,7 +61,6 @@ class ServiceMachine(Machine):
         options = {
             "cluster": self.cluster.name,
             "version": self.cluster.version_of(self.node_id),
-            "keep_response_bytes": KEEP_RESPONSE_BYTES,
         }
         peers = {member: peer_address(member) for member in members}
         config = configure(self.node_id, peers, DATA_DIR, self.cluster.options | options)
