@@ -17,13 +17,13 @@ that were made private with more members than one step handles, which gives them
 
 ``format_4`` is the cluster into which commit 334882a4 restored the backup of ``format_3``, and a backup of that.
 
-Each release gets a folder of its own, and every test here runs on each.
+``harness.tools.released_data`` has recorded the later formats, each with the commit that released it. They add
+``retries``, writes with their stored responses, and ``later_writes``, which use stored tokens, codes and invitations.
 """
 
 import json
 import shutil
 import sqlite3
-import tarfile
 from contextlib import closing
 from pathlib import Path
 
@@ -32,6 +32,7 @@ from structlog.testing import capture_logs
 from typer.testing import CliRunner
 
 from harness.run.run_folder import load_params
+from harness.tests.released_folders import FOLDER, RELEASED, format_of, unpack
 from impl.api.app import create_app
 from impl.api.tests.asgi import call
 from impl.chat.commands import (
@@ -49,7 +50,7 @@ from impl.chat.node.node import ChatNode
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store import derived
 from impl.chat.store.database import FORMAT_3_USER_VERSION, FORMAT_4_USER_VERSION, Origin, open_read_only
-from impl.chat.store.migration import FORMAT_3_SCHEMA, FORMAT_5_SCHEMA, FORMAT_6_SCHEMA
+from impl.chat.store.migration import ADDITIONS, FORMAT_3_SCHEMA, FORMAT_5_SCHEMA, FORMAT_6_SCHEMA, REPLACEMENTS
 from impl.chat.store.tests.files import copy_of
 from impl.cli.app import build
 from impl.cli.restore import restore
@@ -62,9 +63,9 @@ from spec.chat import timeline
 
 pytestmark = pytest.mark.long
 
-RELEASED = sorted((Path(__file__).parent / "released").iterdir())
 PROGRAM = Path(__file__).parents[2] / "docs" / "examples" / "kv.py"
 RUNS = [run for folder in RELEASED for run in folder.glob("run*")]
+MIGRATED = [folder for folder in RELEASED if format_of(folder) < max(ADDITIONS | REPLACEMENTS)]
 
 
 @pytest.fixture(params=RELEASED, ids=lambda folder: folder.name)
@@ -87,6 +88,10 @@ class StoredCluster(ScriptedCluster):
         return load_config(self.homes / f"node-{node_id}" / "node.toml").model_copy(update=addresses)
 
 
+def add_plug_in(home: Path) -> None:
+    (home / "node.toml").write_text(f"state_machine = {json.dumps(str(PROGRAM))}\n" + (home / "node.toml").read_text())
+
+
 def includes(found, wanted) -> bool:
     """Whether two JSON values are equal, except for fields that only ``found`` has."""
     if isinstance(found, dict) and isinstance(wanted, dict):
@@ -96,9 +101,37 @@ def includes(found, wanted) -> bool:
     return found == wanted
 
 
-def unpack(archive: Path, folder: Path) -> None:
-    with tarfile.open(archive) as opened:
-        opened.extractall(folder, filter="data")
+async def wrong_responses(node: ChatNode, expected, requests) -> list[str]:
+    """Send recorded requests, and describe the responses that differ."""
+    app = create_app(node)
+    found = []
+    for request in requests:
+        headers = {"Authorization": f"Bearer {expected['tokens'][request['token']]}"} if request.get("token") else {}
+        if request.get("key"):
+            headers["Idempotency-Key"] = request["key"]
+        sent = json.dumps(request["sent"]).encode() if request.get("sent") else b""
+        method = request.get("method", "GET")
+
+        answer = await call(app, method, request["path"], sent, user=request.get("user"), headers=headers)
+        if answer.status != request["status"] or ("body" in request and not includes(answer.json, request["body"])):
+            found.append(f"{request}: {answer.status} {answer.body}")
+    return found
+
+
+def retried_and_new_message(expected) -> list[dict]:
+    """Return two requests that the data of any format allows: a retry of a stored message, and the next message."""
+    chat_id, chat = next(iter(expected["chats"].items()))
+    user_id = chat["members"][0]
+    name = next(name for name, known_id in expected["users"].items() if known_id == user_id)
+    caller = {"token": name} if expected.get("login_required") else {"user": str(user_id)}
+    own_texts = [message for message in chat["messages"] if message[2:4] == ["text", user_id] and message[5]]
+    seq, _, _, _, txn_id, text = own_texts[0]
+
+    request = caller | {"method": "PUT", "sent": {"text": text}, "status": 201}
+    return [
+        request | {"path": f"/v1/chats/{chat_id}/messages/{txn_id}", "body": {"seq": seq}},
+        request | {"path": f"/v1/chats/{chat_id}/messages/new", "body": {"seq": len(chat["messages"]) + 1}},
+    ]
 
 
 async def differences(node: ChatNode, expected) -> list[str]:
@@ -135,26 +168,30 @@ async def differences(node: ChatNode, expected) -> list[str]:
         known = (await query(LookUpUsers(people[0][0], tuple(user_id for user_id, *_ in people)))).items
         if [[user.user_id, user.username, user.name, user.about] for user in known] != people:
             found.append(f"the users: {known}")
-    app = create_app(node)
-    for request in expected.get("requests", ()):
-        headers = {"Authorization": f"Bearer {expected['tokens'][request['token']]}"} if request["token"] else {}
-        answer = await call(app, "GET", request["path"], user=None, headers=headers)
-        if answer.status != request["status"] or not includes(answer.json, request["body"]):
-            found.append(f"{request['path']} as {request['token']}: {answer.status} {answer.json}")
-    return found
+    return found + await wrong_responses(node, expected, expected.get("requests", ()))
 
 
-async def test_released_data_directories_start_and_serve_their_data(released: Path, tmp_path: Path, virtual_clock):
+async def test_released_data_directories_serve_reads_retries_and_new_writes(
+    released: Path, tmp_path: Path, virtual_clock
+):
     expected = json.loads((released / "expected.json").read_text())
     unpack(released / "group.tar.xz", tmp_path)
+    if "retries" in expected:  # they include commands of the plug-in
+        for home in (tmp_path / "group").iterdir():
+            add_plug_in(home)
+
     async with StoredCluster(tmp_path / "group").running() as group:
-        await group.leader()
+        leader = await group.leader()
+        assert await wrong_responses(leader, expected, expected.get("retries", ())) == []
         for node in group.nodes.values():
             assert await differences(node, expected) == []
+
+        assert await wrong_responses(leader, expected, retried_and_new_message(expected)) == []
+        assert await differences(leader, expected | {"requests": []}), "the comparison notices one more message"
+        assert await wrong_responses(leader, expected, expected.get("later_writes", ())) == []
+        await group.settled()
         assert len(set(group.digests().values())) == 1
-        for chat in expected["chats"].values():
-            chat["messages"].pop()  # and a message more or less is seen
-        assert len(await differences(await group.leader(), expected)) == len(expected["chats"]) > 0
+
     with closing(sqlite3.connect(group.config(1).data_dir / "chat.db")) as state:
         rows = {key: json.loads(value) for key, value in state.execute("SELECT key, value FROM custom_rows")}
     assert rows == expected.get("rows", {})
@@ -165,7 +202,7 @@ async def test_the_log_replays_to_the_stored_state(released: Path, tmp_path: Pat
     unpack(released / "group.tar.xz", tmp_path)
     home = tmp_path / "group" / "node-2"
     (home / "data" / "chat.db").unlink()
-    (home / "node.toml").write_text(f"state_machine = {json.dumps(str(PROGRAM))}\n" + (home / "node.toml").read_text())
+    add_plug_in(home)
     async with StoredCluster(tmp_path / "group").running() as group:
         await group.settled()
         assert len(set(group.digests().values())) == 1
@@ -175,7 +212,7 @@ async def test_the_log_replays_to_the_stored_state(released: Path, tmp_path: Pat
     ("name", "version"), [("format_3", FORMAT_3_USER_VERSION), ("format_4", FORMAT_4_USER_VERSION)]
 )
 def test_a_database_opens_with_all_rows_and_stays_in_its_format(name: str, version: int, tmp_path: Path):
-    unpack(Path(__file__).parent / "released" / name / "group.tar.xz", tmp_path)
+    unpack(FOLDER / name / "group.tar.xz", tmp_path)
     path = tmp_path / "group" / "node-1" / "data" / "chat.db"
     with open_read_only(path) as connection:
         origin = Origin(*connection.execute("SELECT cluster, group_number, incarnation FROM origin").fetchone())
@@ -190,6 +227,7 @@ def test_a_database_opens_with_all_rows_and_stays_in_its_format(name: str, versi
     assert [event.get("creating") for event in events] == [*FORMAT_5_SCHEMA, None, *FORMAT_6_SCHEMA, None]
 
 
+@pytest.mark.parametrize("released", MIGRATED, ids=lambda folder: folder.name)
 def test_the_migration_can_be_interrupted_at_any_statement(released: Path, tmp_path: Path):
     """The files are copied before each statement, as a crash would leave them. Every copy opens with the same state,
     and with the schema of a new database."""
@@ -200,7 +238,9 @@ def test_the_migration_can_be_interrupted_at_any_statement(released: Path, tmp_p
     copies: list[Path] = []
 
     def crash(statement: str) -> None:
-        if statement.startswith(("COMMIT", "ALTER", "UPDATE", "DELETE", "CREATE INDEX leavable", "PRAGMA wal_check")):
+        if statement.startswith(
+            ("COMMIT", "ALTER", "UPDATE", "DELETE", "DROP", "CREATE INDEX leavable", "PRAGMA wal_check")
+        ):
             copies.append(copy_of(path, tmp_path / f"crash-{len(copies)}"))
 
     def connect(*arguments, **options) -> sqlite3.Connection:
@@ -223,13 +263,10 @@ def test_the_migration_can_be_interrupted_at_any_statement(released: Path, tmp_p
         assert migrated.database.conn.execute("PRAGMA temp_store_directory").fetchall() == [(str(path.parent),)]
         wanted = contents(migrated)
         assert contents(ChatStateMachine.open(path, origin)) == wanted
-    steps = [
-        *([*FORMAT_3_SCHEMA, None] if released.name < "format_3" else ()),
-        *FORMAT_5_SCHEMA,
-        None,
-        *FORMAT_6_SCHEMA,
-        None,
-    ]
+    schemas = [schema for number, schema in ADDITIONS.items() if number > format_of(released)]
+    if format_of(released) in (6, 7):  # they have the older triggers for reactions
+        schemas.append(REPLACEMENTS[8])
+    steps = [step for schema in schemas for step in (*schema, None)]
     assert [event.get("creating") for event in events] == steps
     assert len(copies) > 2 * sum(map(bool, steps))
     for copy in copies:

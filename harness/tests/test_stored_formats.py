@@ -7,7 +7,9 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from harness.tests.released_folders import FOLDER
 from harness.tools import stored_formats
+from harness.tools.released_data import embedded
 from harness.tools.stored_formats import ROOT, current, problems, recorded
 from impl.chat.store import epochs
 from impl.storage import codec
@@ -22,6 +24,19 @@ def test_each_format_is_documented_with_its_version():
     page = (ROOT / "docs" / "reference" / "compatibility.md").read_text(encoding="utf-8")
     for release in recorded():
         assert f"| {release.format} | {release.version} |" in page, "docs/reference/compatibility.md: add a row"
+
+
+def test_each_released_format_has_recorded_data():
+    for number in range(1, stored_formats.last_released() + 1):
+        names = ["group.tar.xz", "chat.backup", "expected.json"]
+        if number >= embedded.FIRST_FORMAT:
+            names.append("embedded.tar.xz")
+        missing = [name for name in names if not (FOLDER / f"format_{number}" / name).is_file()]
+        assert not missing, (
+            f"harness/tests/released/format_{number} is incomplete. Install that release in old/, and run "
+            f"python -m harness.tools.released_data --format {number} --python old/bin/python. "
+            f"If format {number} is unreleased, extend it instead of adding another"
+        )
 
 
 def test_changed_record_layout_number_and_table_are_each_reported(monkeypatch, tmp_path):

@@ -1,0 +1,105 @@
+"""Runs three chat nodes of any release, in directories that hold no path of this machine."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import httpx2
+import tomli_w
+
+from harness.cluster.ports import free_ports
+
+NODES = (1, 2, 3)
+PLUGIN = Path(__file__).parents[3] / "docs" / "examples" / "kv.py"
+TIMEOUT_S = 120
+POLL_S = 0.2
+
+CLOCK_FILE = "clock"
+CLOCK_NOTICE_S = 5
+"""The time in which the nodes agree that their clocks have changed."""
+
+LAUNCHER = """
+import os, sys, time
+
+format_number = int(sys.argv.pop(1))
+clock_file = sys.argv.pop(1)
+true_ns = time.time_ns
+time.time_ns = lambda: true_ns() - os.path.getsize(clock_file) * 60 * 10**9
+if format_number >= 8:
+    from impl.chat.node import maintenance
+
+    maintenance.FIRST_ERASURE_S = 0
+
+from impl.__main__ import main
+
+main()
+"""
+"""The ``telegraft`` command. It scrubs its database at once, and its clock is a minute slow per byte of a file."""
+
+
+@dataclass(frozen=True)
+class Cluster:
+    format: int
+    urls: dict[int, str]
+    folder: Path
+    http: httpx2.Client
+
+    def set_clocks_back(self) -> None:
+        """Make the cluster correct the time of its log."""
+        with self.folder.with_name(CLOCK_FILE).open("ab") as file:
+            file.write(b"-")
+        time.sleep(CLOCK_NOTICE_S)
+
+    def request(self, node_id: int, method: str, path: str, **arguments: Any) -> httpx2.Response:
+        """Send a request, and repeat it for as long as it has no effect."""
+        deadline = time.monotonic() + TIMEOUT_S
+        while time.monotonic() < deadline:
+            with suppress(httpx2.ConnectError):
+                response = self.http.request(method, self.urls[node_id] + path, **arguments)
+                if response.status_code not in (429, 503):
+                    return response
+            time.sleep(POLL_S)
+        raise TimeoutError(f"node {node_id} does not serve {method} {path}")
+
+
+@contextmanager
+def running_cluster(python: Path, format_number: int, folder: Path) -> Iterator[Cluster]:
+    """Bootstrap a cluster in ``folder``, and stop it in order at the end."""
+    addresses = iter(f"127.0.0.1:{port}" for port in free_ports(2 * len(NODES)))
+    clients = {node_id: next(addresses) for node_id in NODES}
+    peers = {str(node_id): next(addresses) for node_id in NODES}
+    clock_file = folder.with_name(CLOCK_FILE)
+    clock_file.touch()
+
+    command = [str(python), "-P", "-c", LAUNCHER, str(format_number), str(clock_file)]
+    command += ["node", "--config", "node.toml", "--bootstrap"]
+    with ExitStack() as stack:
+        for node_id in NODES:
+            home = folder / f"node-{node_id}"
+            home.mkdir(parents=True)
+            config = {
+                "cluster": "released",
+                "node_id": node_id,
+                "data_dir": "data",
+                "http": clients[node_id],
+                "peer": peers[str(node_id)],
+                "peers": peers,
+            }
+            (home / "node.toml").write_text(tomli_w.dumps(config), encoding="utf-8")
+            process = subprocess.Popen(command, cwd=home, env=os.environ | {"TELEGRAFT_STATE_MACHINE": str(PLUGIN)})
+            stack.enter_context(process)
+            stack.callback(process.terminate)
+
+        urls = {node_id: f"http://{address}" for node_id, address in clients.items()}
+        http = stack.enter_context(httpx2.Client(timeout=TIMEOUT_S, trust_env=False))
+        cluster = Cluster(format_number, urls, folder, http)
+        for node_id in NODES:
+            cluster.request(node_id, "GET", "/readyz")
+        yield cluster
