@@ -1,4 +1,4 @@
-"""Lists the workloads of released plans that tested one component, with the tests that do so today."""
+"""Lists the workloads and checks of released simulators that tested one component, with the tests that do so today."""
 
 from __future__ import annotations
 
@@ -65,6 +65,45 @@ RETIRED: dict[str, tuple[str, ...]] = {
     "quotas": ("impl/api/tests/test_costs.py", "impl/api/tests/test_quotas.py"),
 }
 """A plan that names one of these still runs its cluster. It is never valid, because it may be a saved failure."""
+
+RETIRED_CHECKS: dict[str, tuple[str, ...]] = {
+    # the core and its driver
+    "election-timer": ("impl/raft/tests/test_paper.py", "impl/raft/tests/test_quiet_ticks.py"),
+    "leader-timer": ("impl/raft/tests/test_paper.py", "impl/raft/tests/test_quiet_ticks.py"),
+    "needless-step-down": ("impl/raft/tests/test_paper.py", "impl/node/tests/test_operator_requests.py"),
+    "wrong-effect": ("impl/node/tests/test_driver.py", "impl/node/tests/test_reads.py"),
+    "wrong-setting": ("impl/node/tests/test_wiring.py",),
+    # requests
+    "wrong-accounting": ("impl/node/tests/test_writes.py", "impl/node/tests/test_request_routing.py"),
+    "wrong-admission": ("impl/node/tests/test_admission_control.py", "impl/node/tests/test_writes.py"),
+    "wrong-sharing": RETIRED["shared-entries"],
+    "wrong-retry": ("impl/node/tests/test_request_routing.py", *RETIRED["lost-responses"]),
+    "wrong-forward": RETIRED["direct-forwards"],
+    "early-query": RETIRED["applier"],
+    "state-machine-use": RETIRED["applier"],
+    # the API
+    "dispatcher": ("impl/chat/subscriptions/tests/test_dispatcher.py",),
+    "fast-path": ("impl/api/tests/test_dispatcher.py",),
+    "request-cost": ("impl/api/tests/test_costs.py",),
+    "markdown": ("impl/chat/tests/test_markdown.py", "impl/api/tests/test_markdown.py"),
+    "webhook": ("impl/api/tests/test_webhooks.py", "impl/api/tests/test_slack.py"),
+    "websocket": ("impl/api/tests/test_websocket.py",),
+    "api-description": ("impl/api/tests/test_openapi.py",),
+    "cross-site": ("impl/api/tests/test_cross_site.py",),
+    "equal-responses": ("impl/api/tests/test_variants.py", "impl/api/tests/test_logins.py"),
+    "login-throttle": RETIRED["logins"],
+    # snapshots
+    "snapshot-delay": RETIRED["snapshot-pace"],
+    "snapshot-alarm": RETIRED["snapshot-pace"],
+    "snapshot-statistics": RETIRED["snapshot-pace"],
+    "needless-snapshot": RETIRED["snapshot-pace"],
+    "compaction": RETIRED["snapshot-pace"],
+    "backup": ("impl/node/tests/test_backups.py",),
+    # operations
+    "wrong-health": RETIRED["health"],
+    "wrong-metric": (*RETIRED["health"], "impl/api/tests/test_metrics.py"),
+}
+"""By property. The replay of a saved failure of one of these is never valid, because nothing looks for it again."""
 
 REMAINDERS = {
     "direct-forwards": "direct-forwarding",

@@ -34,7 +34,7 @@ from harness.simulation.cluster.draw import CYCLE, draw_plan
 from harness.simulation.cluster.outcome import CHECK_FAILED, Outcome
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.code_coverage import CodeCoverage, coverage_of
-from harness.simulation.retired import RETIRED
+from harness.simulation.retired import RETIRED, RETIRED_CHECKS
 from harness.simulation.service import coverage as service_coverage
 from harness.simulation.service.diagnosis import UNUSABLE, ServiceUnusable
 from harness.simulation.service.loading import split_reference
@@ -65,12 +65,13 @@ class Summary(BaseSummary, kw_only=True):
     """The size of a guided campaign's corpus."""
     retired_workloads: dict[str, tuple[str, ...]] = msgspec.field(default_factory=dict)
     """The workloads of a saved plan that the simulator no longer has, with the tests that have taken them over."""
+    retired_checks: dict[str, tuple[str, ...]] = msgspec.field(default_factory=dict)
+    """The same for the properties that a saved run violated."""
 
     def successor_commands(self) -> dict[str, str]:
-        """Return the command that runs the tests of each retired workload."""
-        return {
-            name: shlex.join(["pytest", "-m", "not slow", *files]) for name, files in self.retired_workloads.items()
-        }
+        """Return the command that runs the tests of each retired workload and check."""
+        retired = self.retired_workloads | self.retired_checks
+        return {name: shlex.join(["pytest", "-m", "not slow", *files]) for name, files in retired.items()}
 
     def headline(self) -> str:
         """Return ``reason``, without the details of a failure that the counterexample gives for its shrunk plan."""
@@ -103,6 +104,8 @@ class Campaign:
     service: str = ""
     theme: str = ""
     """The theme of all seeds. It cannot reach the events that a whole cycle must."""
+    saved_violations: tuple[str, ...] = ()
+    """In a replay, the properties that the saved run violated."""
 
     def required_events(self) -> tuple[str, ...]:
         if self.plan:
@@ -193,6 +196,7 @@ def run_campaign(
         coverage=dict.fromkeys(campaign.required_events(), 0),
         run_dir=str(folder.path),
         guided=campaign.guided,
+        retired_checks={name: RETIRED_CHECKS[name] for name in campaign.saved_violations if name in RETIRED_CHECKS},
     )
     if campaign.plan:
         summary.retired_workloads = {name: RETIRED[name] for name in campaign.plan.workloads if name in RETIRED}
@@ -324,8 +328,15 @@ def replay_command(path: Path) -> str:
 def _check_coverage(summary: Summary, campaign: Campaign) -> tuple[Verdict, str]:
     """Return the verdict and its reason for a campaign whose seeds all passed.
 
-    The verdict is unknown if a required event never occurred or a workload did not run: too little was tested.
+    The verdict is unknown if a required event never occurred, or a workload or check did not run: too little was tested.
     """
+    if summary.retired_checks:
+        names = ", ".join(summary.retired_checks)
+        tests = ", ".join(sorted({file for files in summary.retired_checks.values() for file in files}))
+        return Verdict.UNKNOWN, (
+            f"the saved run violated {names}, which the simulator no longer checks. Its other checks passed. "
+            f"In a checkout, run the tests that have taken over: {tests}"
+        )
     if summary.retired_workloads:
         names = ", ".join(summary.retired_workloads)
         return Verdict.UNKNOWN, (

@@ -126,10 +126,14 @@ def _details(summary: Summary, plan: Plan | None, *, report: bool) -> Iterator[s
     yield from [lost.traceback for lost in summary.without_result if lost.traceback][:1]
     for name, command in summary.successor_commands().items():
         yield f"{name} is now tested by: {command}"
-    if summary.retired_workloads:
+    if summary.successor_commands():
         yield ""
 
-    planned = f"{len(plan.faults)} planned faults and actions" if plan else plural(len(summary.faults_by_kind), "kind")
+    planned = plural(len(summary.faults_by_kind), "kind")
+    if plan:
+        planned = (
+            "1 planned fault or action" if len(plan.faults) == 1 else f"{len(plan.faults):,} planned faults and actions"
+        )
     rows = {
         "seeds": f"{summary.seeds:,} from {summary.first_seed}",
         "faults": f"{summary.faults:,} took effect, of {planned}",

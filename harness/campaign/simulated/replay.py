@@ -19,7 +19,7 @@ from pathlib import Path
 
 import msgspec
 
-from harness.campaign.seeds import load_summary, seed_name
+from harness.campaign.seeds import BaseSummary, load_summary, seed_name
 from harness.campaign.simulated.campaign import (
     DIGEST_FILE,
     PLAN_FILE,
@@ -41,6 +41,12 @@ from harness.simulation.cluster.validation import check_plan
 from linearizability.report.formatting import plural
 
 MAX_PLAN_BYTES = 1024 * 1024
+
+
+class _AnySummary(BaseSummary, kw_only=True):
+    """Reads the verdict of any release, whatever the form of its counterexample and code coverage."""
+
+    retired_checks: dict[str, tuple[str, ...]] = msgspec.field(default_factory=dict)
 
 
 def load_plan(path: Path) -> Plan:
@@ -74,11 +80,33 @@ def load_campaign(path: Path, *, needs_plan: bool = False) -> Campaign:
             guided=summary.guided,
             service=summary.service,
             theme=summary.theme,
+            saved_violations=(*summary.failures_by_property, *summary.retired_checks),
         )
     plan = load_plan(path)
     return Campaign(
-        range(plan.seed, plan.seed + 1), bug=plan.bug, state_machine=plan.state_machine, plan=plan, service=plan.service
+        range(plan.seed, plan.seed + 1),
+        bug=plan.bug,
+        state_machine=plan.state_machine,
+        plan=plan,
+        service=plan.service,
+        saved_violations=_saved_violations(path),
     )
+
+
+def _saved_violations(path: Path) -> tuple[str, ...]:
+    """Return the properties that a plan violated, according to the verdict that was saved with it."""
+    if not path.is_dir() and path.name != PLAN_FILE:
+        return ()
+    folder = path.resolve() if path.is_dir() else path.resolve().parent
+
+    # A replay passes its retired checks on, or else a replay of that replay would be valid.
+    with suppress(NotARunFolder):
+        summary = load_summary(folder, _AnySummary)
+        return (*(failure.property for failure in summary.failures[:1]), *summary.retired_checks)
+    with suppress(NotARunFolder):
+        summary = load_summary(folder.parent, _AnySummary)
+        return tuple(failure.property for failure in summary.failures if Path(failure.folder).name == folder.name)
+    return ()
 
 
 def recorded_digest(path: Path) -> str:

@@ -42,11 +42,11 @@ def render(summary: Summary) -> str:
 
 
 def _retired(summary: Summary) -> str:
-    if not summary.retired_workloads:
+    if not summary.successor_commands():
         return ""
     commands = enumerate(summary.successor_commands().items())
     html = "".join(sections.copyable(name, f"retired-{number}", command) for number, (name, command) in commands)
-    return section("retired", "Workloads that are now component tests", html)
+    return section("retired", "Workloads and checks that are now component tests", html)
 
 
 def _code_coverage(code: CodeCoverage) -> str:

@@ -8,12 +8,13 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
+from harness.campaign.seeds import FailedSeed
 from harness.campaign.simulated.campaign import Summary
 from harness.campaign.simulated.replay import load_campaign, load_plan
 from harness.cli import register
 from harness.simulation.cluster.draw import THEMES, draw_plan
 from harness.simulation.cluster.workloads import WORKLOADS
-from harness.simulation.retired import REMAINDERS, RETIRED, RETIRED_THEMES
+from harness.simulation.retired import REMAINDERS, RETIRED, RETIRED_CHECKS, RETIRED_THEMES
 
 app = typer.Typer(rich_markup_mode=None)
 register(app)
@@ -127,10 +128,43 @@ def test_failure_of_the_cluster_beside_a_retired_workload_is_invalid(tmp_path):
     assert RETIRED["links"][0] in result.stdout
 
 
+def save_failures(folder, *properties):
+    """Write a campaign in which seeds 1, 2, ... violated these properties, although their plans pass today."""
+    summary = Summary(first_seed=1)
+    for seed, name in enumerate(properties, 1):
+        summary.failures.append(FailedSeed(seed, name, "", "", "", folder=f"runs/old/seed-{seed}", replay=""))
+        (folder / f"seed-{seed}").mkdir()
+    for path in (folder, *folder.glob("seed-*")):
+        (path / "plan.json").write_text(json.dumps(PLAN | {"voters": 1, "faults": FAULTS[:1]}))
+    (folder / "verdict.json").write_bytes(msgspec.json.encode(summary))
+
+
+@pytest.mark.long
+def test_saved_failure_of_a_retired_check_is_unknown_and_so_is_its_replay(tmp_path):
+    save_failures(tmp_path, "wrong-sharing", "linearizability")
+    for path in (tmp_path, tmp_path / "replay/latest"):
+        result = harness("replay", path, "--out", tmp_path)
+        assert result.exit_code == 3
+        assert "impl/node/tests/test_writes.py" in result.stdout
+        assert "of 1 planned fault or action" in result.stdout
+    assert harness("replay", tmp_path / "seed-2", "--out", tmp_path).exit_code == 0
+
+
+@pytest.mark.parametrize(
+    ("path", "violated"),
+    [("plan.json", ("leak",)), ("seed-2", ("backup",)), ("seed-2/plan.json", ("backup",)), ("mine.json", ())],
+)
+def test_each_saved_plan_is_loaded_with_its_own_violation(tmp_path, path, violated):
+    save_failures(tmp_path, "leak", "backup")
+    saved(tmp_path)
+    assert load_campaign(tmp_path / path).saved_violations == violated
+
+
 def test_retired_names_lead_to_existing_tests_workloads_and_themes():
     root = Path(__file__).parents[4]
-    assert all(RETIRED.values())
-    assert [file for files in RETIRED.values() for file in files if not (root / file).is_file()] == []
+    successors = [*RETIRED.values(), *RETIRED_CHECKS.values()]
+    assert all(successors)
+    assert [file for files in successors for file in files if not (root / file).is_file()] == []
     assert not RETIRED.keys() & WORKLOADS.keys()
     assert all(old in RETIRED and new in WORKLOADS for old, new in REMAINDERS.items())
     assert all(old not in THEMES and new in THEMES for old, new in RETIRED_THEMES.items())
