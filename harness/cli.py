@@ -102,6 +102,16 @@ Scheduler = Annotated[
 ]
 KeepGoing = Annotated[bool, typer.Option("--keep-going", help="Do not stop at the first failure.")]
 NoShrink = Annotated[bool, typer.Option("--no-shrink", help="Do not minimize the first failure.")]
+Code = Annotated[
+    Path | None,
+    typer.Option(
+        "--code",
+        exists=True,
+        metavar="PATH",
+        help="The checkout with the run's service, plug-in or adapter, or that file.",
+        show_default="the current checkout",
+    ),
+]
 RunDir = Annotated[Path, typer.Argument(help="The folder of a run, for example runs/latest.")]
 
 
@@ -541,18 +551,23 @@ def replay_command(
     json: JsonOption = False,
     out: Out = RUNS,
     no_report: NoReport = False,
+    code: Code = None,
 ) -> None:
     """Repeat a recorded run: a simulated one byte for byte, a real one with the same seed and fault schedule.
 
     Examples:
         telegraft harness replay runs/latest
+        telegraft harness replay downloads/failed-run --code ../my-project
     """
     from harness.run.run_folder import NotARunFolder, is_simulated, load_params, load_schedule, single_run
 
     if is_simulated(run_dir):
         from harness.campaign.simulated.cli import repeat
 
-        raise typer.Exit(repeat(run_dir, out=out, json=json, report=not no_report))
+        raise typer.Exit(repeat(run_dir, code=code, out=out, json=json, report=not no_report))
+    from harness.run.user_code import CodeFinder
+    from harness.systems.run_setup import with_local_code
+
     try:
         params = load_params(single_run(run_dir))
         schedule = load_schedule(single_run(run_dir), params)
@@ -560,6 +575,7 @@ def replay_command(
         raise typer.BadParameter(str(error), param_hint="RUN_DIR") from None
     if params.secured:
         require_certificates("RUN_DIR")
+    params = with_local_code(params, CodeFinder(single_run(run_dir), code, out))
     raise typer.Exit(execute_run(params, out, json=json, report=not no_report, schedule=schedule))
 
 
@@ -581,6 +597,7 @@ def shrink_command(
     json: JsonOption = False,
     out: Out = RUNS,
     no_report: NoReport = False,
+    code: Code = None,
 ) -> None:
     """Minimize the faults of a failed run while the same property fails, and show the counterexample.
 
@@ -591,13 +608,15 @@ def shrink_command(
 
     if os.path.isfile(single_run(run_dir) / "params.json"):
         from harness.campaign.real.cli import execute_campaign, recorded_campaign
+        from harness.run.user_code import CodeFinder
 
-        campaign = recorded_campaign(single_run(run_dir), deadline_s or REAL_SHRINK_S, report=not no_report)
+        finder = CodeFinder(single_run(run_dir), code, out)
+        campaign = recorded_campaign(single_run(run_dir), finder, deadline_s or REAL_SHRINK_S, report=not no_report)
         raise typer.Exit(execute_campaign(campaign, out=out, json=json, jobs=jobs))
     from harness.campaign.simulated.cli import repeat
 
     raise typer.Exit(
-        repeat(run_dir, out=out, json=json, report=not no_report, shrink_s=deadline_s or SHRINK_S, jobs=jobs)
+        repeat(run_dir, code=code, out=out, json=json, report=not no_report, shrink_s=deadline_s or SHRINK_S, jobs=jobs)
     )
 
 

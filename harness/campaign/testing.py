@@ -9,35 +9,15 @@ import pickle
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
-from hashlib import blake2b
 from pathlib import Path
 from typing import Any, Unpack
 
 from harness.campaign.flags import RunFlags, SimulationFlags
+from harness.run.wrappers import Wrapper, import_path, is_installed, write_wrapper
 from harness.simulation.service.definition import Service
 from harness.simulation.service.loading import import_file
 from impl.runtime.output import EXIT_USAGE
 from impl.runtime.shutdown import parent_death_hook
-
-ADAPTER = """import sys
-
-sys.path += [path for path in {paths!r} if path not in sys.path]
-from {module} import {name} as Base
-
-
-class {name}(Base):
-    pass
-"""
-
-SERVICE_ADAPTER = """import pickle
-import sys
-
-from {loader} import import_file
-
-sys.path[:0] = [path for path in {paths!r} if path not in sys.path]
-module = import_file({file!r}, {module!r})
-service = {expression}
-"""
 
 
 def _arguments(keyword: str, value: object) -> list[str]:
@@ -146,8 +126,10 @@ def _write_adapter(system: type, folder: Path) -> Path:
     """Write a file that imports the class, for other processes and for later replays."""
     if system.__module__ == "__main__" or system.__qualname__ != system.__name__:
         raise ValueError(f"{system.__qualname__} cannot be imported; define it at the top level of a module")
-    text = ADAPTER.format(paths=list(map(os.path.abspath, sys.path)), module=system.__module__, name=system.__name__)
-    return _save_adapter(text, system.__name__, folder)
+
+    file = getattr(sys.modules.get(system.__module__), "__file__", None)
+    own_file = os.path.realpath(file) if file and not is_installed(file) else ""
+    return write_wrapper(Wrapper(system.__name__, system.__module__, own_file, import_path()), folder)
 
 
 def _write_service_adapter(service: Service, caller: Mapping[str, Any], folder: Path) -> Path:
@@ -162,18 +144,5 @@ def _write_service_adapter(service: Service, caller: Mapping[str, Any], folder: 
         advice = "Define the Service, or else each of its classes and functions, at the top level of a module"
         raise ValueError(f"the service cannot be passed to another process: {error}. {advice}") from None
 
-    text = SERVICE_ADAPTER.format(
-        loader=import_file.__module__,
-        paths=list(map(os.path.abspath, sys.path)),
-        file=os.path.abspath(caller["__file__"]),
-        module=caller["__name__"],
-        expression=expression,
-    )
-    return _save_adapter(text, "simulated_service", folder)
-
-
-def _save_adapter(text: str, name: str, folder: Path) -> Path:
-    path = folder / "adapters" / blake2b(text.encode(), digest_size=6).hexdigest() / f"{name}.py"
-    path.parent.mkdir(parents=True, exist_ok=True)
-    (unfinished := path.with_suffix(f".{os.getpid()}")).write_text(text, encoding="utf-8")
-    return unfinished.replace(path)
+    file = os.path.realpath(caller["__file__"])
+    return write_wrapper(Wrapper("simulated_service", caller["__name__"], file, import_path(), expression), folder)

@@ -13,9 +13,13 @@ from pathlib import Path
 LIBRARIES = ("trio", "httpx2", "pydantic", "msgspec", "wsproto", "prometheus-client", "argon2-cffi")
 """The libraries that affect what is sent, or when."""
 
+FILE = "the file "
+
 
 def differences(there: Mapping[str, str], here: Mapping[str, str]) -> list[str]:
     """Describe each version that differs between another installation and this one."""
+    # Up to version 0.5.0, a saved run named the user's file by its absolute path.
+    there = {FILE + Path(name).name if name.startswith(f"{FILE}/") else name: value for name, value in there.items()}
     return [
         f"{name} is {there.get(name)} there and {ours} here" for name, ours in here.items() if there.get(name) != ours
     ]
@@ -26,7 +30,7 @@ def versions(program: str) -> dict[str, str]:
     if not program:
         return _loaded_versions()
     file = Path(program)
-    return _loaded_versions() | {f"the file {file}": _digest([file]) if file.is_file() else "missing"}
+    return _loaded_versions() | {f"{FILE}{file.name}": _digest([file]) if file.is_file() else "missing"}
 
 
 @cache  # a worker keeps running the code that it has loaded, even if the files change

@@ -15,6 +15,7 @@ from harness.faults.family import TARGETS, group_sizes
 from harness.faults.registry import FAMILIES
 from harness.run.params import ALL_FAULTS, DEFAULT_FAULTS, RUNS, RunParams
 from impl.cli.arguments import given_arguments
+from impl.cli.portable_paths import portable
 from impl.runtime.extras import missing_for_certificates
 from model_checks.mutants.demo_bug_names import IN_SESSIONS
 
@@ -152,5 +153,5 @@ def schedule_command(params: RunParams, schedule: Path, seeds: str) -> str:
         "fault_ports": () if LINK_FAULTS.isdisjoint(params.faults) else params.fault_ports,
         "lose_unsynced": params.lose_unsynced and params.kills_nodes,
     }
-    options = params.model_copy(update=changes).command_options(["--schedule", str(schedule)], RUNS)
+    options = params.model_copy(update=changes).command_options(["--schedule", portable(schedule)], RUNS)
     return shlex.join(["telegraft", "harness", "run", "--seeds", seeds, *options, "--no-shrink"])

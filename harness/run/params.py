@@ -6,7 +6,7 @@ import re
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Annotated, ClassVar, Literal, Self
+from typing import Annotated, Any, ClassVar, Literal, Self
 
 import msgspec
 from pydantic import BaseModel, ConfigDict, Field, PlainSerializer, PlainValidator, model_validator
@@ -15,6 +15,7 @@ from harness.faults.adapter_fault import AdapterFamily, AdapterFault
 from harness.faults.family import TARGETS, Family, FaultPlan
 from harness.faults.registry import FAMILIES
 from harness.faults.schedule import FAULT_S, fault_room_s
+from impl.cli.portable_paths import portable, working_directory
 
 DEFAULT_FAULTS = tuple(name for name, family in FAMILIES.items() if family.by_default)
 """The default fault families of a run with Telegraft's own workloads."""
@@ -97,6 +98,7 @@ class RunParams(BaseModel):
     bug: str = ""  # a name in ``model_checks.mutants.demo_bug_names``, or empty
     operation_timeout_s: float = Field(default=2.5, gt=0, le=60)
     check_deadline_s: float = Field(default=60.0, gt=0, le=3600)
+    workdir: Path = Field(default_factory=working_directory, exclude=True, repr=False)  # the command's, not a worker's
 
     @model_validator(mode="after")
     def _consistent(self) -> RunParams:
@@ -140,6 +142,15 @@ class RunParams(BaseModel):
     def system_name(self) -> str:
         """The system under test: a name in ``harness.systems.registry``, or the path of an adapter."""
         return "chat"
+
+    @property
+    def user_file(self) -> str:
+        """The path of the user's adapter or plug-in, or ""."""
+        return self.system_name if self.system_name.endswith(".py") else ""
+
+    def saved(self) -> dict[str, Any]:
+        """Return the fields for params.json, with paths that hold in another checkout."""
+        return {"kind": self.kind, **self.model_dump(mode="json")}
 
     @property
     def is_demo(self) -> bool:
@@ -241,7 +252,7 @@ class RunParams(BaseModel):
         if self.bug:
             parts += ["--bug", self.bug]
         if out != RUNS:
-            parts += ["--out", str(out)]
+            parts += ["--out", portable(out, self.workdir)]
         return parts
 
 
@@ -260,8 +271,15 @@ class CustomParams(RunParams):
     def model_name(self) -> str:
         return self.model
 
+    @property
+    def user_file(self) -> str:
+        return self.state_machine
+
+    def saved(self) -> dict[str, Any]:
+        return super().saved() | {"state_machine": portable(self.state_machine, self.workdir)}
+
     def command_options(self, faults: Sequence[str], out: Path, *, as_demo: bool = False) -> list[str]:
-        more = ["--state-machine", self.state_machine, "--model", self.model]
+        more = ["--state-machine", portable(self.state_machine, self.workdir), "--model", self.model]
         return super().command_options(faults, out, as_demo=as_demo) + more
 
 
@@ -364,8 +382,14 @@ class SystemParams(RunParams):
     def is_smoke_test(self) -> bool:
         return not self.faults and self.schedule is None
 
+    def saved(self) -> dict[str, Any]:
+        fields = super().saved() | {"adapter": portable(self.adapter, self.workdir)}
+        if self.checker:
+            fields["checker"]["model"] = portable(self.checker.model, self.workdir)
+        return fields
+
     def command_options(self, faults: Sequence[str], out: Path, *, as_demo: bool = False) -> list[str]:
-        more = ["--system", self.adapter, "--model", self.model]
+        more = ["--system", portable(self.adapter, self.workdir), "--model", self.model]
         for name, value in self.all_options.items():
             more += ["--option", f"{name}={value}"]
         return super().command_options(faults, out, as_demo=as_demo) + more

@@ -7,6 +7,7 @@
         20260801T120000Z-7/
           replay.txt      the replay command, on the first line
           params.json     parameters and software versions
+          code.json       with a user's adapter or plug-in: how to find it
           schedule.json   the fault schedule drawn from the seed
           history.jsonl   operations, faults and leader changes
           requests.jsonl  of a chat run: every HTTP request and its response
@@ -35,7 +36,9 @@ from typing import Any
 import msgspec
 
 from harness.faults.schedule import Schedule, draw_schedule
-from harness.run.params import RunParams
+from harness.run.params import RunParams, SystemParams
+from harness.run.user_code import save_code
+from impl.cli.portable_paths import portable
 
 KINDS = {
     "run": "harness.run.params:RunParams",
@@ -90,11 +93,13 @@ def create(out: Path, params: RunParams, schedule: Schedule, now: datetime | Non
     options = "".join(f" --{name} {shlex.quote(value)}" for name, value in params.check_options.items())
     if params.duration_s > params.check_deadline_s:
         options += f" --deadline {params.duration_s:g}"
+    history = portable(folder.history, params.workdir)
+    model = portable(params.model_name, params.workdir)
     (path / "replay.txt").write_text(
         f"{replay}\n\n"
         f"This command repeats the run with the same fault schedule and client choices; process\n"
-        f"timing differs. To check the recorded history again: telegraft check {shlex.quote(str(folder.history))} "
-        f"--model {shlex.quote(params.model_name)}{partition}{options}\n"
+        f"timing differs. To check the recorded history again: telegraft check {shlex.quote(history)} "
+        f"--model {shlex.quote(model)}{partition}{options}\n"
     )
     environment = {
         "telegraft": metadata.version("telegraft"),
@@ -102,7 +107,9 @@ def create(out: Path, params: RunParams, schedule: Schedule, now: datetime | Non
         "system": f"{platform.system()} {platform.release()} {platform.machine()}",
         "started": datetime.now(UTC).isoformat(timespec="seconds"),
     }
-    folder.write_json(folder.params, {"kind": params.kind, **params.model_dump(mode="json"), **environment})
+    folder.write_json(folder.params, params.saved() | environment)
+    adapter_options = params.options if isinstance(params, SystemParams) else {}
+    save_code(path, params.user_file, params.workdir, adapter_options.values())
     folder.schedule.write_bytes(schedule.encode())
     mark_latest(folder)
     return folder
@@ -126,7 +133,8 @@ def replay_command(folder: RunFolder, params: RunParams, schedule: Schedule) -> 
     """Return the command that repeats the run, naming its seed if that reproduces ``schedule``, else its folder."""
     if params.schedule is None and schedule == draw_schedule(params):
         return params.replay_command(folder.root)
-    return shlex.join(["telegraft", "harness", "replay", str(folder.path), "--out", str(folder.root)])
+    path = portable(folder.path, params.workdir)
+    return shlex.join(["telegraft", "harness", "replay", path, "--out", portable(folder.root, params.workdir)])
 
 
 def make_unique(home: Path, name: str) -> Path:

@@ -27,6 +27,7 @@ from harness.run.verdict import MIN_SUCCEEDED, Findings
 from harness.run.workload import Client, Request
 from harness.systems.adapter_calls import SystemCaller, call_adapter
 from harness.systems.system import Site, System
+from impl.cli.portable_paths import portable
 from impl.runtime.supervisor import TimeLimit
 
 NUMBER = re.compile(r"\d+")
@@ -83,9 +84,9 @@ def format_successes(tallies: Mapping[str, Tally]) -> str:
 
 def next_command(params: SystemParams, system: System, root: Path) -> str:
     """Return the shortest command that tests the same system with all faults."""
-    adapter = params.adapter
-    if adapter.endswith(".py") and Path(adapter).is_relative_to(Path.cwd()):
-        adapter = f".{os.sep}{Path(adapter).relative_to(Path.cwd())}"
+    adapter = portable(params.adapter, params.workdir)
+    if adapter.endswith(".py"):
+        adapter = os.path.join(os.curdir, adapter)
     parts = ["telegraft", "harness", "run", "--system", adapter]
     if params.model != system.models[0]:
         parts += ["--model", params.model]
@@ -96,7 +97,7 @@ def next_command(params: SystemParams, system: System, root: Path) -> str:
     if params.lose_unsynced:
         parts += ["--lose-unsynced"]
     if root != RUNS:
-        parts += ["--out", str(root)]
+        parts += ["--out", portable(root, params.workdir)]
     return shlex.join(parts)
 
 

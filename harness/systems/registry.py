@@ -268,6 +268,17 @@ def with_seed(params: P, seed: int) -> P:
     )
 
 
+def with_current_model(params: SystemParams) -> SystemParams:
+    """Return a saved run's parameters with the model file that its adapter names now. Raises ``SystemUnusable``."""
+    if params.checker is None or ".py:" not in params.checker.model:
+        return params
+
+    system = create(params.adapter, params.model, params.all_options)
+    with _reporting_errors(f"`workload` of {display_name(params.adapter)} failed"):
+        model = _checker(system.workload(), system.chosen).model
+    return params.model_copy(update={"checker": params.checker.model_copy(update={"model": model})})
+
+
 def misspellings(adapter: type[System]) -> Iterator[str]:
     """Describe each name in the adapter that is nearly that of an attribute of ``System`` which it does not set."""
     own = {name for base in adapter.__mro__ if base not in System.__mro__ for name in vars(base)}

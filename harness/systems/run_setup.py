@@ -10,8 +10,9 @@ import typer
 
 from harness.faults.schedule_file import InvalidSchedule, read_schedule
 from harness.run.options import check_faults
-from harness.run.params import DEFAULT_FAULTS, RunParams, SystemParams
-from harness.systems.registry import SystemUnusable, load, params_for, with_seed
+from harness.run.params import DEFAULT_FAULTS, CustomParams, RunParams, SystemParams
+from harness.run.user_code import CodeFinder, CodeNotFound
+from harness.systems.registry import SystemUnusable, load, params_for, with_current_model, with_seed
 
 if TYPE_CHECKING:
     from harness.run.runner import Run
@@ -43,6 +44,20 @@ def with_schedule_file(params: RunParams, schedule: Path | None) -> RunParams:
             message = f"this system does not support {', '.join(on_disk)}; remove these faults from {schedule}"
             raise typer.BadParameter(message, param_hint="--schedule")
     check_faults(params, "--schedule")
+    return params
+
+
+def with_local_code(params: RunParams, finder: CodeFinder) -> RunParams:
+    """Return a saved run's parameters with the files of this checkout. Raises ``BadParameter``."""
+    try:
+        file = finder.file(params.user_file)
+        if isinstance(params, CustomParams):
+            return params.model_copy(update={"state_machine": file})
+        if isinstance(params, SystemParams):
+            options = {name: finder.option(name, value) for name, value in params.options.items()}
+            return with_current_model(params.model_copy(update={"adapter": file or params.adapter, "options": options}))
+    except (CodeNotFound, SystemUnusable) as error:
+        raise typer.BadParameter(str(error), param_hint="RUN_DIR") from None
     return params
 
 

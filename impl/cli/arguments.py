@@ -4,6 +4,8 @@ from collections.abc import Collection
 
 import typer
 
+from impl.cli.portable_paths import portable
+
 
 def given_arguments(context: typer.Context, *, without: Collection[str]) -> list[str]:
     """Return the arguments that repeat the running command, with canonical names and ``without`` some options."""
@@ -18,5 +20,5 @@ def given_arguments(context: typer.Context, *, without: Collection[str]) -> list
             if parameter.param_type_name == "option":
                 words.append(name)
             if item is not True:
-                words.append(str(item))
+                words.append(portable(str(item)))
     return words

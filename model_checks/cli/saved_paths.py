@@ -13,6 +13,7 @@ from typing import Annotated, Any, Literal
 import typer
 
 from impl.cli.options import JsonOption
+from impl.cli.portable_paths import portable
 from linearizability.verdict import ExitCode
 from model_checks import profiles
 from model_checks.cli.common import CommandError, write_file
@@ -159,7 +160,7 @@ def report_counterexample(
         problems.append(problem)
     else:
         option = f" --model {shlex.quote(model.profile)}" if model.specification_name() == MODEL_FILE else ""
-        lines.append(f"The path is in {save}: telegraft model replay {shlex.quote(str(save))}{option}")
+        lines.append(f"The path is in {save}: telegraft model replay {shlex.quote(portable(save))}{option}")
     return lines, problems
 
 

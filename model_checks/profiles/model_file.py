@@ -10,6 +10,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
+from impl.cli.portable_paths import portable
 from model_checks.counterexamples.notation import NotationError, Vocabulary, fields_of
 from model_checks.counterexamples.path_file import MODEL_FILE, default_constants
 from model_checks.explorer.callbacks import FUNCTIONS, check_functions
@@ -28,7 +29,7 @@ def load(file: Path, constants_text: str | None = None) -> Profile:
     constants = _constants(module, constants_text)
     adjustable = tuple(name for name in fields_of(constants) or () if name in BOUNDS)
     return Profile(
-        str(file),
+        portable(file),
         "a model file",
         module,
         ci=constants,

@@ -37,6 +37,7 @@ from harness.run.options import schedule_command
 from harness.run.params import RunParams
 from harness.run.run_folder import COUNTEREXAMPLE, RunFolder, update_symlink
 from harness.run.summary import headline
+from impl.cli.portable_paths import portable
 from linearizability.report.formatting import plural
 
 WRAP_UP_S = 15.0
@@ -120,7 +121,10 @@ class CampaignRun:
         params = campaign.params_of(campaign.seeds[0])
         self._name = params.name
         self.summary = summary = Summary(
-            first_seed=campaign.seeds[0], bug=params.bug, system=params.system_name, run_dir=str(self.folder.path)
+            first_seed=campaign.seeds[0],
+            bug=params.bug,
+            system=portable(params.system_name),
+            run_dir=str(self.folder.path),
         )
 
         recorded = campaign.recorded
@@ -231,7 +235,9 @@ class CampaignRun:
         example.runs = len(fresh)
         is_smaller = shrinker.best.plan is not plan
         example.shrinking = _describe_shrinking(example, is_smaller=is_smaller) + problem
-        example.shrink = "" if shrinker.is_done else shlex.join(["telegraft", "harness", "shrink", example.folder])
+        example.shrink = (
+            "" if shrinker.is_done else shlex.join(["telegraft", "harness", "shrink", portable(example.folder)])
+        )
         self.summary.counterexample = example
         with suppress(ValueError):  # a recorded run is elsewhere
             update_symlink(self.folder.path / COUNTEREXAMPLE, str(Path(example.folder).relative_to(self.folder.path)))
@@ -255,7 +261,7 @@ def _prune(folder: Path, *, keep_files: bool) -> None:
 
 
 def _replay_command(folder: Path) -> str:
-    return shlex.join(["telegraft", "harness", "replay", str(folder)])
+    return shlex.join(["telegraft", "harness", "replay", portable(folder)])
 
 
 def _detail(outcome: RunOutcome) -> str:

@@ -18,6 +18,9 @@ from harness.campaign.real.report import detail_lines, write_report
 from harness.campaign.real.suspects import read_timeline
 from harness.run.options import require_certificates
 from harness.run.run_folder import CAMPAIGN_FILE, RunFolder, load_params, load_schedule, mark_latest, new_folder
+from harness.run.user_code import CodeFinder
+from harness.systems.run_setup import with_local_code
+from impl.cli.portable_paths import portable
 from impl.runtime.output import ERROR, print_error
 from impl.runtime.shutdown import sigterm_as_interrupt
 
@@ -38,14 +41,13 @@ def execute_campaign(
     if campaign.budget_s < (run_s := params.duration_s + OVERHEAD_S + WRAP_UP_S):
         message = f"a campaign of one run takes about {run_s:g} s; allow more time, or use a shorter --duration"
         raise typer.BadParameter(message, param_hint="--minutes")
-    program = params.system_name if params.system_name.endswith(".py") else getattr(params, "state_machine", "")
     # One task per thread of a Dask worker, because a queued run would end late.
-    runner = choose_runner(run_plans, pace.jobs, scheduler, program, tasks_per_thread=1, ordered=False)
+    runner = choose_runner(run_plans, pace.jobs, scheduler, params.user_file, tasks_per_thread=1, ordered=False)
     try:
         if scheduler is None:
             FORK_SERVER.start()  # before the signal mask changes, which nodes would inherit
         folder = new_folder(out, "campaign", campaign.seeds[0])
-        (folder.path / CAMPAIGN_FILE).write_text(f"{params.system_name}\n")
+        (folder.path / CAMPAIGN_FILE).write_text(f"{portable(params.system_name)}\n")
         mark_latest(folder)
         if not campaign.recorded:
             what = describe_seeds(campaign.seeds, campaign.budget_s, pace.jobs(), scheduler)
@@ -67,7 +69,7 @@ def execute_campaign(
     return conclude("run", summary, details, json=json, junit=junit, markdown=markdown)
 
 
-def recorded_campaign(path: Path, shrink_s: float, *, report: bool) -> Campaign:
+def recorded_campaign(path: Path, finder: CodeFinder, shrink_s: float, *, report: bool) -> Campaign:
     """Return the campaign that only shrinks the run in ``path``. Raises ``BadParameter``."""
     try:
         params = load_params(path)
@@ -80,6 +82,8 @@ def recorded_campaign(path: Path, shrink_s: float, *, report: bool) -> Campaign:
         raise typer.BadParameter(f"{path} cannot be shrunk: {error}", param_hint="RUN_DIR") from None
     if params.secured:
         require_certificates("RUN_DIR")
-    command = shlex.join(["telegraft", "harness", "shrink", str(outcome.folder)])
+
+    params = with_local_code(params, finder)
+    command = shlex.join(["telegraft", "harness", "shrink", portable(outcome.folder)])
     seeds = range(params.seed, params.seed + 1)
     return Campaign(lambda _: params, lambda _: command, seeds, shrink_s=shrink_s, report=report, recorded=outcome)

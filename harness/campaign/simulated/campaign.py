@@ -4,6 +4,7 @@
       verdict.json      the ``Summary``
       digest.txt        the digest of all seeds
       versions.json     the software on which the digest depends
+      code.json         with a user's service or plug-in: how to find it
       seed-7/           the plan and digest of each seed that failed or has no result
       corpus/           of a guided campaign: the plans that reached new code, the rarest first
 
@@ -28,6 +29,7 @@ from harness.campaign.simulated.corpus import Corpus
 from harness.campaign.simulated.counterexample import Counterexample
 from harness.campaign.versions import versions
 from harness.run.run_folder import RunFolder
+from harness.run.user_code import save_code
 from harness.simulation.checks import repairs
 from harness.simulation.checks.coverage import required_events
 from harness.simulation.cluster.draw import CYCLE, draw_plan
@@ -38,6 +40,7 @@ from harness.simulation.retired import RETIRED, RETIRED_CHECKS
 from harness.simulation.service import coverage as service_coverage
 from harness.simulation.service.diagnosis import UNUSABLE, ServiceUnusable
 from harness.simulation.service.loading import split_reference
+from impl.cli.portable_paths import portable, working_directory
 from linearizability.report.formatting import plural
 from linearizability.verdict import Verdict
 
@@ -159,9 +162,9 @@ class Campaign:
         if self.bug:
             words += ["--bug", self.bug]
         if self.state_machine:
-            words += ["--state-machine", self.state_machine]
+            words += ["--state-machine", portable(self.state_machine)]
         if self.service:
-            words += ["--service", self.service]
+            words += ["--service", portable(self.service)]
         if self.theme:
             words += ["--theme", self.theme]
         if self.keep_going:
@@ -190,8 +193,8 @@ def run_campaign(
     summary = Summary(
         first_seed=campaign.seeds[0],
         bug=campaign.bug,
-        state_machine=campaign.state_machine,
-        service=campaign.service,
+        state_machine=portable(campaign.state_machine),
+        service=portable(campaign.service),
         theme=campaign.theme,
         coverage=dict.fromkeys(campaign.required_events(), 0),
         run_dir=str(folder.path),
@@ -234,7 +237,7 @@ def run_campaign(
         summary.verdict, summary.reason = _check_coverage(summary, campaign)
 
     folder.write_json(folder.verdict, summary)
-    _save_digest(summary.digest, program_of(campaign), folder, folder.path)
+    _save_provenance(summary.digest, program_of(campaign), folder, folder.path)
     return summary
 
 
@@ -293,13 +296,19 @@ def _add_to_summary(summary: Summary, plan: Plan, result: Outcome | NoResult, fo
 
 def save_plan(plan: Plan, outcome: Outcome | None, folder: RunFolder, path: Path) -> None:
     """Write a plan and the digest of its run into ``path``, a folder of the campaign."""
-    folder.write_json(path / PLAN_FILE, plan)
-    _save_digest(outcome.digest if outcome else "", program_of(plan), folder, path)
+    folder.write_json(path / PLAN_FILE, _portable_plan(plan))
+    _save_provenance(outcome.digest if outcome else "", program_of(plan), folder, path)
 
 
-def _save_digest(digest: str, program: str, folder: RunFolder, path: Path) -> None:
+def _portable_plan(plan: Plan) -> Plan:
+    return msgspec.structs.replace(plan, service=portable(plan.service), state_machine=portable(plan.state_machine))
+
+
+def _save_provenance(digest: str, program: str, folder: RunFolder, path: Path) -> None:
+    """Write a digest, and what a replay needs to know about the code that gave it."""
     (path / DIGEST_FILE).write_text(f"{digest}\n")
     folder.write_json(path / VERSIONS_FILE, versions(program))
+    save_code(path, program, working_directory())
 
 
 def _save(plan: Plan, outcome: Outcome | None, folder: RunFolder) -> Path:
@@ -314,7 +323,7 @@ def _save_corpus(corpus: Corpus, folder: RunFolder) -> None:
     path = folder.path / CORPUS_FOLDER
     path.mkdir()
     for rank, plan in enumerate(corpus.rarest_first(), 1):
-        folder.write_json(path / f"{rank:04}-{_file_stem(plan)}.json", plan)
+        folder.write_json(path / f"{rank:04}-{_file_stem(plan)}.json", _portable_plan(plan))
 
 
 def _file_stem(plan: Plan) -> str:
@@ -322,13 +331,13 @@ def _file_stem(plan: Plan) -> str:
 
 
 def replay_command(path: Path) -> str:
-    return shlex.join(["telegraft", "harness", "replay", str(path)])
+    return shlex.join(["telegraft", "harness", "replay", portable(path)])
 
 
 def _check_coverage(summary: Summary, campaign: Campaign) -> tuple[Verdict, str]:
     """Return the verdict and its reason for a campaign whose seeds all passed.
 
-    The verdict is unknown if a required event never occurred, or a workload or check did not run: too little was tested.
+    The verdict is unknown if a required event never occurred, or if a workload or a check did not run.
     """
     if summary.retired_checks:
         names = ", ".join(summary.retired_checks)

@@ -24,6 +24,7 @@ from harness.campaign.simulated.counterexample import as_text
 from harness.campaign.simulated.processes import run_plans
 from harness.campaign.simulated.report import write_report
 from harness.run.run_folder import NotARunFolder, RunFolder, mark_latest, new_folder
+from harness.run.user_code import CodeFinder, CodeNotFound
 from harness.simulation.cluster.outcome import Outcome
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.service.diagnosis import ServiceUnusable
@@ -96,17 +97,19 @@ def _run_and_explain(
     with sigterm_as_interrupt(), progress_display() as show:
         summary = run_campaign(campaign, runner, folder, lambda so_far: show(progress(so_far, _coverage(so_far))))
         if not summary.interrupted and (campaign.plan or summary.failures):
-            plan = campaign.plan or replay.load_plan(Path(summary.failures[0].folder))
+            plan = campaign.plan or replay.first_failing_plan(campaign, summary)
             summary.counterexample = replay.explain(plan, folder, jobs, shrink_s, show)
             folder.write_json(folder.verdict, summary)
     return summary
 
 
-def repeat(path: Path, *, out: Path, json: bool, report: bool, shrink_s: float = 0, jobs: int | None = None) -> int:
+def repeat(
+    path: Path, *, code: Path | None, out: Path, json: bool, report: bool, shrink_s: float = 0, jobs: int | None = None
+) -> int:
     """Run a saved plan or campaign again, and return the exit code. Raises ``BadParameter``."""
     try:
-        campaign = replay.load_campaign(path, needs_plan=shrink_s > 0)
-    except NotARunFolder as error:
+        campaign = replay.load_campaign(path, CodeFinder(path, code, out), needs_plan=shrink_s > 0)
+    except (NotARunFolder, CodeNotFound) as error:
         raise typer.BadParameter(str(error), param_hint="RUN_DIR") from None
     return simulate(campaign, out=out, json=json, report=report, shrink_s=shrink_s, jobs=jobs, original=path)
 

@@ -16,6 +16,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from typing import TypeVar
 
 import msgspec
 
@@ -34,13 +35,18 @@ from harness.campaign.simulated.processes import Sandbox, run_plans
 from harness.campaign.simulated.shrink import Shrinker
 from harness.campaign.versions import differences, versions
 from harness.run.run_folder import NotARunFolder, RunFolder
+from harness.run.user_code import CodeFinder
 from harness.simulation.cluster.outcome import CHECK_FAILED, Outcome
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.cluster.validation import check_plan
+from harness.simulation.service.loading import split_reference
+from impl.cli.portable_paths import portable
 from linearizability.report.formatting import plural
 
 MAX_PLAN_BYTES = 1024 * 1024
+
+Saved = TypeVar("Saved", Plan, Summary)
 
 
 class _AnySummary(BaseSummary, kw_only=True):
@@ -49,8 +55,8 @@ class _AnySummary(BaseSummary, kw_only=True):
     retired_checks: dict[str, tuple[str, ...]] = msgspec.field(default_factory=dict)
 
 
-def load_plan(path: Path) -> Plan:
-    """Load a plan from a file, or from a folder's plan.json. Raises ``NotARunFolder``."""
+def load_plan(path: Path, finder: CodeFinder | None = None) -> Plan:
+    """Load a plan from a file, or from a folder's plan.json. Raises ``NotARunFolder`` or ``CodeNotFound``."""
     file = path / PLAN_FILE if path.is_dir() else path
     try:
         with file.open("rb") as stream:
@@ -58,6 +64,7 @@ def load_plan(path: Path) -> Plan:
         if len(content) > MAX_PLAN_BYTES:
             raise ValueError(f"it has more than {MAX_PLAN_BYTES:,} bytes")
         plan = msgspec.convert(json.loads(content), Plan)  # ``json`` accepts byte order marks and UTF-16
+        plan = _with_local_code(plan, finder or CodeFinder(path))
         check_plan(plan)
     except FileNotFoundError:
         raise NotARunFolder(f"{file} does not exist: expected the folder or the plan of a failed simulation") from None
@@ -68,10 +75,22 @@ def load_plan(path: Path) -> Plan:
     return plan
 
 
-def load_campaign(path: Path, *, needs_plan: bool = False) -> Campaign:
-    """Return the campaign that repeats a saved plan or, if the folder has none, its seeds. Raises ``NotARunFolder``."""
+def _with_local_code(saved: Saved, finder: CodeFinder) -> Saved:
+    file, _ = split_reference(saved.service)
+    service = finder.file(file) + saved.service.removeprefix(file)
+    return msgspec.structs.replace(saved, service=service, state_machine=finder.file(saved.state_machine))
+
+
+def first_failing_plan(campaign: Campaign, summary: Summary) -> Plan:
+    """Return the plan of the first failure of a campaign that has just run."""
+    plan = msgspec.json.decode(Path(summary.failures[0].folder, PLAN_FILE).read_bytes(), type=Plan)
+    return msgspec.structs.replace(plan, service=campaign.service, state_machine=campaign.state_machine)
+
+
+def load_campaign(path: Path, finder: CodeFinder | None = None, *, needs_plan: bool = False) -> Campaign:
+    """Return the campaign that repeats a saved plan or, if the folder has none, its seeds. Raises as ``load_plan``."""
     if not needs_plan and path.is_dir() and not (path / PLAN_FILE).exists():
-        summary = load_summary(path, Summary)
+        summary = _with_local_code(load_summary(path, Summary), finder or CodeFinder(path))
         seeds = range(summary.first_seed, summary.first_seed + max(summary.seeds, 1))
         return Campaign(
             seeds,
@@ -82,7 +101,7 @@ def load_campaign(path: Path, *, needs_plan: bool = False) -> Campaign:
             theme=summary.theme,
             saved_violations=(*summary.failures_by_property, *summary.retired_checks),
         )
-    plan = load_plan(path)
+    plan = load_plan(path, finder)
     return Campaign(
         range(plan.seed, plan.seed + 1),
         bug=plan.bug,
@@ -164,7 +183,7 @@ def explain(
 
         shrinking = f"Seed {seed_name(plan.seed, plan.variant)} shrunk {_reduction(plan, shrinker.plan)}."
         if not shrinker.is_done:
-            shrinking += f" To shrink it further: telegraft harness shrink {shlex.quote(str(folder.path))}"
+            shrinking += f" To shrink it further: telegraft harness shrink {shlex.quote(portable(folder.path))}"
         record(shrinker.plan, folder)
         outcome = shrinker.outcome
 

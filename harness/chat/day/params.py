@@ -9,6 +9,7 @@ from typing import ClassVar
 from pydantic import Field
 
 from harness.run.params import RunParams
+from impl.cli.portable_paths import portable
 
 NAME = "day"
 
@@ -55,5 +56,5 @@ class DayParams(RunParams):
         if self.duration_scale != 1:
             parts += ["--duration-scale", f"{self.duration_scale:g}"]
         if out != Path("runs"):
-            parts += ["--out", str(out)]
+            parts += ["--out", portable(out)]
         return shlex.join(parts)

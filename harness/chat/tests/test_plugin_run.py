@@ -23,11 +23,14 @@ from harness.run.keyed_workload import KeyedWorkload
 from harness.run.params import CustomParams
 from harness.run.recorder import Recorder, Tally
 from harness.run.run_folder import create, load_params
+from harness.run.user_code import CodeFinder
 from harness.run.verdict import Findings, anomaly_of, decide, sanity_rows
 from harness.simulation.core.seed_search import seeds_from
+from harness.systems.run_setup import with_local_code
 from impl.api.app import create_app
 from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat.tests.custom import KV
+from impl.cli.portable_paths import portable
 from impl.client.client import Client
 from impl.plugin.process import PluginProcess
 from impl.runtime.supervisor import children_of
@@ -116,9 +119,9 @@ def test_plugin_run_is_valid_only_with_all_operation_kinds_and_equal_replicas():
 
 def test_plugin_run_folder_has_its_replay_commands(tmp_path: Path):
     folder = create(tmp_path, PARAMS, draw_schedule(PARAMS))
-    assert load_params(folder.path) == PARAMS
+    assert with_local_code(load_params(folder.path), CodeFinder(folder.path)) == PARAMS
     replay = (folder.path / "replay.txt").read_text()
-    assert f"--state-machine {KV} --model kv" in replay
+    assert f"--state-machine {portable(KV)} --model kv" in replay
     assert f"telegraft check {folder.history} --model kv" in replay
     assert json.loads(folder.params.read_text())["kind"] == "state-machine"
 

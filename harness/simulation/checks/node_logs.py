@@ -7,6 +7,7 @@ import math
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import PurePath
 from typing import NoReturn
 
 import structlog
@@ -114,6 +115,8 @@ class NodeLogs:
         has_traceback = fields.pop("exc_info", False)
         scratch = f"{self._cluster.folder}/"  # differs from run to run
         texts = {name: str(value).replace(scratch, "") for name, value in fields.items()}
+        if "program" in texts:
+            texts["program"] = PurePath(texts["program"]).name  # a plug-in's folder differs between checkouts
         details = "".join(f" {name}={text}" for name, text in texts.items())
         self.lines.append(f"{process.clock.now:10.6f} node {process.node_id} {level:7} {message}{details}\n")
         if level != "info":

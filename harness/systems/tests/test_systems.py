@@ -32,18 +32,21 @@ from harness.run.params import DEFAULT_FAULTS, RunParams, SystemParams
 from harness.run.recorder import Recorder
 from harness.run.run_folder import create, load_params
 from harness.run.summary import show
+from harness.run.user_code import CodeFinder
 from harness.run.verdict import verdict_record
 from harness.simulation.core.seed_search import seeds_from
 from harness.systems import NotDone, System, socket_owners
 from harness.systems.adapter_calls import SystemCaller, call_adapter
 from harness.systems.cluster import prepare
 from harness.systems.registry import SystemUnusable, load, params_for
+from harness.systems.run_setup import with_local_code
 from harness.systems.shared_proxies import SharedProxies
 from harness.systems.system import HOST, Site
 from harness.systems.system_run import SystemRun
 from harness.systems.tests.scripted_system import PATIENCE_S, SITES, SMALL, Scripted
 from harness.systems.violation_text import lost_writes
 from impl.chat.commands.replies import ChatCreated, Message, Messages
+from impl.cli.portable_paths import portable
 from impl.client import errors
 from impl.http.limits import PAGE_MAX_ITEMS
 from linearizability.verdict import EXIT_CODES
@@ -56,9 +59,9 @@ def test_a_run_is_described_by_its_adapter_and_can_be_repeated(tmp_path):
     assert (params.model, params.fault_s, params.options) == ("register", (1.0, 2.0), {"bug": "cache"})
     assert set(params.faults) == {"kill", "pause", "partition", "client-link"}
     folder = create(tmp_path / "my runs", params, draw_schedule(params))
-    assert load_params(folder.path) == params
+    assert with_local_code(load_params(folder.path), CodeFinder(folder.path)) == params
     replay = (folder.path / "replay.txt").read_text()
-    assert f"--system {SMALL} --model register --option bug=cache" in replay
+    assert f"--system {portable(SMALL)} --model register --option bug=cache" in replay
     assert f"telegraft check '{folder.history}' --model register --partition key" in replay
 
 

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from harness.campaign.simulated.campaign import Campaign, run_campaign
 from harness.campaign.simulated.replay import load_campaign
 from harness.run.run_folder import new_folder
+from harness.run.user_code import CodeFinder
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.cluster.validation import check_plan
@@ -201,7 +202,8 @@ def test_service_that_a_test_creates_fails_with_its_diagnosis_and_a_saved_plan(t
     with pytest.raises(AssertionError, match=r"(?s)incomplete-snapshot.*self\.value"):
         assert_valid_in_simulation(Service(RestoresNothing, write_and_read), seeds=1, shrink=False, out=tmp_path)
     assert "self.value" in (tmp_path / "latest" / "report.html").read_text()
-    assert Path(load_campaign(tmp_path / "latest").service).is_file()
+    finder = CodeFinder(tmp_path / "latest", out=tmp_path)
+    assert Path(load_campaign(tmp_path / "latest", finder).service).is_file()
 
 
 def test_service_with_a_local_function_is_rejected_with_advice(tmp_path):

@@ -1,0 +1,231 @@
+"""A saved run replays with the code of the checkout that replays it, and never silently with that of another."""
+
+import json
+import pickle
+import shutil
+import sys
+from hashlib import blake2b
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from harness import cli
+from harness.campaign.simulated.campaign import Campaign, run_campaign
+from harness.campaign.simulated.replay import load_campaign
+from harness.campaign.simulated.tests.stand_ins import outcome_of
+from harness.faults.schedule import draw_schedule
+from harness.run.params import CustomParams, RunParams
+from harness.run.run_folder import create, new_folder
+from harness.run.user_code import CodeFinder, CodeNotFound, save_code
+from harness.run.wrappers import Wrapper, read_wrapper, write_wrapper
+from harness.simulation.service.loading import load_service
+from harness.systems.registry import params_for
+
+FILE = "checks/shop.py"
+RUN = "runs/simulate/first"
+
+CODE = """
+from harness.run.workload import Workload
+from harness.simulation.service.built_in import Checksum
+from harness.simulation.service.definition import Service
+from harness.systems.tests import small_system
+from linearizability.models.counter import Counter
+
+class Stock(Counter):
+    pass
+
+class Orders(Workload):
+    model = Stock
+    operations = ("read",)
+
+    def generate(self, client):
+        raise NotImplementedError
+
+class Shop(small_system.SmallStore):
+    options = {"server": "a command", "library": "a folder"}
+
+    def workload(self):
+        return Orders()
+
+async def order(client):
+    pass
+
+service = Service(Checksum, order)
+"""
+
+
+def checkout(root):
+    (root / "checks").mkdir(parents=True, exist_ok=True)
+    (root / FILE).write_text(f"{CODE}# {root.name}\n")
+    return root
+
+
+@pytest.fixture
+def ci(tmp_path, monkeypatch):
+    """The checkout that saves the run, and the first working directory."""
+    monkeypatch.setattr(sys, "path", list(sys.path))
+    monkeypatch.chdir(checkout(tmp_path / "ci"))
+    Path(RUN).mkdir(parents=True)
+    return Path.cwd()
+
+
+@pytest.fixture
+def laptop(tmp_path):
+    return checkout(tmp_path / "home" / "my laptop")
+
+
+@pytest.fixture(params=["current", "released"])
+def saved(request, ci):
+    """The path of the file as a run has saved it."""
+    if request.param == "released":
+        return str(ci / FILE)
+    save_code(ci / RUN, str(ci / FILE), ci)
+    return FILE
+
+
+@pytest.mark.parametrize("is_moved", [False, True])
+@pytest.mark.parametrize(
+    ("place", "workdir"),
+    [(RUN, "."), (RUN, "checks"), (RUN, ".."), ("run", "."), ("../run", "."), ("../run", "checks")],
+)
+def test_run_in_another_checkout_gets_the_file_there(ci, laptop, saved, monkeypatch, place, workdir, is_moved):
+    run = shutil.copytree(ci / RUN, laptop / place)
+    monkeypatch.chdir(laptop / workdir)
+    if is_moved:
+        shutil.rmtree(ci)
+    assert CodeFinder(run).file(saved) == str(laptop / FILE)
+
+
+def test_run_that_has_not_moved_ignores_files_of_the_same_name(ci, saved):
+    (ci / "shop.py").touch()
+    assert CodeFinder(ci / RUN).file(saved) == str(ci / FILE)
+
+
+def test_file_outside_the_project_is_not_replaced_by_one_of_the_same_name(ci, laptop):
+    save_code(ci / RUN, str(laptop / FILE), ci)
+    assert CodeFinder(ci / RUN).file(str(laptop / FILE)) == str(laptop / FILE)
+
+
+def test_file_of_another_checkout_is_announced_with_the_option(ci, laptop, saved, monkeypatch, capfd):
+    (laptop / FILE).unlink()
+    monkeypatch.chdir(laptop)
+    assert CodeFinder(ci / RUN).file(saved) == str(ci / FILE)
+    message = capfd.readouterr().err
+    assert str(ci / FILE) in message
+    assert "--code" in message
+
+
+def test_two_checkouts_that_differ_need_a_choice(ci, laptop, saved):
+    run = shutil.copytree(ci / RUN, laptop / RUN)
+    with pytest.raises(CodeNotFound, match=r"which differ.*--code"):
+        CodeFinder(run).file(saved)
+    for root in (ci, laptop):
+        assert CodeFinder(run, root).file(saved) == str(root / FILE)
+
+
+def test_renamed_file_needs_a_choice(ci, saved):
+    renamed = (ci / FILE).rename(ci / "store.py")
+    (ci / RUN / "plan.json").write_text(json.dumps({"seed": 1, "duration_s": 1, "service": saved}))
+    result = CliRunner().invoke(cli.harness_app, ["replay", RUN])
+    assert result.exit_code == 2
+    assert "--code" in result.stderr
+    assert load_campaign(ci / RUN, CodeFinder(ci / RUN, renamed)).service == str(renamed)
+
+
+def simulated(**options):
+    """Save a campaign with one failure, and return its folder."""
+    folder = new_folder(Path("runs"), "simulate", 1)
+    campaign = Campaign(range(1, 2), **options)
+    run_campaign(campaign, lambda plans: ((plan, outcome_of(plan, "leak")) for plan in plans), folder)
+    return folder.path
+
+
+def files_that_name(root, run):
+    return [file for file in run.rglob("*.*") if str(root) in file.read_text()]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("field", "name", "part"), [("service", "", ""), ("service", ":service", "seed-1"), ("state_machine", "", "")]
+)
+def test_downloaded_simulation_has_no_absolute_path_and_gets_the_local_file(ci, laptop, monkeypatch, field, name, part):
+    run = shutil.copytree(simulated(**{field: f"{ci / FILE}{name}"}) / part, laptop / "run")
+    monkeypatch.chdir(laptop)
+    assert files_that_name(ci, run) == []
+    assert getattr(load_campaign(run), field) == f"{laptop / FILE}{name}"
+
+
+@pytest.mark.long
+def test_service_of_a_test_is_imported_from_the_local_checkout(ci, laptop, monkeypatch):
+    described = Wrapper("wrapped", "shop_test", str(ci / FILE), (str(ci / "src"),), "module.service")
+    wrapper = write_wrapper(described, ci / "runs")
+    run = shutil.copytree(simulated(service=str(wrapper)), laptop / "run")
+    assert files_that_name(ci, ci / "runs") == []
+
+    monkeypatch.chdir(laptop)
+    service = load_service(load_campaign(run).service)
+    assert service.operations.__code__.co_filename == str(laptop / FILE)
+    assert str(laptop / "src") in sys.path
+    assert str(ci / "src") not in sys.path
+
+
+def test_import_path_that_leaves_the_checkout_is_announced(ci, laptop, capfd):
+    wrapper = write_wrapper(Wrapper("Shop", "shop", str(ci / FILE), (str(laptop),)), ci / "runs")
+    CodeFinder(ci / RUN).file(str(wrapper))
+    assert f"importing from {laptop}" in capfd.readouterr().err
+
+
+@pytest.mark.parametrize("is_moved", [False, True])
+@pytest.mark.parametrize(
+    "imports", ["from shop import Shop as Base", "module = import_file({!r}, 'shop')\nservice = module.service"]
+)
+def test_released_wrapper_imports_from_the_local_checkout(ci, laptop, monkeypatch, imports, is_moved):
+    paths = [str(ci), str(ci / "checks"), "/opt/lib/python3.11"]
+    text = f"sys.path += [path for path in {paths} if path not in sys.path]\n{imports.format(str(ci / FILE))}\n"
+    file = ci / "runs/adapters" / blake2b(text.encode(), digest_size=6).hexdigest() / "Shop.py"
+    file.parent.mkdir(parents=True)
+    file.write_text(text)
+    shutil.copytree(ci / "runs", laptop / "runs")
+    monkeypatch.chdir(laptop)
+    if is_moved:
+        shutil.rmtree(ci)
+
+    wrapper = read_wrapper(Path(CodeFinder(laptop / RUN).file(str(file))))
+    assert (wrapper.file, wrapper.paths) == (str(laptop / FILE), (str(laptop), str(laptop / "checks")))
+
+
+@pytest.fixture
+def replayed(laptop, monkeypatch, tmp_path):
+    """Return a function that saves a real run as a worker does, and returns the parameters of its replay."""
+
+    def replay(params):
+        monkeypatch.chdir(tmp_path)
+        folder = create(tmp_path / "ci/runs", pickle.loads(pickle.dumps(params)), draw_schedule(params))
+        shutil.copytree(folder.path, laptop / "run")
+
+        runs = []
+        monkeypatch.chdir(laptop)
+        monkeypatch.setattr(cli, "execute_run", lambda params, *_, **__: runs.append(params) or 0)
+        result = CliRunner().invoke(cli.harness_app, ["replay", "run"])
+        assert result.exit_code == 0, result.output
+        return runs[0]
+
+    return replay
+
+
+def test_real_run_gets_the_local_plugin(ci, laptop, replayed):
+    assert replayed(CustomParams(seed=1, state_machine=str(ci / FILE))).state_machine == str(laptop / FILE)
+    assert files_that_name(ci, laptop / "run") == []
+
+
+def test_real_run_gets_the_local_adapter_and_model(ci, laptop, replayed):
+    params = replayed(params_for(RunParams(seed=1, faults=()), FILE, "", []))
+    assert (params.adapter, params.model_name) == (str(laptop / FILE), f"{laptop / FILE}:Stock")
+    assert files_that_name(ci, laptop / "run") == []
+
+
+def test_paths_in_options_follow_the_checkout_only_if_they_lead_into_it(ci, laptop, replayed):
+    options = [f"server=/bin/sh {ci}/serve --route=/checks/", f"library={ci}/checks"]
+    params = replayed(params_for(RunParams(seed=1, faults=()), FILE, "", options))
+    assert params.options == {"server": f"/bin/sh {laptop}/serve --route=/checks/", "library": f"{laptop}/checks"}

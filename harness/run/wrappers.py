@@ -1,0 +1,125 @@
+"""Writes and reads wrappers: files that let another process import a test's own adapter class or service."""
+
+from __future__ import annotations
+
+import ast
+import os
+import re
+import sys
+from collections.abc import Callable
+from hashlib import blake2b
+from pathlib import Path
+
+import msgspec
+
+from impl.cli.portable_paths import portable
+
+FOLDER = "adapters"
+
+HEADER = """# {description}
+import os
+import pickle
+import sys
+
+here = os.path.dirname(os.path.realpath(__file__))
+paths = [os.path.normpath(os.path.join(here, path)) for path in {paths!r}]
+sys.path[:0] = [path for path in paths if path not in sys.path]
+"""
+
+SYSTEM = """from {module} import {name} as Base
+
+
+class {name}(Base):
+    pass
+"""
+
+SERVICE = """from harness.simulation.service.loading import import_file
+
+module = import_file(os.path.normpath(os.path.join(here, {file!r})), {module!r})
+service = {expression}
+"""
+
+LIBRARIES = re.compile(r"/lib(64)?/python3[.\d]*t?(/|\.zip$|$)")
+"""Matches the standard library and the installed packages of any Python."""
+
+
+class Wrapper(msgspec.Struct, frozen=True):
+    """What a wrapper imports: the class ``name`` of a module or, with ``expression``, a service."""
+
+    name: str
+    module: str
+    file: str
+    """The module's file, or "" if that is installed or was not recorded."""
+    paths: tuple[str, ...]
+    """The test's import path."""
+    expression: str = ""
+
+    def with_paths(self, convert: Callable[[str], str]) -> Wrapper:
+        file = convert(self.file) if self.file else ""
+        return msgspec.structs.replace(self, file=file, paths=tuple(map(convert, self.paths)))
+
+
+def is_installed(path: str) -> bool:
+    """Return whether a path belongs to this Python's libraries, which another machine has elsewhere."""
+    return path.startswith((sys.prefix, sys.base_prefix)) and LIBRARIES.search(path) is not None
+
+
+def import_path() -> tuple[str, ...]:
+    """Return the part of this process's import path that a wrapper must restore."""
+    return tuple(os.path.realpath(path) for path in sys.path if not is_installed(path))
+
+
+def write_wrapper(wrapper: Wrapper, out: Path) -> Path:
+    """Write the file below ``out``, and return its path. If it is in the project, it moves with the project."""
+    home = (out / FOLDER).resolve()
+
+    def from_wrapper(path: str) -> str:
+        is_outside = os.path.isabs(portable(path)) or os.path.isabs(portable(home))
+        return path if is_outside else os.path.join(os.pardir, os.path.relpath(path, home))
+
+    relative = wrapper.with_paths(from_wrapper)
+    template = HEADER + (SERVICE if wrapper.expression else SYSTEM)
+    content = template.format(
+        description=msgspec.json.encode(relative).decode(),
+        **msgspec.structs.asdict(relative),
+    ).encode()
+
+    path = home / _digest(content) / f"{wrapper.name}.py"
+    path.parent.mkdir(parents=True, exist_ok=True)
+    unfinished = path.with_suffix(f".{os.getpid()}")
+    unfinished.write_bytes(content)
+    return unfinished.replace(path)
+
+
+def read_wrapper(file: Path) -> Wrapper | None:
+    """Return what a file imports, with absolute paths, or None if it is no wrapper."""
+    if not is_wrapper_path(file) or not file.is_file():
+        return None
+    content = file.read_bytes()
+    if file.parent.name != _digest(content):
+        return None
+
+    if not content.startswith(b"#"):
+        return _parse_released(file.stem, content.decode())
+    wrapper = msgspec.json.decode(content.splitlines()[0].removeprefix(b"#"), type=Wrapper)
+    return wrapper.with_paths(lambda path: os.path.normpath(file.resolve().parent / path))
+
+
+def is_wrapper_path(file: Path) -> bool:
+    return file.match(f"{FOLDER}/{'[0-9a-f]' * 12}/*.py")
+
+
+def _digest(content: bytes) -> str:
+    return blake2b(content, digest_size=6).hexdigest()
+
+
+def _parse_released(name: str, text: str) -> Wrapper:
+    """Parse a wrapper of version 0.5.0 or earlier, which has no description."""
+    [listed] = re.findall(r"for path in (\[.*\]) if", text)
+    paths = tuple(path for path in ast.literal_eval(listed) if not LIBRARIES.search(path))
+    if service := re.search(r"^module = import_file(.*)\nservice = (.*)", text, re.MULTILINE):
+        file, module = ast.literal_eval(service[1])
+        return Wrapper(name, module, file, paths, expression=service[2])
+
+    [module] = re.findall(r"^from (\S+) import", text, re.MULTILINE)
+    return Wrapper(name, module, "", paths)
