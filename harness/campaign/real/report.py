@@ -11,6 +11,7 @@ from harness.campaign import report
 from harness.campaign.cli import failure_lines, labeled, total_lines
 from harness.campaign.real.campaign import Reproduction, Summary
 from harness.campaign.seeds import load_summary
+from impl.cli.portable_paths import portable
 from linearizability.report import sections
 from linearizability.report.formatting import escaped, plural
 from linearizability.report.html_document import note, section, sentence, write_atomically
@@ -70,7 +71,7 @@ def write_report(folder: Path) -> Path:
         body += f"<p>{link('Open this run’s report', example.folder)}</p>"
         for name, label in COPYABLE.items():  # headings, because captions are hidden on a phone
             if text := getattr(example, name):
-                body += f"<h3>{label}</h3>{sections.copyable('', name, text)}"
+                body += f"<h3>{label}</h3>{sections.copyable('', name, portable(text))}"
         html += section("reproduction", "Counterexample", body)
 
     if lost := summary.without_result:
