@@ -64,9 +64,15 @@ def is_installed(path: str) -> bool:
     return path.startswith((sys.prefix, sys.base_prefix)) and LIBRARIES.search(path) is not None
 
 
+def _has_telegraft(folder: str) -> bool:
+    """Return whether a folder is of a checkout of Telegraft, which a replay's subprocesses must not switch to."""
+    return any(os.path.isfile(Path(folder, inside, "telegraft", "compat.py")) for inside in ("", "impl/library"))
+
+
 def import_path() -> tuple[str, ...]:
     """Return the part of this process's import path that a wrapper must restore."""
-    return tuple(os.path.realpath(path) for path in sys.path if not is_installed(path))
+    paths = [path for path in sys.path if not is_installed(path) and not _has_telegraft(path)]
+    return tuple(map(os.path.realpath, paths))
 
 
 def write_wrapper(wrapper: Wrapper, out: Path) -> Path:
@@ -116,7 +122,7 @@ def _digest(content: bytes) -> str:
 def _parse_released(name: str, text: str) -> Wrapper:
     """Parse a wrapper of version 0.5.0 or earlier, which has no description."""
     [listed] = re.findall(r"for path in (\[.*\]) if", text)
-    paths = tuple(path for path in ast.literal_eval(listed) if not LIBRARIES.search(path))
+    paths = tuple(path for path in ast.literal_eval(listed) if not LIBRARIES.search(path) and not _has_telegraft(path))
     if service := re.search(r"^module = import_file(.*)\nservice = (.*)", text, re.MULTILINE):
         file, module = ast.literal_eval(service[1])
         return Wrapper(name, module, file, paths, expression=service[2])

@@ -181,7 +181,8 @@ def test_import_path_that_leaves_the_checkout_is_announced(ci, laptop, capfd):
     "imports", ["from shop import Shop as Base", "module = import_file({!r}, 'shop')\nservice = module.service"]
 )
 def test_released_wrapper_imports_from_the_local_checkout(ci, laptop, monkeypatch, imports, is_moved):
-    paths = [str(ci), str(ci / "checks"), "/opt/lib/python3.11"]
+    telegraft = Path(cli.__file__).parents[1]
+    paths = [str(ci), str(ci / "checks"), "/opt/lib/python3.11", str(telegraft)]
     text = f"sys.path += [path for path in {paths} if path not in sys.path]\n{imports.format(str(ci / FILE))}\n"
     file = ci / "runs/adapters" / blake2b(text.encode(), digest_size=6).hexdigest() / "Shop.py"
     file.parent.mkdir(parents=True)
