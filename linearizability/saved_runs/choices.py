@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -94,7 +95,8 @@ def _choose_as_recorded(choices: Choices, options: Mapping[str, str]) -> None:
         # Loading the model would run code that is named in a folder of data.
         advice = f"If you trust its code, give --model {shlex.quote(model)}" if model else "Select one with --model"
         raise CheckError(f"{NO_MODEL}, and {REPLAY} names no installed one. {advice}")
-    if choices.value("model") in ("", model):
+    # The path of a model's file differs between checkouts.
+    if os.path.basename(choices.value("model")) in ("", os.path.basename(model)):
         recorded = {name: options.get(name, "") for name in MODEL_OPTIONS}
         choices.choose(recorded, f"the run was checked this way, according to {REPLAY}")
 

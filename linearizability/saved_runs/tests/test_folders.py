@@ -277,3 +277,9 @@ def test_code_that_a_run_names_is_not_loaded(tmp_path):
     result = checked(telegraft_run(tmp_path, f"--model {tmp_path}/mine.py:Mine"))
     assert f"give --model {tmp_path}/mine.py:Mine" in result["error"]
     assert not (tmp_path / "loaded").exists()
+
+
+def test_model_file_in_another_checkout_gets_the_options_of_the_run(tmp_path):
+    (tmp_path / "mine.py").write_text("from linearizability.models import Register as Mine")
+    folder = telegraft_run(tmp_path, "--model checks/mine.py:Mine --partition name --initial 5")
+    assert checked(folder, "--model", f"{tmp_path}/mine.py:Mine")["code"] == 0
