@@ -22,7 +22,7 @@ export PYTHONPYCACHEPREFIX := $(CURDIR)/$(VENV)/compiled
 
 .DEFAULT_GOAL := help
 .PHONY: help setup setup-newest-python demo simulate soak verify nightly mutation generate lint check style types clean
-.PHONY: test test-default test-long test-smoke test-newest-python test-slow test-browser test-deploy
+.PHONY: test test-default test-long test-smoke test-nightly test-newest-python test-slow test-browser test-deploy
 
 help:
 	@echo "make demo          30 s of chat on three real nodes under random faults, then the verdict"
@@ -30,10 +30,11 @@ help:
 	@echo "make soak          ten minutes with TLS, logins, subscribers and all faults (SOAK_S=60: one minute)"
 	@echo "make verify        check that the code conforms to the specification; reports go to $(REPORTS)"
 	@echo "make test          linters, types, import rules and the default test tier (WORKERS=1: on one core)"
-	@echo "make test-long     tests that take seconds each: real nodes, whole campaigns"
+	@echo "make test-long     tests that take seconds each: real nodes, whole campaigns, smoke tests"
 	@echo "make test-smoke    one short run of every command"
-	@echo "make test-newest-python  the default tier on Python $(NEWEST_PYTHON); needs micromamba, mamba or conda"
-	@echo "make nightly       fresh seeds, the slow tier, mutation testing and large models (MINUTES=30, SEED=random)"
+	@echo "make test-nightly  the tests that the gate leaves to every nightly run"
+	@echo "make test-newest-python  the default tier of impl and linearizability on Python $(NEWEST_PYTHON); needs micromamba, mamba or conda"
+	@echo "make nightly       the nightly tier, then fresh seeds, slow tests, mutation testing and large models (MINUTES=30, SEED=random)"
 	@echo "make test-slow     the slow tier, an hour or more (SHARE=2/3: its second third)"
 	@echo "make test-browser  the web UI in Chromium while a node is killed (SEEDS=1..50); see docs/internals/browser_test.md"
 	@echo "make test-deploy   the files in deploy/, with nginx, Prometheus and validators; see docs/operations/deployment.md"
@@ -99,10 +100,14 @@ test: $(READY)
 
 test-default: $(READY)
 	$(BIN)/python -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder --continue-on-collection-errors \
-		-o faulthandler_timeout=$(TEST_LIMIT_S)
+		-o faulthandler_timeout=$(TEST_LIMIT_S) $(PACKAGES)
 
 test-long: $(READY)
-	$(BIN)/python -m pytest -m "long and not slow" -n $(WORKERS) --dist worksteal -o faulthandler_timeout=$(TEST_LIMIT_S)
+	$(BIN)/python -m pytest -m "(long or smoke) and not nightly and not slow" -n $(WORKERS) --dist worksteal \
+		-o faulthandler_timeout=$(TEST_LIMIT_S)
+
+test-nightly: $(READY)
+	$(BIN)/python -m pytest -m "nightly and not slow" -n $(WORKERS) --dist worksteal
 
 test-smoke: $(READY)
 	$(BIN)/python -m pytest -m smoke -n $(WORKERS) --dist worksteal -o faulthandler_timeout=$(TEST_LIMIT_S) \
@@ -119,7 +124,7 @@ test-newest-python: setup-newest-python
 ifeq ($(CONDA),)
 	@echo "NOT RUN: the tests on Python $(NEWEST_PYTHON) need micromamba, mamba or conda to install it from conda-forge"
 else
-	$(MAKE) --no-print-directory test-default PYTHON=$(NEWEST)/bin/python VENV=$(NEWEST)-venv
+	$(MAKE) --no-print-directory test-default PACKAGES="impl linearizability" PYTHON=$(NEWEST)/bin/python VENV=$(NEWEST)-venv
 endif
 
 test-slow: $(READY)

@@ -22,7 +22,7 @@ from __future__ import annotations
 import gc
 import re
 import signal
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from functools import cache
 from pathlib import Path
 from types import FrameType
@@ -37,8 +37,8 @@ from hypothesis.internal.entropy import deterministic_PRNG
 from harness.simulation.runtime.scheduler import VirtualClock
 from impl.tests.cleanup import AFTER_TEST
 
-DEFAULT_TIER = "not long and not smoke and not slow and not deploy"  # as in pyproject.toml
-OTHER_TIER = re.compile(rb"^pytestmark = \[?pytest\.mark\.(long|smoke|slow|deploy)\b", re.MULTILINE)
+DEFAULT_TIER = "not long and not smoke and not nightly and not slow and not deploy"  # as in pyproject.toml
+OTHER_TIER = re.compile(rb"^pytestmark = \[?pytest\.mark\.(long|smoke|nightly|slow|deploy)\b", re.MULTILINE)
 
 settings.register_profile("telegraft", derandomize=True, database=None, deadline=None)
 settings.register_profile("fresh", derandomize=False, database=None, deadline=None)
@@ -107,6 +107,26 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     if OTHER_TIER.search(collection_path.read_bytes()):
         return True
     return None  # False would override pytest's own rules, such as --ignore
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_pycollect_makeitem() -> Generator[None, object, object]:
+    made = yield
+    if isinstance(made, list) and made:
+        for marker in made[0].iter_markers("nightly_except"):
+            mark_nightly_except(marker.args, made)
+    return made
+
+
+def mark_nightly_except(kept: tuple[str, ...], cases: list[pytest.Function]) -> None:
+    """Mark the cases of one test ``nightly``, except those whose ids contain one of the texts in ``kept``."""
+    for text in kept:
+        if not any(text in case.callspec.id for case in cases):
+            pytest.fail(f"{cases[0].originalname} has no case with {text!r} to keep in the gate", pytrace=False)
+
+    for case in cases:
+        if not any(text in case.callspec.id for text in kept):
+            case.add_marker("nightly")
 
 
 @pytest.hookimpl(trylast=True)

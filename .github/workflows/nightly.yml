@@ -36,7 +36,7 @@ jobs:
       - uses: actions/setup-python@v5
         with:
           python-version: "3.15"
-      - run: make test-long
+      - run: make test-default test-long
 
   nightly:
     runs-on: ubuntu-latest

@@ -23,7 +23,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix: # the steps of .ci/run, in parallel
-        target: [verify, test, test-long, test-smoke]
+        target: [verify, test, test-long]
         python: ["3.11"]
         include:
           - target: test-default

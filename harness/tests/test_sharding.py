@@ -1,4 +1,4 @@
-"""``pytest --share K/N``, by which ``make nightly`` bounds the slow tier."""
+"""How tests are divided among runs: ``pytest --share K/N`` and the marker ``nightly_except``."""
 
 from pathlib import Path
 from types import SimpleNamespace
@@ -11,10 +11,15 @@ CONFTEST = Path(harness.__file__).parent.parent / "conftest.py"
 
 
 @pytest.fixture
-def chosen(request):
-    """The tests that are left of some by an option ``--share``, and those that are reported as left out."""
+def plugin(request):
     plugins = request.config.pluginmanager.get_plugins()
     (plugin,) = [plugin for plugin in plugins if getattr(plugin, "__file__", None) == str(CONFTEST)]
+    return plugin
+
+
+@pytest.fixture
+def chosen(plugin):
+    """The tests that are left of some by an option ``--share``, and those that are reported as left out."""
 
     def choose(share, tests):
         left, left_out = list(tests), []
@@ -38,3 +43,15 @@ def test_all_shares_together_are_all_tests_and_none_twice(of, chosen):
 def test_invalid_share_is_rejected(share, chosen):
     with pytest.raises(pytest.UsageError, match=f"--share {share}: write K/N"):
         chosen(share, [])
+
+
+@pytest.mark.nightly_except("kept")
+@pytest.mark.parametrize("case", ["a kept case", "another"])
+def test_only_cases_that_the_marker_does_not_name_are_nightly(case, request):
+    assert bool(request.node.get_closest_marker("nightly")) == (case == "another")
+
+
+@pytest.mark.parametrize("case", ["renamed"])
+def test_marker_that_names_no_case_fails_the_collection(case, plugin, request):
+    with pytest.raises(pytest.fail.Exception, match="no case with 'kept'"):
+        plugin.mark_nightly_except(("kept",), [request.node])

@@ -159,12 +159,14 @@ def test_manual_prints_an_installed_page(shell):
     assert shell.run("manual operations/recovery") == (DOCS / "operations/recovery.md").read_text()
 
 
+@pytest.mark.nightly
 @pytest.mark.smoke("harness day")
 def test_scripted_day_passes(shell):
     assert shell.json("harness day --seed 2 --duration-scale 0.02 --markdown summary.md")["day_passed"]
     assert "telegraft harness day: valid" in (shell.folder / "summary.md").read_text()
 
 
+@pytest.mark.nightly
 @pytest.mark.smoke("harness run", "certs")
 def test_secured_run_is_valid_with_the_extra_and_writes_ci_reports(shell, installation):
     """With this seed, clients probed without a token before logins were required, which gave a false INVALID."""
@@ -188,6 +190,7 @@ def test_an_injected_bug_is_found_and_replayed(shell):
     assert shell.json("harness replay runs/latest --no-report", exit_code=1)["seed"] == 1
 
 
+@pytest.mark.nightly
 @pytest.mark.smoke("harness simulate")
 def test_short_simulation_is_unknown_for_lack_of_coverage(shell):
     """Two seeds pass, but cannot reach every required event."""
@@ -231,6 +234,7 @@ def test_growth_benchmark_measures_a_new_node_and_a_backup(shell):
     assert {"300 messages: new node", "300 messages: backup"} < {figure["name"] for figure in found["figures"]}
 
 
+@pytest.mark.nightly
 @pytest.mark.smoke("bench core", "bench model", "bench check", "bench client")
 def test_quick_benchmarks_report_figures(shell):
     for line in ("core --trials 1", "model --jobs 1", "check --only reading", "client"):

@@ -1,6 +1,7 @@
 """``make nightly``: fresh seeds, the slow tier, mutation testing and the large models, within a time budget.
 
 Every run first checks the published histories, which it fetches if necessary. Without them its verdict is unknown.
+Then it runs all tests marked ``nightly``. These two checks always finish, and do not count against the budget.
 
 The other groups share the budget evenly: the next check comes from the group that has used the least time. The seed
 shuffles each group, so short runs cover all checks over time. Fresh seeds never run out and use any time that is left.
@@ -37,6 +38,8 @@ PROPERTY_TESTS = ("impl/raft", "impl/storage", "impl/node", "impl/transport", "i
 """The packages whose property tests get fresh seeds."""
 
 PUBLISHED_HISTORIES = Check("published histories", "python -m linearizability.tests.corpora --test")
+NIGHTLY_TIER = Check("nightly tier", "python -m pytest -m 'nightly and not slow' -n 2 --dist worksteal")
+IN_EVERY_RUN = (PUBLISHED_HISTORIES, NIGHTLY_TIER)
 
 Job = Sequence[Check]
 """Checks that run one after the other."""
@@ -98,10 +101,15 @@ def groups(seed: int, folder: Path) -> list[Group]:
     }
     shuffled = {name: [[check] for check in rng.sample(found, len(found))] for name, found in finite.items()}
     return [
-        Group("published histories", iter([[PUBLISHED_HISTORIES]]), 1),
         Group("fresh seeds", fresh_seeds()),
         *(Group(name, iter(jobs), len(jobs)) for name, jobs in shuffled.items()),
     ]
+
+
+async def run_all(all_groups: Sequence[Group], budget_s: float, results: Results) -> None:
+    for check in IN_EVERY_RUN:
+        await results.run(check)
+    await run_groups(all_groups, budget_s, results)
 
 
 async def run_groups(all_groups: Sequence[Group], budget_s: float, results: Results) -> None:
@@ -128,7 +136,7 @@ async def run_groups(all_groups: Sequence[Group], budget_s: float, results: Resu
 @crash_guard()
 def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m harness.verify.nightly", description=__doc__)
-    parser.add_argument("--minutes", type=float, default=30, help="the time budget (default: 30)")
+    parser.add_argument("--minutes", type=float, default=30, help="the time for the sampled checks (default: 30)")
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(MAX_SEED), help="default: random")
     parser.add_argument("--out", type=Path, default=RUNS / "nightly", help="the folder for logs, runs and reports")
     options = parser.parse_args(arguments)
@@ -139,7 +147,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     command = f"make nightly MINUTES={options.minutes:g} SEED={options.seed}"
     results.progress(command)
     results.notes.append(f"To repeat this run: {command}")
-    results.collect(lambda: run_groups(all_groups, options.minutes * 60, results))
+    results.collect(lambda: run_all(all_groups, options.minutes * 60, results))
     for group in all_groups:
         results.notes.append(f"{group.name}: {group.finished}{f' of {group.total}' if group.total else ''} finished")
     return results.report(as_json=False)

@@ -135,7 +135,7 @@ def test_missing_files_are_reported(tmp_path: Path) -> None:
         assert word in result.stderr
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_the_explorer_runs() -> None:
     ours = explorer.run_explorer(BOUNDS, symmetry=True, workers=1)
     assert (ours.distinct, ours.depth) == (6763, 32)

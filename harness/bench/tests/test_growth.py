@@ -19,7 +19,7 @@ def test_the_sizes_are_powers_of_ten_and_the_last(messages, sizes):
     assert growth.Plan(messages, 1, 1, 0, None, 1, quick=False).sizes == sizes
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_a_fill_sends_distinct_messages_up_to_the_size_or_the_deadline(monkeypatch):
     sent = []
 

@@ -151,6 +151,7 @@ def test_a_run_that_reaches_its_deadline_has_no_result_and_waits_for_no_earlier_
     assert "canceled at the time limit" in result.reason
 
 
+@pytest.mark.nightly
 def test_a_dask_worker_executes_a_run_and_sends_back_its_files(tmp_path):
     options = ["--system", STORE, "--seeds", "1", "--nodes", "1", "--duration", "2", "--faults", "none", "--json"]
     with ExitStack() as exit_stack:

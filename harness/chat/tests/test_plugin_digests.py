@@ -59,7 +59,7 @@ def test_the_digests_kept_per_node_are_limited():
     assert digests.first.entry == 2
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 async def test_nondeterministic_plugin_is_detected_during_the_run(tmp_path, monkeypatch):
     async def forgotten(api):
         return Comparison(0)

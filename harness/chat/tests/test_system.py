@@ -47,6 +47,7 @@ async def test_with_a_generic_workload_each_node_has_its_files_in_its_own_folder
 
 
 @pytest.mark.long
+@pytest.mark.nightly_except("lose-unsynced")
 @pytest.mark.parametrize(
     "arguments",
     [

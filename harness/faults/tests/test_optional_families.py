@@ -128,6 +128,7 @@ def test_a_leader_has_to_change_in_a_short_run_too():
 
 
 @pytest.mark.long
+@pytest.mark.nightly_except("partition")
 @pytest.mark.parametrize(
     ("right", "wrong", "faults", "output"),
     [

@@ -6,7 +6,7 @@ from harness.mutation.chat_check import check_mutants
 from harness.mutation.mutants import mutants_of
 from harness.mutation.runner import BaselineFailed
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.nightly
 
 SOURCE = b"""
 def compared(a):

@@ -5,7 +5,7 @@ import pytest
 from harness.mutation.mutants import mutants_of
 from harness.mutation.simulation import BaselineFailed, simulate_mutants
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.nightly
 
 SOURCE = b"""
 def checked(a):

@@ -45,6 +45,7 @@ BUGS = {
 }
 
 
+@pytest.mark.nightly_except("alarm stays")
 @pytest.mark.parametrize("name", BUGS)
 def test_theme_finds_injected_bug(name):
     patch, seeds, violated = BUGS[name]

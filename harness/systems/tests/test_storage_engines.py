@@ -101,6 +101,7 @@ def test_node_js_runs_without_io_uring(tmp_path):
 
 
 @pytest.mark.long
+@pytest.mark.nightly_except("journal-ignores-errors", "journal-disk-failing")
 @pytest.mark.parametrize(
     ("mode", "faults", "verdict"),
     [

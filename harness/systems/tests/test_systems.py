@@ -632,6 +632,7 @@ async def test_read_only_clients_follow_the_keys_of_writers(autojump_clock):
 
 
 @pytest.mark.long
+@pytest.mark.nightly_except("-valid", "unsynced")
 @pytest.mark.parametrize(
     ("bug", "verdict", "more"),
     [

@@ -40,9 +40,17 @@ def test_all_shares_models_and_folders_are_covered_by_commands_that_exist():
     assert {mistake_in(line) for lines in found.values() for line in lines if line.startswith("telegraft")} == {""}
 
 
-def test_every_run_begins_with_the_published_histories():
-    first_group = next(iter(commands(1).values()))
-    assert first_group == [f"{corpora.FETCH_COMMAND} --test"]
+async def test_published_histories_and_nightly_tier_finish_whatever_the_budget(tmp_path, monkeypatch, autojump_clock):
+    async def run_check(check, folder):
+        await trio.sleep(600)
+        return CheckResult(check.name, Verdict.VALID, 600, check.command)
+
+    monkeypatch.setattr(runner, "run_check", run_check)
+    collected = runner.Results("nightly", tmp_path)
+    await nightly.run_all(nightly.groups(1, tmp_path), 1, collected)
+    histories, tier = (result.command for result in collected.checks.values())
+    assert histories == f"{corpora.FETCH_COMMAND} --test"
+    assert "pytest -m 'nightly and not slow'" in tier
 
 
 def test_each_distinct_size_of_a_profile_runs_once():
@@ -75,6 +83,7 @@ async def test_groups_share_the_budget_and_the_last_check_is_stopped(tmp_path, m
 
 def test_the_reports_say_what_the_budget_left_out(script, tmp_path, monkeypatch, capsys):
     slow = Group("slow tier", iter([[script("share", "import time; time.sleep(60)")]]), 1)
+    monkeypatch.setattr(nightly, "IN_EVERY_RUN", ())
     monkeypatch.setattr(nightly, "groups", lambda seed, folder: [slow])
     assert nightly.main(["--seed", "7", "--minutes", "0.001", "--out", str(tmp_path)]) == 3
     for text in (capsys.readouterr().out, (tmp_path / "summary.md").read_text()):
@@ -89,6 +98,7 @@ def test_a_seed_that_hangs_times_out_within_the_default_budget():
 @pytest.mark.parametrize(("exit_codes", "exit_code"), [((0,), 0), ((1, 0, 1), 1), ((), 3)])
 def test_every_failure_has_a_replay_command(script, tmp_path, monkeypatch, capsys, exit_codes, exit_code):
     found = [script(f"check {n}", f"{n}; raise SystemExit({code})") for n, code in enumerate(exit_codes)]
+    monkeypatch.setattr(nightly, "IN_EVERY_RUN", ())
     monkeypatch.setattr(nightly, "groups", lambda seed, folder: [Group("all", ([check] for check in found))])
     assert nightly.main(["--seed", "7", "--out", str(tmp_path)]) == exit_code
     output = capsys.readouterr()
@@ -100,5 +110,5 @@ def test_every_failure_has_a_replay_command(script, tmp_path, monkeypatch, capsy
 
 def test_the_gate_draws_no_seeds():
     gate = (ROOT / ".ci" / "run").read_text()
-    assert "for target in test test-long test-smoke verify " in gate
+    assert "for target in test test-long verify " in gate
     assert not any(source in gate for source in ("RANDOM", "shuf", "sha1sum"))

@@ -207,6 +207,7 @@ def broken_contract(request, tmp_path, monkeypatch):
 
 
 @pytest.mark.long
+@pytest.mark.nightly_except("shorter log")
 async def test_a_bug_in_the_core_is_found_and_its_rule_is_named(broken_contract, tmp_path):
     contracts = checks.contracts()
     one_contract = replace(contracts, command=f"{contracts.command} --target {broken_contract}")

@@ -233,7 +233,7 @@ assert not loaded, loaded
         assert {line.partition(" node=")[2][:1] for line in logged} == {"1", "2", "3"}, logged
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 @pytest.mark.skipif(sys.platform != "linux", reason="the harness tests other systems only on Linux")
 @pytest.mark.parametrize(
     ("option", "faults", "duration_s", "verdict"),

@@ -52,6 +52,7 @@ async def test_an_idle_cluster_is_healthy_through_any_node(tmp_path, virtual_clo
 
 
 @pytest.mark.long
+@pytest.mark.nightly_except("False", "stop")
 @pytest.mark.parametrize("how", ["stop", "partition", "pause"])
 @pytest.mark.parametrize("is_learner", [False, True])
 async def test_a_failure_shows_at_once_and_is_logged_once(how, is_learner, tmp_path, virtual_clock):

@@ -52,7 +52,8 @@ def finished(engine: type[Search], operations: Iterable[Operation]) -> Search:
     "seeds",
     [
         range(60),
-        pytest.param(range(60, 2_500), marks=pytest.mark.long),
+        pytest.param(range(60, 600), marks=pytest.mark.long),
+        pytest.param(range(600, 2_500), marks=pytest.mark.nightly),
         pytest.param(range(2_500, 30_000), marks=pytest.mark.slow),
     ],
     ids=len,

@@ -32,7 +32,7 @@ SLOW = {
 """These take longest. The command that tells the trace of older terms is also tested with its page."""
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 @pytest.mark.parametrize(
     "bug",
     [

@@ -24,7 +24,7 @@ def obligations():
     return all_obligations()
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_removing_any_guard_gives_a_short_counterexample(obligations, monkeypatch):
     scope = Scope(3)
     refuted = []

@@ -14,7 +14,7 @@ from harness.bench.histories.violations import MODELS, with_violation
 from linearizability import Operation, Verdict, check
 from linearizability.models import find
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.nightly
 
 
 def figures(*options):
@@ -42,7 +42,7 @@ def test_parsing_is_measured_against_its_target(monkeypatch):
         assert found[f"{model}, parsing JSON Lines / json.loads"]["bound"] == 2
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_registers_are_measured_against_lists():
     found = figures("--only", "isolation")
     for quantity in ("CPU time", "peak RSS"):

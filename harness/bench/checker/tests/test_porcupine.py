@@ -51,7 +51,7 @@ def recorded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return folder
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_one_row_for_each_history(recorded: Path) -> None:
     rows = measure(read_corpora(find_corpora(None), quick=False), None, rounds=2, log=lambda line: None)
     assert [(row.corpus, row.model, row.operations, row.verdict) for row in rows] == [
@@ -64,7 +64,7 @@ def test_one_row_for_each_history(recorded: Path) -> None:
     assert all(row.ours_ms > 0 and row.porcupine_ms is None and row.ratio is None for row in rows)
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_the_command_prints_one_object(recorded: Path) -> None:
     done = CliRunner().invoke(bench_app, ["check", "--json", "--quick", "--only", "recorded"])
     assert done.exit_code == 0
@@ -84,7 +84,7 @@ def test_an_empty_log_is_skipped_and_a_damaged_one_is_named(recorded: Path) -> N
     assert "etcd_095.log, line 1: not recognised" in done.stderr
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_a_wrong_verdict_is_an_error(recorded: Path) -> None:
     (recorded / "expected.json").write_text(json.dumps({**KNOWN, "jepsen/etcd_001.log": "valid"}))
     with pytest.raises(BenchmarkError, match=r"jepsen/etcd_001: invalid .* expected valid"):
@@ -159,7 +159,7 @@ def checkout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return folder
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_porcupine_is_built_once_and_run_in_its_own_folder(checkout: Path, tmp_path: Path) -> None:
     (tmp_path / "build").mkdir()
     built = Porcupine(checkout, tmp_path / "build")
@@ -175,7 +175,7 @@ def test_a_build_that_fails_is_reported(checkout: Path, tmp_path: Path, monkeypa
         Porcupine(checkout, tmp_path / "build")
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_rounds_are_compared(checkout: Path, recorded: Path) -> None:
     with pytest.raises(BenchmarkError, match="etcd_001: the verdicts differ: valid=False, Porcupine True"):
         measure(read_corpora(recorded, quick=False), checkout, rounds=1, log=lambda line: None)

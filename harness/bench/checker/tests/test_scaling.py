@@ -28,7 +28,7 @@ from linearizability.models import find
 SVG = "{http://www.w3.org/2000/svg}"
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 @pytest.mark.parametrize("model", ["chat", "log"])
 @pytest.mark.parametrize("shape", [Shape(400), Shape(400, clients=5, unknown=0.3, seed=2), Shape(400, unknown=0.0)])
 def test_the_histories_are_valid_with_every_method(model: str, shape: Shape) -> None:
@@ -41,7 +41,7 @@ def test_the_histories_are_valid_with_every_method(model: str, shape: Shape) -> 
         assert result.verdict is Verdict.VALID, (result.reason, result.progress)
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 @pytest.mark.parametrize("model", COLLECTIONS)
 def test_the_histories_of_collections_are_valid_with_every_method(model: str) -> None:
     for shape, fast in ((Shape(3_000, 20, 0.01), True), (Shape(40, 3, 0.0), False)):
@@ -62,7 +62,7 @@ def _corrupted(operations: list[Operation], seed: int) -> list[Operation]:
     return [exchanged.get(op.index, op) for op in operations]
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 @pytest.mark.parametrize("model", [model for model in COLLECTIONS if model != "mutex"])
 def test_a_corrupted_history_of_a_collection_is_explained_by_few_operations(model: str) -> None:
     operations = history(COLLECTIONS[model](), Shape(2_000, 20, 0.01))
@@ -73,7 +73,7 @@ def test_a_corrupted_history_of_a_collection_is_explained_by_few_operations(mode
     assert any(result.core for result in results)
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_a_chat_history_is_decided_by_the_fast_path() -> None:
     result = check(find("chat"), chat_history(Shape(5_000)))
     assert [part.method for part in result.partitions] == [METHOD]
@@ -95,7 +95,7 @@ def _stale(operations: list[Operation]) -> list[Operation]:
     return [*operations, replace(old, index=10**9, process=10**9, call=last.call + 10**12, ret=last.call + 10**12 + 1)]
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 @pytest.mark.parametrize("model", ["chat", "log"])
 def test_injected_stale_read_is_found(model: str) -> None:
     result = check(find(model), _stale(generate(model, Shape(2_000))))
@@ -105,7 +105,7 @@ def test_injected_stale_read_is_found(model: str) -> None:
     assert 10**9 in [op.index for op in result.core]
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_the_same_seed_gives_the_same_history_in_another_process() -> None:
     program = (
         "import hashlib; from harness.bench.checker.scaling import Shape, generate; "
@@ -173,7 +173,7 @@ def test_empty_plot_is_reported() -> None:
         scaling.plot(ROWS[:1])
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_a_verdict_that_is_not_valid_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
     assert measure_in_process(Case("chat", 500))[0] > 0
     monkeypatch.setattr(scaling, "chat_history", lambda shape: _stale(chat_history(shape)))
@@ -181,20 +181,20 @@ def test_a_verdict_that_is_not_valid_is_an_error(monkeypatch: pytest.MonkeyPatch
         measure_in_process(Case("chat", 500))
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_a_fast_path_that_gives_up_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("harness.chat.oracle.model.check_total_order", lambda operations, tick: None)
     with pytest.raises(BenchmarkError, match="valid by search"):
         measure_in_process(Case("chat", 500))
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_a_process_that_crashes_is_reported() -> None:
     with pytest.raises(BenchmarkError, match="no-such-model, 10 operations"):
         scaling.measure([Case("no-such-model", 10)], rounds=1, log=lambda line: None)
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_scaling_command_reports_its_measurements(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(scaling, "QUICK", (Case("chat", 300), Case("chat", 600)))  # each is a process of its own
     drawing = tmp_path / "growth.svg"

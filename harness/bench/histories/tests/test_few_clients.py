@@ -7,7 +7,7 @@ from harness.bench.histories.violations import LOG_MODELS, MODELS, with_violatio
 from linearizability import Verdict, check
 from linearizability.models import find
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.nightly
 
 
 @pytest.mark.parametrize("clients", [1, 2])

@@ -15,7 +15,7 @@ def digest(histories):
     return hashlib.sha256(repr(histories).encode()).hexdigest()[:16]
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 @pytest.mark.parametrize(("models", "expected"), [(MODELS, "50061d86a0cdce5f"), (LOG_MODELS, "f0bfc4f32d96a161")])
 def test_seeded_histories_with_a_violation_are_stable(models, expected):
     assert digest([with_violation(model, shape) for model in models for shape in SHAPES]) == expected

@@ -166,7 +166,7 @@ def test_at_a_fixed_rate_a_stall_is_charged_to_all_that_were_due_meanwhile():
     assert stats.times.percentile(0.5) > 20_000
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_a_large_request_is_sent_in_pieces():
     body, bodies = b"x" * 8_000_000, []
 

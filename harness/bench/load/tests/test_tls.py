@@ -49,7 +49,7 @@ def url(tmp_path, monkeypatch):
         cluster.kill_now()
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_a_load_registers_logs_in_and_uses_tls(url, monkeypatch):
     monkeypatch.setattr(workloads, "CHATS", 10)
     trio.run(ask_for_sessions, url)

@@ -16,7 +16,7 @@ from harness.campaign.tests.support import DaskCluster
 from harness.run.run_folder import new_folder
 from harness.simulation.cluster.plan import Plan
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.nightly
 
 
 def test_dask_runner_matches_local_results_and_handles_lost_or_mismatched_workers(tmp_path, monkeypatch):

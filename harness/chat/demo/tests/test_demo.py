@@ -38,7 +38,7 @@ def demo(out: Path, *options: str) -> tuple[int, dict[str, Any]]:
     return done.returncode, json.loads(done.stdout)
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_an_injected_bug_is_found_and_named_in_few_operations(tmp_path: Path) -> None:
     options = ("--duration", "4", "--bug", "no-dedupe", "--no-report")
 
@@ -111,7 +111,7 @@ def wait_until_gone(pids: list[int]) -> None:
         time.sleep(0.02)
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_run_serves_its_web_ui_and_faults_and_ends_cleanly_when_interrupted(tmp_path: Path) -> None:
     with chatting(tmp_path) as (process, pids), httpx2.Client(trust_env=False, follow_redirects=True) as http:
         url = next(line for line in process.stderr if line.endswith("/#nodes\n"))

@@ -72,6 +72,7 @@ def test_search_alone_gives_the_recorded_results_for_a_sample() -> None:
     assert_as_recorded(range(0, HISTORIES, 20), fast=False)
 
 
+@pytest.mark.nightly
 def test_all_histories_have_the_recorded_results() -> None:
     assert_as_recorded(range(HISTORIES))
 

@@ -46,6 +46,7 @@ def has_order(operations: Sequence[Operation]) -> bool:
 
 
 @pytest.mark.long
+@pytest.mark.nightly_except("replies lost", "no reads")
 @pytest.mark.parametrize("name", MIXES)
 def test_nearly_every_valid_history_is_decided_by_the_fast_path(name: str) -> None:
     found = [has_order(simulate(seed, MIXES[name])) for seed in range(20)]

@@ -159,6 +159,7 @@ async def test_a_service_that_forgets_its_stored_responses_is_detected(
 
 
 @pytest.mark.long
+@pytest.mark.nightly_except("kept-text")
 @pytest.mark.parametrize("bug", [KEPT_SEAT, MUTINY, KEPT_TEXT], ids=lambda bug: bug.name)
 async def test_a_service_that_ignores_permissions_is_detected(
     autojump_clock: trio.testing.MockClock, tmp_path: Path, bug: Bug, monkeypatch: pytest.MonkeyPatch

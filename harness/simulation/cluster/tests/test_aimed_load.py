@@ -32,6 +32,7 @@ def _keep_pages(original, machine, *arguments):
 
 
 @pytest.mark.long
+@pytest.mark.nightly_except("subscribers")
 @pytest.mark.parametrize(
     ("patch", "audit_rate", "expected"),
     [

@@ -94,7 +94,7 @@ def test_a_difference_that_depends_on_the_role_of_a_third_user_is_found(edit):
     assert failure_of(*scenarios_with_two_moderators()).divergence.found.reason == "not-allowed"
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_the_default_states_have_every_combination_of_roles_in_the_model():
     default = {roles.without_names(state) for state, _ in roles.model_states(every_state=False)}
     assert default == {roles.without_names(state) for state, _ in roles.model_states(every_state=True)}

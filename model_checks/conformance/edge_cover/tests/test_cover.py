@@ -41,13 +41,13 @@ def reports() -> list[Report]:
     return [cover_model(model) for model in CI]
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_every_step_is_an_edge_and_uncovered_edges_are_intended(reports: list[Report]) -> None:
     assert {report.model.name: report.verdict for report in reports} == {model.name: "valid" for model in CI}
     assert verdict(reports) == "valid"
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_most_edges_in_reach_are_covered(reports: list[Report]) -> None:
     """What is left out is meant, and little; a driver that does less than it did shows here."""
     in_reach, covered = sum(r.in_reach for r in reports), sum(r.covered for r in reports)
@@ -56,7 +56,7 @@ def test_most_edges_in_reach_are_covered(reports: list[Report]) -> None:
     assert all(report.covered / report.in_reach > 0.75 for report in reports)
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_all_actions_of_a_core_are_taken(reports: list[Report]) -> None:
     losses = {"Forget", "Reincarnate", "Rebase"}  # these are faults, which lockstep covers
     assert set(never_taken(reports)) == {"LeaseRead", "Tick", "Store", *losses}
@@ -65,7 +65,7 @@ def test_all_actions_of_a_core_are_taken(reports: list[Report]) -> None:
     assert whole.reached_states == whole.states
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_json_report_has_consistent_counts(reports: list[Report]) -> None:
     found = to_json(reports)
     assert found["verdict"] == "valid"
