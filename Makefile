@@ -92,7 +92,7 @@ style: $(READY)
 types: $(READY)
 	$(BIN)/mypy
 
-# mypy uses one core, so the checks run in parallel with the tests. Their output is printed last. No failure hides another.
+# mypy uses one core, so the checks run in parallel with the tests. Their output is printed last.
 test: $(READY)
 	$(MAKE) --no-print-directory --keep-going check > $(VENV)/checks 2>&1 & checks=$$!; \
 	$(MAKE) --no-print-directory test-default; status=$$?; \
