@@ -1,16 +1,40 @@
 """Finds and unpacks the data in ``released/``."""
 
 import tarfile
+from functools import cache, partial
 from pathlib import Path
 
 FOLDER = Path(__file__).with_name("released")
 RELEASED = sorted(FOLDER.glob("format_*"))
+
+EMPTY_BLOCK = bytes(64 * 1024)
 
 
 def format_of(folder: Path) -> int:
     return int(folder.name.split("_")[1])
 
 
-def unpack(archive: Path, folder: Path) -> None:
+@cache
+def _members(archive: Path) -> list[tuple[tarfile.TarInfo, dict[int, bytes]]]:
+    """Return each member with its nonempty blocks. Most of the data is the zeros of preallocated log segments."""
+    members = []
     with tarfile.open(archive) as opened:
-        opened.extractall(folder, filter="data")
+        for member in opened:
+            file = opened.extractfile(member)
+            blocks = iter(partial(file.read, len(EMPTY_BLOCK)), b"") if file else ()
+            members.append((member, {number: block for number, block in enumerate(blocks) if block != EMPTY_BLOCK}))
+    return members
+
+
+def unpack(archive: Path, folder: Path) -> None:
+    for member, blocks in _members(archive):
+        path = folder / member.name
+        if member.isdir():
+            path.mkdir(parents=True, exist_ok=True)
+            continue
+        with path.open("wb") as file:
+            file.truncate(member.size)
+            for number, block in blocks.items():
+                file.seek(number * len(EMPTY_BLOCK))
+                file.write(block)
+        path.chmod(member.mode)
