@@ -40,7 +40,7 @@ STEPS_SINCE: Final = formats.CHAT_VERSIONS[3].commands
 """The schema version that introduced ``WriteInSteps``."""
 
 RULES_V6: Final = formats.CHAT_VERSIONS[5].commands
-"""The schema version that changed the rules of membership; see ``spec.chat``, *Rules versions*."""
+"""The schema version that changed the rules of membership; see ``spec.chat.old_rules``."""
 
 RULES_V7: Final = formats.CHAT_VERSIONS[6].commands
 """The schema version since which a ban withdraws invitations, a demotion ends reset codes, and deleting another user's

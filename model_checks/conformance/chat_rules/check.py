@@ -71,7 +71,7 @@ def parts_of(size: Size, seed: int = 0) -> dict[str, Iterable[Scenario]]:
         "rollbacks and restarts": interruptions.scenarios(seed, are_all=size.in_every_state),
         "a walk on a file": [partial(interruptions.walk_on_file, seed=str(seed))],
         "walks": all_walks[FIRST_WALKS:],
-        "roles": roles.role_scenarios(in_every_state=size.in_every_state),
+        "roles": [lambda driver: driver.run_each(roles.role_scenarios(in_every_state=size.in_every_state))],
         "texts": [texts.longest_texts, partial(texts.random_texts, seed=str(seed)), texts.every_character],
     }
 

@@ -102,6 +102,17 @@ class Driver:
                 while remaining and _without_responses(self.state) == start:
                     self.do(remaining.popleft())
 
+    def run_each(self, scenarios: Iterable[Scenario]) -> None:
+        """Run scenarios that only write and read, each from the initial state. This saves creating their databases."""
+        initial = self._executor.contents()
+        for scenario in scenarios:
+            scenario(self)
+            self.take(Event.COMMIT)
+            self.take(Event.COMPARE_STATES)
+            self._executor.start_over(initial)
+            self.trace.clear()
+            self._names = 0
+
     def stamp(self, later_ms: int = 0) -> int:
         """Return the id that the next write would get. As a stamp, it stays that write's id in a shrunk trace."""
         service = self.state.chat

@@ -9,12 +9,12 @@ import traceback
 from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import assert_never
+from typing import NamedTuple, assert_never
 
 from impl.chat import commands as impl
 from impl.chat.search_index import SearchIndex
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.database import IN_MEMORY, update_user_version
+from impl.chat.store.database import IN_MEMORY, read_pragma, update_user_version
 from impl.chat.store.epochs import Epoch, save_epoch
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from model_checks.conformance.chat_lockstep import NO_OP, Divergence, Lockstep, attempt, expect, request_of
@@ -35,6 +35,13 @@ SMALL_LIMITS = Limits(
     search_index_batch=7,
     search_window_messages=10,
 )
+
+
+class Contents(NamedTuple):
+    """All that a database holds."""
+
+    version: int
+    rows: dict[str, list[tuple[object, ...]]]  # by table
 
 
 class Executor:
@@ -75,6 +82,25 @@ class Executor:
         self._use(ChatStateMachine(database))
         self.lockstep.state = state
         self.lockstep.last_index = self.lockstep.machine.applied_index
+
+    def start_over(self, initial: Contents) -> None:
+        """Return both sides to their initial states, but keep the tables and the prepared statements."""
+        with self.lockstep.machine.database.conn as connection:
+            for table in initial.rows:
+                connection.execute(f"DELETE FROM {table}")
+            for table, rows in initial.rows.items():
+                for row in rows:
+                    connection.execute(f"INSERT INTO {table} VALUES ({', '.join('?' * len(row))})", row)
+            if read_pragma(connection, "user_version") != initial.version:  # setting it expires all statements
+                connection.execute(f"PRAGMA user_version = {initial.version}")
+        expect("the contents of an emptied database", initial, self.contents())
+        self.rewind(account_types.State())
+
+    def contents(self) -> Contents:
+        connection = self.lockstep.machine.database.conn
+        tables = connection.execute("SELECT name FROM sqlite_master WHERE type = 'table'").fetchall()
+        rows = {table: connection.execute(f"SELECT * FROM {table}").fetchall() for (table,) in tables}
+        return Contents(read_pragma(connection, "user_version"), rows)
 
     def _execute(self, step: Step) -> object:
         match step:

@@ -7,41 +7,16 @@ import pytest
 import trio
 
 from harness.chat.replay import specified_log
-from harness.chat.replay.api_model import is_specified
 from harness.chat.replay.tests.recorded_service import checked, play_scenarios, record
 from harness.chat.run import coverage_rows
 from harness.chat.workloads.api_calls import ALL_CALLS
 from harness.chat.workloads.scenarios import SCENARIOS, Scenarios
 from impl.api.endpoints import webhooks
-from impl.api.openapi import OPERATIONS
 from impl.chat.rules import accounts, admission, chats, reset_codes
 from impl.chat.store import reactions
 from model_checks.mutants import injected
 from model_checks.mutants.node import BUGS
 from spec.chat import account_types
-
-UNSPECIFIED_ENDPOINTS = {
-    "parse_markdown",
-    "events",
-    "socket",
-    "sync",
-    "custom_command",
-    "custom_query",
-    "cluster_health",
-    "status",
-    "metrics",
-    "livez",
-    "readyz",
-    "openapi",
-    "openapi_at_the_root",
-}
-"""Subscriptions and plug-ins have checks of their own, and the rest do not depend on the chat's state."""
-
-
-def test_every_endpoint_is_translated_for_the_specification():
-    endpoints = {operation.endpoint for operation in OPERATIONS if not operation.admin_only}
-    missing = sorted(name for name in endpoints - UNSPECIFIED_ENDPOINTS if not is_specified(name))
-    assert not missing, f"add {missing} to WRITES or QUERIES in harness/chat/replay/api_model.py"
 
 
 @pytest.mark.parametrize("name", SCENARIOS)

@@ -78,7 +78,7 @@ def test_a_moderator_who_may_act_on_a_moderator_is_shown_in_the_fewest_steps(edi
         "actor_rank <= user_rank",
         "not actor_rank or user_rank == OWNER or command.actor == command.user_id",
     )
-    result = check({"roles": scenarios_with_two_moderators()})
+    result = check({"roles": [lambda driver: driver.run_each(scenarios_with_two_moderators())]})
     assert result.verdict == "invalid"
     assert "at step 9," in result.reason  # three users, a chat, two joins, two promotions and the removal
     assert "specification: Rejected(reason='not-allowed'" in result.details
@@ -239,6 +239,14 @@ def test_an_import_that_leaves_its_rows_open_to_earlier_releases_is_found(monkey
     monkeypatch.setattr(snapshots, "update_user_version", lambda connection: None)
     scenario = partial(interruptions.interrupted, scenario=lambda driver: driver.register("ann"), seed="")
     assert "imported database" in failure_of(scenario).divergence.what
+
+
+@pytest.mark.long
+def test_difference_after_another_scenario_in_the_same_database_replays_alone(edit):
+    edit(chats.create_chat, "ChatCreated(new_id, as_of=1)", "ChatCreated(new_id, as_of=0)")
+    scenarios = [lambda driver: driver.register("ann", "bob"), sequences.mentions]
+    failure = failure_of(lambda driver: driver.run_each(scenarios))
+    assert failure.trace == failure_of(sequences.mentions).trace
 
 
 def test_a_deleted_chat_whose_messages_stay_cached_is_found(edit):
