@@ -163,7 +163,7 @@ def _other_calls() -> list[Step]:
     for name in ALL_CALLS:
         if name not in scripted and name not in LEFT_TO_VISITORS:
             steps += [Step(actor, name, about="question") for actor in (MEMBER, OWNER, ADMIN)]
-    return steps + _calls(OWNER, "read", "timeline", "delete_chat")
+    return steps + _calls(OWNER, "read", "timeline", "delete_chat", "read")
 
 
 SCENARIOS: Final[Mapping[str, Sequence[Step]]] = {**_SCRIPTED, "others": _other_calls()}
