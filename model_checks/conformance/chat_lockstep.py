@@ -52,7 +52,7 @@ SPECIFIED_ELSEWHERE = {
 """The commands that this module does not compare, and where each is specified."""
 
 DATED = (impl.Message, impl.TimelineItem, impl.Activity)
-"""The types whose last field is ``id_ahead_ms``."""
+"""The types with the field ``id_ahead_ms``."""
 
 SPEC_TYPES: dict[type, type] = {}
 """The specification's type for each compared command and reply, and for the records in them."""
@@ -68,7 +68,8 @@ def pair_with_spec(kind: Any) -> None:
     name = kind.__name__
     fields = kind.__struct_fields__
     if kind in DATED:
-        fields = fields[:-1]  # the specification derives ``id_ahead_ms`` from its state; see ``check_dates``
+        # The specification derives ``id_ahead_ms`` from its state (see ``check_dates``). Only clients set later fields.
+        fields = fields[: fields.index("id_ahead_ms")]
     # ``user_views`` comes first, because it extends the chat's ``User`` and ``Users`` with profiles.
     modules = (user_views, account_types, directory, timeline, spec)
     found = next((vars(module)[name] for module in modules if name in vars(module)), None)
