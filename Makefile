@@ -37,7 +37,7 @@ help:
 	@echo "make nightly       the nightly tier, then fresh seeds, slow tests, mutation testing and large models (MINUTES=30, SEED=random)"
 	@echo "make test-slow     the slow tier, an hour or more (SHARE=2/3: its second third)"
 	@echo "make test-browser  the web UI in Chromium while a node is killed (SEEDS=1..50); see docs/internals/browser_test.md"
-	@echo "make test-deploy   the files in deploy/, with nginx, Prometheus and validators; see docs/operations/deployment.md"
+	@echo "make test-deploy   the files in deploy/, with buildah, nginx, Prometheus and validators; see docs/operations/deployment.md"
 	@echo "make mutation      mutation testing, up to half an hour; see docs/internals/mutation.md"
 	@echo "make generate      update docs/reference and the records of commands, formats, public names and responses"
 	@echo "make check         linters, types and import rules only"
@@ -137,6 +137,8 @@ test-browser: $(READY)
 	$(BIN)/python -m harness.tools.browser_check
 	$(BIN)/python -m harness.tools.browser_check --seeds $(SEEDS)
 
+# One test also builds the container image and its base.
+test-deploy: TEST_LIMIT_S = 1200
 test-deploy: $(READY)
 	$(BIN)/python -m pip install --disable-pip-version-check --quiet --constraint constraints.txt \
 		--editable '.[browser,deploy,systems]'

@@ -15,7 +15,7 @@ permissions:
 jobs:
   deploy:
     runs-on: ubuntu-latest
-    timeout-minutes: 25
+    timeout-minutes: 35
     steps:
       - uses: actions/checkout@v4
         with:
@@ -23,7 +23,7 @@ jobs:
       - uses: actions/setup-python@v5
         with:
           python-version: "3.11"
-      - run: sudo apt-get update && sudo apt-get install --yes nginx prometheus
+      - run: sudo apt-get update && sudo apt-get install --yes buildah debian-archive-keyring debootstrap nginx prometheus
       - run: make setup
       - name: Test the deployment files, as root for the network namespaces
         run: sudo --preserve-env=PATH make test-deploy

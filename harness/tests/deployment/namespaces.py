@@ -29,6 +29,11 @@ TIMEOUT_S = 60
 UNPRIVILEGED = ["setpriv", "--bounding-set=-all", "--inh-caps=-all", "--no-new-privs"]
 
 
+def require_namespaces():
+    if os.geteuid() or subprocess.run(["unshare", "--net", "--mount", "true"], check=False).returncode:
+        pytest.skip("needs root, with permission to create namespaces")
+
+
 class Engine(ExitStack):
     """Keeps volumes and logs in ``folder``. On exit, ends all processes and deletes all namespaces."""
 
@@ -38,14 +43,13 @@ class Engine(ExitStack):
         self._prefix, self._numbers = f"telegraft-{secrets.token_hex(4)}", itertools.count(2)
         self._running = {}
         self.addresses = {}
-        if os.geteuid() or subprocess.run(["unshare", "--net", "--mount", "true"], check=False).returncode:
-            pytest.skip("needs root, with permission to create namespaces")
+        require_namespaces()
         (folder / "nsswitch.conf").write_text("hosts: files\n")
 
     def __enter__(self):
         with ExitStack() as on_failure:
             on_failure.push(self)
-            self._hub = self._namespace("hub")
+            self._hub = self.namespace("hub")
             self._configure(self._hub, "link add br0 type bridge", f"addr add {SUBNET}.1/24 dev br0", "link set br0 up")
             self._thread = self.enter_context(ThreadPoolExecutor(1, initializer=self._enter_hub))
             on_failure.pop_all()
@@ -55,7 +59,8 @@ class Engine(ExitStack):
         with open(f"/run/netns/{self._hub}") as namespace:
             assert ctypes.CDLL(None).setns(namespace.fileno(), CLONE_NEWNET) == 0
 
-    def _namespace(self, suffix):
+    def namespace(self, suffix):
+        """Create a network namespace that has only loopback, and return its name."""
         name = f"{self._prefix}-{suffix}"
         subprocess.run([self._ip, "netns", "add", name], check=True)
         self.callback(subprocess.run, [self._ip, "netns", "delete", name], check=True)
@@ -85,7 +90,7 @@ class Engine(ExitStack):
 
     def start(self, container):
         host, number = container.host, next(self._numbers)
-        namespace = self._namespace(number)
+        namespace = self.namespace(number)
         link = f"link add veth{number} type veth peer name eth0 netns {namespace}"
         self._configure(self._hub, link, f"link set veth{number} master br0 up")
         self._configure(namespace, f"addr add {SUBNET}.{number}/24 dev eth0", "link set eth0 up")

@@ -1,7 +1,8 @@
-"""Finds the files in ``deploy/`` and the optional programs that test them."""
+"""Finds the files in ``deploy/``, and finds and runs the optional programs that test them."""
 
 import os
 import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -9,8 +10,10 @@ import pytest
 DEPLOY = Path(__file__).parents[3] / "deploy"
 
 SOURCES = {
+    "buildah": "apt install buildah",
     "chromium": "apt install chromium",
     "curl": "apt install curl",
+    "debootstrap": "apt install debootstrap debian-archive-keyring",
     "docker-compose": "micromamba install -c conda-forge docker-compose",
     "etcd": "micromamba install -c conda-forge etcd",
     "ip": "apt install iproute2",
@@ -31,3 +34,10 @@ def program(name):
     """Return the path of a program, or skip the test and say how to install it."""
     path = shutil.which(name, path=os.pathsep.join([*os.get_exec_path(), "/usr/sbin"]))
     return path or pytest.skip(f"needs {name}: {SOURCES[name]}")
+
+
+def output_of(*command):
+    """Run a command, and return its standard output. Fail with all that it printed unless it succeeds."""
+    done = subprocess.run(command, input="", capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout.strip()

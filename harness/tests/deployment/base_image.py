@@ -1,0 +1,73 @@
+"""Makes what a build of the image needs without a registry: a stand-in for its base, and the wheels to install."""
+
+import re
+import sys
+import tomllib
+
+from harness.tests.deployment.programs import DEPLOY, output_of, program
+
+CACHE = DEPLOY.parent / ".venv" / "base-images"
+WHEELS = "/wheels"
+"""Where pip in the stand-in looks for packages."""
+
+PATH = "/usr/local/bin:/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin"
+PACKAGES = "python3,python3-venv,python-is-python3"
+
+STAND_INS = {"python:3.11-slim-bookworm": ("bookworm", "3.11")}
+"""For each base image, the release of Debian that replaces it, and the version of Python in both."""
+
+BOOTSTRAP = """
+mount -t tmpfs -o mode=0755 tmpfs "$2"
+"$1" --force-check-gpg --variant=minbase --include="$3" "$4" "$2"
+tar --create --file "$5.new" --directory "$2" --one-file-system --anchored \
+    --exclude './dev/*' --exclude './var/cache/apt/*' --exclude './var/lib/apt/lists/*' .
+mv "$5.new" "$5"
+"""
+
+
+def base_name():
+    (name,) = set(re.findall(r"^FROM (\S+)", (DEPLOY / "Dockerfile").read_text(), re.MULTILINE))
+    assert name in STAND_INS, f"add {name} to STAND_INS in {__file__}"
+    return name
+
+
+def add_stand_in(buildah, folder):
+    """Store Debian with its own Python under the name of the base image. ``folder`` is for temporary files."""
+    release, _ = STAND_INS[base_name()]
+    archive = CACHE / f"{release}.tar"
+    if not archive.exists():
+        _bootstrap(release, archive, folder)
+
+    pip_config = folder / "pip.conf"
+    pip_config.write_text(f"[global]\nno-index = true\nfind-links = {WHEELS}\n")
+
+    container = buildah.call("from", "scratch")
+    buildah.call("add", container, archive, "/")
+    buildah.call("copy", container, pip_config, "/etc/pip.conf")
+    buildah.call("config", "--env", f"PATH={PATH}", container)
+    buildah.call("commit", "--rm", "--format=docker", container, base_name())
+
+
+def _bootstrap(release, archive, folder):
+    debootstrap = program("debootstrap")
+    archive.parent.mkdir(parents=True, exist_ok=True)
+    # The private namespace takes all mounts with it, even if debootstrap is interrupted.
+    output_of("unshare", "--mount", "sh", "-ec", BOOTSTRAP, "sh", debootstrap, folder, PACKAGES, release, archive)
+
+
+def download_wheels(folder):
+    """Download the pinned packages that build and run Telegraft with the extra ``certs``."""
+    _, python_version = STAND_INS[base_name()]
+    settings = tomllib.loads((DEPLOY.parent / "pyproject.toml").read_text())
+    requirements = [
+        *settings["build-system"]["requires"],
+        *settings["project"]["dependencies"],
+        *settings["project"]["optional-dependencies"]["certs"],
+    ]
+    options = [
+        f"--python-version={python_version}",
+        "--only-binary=:all:",
+        f"--constraint={DEPLOY.parent / 'constraints.txt'}",
+        f"--dest={folder}",
+    ]
+    output_of(sys.executable, "-m", "pip", "download", *options, *requirements)
