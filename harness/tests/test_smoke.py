@@ -172,7 +172,7 @@ def test_secured_run_is_valid_with_the_extra_and_writes_ci_reports(shell, instal
     """With this seed, clients probed without a token before logins were required, which gave a false INVALID."""
     shell.environment = installation.variables(installation.addition("certs"))
     assert "certs" in shell.run("certs smoke 1=127.0.0.1 2 3")
-    record = shell.json("harness run --secured --seed 6 --duration 6 --junit junit.xml --markdown summary.md")
+    record = shell.json("harness run --secured --seed 6 --duration 15 --junit junit.xml --markdown summary.md")
     assert json.loads((shell.folder / "runs/latest/verdict.json").read_text()) == record
     suite = ElementTree.parse(shell.folder / "junit.xml").getroot()
     assert (suite.get("tests"), suite.get("failures"), suite.get("errors")) == ("1", "0", "0")
@@ -204,7 +204,7 @@ def test_short_simulation_is_unknown_for_lack_of_coverage(shell):
 def test_systems_can_be_listed_created_and_run(shell):
     assert "chat: installed" in shell.run("harness run --list-systems")
     assert "--system mine.py" in shell.run("harness new-system mine.py")
-    assert shell.json("harness run --system chat --seed 1 --duration 5 --faults kill --no-report")["faults"]["kill"] > 0
+    assert shell.json("harness run --system chat --seed 1 --duration 8 --faults kill --no-report")["faults"]["kill"] > 0
 
 
 @pytest.mark.smoke("model explore", "model replay", "model why")
