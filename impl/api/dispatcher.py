@@ -42,8 +42,8 @@ from impl.http.parser import Head, Malformed
 from impl.http.problems import Problem
 from impl.http.redaction import redacted_target
 from impl.http.responses import CompleteResponse, encoded, header_lines
+from impl.runtime.byte_limit import STEP_BYTES
 from impl.runtime.event_loop import next_turn
-from impl.runtime.steps import STEP_BYTES
 from impl.ui.web import static_files
 
 ROUTES: Final = Resource(openapi.OPERATIONS)

@@ -33,6 +33,9 @@ MAX_STEPS: Final = 4000
 MAX_DEPTH: Final = 12
 """The nesting of a tree. It is below the parser's own limit, past which the parser drops text."""
 
+BYTES_PER_STEP: Final = 64
+"""The plain text that takes as long to read as one step."""
+
 STEPS_PER_YIELD: Final = 32
 """How often the parser releases the GIL. Otherwise the event loop would wait 5 ms for it after every system call."""
 
@@ -61,6 +64,7 @@ _LITERAL: Final = re.compile(
     re.VERBOSE,
 )
 _LINK_TARGET: Final = re.compile(r"\]\(((?:[^\s()]|\([^\s()]*\))++)\)")
+_AUTOLINK: Final = re.compile(r"<[a-zA-Z][^<> ]*>")
 
 _NUMBER: Final = r"(?![0-9]+\.[ ])[-+$\u00a3\u00a5\u20ac.]{0,2}\d"
 _OPERAND: Final = re.compile(rf"=|{_NUMBER}")
@@ -102,6 +106,14 @@ def parse(text: str) -> tuple[list[MarkdownNode], int]:
     if not any(map(_has_text, blocks)):
         blocks = [MarkdownNode("p", [text])]
     return blocks, environment["steps"]
+
+
+def steps_for_size(text: str) -> int:
+    """Return the work that ``parse`` does not count, because a run of text or a URL of any length is one step."""
+    # Outside ASCII, each byte of a URL is percent-encoded or converted to Punycode.
+    urls = "".join(_LINK_TARGET.findall(text) + _AUTOLINK.findall(text))
+    converted_bytes = len(urls.encode()) - len(urls.encode("ascii", "ignore"))
+    return len(text.encode()) // BYTES_PER_STEP + converted_bytes
 
 
 # --- the parser and its rules -----------------------------------------------------------------------------------------

@@ -15,6 +15,9 @@ the result carries a cursor to continue from.
 *Chats.* Another word names the message's chat. A search that meets many candidates which it must reject goes on in the
 user's chats only, so that a word which is frequent elsewhere does not use up the page's time.
 
+*Backlog.* A batch is bounded by its messages and by their *weight* in bytes. Long texts can arrive faster than they are
+indexed. A search does not wait for those of other chats: it takes its user's few unindexed messages as candidates too.
+
 *Erasure.* The words of deleted texts stay in the file until it is replaced: FTS5 would keep them in its segments even
 if their rows were deleted. Once the oldest deletion has expired, a replacement is built in a second file while the
 first serves searches. Both may be deleted while no node uses them, and are rebuilt if damaged or of another state.
@@ -27,8 +30,10 @@ from __future__ import annotations
 
 import sqlite3
 import time
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import closing, suppress
+from itertools import chain
+from operator import itemgetter
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -41,6 +46,7 @@ from impl.chat.store.database import AUXILIARY_SUFFIXES, IN_MEMORY, SEARCH_SUFFI
 from impl.chat.text import has_terms, indexed_text
 from impl.chat.text import words_in as words_in
 from impl.runtime import formats
+from impl.runtime.byte_limit import take_bytes
 from impl.runtime.free_space import FreeBytes, real_free_bytes
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
@@ -55,7 +61,13 @@ MAX_WORDS: Final = 32
 """Limit on words per query."""
 
 READ_MESSAGES: Final = 250
-"""Messages per read from the state, by which a batch can exceed ``search_index_bytes``: at most 4 MB of text."""
+"""Messages per read from the state: at most 4 MB of text."""
+
+NORMALIZED_WEIGHT: Final = 16
+"""How many times a text counts toward ``search_index_bytes`` if Python has to normalize it."""
+
+MAX_UNINDEXED: Final = 500
+"""The most messages that a search examines without the index."""
 
 MAX_AGE_S: Final = 6 * 3600.0
 """How long a process uses one file. Replacing a file takes about ten seconds per million messages."""
@@ -160,8 +172,8 @@ class SearchIndex:
     ) -> tuple[FoundMessages | None, IndexStatus]:
         """Index one batch of new messages, and return the query's results, if any, and the status.
 
-        The query runs only once the index has caught up. A step without a query then works on the file's replacement
-        instead, if ``IndexStatus.has_expired(expired_ms)``.
+        The query runs once the index has caught up, or is held up by the long texts of other chats. A step without a
+        query that catches up works on the file's replacement, if ``IndexStatus.has_expired(expired_ms)``.
 
         ``state`` must be a consistent view, and is used up. Raises ``sqlite3.Error`` and ``OSError``; the next call
         rebuilds a damaged file.
@@ -169,6 +181,8 @@ class SearchIndex:
         try:
             self._open(state)
             status = self._current.extend(state, keeps_view=query is not None)
+            if status.backlog and query is not None and self._current.is_slow:
+                return self._find_despite_backlog(state, query), self._status()
             if status.backlog:
                 return None, self._status()
             if query is not None:
@@ -188,9 +202,8 @@ class SearchIndex:
     def _open(self, state: sqlite3.Connection) -> None:
         """Open the index file. On first use, discard it if all messages fit into one batch."""
         if self._is_first_step:
-            select = "SELECT 1 FROM messages LIMIT 1 OFFSET ?"
-            exceeds_one_batch = state.execute(select, (self._limits.search_index_batch,)).fetchall()
-            if not exceeds_one_batch:
+            length, _ = _batch_length(state, 0, self._limits)
+            if not _has_more_than(state, length, after=0):
                 self._current.remove()  # one step rebuilds it, which also repairs any damage
             self._is_first_step = False
 
@@ -219,12 +232,30 @@ class SearchIndex:
                 self._current.remove()  # there may be no space for both, and erasure comes before searching
             raise
 
+    def _find_despite_backlog(self, state: sqlite3.Connection, query: SearchQuery) -> FoundMessages | None:
+        """Return the page that a complete index would give; None if the index lacks too much of the user's chats."""
+        index = self._current.connection
+        (last_id,) = index.execute("SELECT last_id FROM progress").fetchone()
+        state.execute("BEGIN")  # a new view
+        unindexed = _unindexed(state, query.actor, last_id, self._limits)
+        if unindexed is None:
+            return None
+
+        page = self._find(index, state, query)
+        hits = {hit.message.message_id: hit for hit in page.items}
+        for message_id in sorted(unindexed):
+            if page.next <= message_id < query.before and (hit := _message(state, message_id, query)):
+                hits[message_id] = hit
+
+        newest = sorted(hits, reverse=True)[: query.limit]
+        next_before = newest[-1] if len(newest) == query.limit else page.next
+        return FoundMessages(tuple(hits[message_id] for message_id in newest), next_before, page.as_of)
+
     def _find(self, index: sqlite3.Connection, state: sqlite3.Connection, query: SearchQuery) -> FoundMessages:
-        """Return one page of the messages that match the query, newest first, with the id from which to continue.
+        """Return one page of the indexed messages that match the query, newest first, with the id to continue from.
 
         The index is searched in windows of consecutive messages, so that the search can stop when its time is up.
         """
-        assert not self._current.status.backlog, "only a complete index is searched"
         deadline = self._timer_s() + self._limits.search_page_time_s
         (users,) = state.execute("SELECT users FROM progress").fetchone()
         items: list[Found] = []
@@ -257,6 +288,33 @@ class SearchIndex:
 
 
 _CANDIDATES: Final = "SELECT rowid FROM texts WHERE texts MATCH ? AND rowid < ? ORDER BY rowid DESC"
+
+
+def _has_more_than(state: sqlite3.Connection, count: int, *, after: int) -> bool:
+    """Return whether more than ``count`` messages follow the id ``after``."""
+    select = "SELECT 1 FROM messages WHERE message_id > ? LIMIT 1 OFFSET ?"
+    return bool(state.execute(select, (after, count)).fetchall())
+
+
+def _unindexed(state: sqlite3.Connection, user_id: int, after: int, limits: Limits) -> set[int] | None:
+    """Return the ids of the messages in a user's chats that were written or edited after the id ``after``.
+
+    Return None if finding or examining them is more work than one step may do.
+    """
+    if _has_more_than(state, limits.search_max_backlog, after=after):
+        return None
+
+    select = f"""
+        SELECT {_INDEXED_ID}, {_WEIGHT} FROM messages AS new NOT INDEXED
+        WHERE message_id > ? AND kind IN ('text', 'reply', 'edit')
+          AND EXISTS (SELECT 1 FROM members WHERE chat_id = new.chat_id AND user_id = ?)
+        LIMIT {MAX_UNINDEXED + 1}
+    """
+    with closing(state.execute(select, (after, user_id))) as cursor:
+        rows, is_too_heavy = take_bytes(cursor, itemgetter(1), limits.search_index_bytes)
+    if is_too_heavy or len(rows) > MAX_UNINDEXED:
+        return None
+    return {message_id for message_id, _ in rows}
 
 
 def _in_chats_of(state: sqlite3.Connection, user_id: int) -> str | None:
@@ -327,6 +385,8 @@ class _IndexFile:
         self._is_open = False
         self._is_building = False
         self.status = IndexStatus()
+        self.is_slow = False
+        """Whether the last batch was cut short by its weight, so that even a small backlog may take long."""
         self.clean_until_ms = 0
         """The leader timestamp before which no deletion is known to have left words in the file."""
 
@@ -406,7 +466,8 @@ class _IndexFile:
         began_id, erasure, after, indexed, deleted_ms = self.connection.execute(
             "SELECT began_id, erasure, last_id, indexed, deleted_ms FROM progress"
         ).fetchone()
-        batch = _read_batch(state, after, self._limits)
+        length, self.is_slow = _batch_length(state, after, self._limits)
+        batch = _read_batch(state, after, length)
         assert batch.messages <= self._limits.search_index_batch, "a step indexes at most one batch"
         _, stamp_ms, last_erasure = state.execute(_STATE_PROGRESS).fetchone()
         # A deletion or erasure since the file was created may have left deleted words in it.
@@ -444,7 +505,7 @@ class _IndexFile:
 
     def _backlog(self, state: sqlite3.Connection, batch: _Batch, indexed: int) -> int:
         """Estimate how many messages follow the batch. They are counted only when the last estimate is used up."""
-        if not state.execute("SELECT 1 FROM messages WHERE message_id > ? LIMIT 1", (batch.last_id,)).fetchone():
+        if not _has_more_than(state, 0, after=batch.last_id):
             return 0
         if self.status.backlog > batch.messages:
             return self.status.backlog - batch.messages
@@ -474,39 +535,64 @@ class _Batch(msgspec.Struct):
     other_texts: dict[int, str] = {}  # normalized, by message id; an edit counts for the message that it changes
 
 
-_IS_ASCII: Final = "(kind = 'text' OR kind = 'reply') AND length(text) = length(CAST(text AS BLOB))"
-"""An SQL condition: the text or reply needs no normalization. The length of a text ends at a NUL, which needs it."""
+_BYTES: Final = "length(CAST(text AS BLOB))"
+
+_IS_ASCII: Final = f"length(text) = {_BYTES}"
+"""An SQL condition: the text needs no normalization. The length of a text ends at a NUL, which needs it."""
+
+_WEIGHT: Final = f"{_BYTES} * iif({_IS_ASCII}, 1, {NORMALIZED_WEIGHT})"
+"""SQL for the work of finding a text's words, in bytes of ASCII."""
 
 _EDITED_ID: Final = "SELECT message_id FROM messages WHERE chat_id = new.chat_id AND seq = CAST(new.text AS INTEGER)"
+
+_INDEXED_ID: Final = f"iif(kind = 'edit', coalesce(({_EDITED_ID}), message_id), message_id)"
+"""SQL for the id of the message that gets the words of the row ``new``."""
+
+_SELECT_WEIGHTS: Final = f"""
+    SELECT max(message_id), json_group_array(weight)
+    FROM (SELECT message_id, {_WEIGHT} AS weight FROM messages WHERE message_id > ? ORDER BY message_id LIMIT ?)
+"""
 
 _SELECT_BATCH: Final = f"""
     SELECT count(*), max(message_id), max(message_id) FILTER (WHERE kind = 'delete'),
            json_group_object(message_id, chat_id || iif(kind = 'text', ' ' || text, substr(text, instr(text, ' '))))
                FILTER (WHERE is_ascii),
-           json_group_array(
-               json_array(iif(kind = 'edit', coalesce(({_EDITED_ID}), message_id), message_id), chat_id, kind, text)
-           ) FILTER (WHERE NOT is_ascii AND kind IN ('text', 'reply', 'edit'))
+           json_group_array(json_array({_INDEXED_ID}, chat_id, kind, text))
+               FILTER (WHERE NOT is_ascii AND kind IN ('text', 'reply', 'edit'))
     FROM (
-        SELECT message_id, chat_id, kind, text, {_IS_ASCII} AS is_ascii
+        SELECT message_id, chat_id, kind, text, (kind = 'text' OR kind = 'reply') AND {_IS_ASCII} AS is_ascii
         FROM messages WHERE message_id > ? ORDER BY message_id LIMIT ?
     ) AS new
 """
 """Returns a single row, because each would have to win back the GIL."""
 
 
-def _read_batch(state: sqlite3.Connection, after: int, limits: Limits) -> _Batch:
-    """Read the messages that follow the id ``after``, up to the limits of one batch."""
+def _batch_length(state: sqlite3.Connection, after: int, limits: Limits) -> tuple[int, bool]:
+    """Return the number of messages in the batch that follows the id ``after``, and whether their weight limits it."""
+    weights = chain.from_iterable(_read_weights(state, after, limits.search_index_batch))
+    taken, is_heavy = take_bytes(weights, int, limits.search_index_bytes)
+    return len(taken), is_heavy
+
+
+def _read_weights(state: sqlite3.Connection, after: int, count: int) -> Iterator[list[int]]:
+    """Yield the weights of up to ``count`` messages that follow the id ``after``, in one list per read."""
+    for remaining in range(count, 0, -READ_MESSAGES):
+        after, encoded = state.execute(_SELECT_WEIGHTS, (after, min(READ_MESSAGES, remaining))).fetchone()
+        weights = msgspec.json.decode(encoded)
+        yield weights
+        if len(weights) < READ_MESSAGES:
+            return
+
+
+def _read_batch(state: sqlite3.Connection, after: int, length: int) -> _Batch:
+    """Read and normalize the ``length`` messages that follow the id ``after``."""
     batch = _Batch(after)
-    size_bytes = 0
-    while batch.messages < limits.search_index_batch and size_bytes < limits.search_index_bytes:
-        values = (batch.last_id, min(READ_MESSAGES, limits.search_index_batch - batch.messages))
+    for remaining in range(length, 0, -READ_MESSAGES):
+        values = (batch.last_id, min(READ_MESSAGES, remaining))
         count, last_id, last_deletion_id, ascii_texts, other_texts = state.execute(_SELECT_BATCH, values).fetchone()
-        if not count:
-            break
         batch.messages += count
         batch.last_id = last_id
         batch.last_deletion_id = last_deletion_id or batch.last_deletion_id
-        size_bytes += len(ascii_texts) + len(other_texts)
 
         if members := ascii_texts[1:-1]:
             batch.ascii_texts.append(members)

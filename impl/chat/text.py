@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 import unicodedata
 from functools import cache
-from itertools import filterfalse, islice
+from itertools import filterfalse, groupby, islice
 from typing import Final, Literal, TypeAlias
 
 from impl.chat.unicode_14 import WORD_CHARACTERS
@@ -162,7 +162,7 @@ MAX_KOREAN_STEM: Final = 12
 """The most syllables at the beginning of a Korean word by which it is found."""
 
 SCANNED_AT_ONCE: Final = 256
-"""The characters per scan for separators. A scan holds the GIL, and tests each symbol against hundreds of ranges."""
+"""The characters per scan for separators, and per decomposition. Both are slow, and hold the GIL."""
 
 _PICTOGRAPHS = re.compile("[\U0001f300-\U0001faff]+")
 _IGNORED = re.compile(f"(?![\ufe0e\ufe0f])[\u200d{_BIDI_CONTROLS}{_INVISIBLE}{_VARIATION_SELECTORS}]")
@@ -212,6 +212,21 @@ def _without_separators(text: str) -> str:
         return _separators().sub(" ", text)
     starts = range(0, len(text), SCANNED_AT_ONCE)
     return "".join([_without_separators(text[start : start + SCANNED_AT_ONCE]) for start in starts])
+
+
+def _decomposed(text: str) -> str:
+    """Return a text's words in the form NFKD. Repeated words may be dropped."""
+    if len(text) <= SCANNED_AT_ONCE:
+        return unicodedata.normalize("NFKD", text)
+    starts = range(0, len(text), SCANNED_AT_ONCE)
+    text = "".join([_decomposed(text[start : start + SCANNED_AT_ONCE]) for start in starts])
+    text = " ".join(dict.fromkeys(text.split(" ")))  # one character can stand for a phrase of 18
+    if unicodedata.is_normalized("NFKD", text):
+        return text
+
+    # A run of combining marks spans several pieces. ``unicodedata`` would take quadratic time to order it.
+    runs = groupby(text, key=lambda character: unicodedata.combining(character) > 0)
+    return "".join(["".join(sorted(run, key=unicodedata.combining)) for _, run in runs])
 
 
 def words_in(text: str) -> frozenset[str]:
@@ -267,8 +282,8 @@ def _folded(text: str) -> str:
     known = _without_separators(spaced)
 
     # Twice, because Unicode does not promise that case folding keeps a text normalized.
-    plain = _ACCENTS.sub("", unicodedata.normalize("NFKD", known)).casefold()
-    plain = _ACCENTS.sub("", unicodedata.normalize("NFKD", plain)).translate(_PLAIN_LETTERS)
+    plain = _ACCENTS.sub("", _decomposed(known)).casefold()
+    plain = _ACCENTS.sub("", _decomposed(plain)).translate(_PLAIN_LETTERS)
 
     composed = unicodedata.normalize("NFC", _without_separators(plain))
     return " ".join(_OWN_WORD.split(composed))

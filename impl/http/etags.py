@@ -14,8 +14,8 @@ from typing import Final
 
 from impl.http.parser import list_items
 from impl.http.problems import PRECONDITION_FAILED, Problem
+from impl.runtime.byte_limit import STEP_BYTES
 from impl.runtime.event_loop import current_time, give_way
-from impl.runtime.steps import STEP_BYTES
 
 DIGEST_BYTES: Final = 12
 """The size of the digest: finding two bodies with the same tag takes 2**48 attempts."""

@@ -156,7 +156,7 @@ class Limits:
     search_index_batch: int = 10_000
     """The number of messages indexed per step: about 0.1 s."""
     search_index_bytes: int = 1024 * 1024
-    """The amount of text after which a step reads no more messages."""
+    """The amount of text after which a step reads no more messages. Texts that are not ASCII count many times."""
     search_max_backlog: int = 100_000
     """A search is refused if more messages than this remain to be indexed: about a second of work."""
     search_window_messages: int = 20_000

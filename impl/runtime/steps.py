@@ -10,10 +10,8 @@ from typing import Final, TypeVar
 
 import trio
 
+from impl.runtime.byte_limit import STEP_BYTES
 from impl.runtime.event_loop import current_time, give_way, is_installed, next_turn
-
-STEP_BYTES: Final = 256 * 1024
-"""The part of a large response that is encoded, hashed or sent per step: about 1 ms."""
 
 JOINED_ITEMS: Final = 16
 """The items that are encoded between two checks of a step's size. With the longest texts, they take 400 KB."""

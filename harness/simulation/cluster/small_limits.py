@@ -58,7 +58,7 @@ HARMLESS: dict[str, tuple[float, ...]] = {
     "scrub_step_pages": (20,),
     "search_index_period_s": (0.1, 0.4),
     "search_index_batch": (3, 10),
-    "search_index_bytes": (1,),
+    "search_index_bytes": (300,),
     "search_window_messages": (1, 5),
     "search_page_time_s": (0.0,),
     "recent_bytes": (1, 1500, 6000),

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
+from itertools import starmap
 from typing import Final
 
 import trio
@@ -27,6 +28,7 @@ from impl.http.application import Receive, Response, Scope, Send
 from impl.http.limits import PAGE_DEFAULT_ITEMS, RETRY_AFTER_S
 from impl.http.problems import Problem
 from impl.node.service import NotDone
+from impl.runtime.byte_limit import take_bytes
 
 MEDIA_TYPE: Final = "application/x-ndjson"
 
@@ -139,11 +141,14 @@ class _Export(Response):
 
         async def write(records: Iterable[Record], *, is_last: bool = False) -> None:
             nonlocal count
-            lines = [_line(*record) for record in records]
-            count += len(lines)
-            body = b"".join(lines)
-            self._charge(body)
-            await send({"type": "http.response.body", "body": body, "more_body": not is_last})
+            remaining = starmap(_line, records)
+            is_full = True
+            while is_full:  # other tasks run after each send
+                lines, is_full = take_bytes(remaining, len)
+                count += len(lines)
+                body = b"".join(lines)
+                self._charge(body)
+                await send({"type": "http.response.body", "body": body, "more_body": is_full or not is_last})
 
         await self.start(send)
         try:

@@ -68,7 +68,7 @@ def _parse_some(texts: Sequence[str]) -> tuple[list[bytes], int]:
     for text in texts:
         blocks, steps = markdown.parse(text)
         trees.append(msgspec.json.encode(blocks))
-        spent += steps
+        spent += steps + markdown.steps_for_size(text)
         if spent >= STEPS_PER_CALL:
             break
     return trees, spent

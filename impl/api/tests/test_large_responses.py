@@ -1,17 +1,26 @@
 """A page of the longest texts is encoded, hashed and sent in steps, and arrives whole."""
 
+import json
+
 import pytest
 import trio
+import trio.testing
 
 from impl.api.schemas import response_builders
 from impl.api.tests.subscription_server import subscription_server
+from impl.chat import commands
+from impl.chat.rules.dispatch import OVER_BUDGET, WithinBudget
 from impl.http import connection, etags
+from impl.http.header_formats import ID_MAX
 from impl.http.limits import TEXT_MAX_CHARACTERS
+from impl.http.stream import ClientStream
 from impl.http.tests.memory_net import PlainClient, request_bytes
 from impl.runtime import steps
-from impl.runtime.steps import JOINED_ITEMS, STEP_BYTES, join_in_steps
+from impl.runtime.byte_limit import STEP_BYTES
+from impl.runtime.steps import JOINED_ITEMS, join_in_steps
 
 TEXT = "@bob ".ljust(TEXT_MAX_CHARACTERS, "\a")
+WIDE_TEXT = "\N{TEACUP WITHOUT HANDLE}" * TEXT_MAX_CHARACTERS
 MESSAGES = 3 * JOINED_ITEMS
 
 
@@ -59,3 +68,72 @@ async def test_a_small_list_is_joined_in_one_turn(count, monkeypatch):
     items = [b"%d" % number for number in range(count)]
     assert await join_in_steps(b"[", iter(items), b"]") == b"[%b]" % b",".join(items)
     assert not turns
+
+
+async def say_wide_texts(service):
+    for number in range(MESSAGES):
+        await service.say(WIDE_TEXT, txn_id=str(number))
+
+
+def assert_whole_and_in_steps(steps):
+    """Check the messages that each step has returned."""
+    assert [message.seq for step in steps for message in step] == [*range(3, 3 + MESSAGES)]
+    assert max(map(len, steps)) * len(WIDE_TEXT.encode()) < 1.1 * STEP_BYTES
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("path", ["/v1/chats/{}/export", "/v1/users/me/export"])
+async def test_an_export_of_long_texts_is_sent_in_steps(path, monkeypatch):
+    sizes = []
+    send = ClientStream.send
+    monkeypatch.setattr(ClientStream, "send", lambda stream, data: sizes.append(len(data)) or send(stream, data))
+    async with subscription_server() as (service, connect):
+        await say_wide_texts(service)
+        request = request_bytes("GET", path.format(service.chat), Authorization=f"Bearer {await service.log_in()}")
+        answer = await PlainClient(connect()).ask(request)
+
+    *records, end = map(json.loads, answer.body.splitlines())
+    assert [record.get("text") for record in records].count(WIDE_TEXT) == MESSAGES
+    assert end == {"type": "end", "records": len(records)}
+    assert max(sizes) < 1.1 * STEP_BYTES
+
+
+async def test_a_live_subscriber_reads_long_texts_in_steps_and_yields_between_them():
+    async with subscription_server() as (service, _):
+        subscriber = service.subscriptions.subscribe(service.bob, position=ID_MAX)
+        await subscriber.read()
+        await say_wide_texts(service)
+        await trio.testing.wait_all_tasks_blocked()
+
+        reads = [await subscriber.read()]
+        while subscriber.has_more:
+            with trio.testing.assert_checkpoints():
+                reads.append(await subscriber.read())
+        assert_whole_and_in_steps([[shared.message for shared in read] for read in reads])
+
+
+@pytest.mark.parametrize("phase", ["scan", "search"])
+async def test_a_catch_up_reads_long_texts_in_steps(phase):
+    async with subscription_server() as (service, _):
+        position = service.machine.last_id
+        await say_wide_texts(service)
+
+        reads = []
+        while position < service.machine.last_id:
+            missed = await service.do(commands.CatchUp(service.bob, position, 100, cursor=commands.Cursor(phase)))
+            reads.append([event.message for event in missed.events])
+            position = missed.position
+        assert_whole_and_in_steps(reads)
+
+
+@pytest.mark.parametrize(("limit", "is_too_large"), [(10, False), (80, True)])
+async def test_a_page_of_long_texts_exceeds_a_budget_by_its_bytes(limit, is_too_large):
+    async with subscription_server() as (service, _):
+        for number in range(limit):
+            await service.say(f"@bob {WIDE_TEXT[5:]}", txn_id=str(number))
+        for query in (
+            commands.ReadTimeline(service.bob, service.chat, "after", 2, limit),
+            commands.ListMentions(service.bob, ID_MAX, limit),
+        ):
+            assert (service.machine.query(WithinBudget(query, 10**9)) == OVER_BUDGET) == is_too_large
+            assert len(service.machine.query(query).items) == limit

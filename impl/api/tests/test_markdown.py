@@ -15,6 +15,8 @@ from impl.chat import markdown
 from impl.http import limits
 from impl.node.environment import Environment
 
+LONG_URL = "http://a/" + "\u8336" * 1000
+
 
 async def post(app, *texts, user="7"):
     return await call(app, "POST", "/v1/markdown", json.dumps({"texts": texts}).encode(), user=user)
@@ -59,7 +61,10 @@ async def test_a_request_does_not_wait_forever_for_the_thread(autojump_clock):
     assert (await post(create_app(FakeService(), environment=busy), "*a*")).status == 503
 
 
-@pytest.mark.parametrize(("texts", "turns"), [(["**tea** at `five`"] * 60, 1), (["*_" * 2000] * 3, 3)])
+@pytest.mark.parametrize(
+    ("texts", "turns"),
+    [(["**tea** at `five`"] * 60, 1), (["*_" * 2000] * 3, 3), ([f"[a]({LONG_URL})", f"<{LONG_URL}>", "a"], 3)],
+)
 async def test_requests_take_turns_on_the_thread_by_their_work(texts, turns):
     calls = []
 

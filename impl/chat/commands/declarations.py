@@ -928,7 +928,6 @@ class ListInvitations(msgspec.Struct, frozen=True, array_like=True, tag=65):
     Route("GET /v1/chats/{chat_id}/messages?around={seq}&limit={limit}&consistency={consistency}"),
     access=Access.MEMBER,
     tokens=True,
-    reads=Reads.BOUNDED,
 )
 class ReadAround(msgspec.Struct, frozen=True, array_like=True, tag=58):
     """Read at most ``limit`` messages centered on the sequence number ``seq``, with their edits applied."""

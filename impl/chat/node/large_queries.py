@@ -1,7 +1,7 @@
 """Answers the queries whose cost depends on the data, such as a complete list, without holding the state machine.
 
-Such a query first runs like any other, but within a budget of SQLite instructions. If it needs more, it runs again on a
-thread, on a fixed view of the state, while entries are applied. Either way its result is that of a single state.
+Such a query first runs like any other, but within a budget of SQLite instructions and of bytes. If it needs more, it
+runs again on a thread, on a fixed view of the state, while entries are applied. Either way it sees a single state.
 
 Pages that are read between entries would mix states. The view has a cost: it needs a commit, so the query is refused if
 the disk is too full to commit, and it waits for other large queries.
@@ -43,7 +43,7 @@ class LargeQueries:
     async def query(
         self, query: Query, consistency: Consistency, deadline: float, stale_index: StaleIndex | None = None
     ) -> Reply:
-        """Answer a query as ``Node.query`` does, but rerun it on a thread if it needs too many SQLite instructions.
+        """Answer a query as ``Node.query`` does, but rerun it on a thread if it exceeds its budget.
 
         Raises ``NotDone`` if the rerun fails or misses the deadline.
         """

@@ -24,6 +24,10 @@ if TYPE_CHECKING:
 MAX_PAUSE_S: Final = 600.0
 """The pause after a failed step doubles up to this."""
 
+WAITING_SHARE: Final = 0.75
+"""The share of its time for which a search waits for the index. The rest is for its last step, which cannot be
+cancelled."""
+
 log = structlog.get_logger()
 
 
@@ -95,7 +99,8 @@ class SearchWorker:
 
     async def search(self, query: SearchQuery, deadline: float) -> FoundMessages:
         """Return a page of search results that reflects all entries applied before the call. Raises ``NotDone``."""
-        with trio.move_on_at(deadline):
+        now_s = trio.current_time()
+        with trio.move_on_at(now_s + WAITING_SHARE * (deadline - now_s)):
             # The index reads through its own connection, which sees only committed data.
             if error := await self._applier.between_batches(try_commit):
                 raise NotDone(reasons.SEARCH_FAILED, f"cannot open the state for searching: {error}")
@@ -112,7 +117,7 @@ class SearchWorker:
         raise NotDone(reasons.INDEXING, "the search timed out behind other searches; try again")
 
     async def _step(self, query: SearchQuery | None) -> FoundMessages | None:
-        """Index one batch of messages on the worker thread, and run ``query`` if the index has caught up.
+        """Index one batch of messages on the worker thread, and run ``query`` if the index can answer it.
 
         Return the query's results, or None if no query was run. Raises ``NotDone`` if the index fails.
         """

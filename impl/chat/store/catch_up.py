@@ -18,7 +18,10 @@ begins, so that the subscriber lags by the duration of one search at most.
 from __future__ import annotations
 
 import sqlite3
+from collections.abc import Iterable, Iterator
+from contextlib import closing
 from heapq import heappop, heappush
+from itertools import chain, islice
 from typing import Any, Final, Literal
 
 import msgspec
@@ -27,6 +30,7 @@ from impl.chat.commands import CatchUp, Cursor, Event, Message, Missed
 from impl.chat.snowflake import ID_MAX
 from impl.chat.store.corrections import ID_AHEAD_MS
 from impl.chat.store.logical_state import Progress, storable
+from impl.runtime.byte_limit import take_bytes
 from impl.runtime.limits import Limits
 
 _COLUMNS: Final = f"chat_id, seq, message_id, kind, author, txn_id, text, {ID_AHEAD_MS}"
@@ -113,6 +117,7 @@ class _Step:
         self._position = min(query.position, progress.last_id)
         self._capacity = query.limit + 1  # one more than a page shows whether another follows
         self._events: list[Event] = []
+        self._has_enough_bytes = False
 
     def search(self, cursor: Cursor) -> Missed:
         """Find the first missed message (the *head*) of each chat in the next page of the user's chats.
@@ -143,12 +148,20 @@ class _Step:
         ``heads`` holds the id of each chat's first missed message. It must be sorted, and is used as a heap.
         """
         self._position = end
-        while heads and len(self._events) < self._capacity:
+        self._collect(self._merged(heads, end))
+
+    def _merged(self, heads: list[int], end: int) -> Iterator[Event]:
+        while heads:
             # The result is one row, or none if the user may not see the message.
             for successor, chat_id, *columns in self._select(_WITH_SUCCESSOR, id=heappop(heads)):
-                self._events.append(Event(chat_id, Message(*columns)))
+                yield Event(chat_id, Message(*columns))
                 if successor is not None and successor <= end:
                     heappush(heads, successor)
+
+    def _collect(self, events: Iterable[Event]) -> None:
+        """Add events until the step has enough of them, by their number or by the size of their texts."""
+        offered = islice(chain(self._events, events), self._capacity)
+        self._events, self._has_enough_bytes = take_bytes(offered, lambda event: len(event.message.text.encode()))
 
     def scan(self, cursor: Cursor, *, next_phase: Literal["scan", "tail"]) -> Missed:
         """Scan a bounded window of the messages of all chats, and return a reply with those that the user may see.
@@ -159,11 +172,11 @@ class _Step:
         last_id = self._progress.last_id
         window_end = self._connection.execute(_SCAN_END, (self._position, self._limits.catch_up_rows - 1)).fetchone()
         (end,) = window_end or (last_id,)
-        rows = self._select(_SCAN, end=end, count=self._capacity - len(self._events))
-        self._events += [Event(chat_id, Message(*columns)) for chat_id, *columns in rows]
+        with closing(self._execute(_SCAN, end=end, count=self._capacity - len(self._events))) as rows:
+            self._collect(Event(chat_id, Message(*columns)) for chat_id, *columns in rows)
 
-        if len(self._events) == self._capacity:
-            self._events.pop()  # the extra message only shows that another page follows
+        if len(self._events) == self._capacity or self._has_enough_bytes:
+            del self._events[self._query.limit :]  # an extra message only shows that another page follows
             return self._reply(self._events[-1].message.message_id, Cursor("scan"))
         if end == last_id:
             return self._last_reply()
@@ -204,7 +217,10 @@ class _Step:
         )
 
     def _select(self, statement: str, **values: int) -> list[Any]:
-        """Run a query with ``values`` and the parameters that describe the subscriber, and return all rows."""
+        return self._execute(statement, **values).fetchall()
+
+    def _execute(self, statement: str, **values: int) -> sqlite3.Cursor:
+        """Run a query with ``values`` and the parameters that describe the subscriber."""
         common = {
             "user": self._query.actor,
             "user_text": str(self._query.actor),
@@ -212,4 +228,4 @@ class _Step:
             "last_chat": self._only_chat or ID_MAX,
             "position": self._position,
         }
-        return self._connection.execute(statement, common | values).fetchall()
+        return self._connection.execute(statement, common | values)

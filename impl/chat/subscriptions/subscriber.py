@@ -4,27 +4,32 @@ from __future__ import annotations
 
 import math
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from operator import attrgetter
 from typing import NamedTuple, Protocol
 
 import msgspec
 
 from impl.chat.commands import CatchUp, Cursor, ListMembers, Message, Missed, Rejected, Reply
-from impl.runtime.event_loop import current_time
+from impl.runtime.byte_limit import take_bytes
+from impl.runtime.event_loop import current_time, next_turn
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 RunQuery = Callable[[CatchUp | ListMembers, int, bool], Awaitable[Reply]]
 """Runs a query, given a session id (0 for none) and whether the read must be linearizable."""
 
+_text_bytes = attrgetter("text_bytes")
+
 
 class SharedMessage:
     """A message shared by the queues of its chat's subscribers."""
 
-    __slots__ = ("chat_id", "message_id", "message", "_encodings")
+    __slots__ = ("chat_id", "message_id", "message", "text_bytes", "_encodings")
 
     def __init__(self, chat_id: int, message: Message) -> None:
         self.chat_id = chat_id
         self.message_id = message.message_id
         self.message: Message | None = message  # None once evicted
+        self.text_bytes = len(message.text.encode())
         self._encodings: dict[Callable[[int, Message], bytes], bytes] = {}
 
     def encoded(self, encode: Callable[[int, Message], bytes]) -> bytes:
@@ -128,15 +133,20 @@ class Subscriber:
         self._skips = skips
         self._behind = 0  # messages read from the state since it was last live
         self._queue: list[SharedMessage] = []
+        self._must_yield = False  # the last read from the queue was a whole step's worth of bytes
 
     async def read(self, limit: int = DEFAULT_LIMITS.read_events) -> Sequence[SharedMessage] | Gap:
         """Return up to ``limit`` unread messages, possibly none, or a ``Gap`` that says which messages were skipped.
         Raises ``Ended`` or ``NotDone``."""
+        if self._must_yield:  # a client that reads quickly never makes its task wait
+            self._must_yield = False
+            await next_turn()
         if self.end_reason:
             raise Ended(self.end_reason)
         limit = min(limit, self._limits.read_events)
         if self.is_live:
-            events = self._pop(limit)
+            step, self._must_yield = take_bytes(self._queue[:limit], _text_bytes)
+            events = self._pop(len(step))
             if events or not self._queue:
                 return events
             self._dispatcher.fall_behind(self)

@@ -19,6 +19,7 @@ from impl.node.tests.counting import counted_calls
 from impl.runtime.limits import Limits
 
 USER = 1
+LONG_TEXT = "\ufdfa" * 4000  # each character is normalized to 18
 
 
 class Indexed:
@@ -132,12 +133,57 @@ def test_words_are_found_without_their_particles_and_strokes(indexed):
 
 @pytest.mark.long
 def test_a_batch_is_bounded_in_bytes_and_takes_few_calls(indexed):
-    both = indexed(["tea " * 100] * 1000, search_index_bytes=150_000)
+    both = indexed(["tea " * 100] * 1000, search_index_bytes=200_000)
     assert both.step()[1] == IndexStatus(500, 500, None)
     statements = []
     both.index._current.connection.set_trace_callback(statements.append)
     assert both.step()[1] == IndexStatus(1000, 0, None)
     assert len([statement for statement in statements if not statement.startswith("--")]) < 10
+
+
+@pytest.fixture
+def normalized(monkeypatch):
+    """The texts that are to be normalized for the index. They are indexed as they are."""
+    texts = []
+    monkeypatch.setattr(search_index, "indexed_text", lambda text: texts.append(text) or text)
+    return texts
+
+
+@pytest.mark.parametrize("kind", ["text", "reply", "edit"])
+@pytest.mark.parametrize("text", [LONG_TEXT, "\xe9" + "a" * 3999], ids=["expanding", "one accent"])
+def test_a_step_normalizes_few_long_texts(indexed, normalized, kind, text):
+    both = indexed(["tea", *[f"1 {text}"] * 30])
+    both.write(f"UPDATE messages SET kind = '{kind}' WHERE seq > 1")
+    both.step()
+    assert 0 < len("".join(normalized).encode()) < 80_000
+
+
+def test_a_search_does_not_wait_for_the_long_texts_of_other_chats(indexed, normalized):
+    both = indexed(["tea", *[f"tea {LONG_TEXT}"] * 50, "more tea", "milk"])
+    both.write("UPDATE messages SET chat_id = 2 WHERE seq BETWEEN 2 AND 51")
+    assert both.search("tea") == [52, 1]
+    assert len(normalized) < 10
+
+
+@pytest.mark.parametrize(
+    ("own_texts", "limits"),
+    [([LONG_TEXT] * 9, {}), (["tea"] * (search_index.MAX_UNINDEXED + 1), {}), (["tea"], {"search_max_backlog": 3})],
+)
+def test_a_search_waits_if_it_would_examine_too_much_without_the_index(indexed, normalized, own_texts, limits):
+    both = indexed([LONG_TEXT] * 10 + own_texts, **limits)
+    both.write("UPDATE messages SET chat_id = 2 WHERE seq <= 10")
+    page, _ = both.step(SearchQuery(USER, words_in("tea"), ID_MAX, 9))
+    assert page is None
+
+
+def test_an_index_of_few_long_texts_is_reused_after_a_start(indexed, normalized):
+    both = indexed([LONG_TEXT] * 10)
+    while both.step()[1].backlog:
+        pass
+    both.index.close()
+    both.index = SearchIndex(both.machine.path)
+    both.step()
+    assert len(normalized) == 10
 
 
 @pytest.mark.long

@@ -159,12 +159,12 @@ def test_every_python_gives_the_same_results():
     sample = [c for c in every_character() if not ("\u3400" < c < "\u9ff0" or (ord(c) % 16 and c > "\U00020000"))]
     text = "\u0301a".join(sample)
     results = [
-        " ".join(sorted(rules.indexed_text(text).split())),
+        " ".join(sorted(set(rules.indexed_text(text).split()))),
         rules.normalize_password(text),
         normalize_reaction(text),
         " ".join(str(len(names_in(f"@a{c}"))) for c in sample[::7]),
     ]
-    assert hashlib.sha256("".join(results).encode()).hexdigest()[:16] == "128989a8eece5496"
+    assert hashlib.sha256("".join(results).encode()).hexdigest()[:16] == "e63324210437ecad"
 
 
 def test_separators_are_scanned_in_short_pieces_and_only_if_needed(monkeypatch):
@@ -179,3 +179,23 @@ def test_separators_are_scanned_in_short_pieces_and_only_if_needed(monkeypatch):
     assert sum(scanned) < 20
     assert terms_in("noise" + "\N{SNOWMAN}" * 4000) == {"noise"}
     assert max(scanned) == SCANNED_AT_ONCE
+
+
+@pytest.mark.parametrize("run", ["\u0f73", "\u0f74\u0640\u0f71"], ids=ascii)
+def test_no_call_has_to_order_a_long_run_of_marks(monkeypatch, run):
+    """That takes quadratic time, and holds the GIL."""
+    unordered = []
+    normalize = unicodedata.normalize
+
+    def recording(form, text):
+        if not unicodedata.is_normalized("NFKD", text):
+            unordered.append(len(text))
+        return normalize(form, text)
+
+    monkeypatch.setattr(unicodedata, "normalize", recording)
+    terms_in(run * 1000)
+    assert max(unordered) <= SCANNED_AT_ONCE
+
+
+def test_a_character_that_stands_for_a_phrase_is_not_indexed_for_each_repetition():
+    assert len(rules.indexed_text("\ufdfa" * 4000)) < 100

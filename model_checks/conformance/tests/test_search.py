@@ -170,6 +170,30 @@ def test_batches_and_windows_of_any_size_find_the_same(program):
     assert program.found > 40
 
 
+@pytest.mark.parametrize(("limit", "page_time_s"), [(1, 99.0), (3, 99.0), (3, 0.0)])
+def test_an_index_that_is_held_up_by_another_chat_finds_the_same(program, limit, page_time_s):
+    limits = Limits(search_index_bytes=200, search_page_time_s=page_time_s)
+    program.index = SearchIndex(program.lockstep.machine.path, limits)
+    own, other = ({"actor": program.user(n), "chat": program.lockstep.state.chat.chats[n].chat_id} for n in (0, 1))
+    for text in ("tea", "milk", "tea", "tea", "tea", "tea"):
+        program.write(spec.Send, text, **own)
+    for _ in range(20):
+        program.write(spec.Send, "tea " * 50, **other)
+    for change in (
+        ("edit", 2, "milk"),
+        ("edit", 3, "tea"),
+        ("edit", 5, "tea!"),
+        ("delete", 6, ""),
+        ("reply", 2, "tea"),
+    ):
+        program.write(spec.SendAbout, *change, **own)
+    program.write(spec.Send, "tea", **own)
+
+    program.search(program.user(0), "tea", limit)
+    assert program.found == 6
+    assert program.index._current.status.backlog
+
+
 @pytest.mark.parametrize("damage", ["gone", "garbage", "older"])
 def test_an_unusable_index_file_is_rebuilt(program, damage):
     program.step("text", False, False, 0, 1)

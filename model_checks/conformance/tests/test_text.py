@@ -27,6 +27,16 @@ def test_every_character_is_treated_alike():
     assert rules.terms_in(text) == search.terms_in(text)
 
 
+@pytest.mark.parametrize(
+    "run",
+    ["\ufdfa", "\u0f73", "\u0f74\u0640\u0f71", "\u3316\uac01", "\u0f74\u0345\u3099", "\xe9\u0f74\u0f71 a"],
+    ids=ascii,
+)
+def test_words_that_are_decomposed_in_pieces_match_the_specification(run):
+    text = f"\u304b{run * 300}z"
+    assert rules.terms_in(text) == search.terms_in(text)
+
+
 @texts.SEEDED
 @given(texts.markdown)
 def test_mentions_match_the_specification(text):

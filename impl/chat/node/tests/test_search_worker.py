@@ -127,6 +127,20 @@ async def test_a_failing_index_is_retried_ever_more_seldom(error, tmp_path, virt
         assert chat.leader._search.status.indexed == 21
 
 
+async def test_a_search_that_waits_for_slow_steps_is_refused_before_its_deadline(tmp_path, virtual_clock, monkeypatch):
+    async def slow_step(*_):
+        with trio.CancelScope(shield=True):  # like a thread
+            await trio.sleep(0.7)
+        return None, IndexStatus(backlog=100)
+
+    async with chatting(tmp_path, 1) as chat:
+        monkeypatch.setattr(chat.leader._search, "_run_blocking", slow_step)
+        deadline = trio.current_time() + 3.0
+        with pytest.raises(NotDone, match="being built"):
+            await found(chat.leader, chat.user, "tea")
+        assert trio.current_time() < deadline
+
+
 async def test_a_user_with_many_searches_delays_another_by_two_pages(tmp_path, virtual_clock, steps):
     async with chatting(tmp_path, 1) as chat:
         chat.cluster.machines[1].disk_delay_s = 0.01
