@@ -1,8 +1,8 @@
 """Every route does bounded work per turn of the event loop and per hold of the state machine.
 
 A real node is filled with data and gets the most expensive requests of each route, once for each of ``SIZES``. None of
-the counts (``work_meter``) may grow with the size. A new route needs a case in ``chat_cases``, and ``fill`` must create
-``size`` of whatever the route reads or changes.
+the counts (``work_meter``) may grow with the size. ``fill`` must create ``size`` of whatever a route reads or changes.
+A route that takes or returns a list needs a case in ``chat_cases``. Any other gets its minimal request by default.
 """
 
 import json
@@ -23,9 +23,11 @@ from harness.cluster.ports import free_ports
 from impl.api import openapi
 from impl.api.auth.passwords import Passwords
 from impl.api.schemas import response_builders
+from impl.api.tests.minimal_requests import minimal_request
 from impl.api.tests.subscription_server import Events
 from impl.api.tests.work_meter import Meter
 from impl.chat import commands
+from impl.chat.commands.batch_entry import can_batch
 from impl.chat.node import large_queries
 from impl.chat.rules import dispatch, erasure, user_views
 from impl.chat.secrets import digest_of
@@ -38,7 +40,7 @@ from impl.http.header_formats import ID_MAX, read_token, token_of
 from impl.http.tests.memory_net import PlainClient, request_bytes
 from impl.node import disk_io
 from impl.node.environment import Environment
-from impl.runtime import event_loop
+from impl.runtime import event_loop, steps
 from impl.runtime.config import NodeConfig, parse_address
 from impl.runtime.limits import Limits
 
@@ -66,6 +68,7 @@ GROWTH, NOISE = 1.5, 800
 
 KEY_VALUE_STORE = Path(__file__).parents[3] / "docs/examples/kv.py"
 PASSWORD = "plum-orbit-kettle-47"
+HINT = "give the route its most expensive request in chat_cases of impl/api/tests/test_bounded_work.py"
 PAGE = f"limit={limits.PAGE_MAX_ITEMS}"
 
 
@@ -79,15 +82,21 @@ class Case(NamedTuple):
     status: int = 0  # 0: any success
     is_large: bool = False  # the result or the effect grows with the data, so the total work may
     use: Callable[..., Awaitable[None]] | None = None
+    is_default: bool = False
 
 
 # --- the data --------------------------------------------------------------------------------------------------------
 
 
 async def write_all(node, writes):
+    """Apply the writes in order. Unlike with ``execute_many``, those for one chat do not wait for a sync each."""
     remaining, replies = iter(writes), []
     while batch := [*islice(remaining, 200)]:
-        replies += await node.execute_many(batch, timeout_s=60)
+        if can_batch(batch):
+            replies += await node.execute_many(batch, timeout_s=60)
+        else:
+            pending = [node.raft.writes.submit(write, trio.current_time() + 60, None) for write in batch]
+            replies += [await write.outcome() for write in pending]
     assert not [reply for reply in replies if isinstance(reply, commands.Rejected | Exception)]
     return replies
 
@@ -186,8 +195,31 @@ def use_socket(request, field):
     return use
 
 
+def route_of(operation):
+    return f"{operation.method} {openapi.template(operation.path)}"
+
+
+def has_fixed_size(operation):
+    """Return whether an operation has no list, stream or option, so that all of its requests cost about the same."""
+    if not operation.responses or set(operation.query_names) - {"consistency"}:
+        return False
+    models = filter(None, (operation.request, *operation.responses))
+    return not any('"array"' in json.dumps(model.model_json_schema()) for model in models)
+
+
+def default_cases(data, listed):
+    """Return a case for each route of fixed size that is not listed: Ann's request about the busiest message."""
+    routes = {one.route for one in listed}
+    cases = []
+    for operation in openapi.OPERATIONS:
+        if route_of(operation) not in routes and has_fixed_size(operation):
+            target, body, _ = minimal_request(operation, data.crowd[-1], data.big, data.edited)
+            cases.append(Case(route_of(operation), target, json.loads(body or "null"), is_default=True))
+    return cases
+
+
 def chat_cases(data, config):
-    """Return the cases in the order in which they run: reads, other writes, then deletions."""
+    """Return the cases in the order in which they run: reads, other writes, the default cases, then deletions."""
     big, user, other = {"chat": data.big}, data.crowd[-1], data.crowd[-2]
     mentions = " ".join(f"@user{n}" for n in range(50))
     longest = mentions.ljust(limits.TEXT_MAX_CHARACTERS, "!")
@@ -199,20 +231,18 @@ def chat_cases(data, config):
         messages = [{"chat_id": str(c), "txn_id": f"{name}{n}", "text": mentions[:150]} for n, c in enumerate(chats)]
         return {"messages": messages}
 
-    return [
-        *(case(f"GET {path}") for path in ("/livez", "/readyz", "/metrics", "/v1/status", "/v1/users/me")),
+    reads_and_writes = [
+        *(case(f"GET {path}") for path in ("/livez", "/readyz", "/metrics", "/v1/status")),
         case("GET /openapi.json"),
         case("GET /v1/openapi.json"),
         case("GET /v1/sessions"),
         case("GET /v1/users", "ids=" + ",".join(map(str, data.crowd[: limits.PAGE_MAX_ITEMS]))),
         case("GET /v1/users", "username=user99"),
-        case("GET /v1/users/{user}", "", user=user),
         case("GET /v1/directory/users", f"prefix=user&after=user1&{PAGE}"),
         case("GET /v1/directory/users", "prefix=bo"),
         case("GET /v1/directory/chats", PAGE),
         case("GET /v1/directory/chats", f"after={data.chats[-2]}"),  # only direct chats follow the last open one
         case("GET /v1/administrators", PAGE),
-        case("GET /v1/registration"),
         case("GET /v1/users/me/invitations", PAGE, caller="dan"),
         case("GET /v1/chats/{chat}/bans", PAGE, caller="dan", chat=data.quiet),
         case("GET /v1/chats/{chat}/invitations", PAGE, caller="dan", chat=data.quiet),
@@ -289,7 +319,6 @@ def chat_cases(data, config):
         case("PUT /v1/chats/{chat}/marker", "", {"read": data.edited}, **big),
         case("DELETE /v1/chats/{chat}/muted", **big),
         case("PUT /v1/chats/{chat}/muted", **big),
-        case("PUT /v1/chats/{chat}/name", "", {"name": "cake"}, **big),
         case("PUT /v1/chats/{chat}/topic", "", {"topic": "!" * limits.CHAT_TOPIC_MAX_CHARACTERS}, **big),
         case("PUT /v1/chats/{chat}/private", **big),
         case("PUT /v1/chats/{chat}/invitations/{user}", user=data.eve, **big),
@@ -301,6 +330,8 @@ def chat_cases(data, config):
         case("PUT /v1/chats/{chat}/members/me", caller="cid", **big),
         case("DELETE /v1/chats/{chat}/members/{user}", user=other, **big),
         case("POST /v1/webhooks/{token}", "", {"text": longest * 30}, token=data.tokens["webhook"]),
+    ]
+    deletions = [
         case("DELETE /v1/chats/{chat}/messages-by-seq/{seq}", caller="dan", chat=data.quiet, seq=data.last_seq),
         case("DELETE /v1/chats/{chat}/messages/{txn_id}", txn_id=data.edited, is_large=True, **big),
         case("PUT /v1/chats/{chat}/members/{user}/role", "", {"role": "owner"}, user=data.bob, **big),
@@ -315,6 +346,8 @@ def chat_cases(data, config):
         case("PUT /v1/users/{user}/closed", user=data.cid, caller="eve", is_large=True),
         case("DELETE /v1/chats/{chat}", caller="bob", is_large=True, **big),
     ]
+    listed = [*reads_and_writes, *deletions, *plugin_cases(data, config)]
+    return [*reads_and_writes, *default_cases(data, listed), *deletions]
 
 
 def plugin_cases(_data, _config):
@@ -354,7 +387,8 @@ async def send(one, address, token):
         body = b"" if one.body is None else json.dumps(one.body).encode()
         headers = {"Host": address} | ({"Authorization": f"Bearer {token}"} if token else {})
         answer = await PlainClient(stream).ask(request_bytes(one.route.split()[0], one.target, body, **headers))
-        assert answer.status == one.status or (not one.status and answer.status < 300), (one.route, answer.body)
+        is_expected = answer.status == one.status if one.status else answer.status < 300
+        assert is_expected, f"{one.route} was answered with {answer.body}: {HINT}"
         return None
 
 
@@ -390,7 +424,7 @@ async def measure(folder, meter, size, fill, cases_of, **options):
 
 @pytest.fixture
 def growth(tmp_path, monkeypatch):
-    """Return a function that runs cases at both sizes, and returns their routes and the counts that grow."""
+    """Return a function that runs cases at both sizes, and returns the counts that grow."""
     meter, query_reader = Meter(), large_queries.query_reader
 
     def watched(reader, query):
@@ -400,6 +434,10 @@ def growth(tmp_path, monkeypatch):
 
     monkeypatch.setattr(large_queries, "query_reader", watched)
     monkeypatch.setattr(disk_io, "HANGS_AFTER_S", math.inf)  # a slow sync would move work from turns to holds
+    # The loop also ends a turn by the clock. Under load, that would lower the counts of some runs and not of others.
+    monkeypatch.setattr(event_loop, "URGENT_INTERVAL_S", math.inf)
+    monkeypatch.setattr(event_loop, "READ_TURN_S", math.inf)
+    monkeypatch.setattr(steps, "MAX_ENTRY_PAUSE_S", 0.0)  # the profiler looks like congestion
     monkeypatch.setattr(presence, "ROUND_S", 0.05)
     monkeypatch.setattr(erasure, "MAX_FORGOTTEN_MEMBERSHIPS", 50)  # a step size that ``Limits`` does not have
     monkeypatch.setattr(user_views, "SELECT_UNREAD", SELECT_UNREAD.replace(f"+ {MAX_SEGMENTS}", "+ 4"))  # and another
@@ -408,7 +446,7 @@ def growth(tmp_path, monkeypatch):
         folders = {size: tmp_path / f"{cases_of.__name__}-{size}" for size in SIZES}
         small, large = (trio.run(partial(measure, folders[n], meter, n, fill, cases_of, **options)) for n in SIZES)
         assert all(counts["calls per turn"] for _, counts in small)
-        return {one.route for one, _ in small}, [
+        return [
             f"{one.route.split()[0]} {one.target[:80]} as {one.caller}: {name} grow from {before[name]} to {count}"
             for (one, before), (_, after) in zip(small, large, strict=True)
             for name, count in sorted(after.items())
@@ -418,13 +456,25 @@ def growth(tmp_path, monkeypatch):
     return run
 
 
+def test_every_route_has_a_case_and_the_default_cases_succeed(tmp_path):
+    async def run_default_cases():
+        async with running_node(tmp_path, Environment(password_cost=(1, 8), limits=LIMITS)) as node:
+            data = await fill(node, 3, "hash")
+            cases = chat_cases(data, node.config) + plugin_cases(data, node.config)
+            for one in cases:
+                if one.is_default:
+                    await send(one, node.config.http, data.tokens[one.caller])
+        return {one.route for one in cases}
+
+    paths = json.loads(openapi.document())["paths"]
+    routes = {f"{method.upper()} {path}" for path in paths for method in paths[path]}
+    assert trio.run(run_default_cases) == routes, HINT
+
+
 @pytest.mark.long
 def test_no_route_works_longer_at_a_time_on_more_data(growth):
-    routes, problems = growth(fill, chat_cases)
-    plugin_routes, plugin_problems = growth(fill_plugin, plugin_cases, state_machine=KEY_VALUE_STORE)
-    paths = json.loads(openapi.document())["paths"]
-    assert routes | plugin_routes == {f"{method.upper()} {path}" for path in paths for method in paths[path]}
-    assert not problems + plugin_problems, "\n".join(problems + plugin_problems)
+    problems = growth(fill, chat_cases) + growth(fill_plugin, plugin_cases, state_machine=KEY_VALUE_STORE)
+    assert not problems, "\n".join(problems)
 
 
 async def fill_users(node, size, _hashed):
@@ -444,7 +494,7 @@ def test_an_injected_scan_is_found(growth, monkeypatch):
     monkeypatch.setitem(dispatch.HANDLERS, commands.FindUser, scanning)
     monkeypatch.setitem(dispatch.HANDLERS, commands.LookUpUsers, scanning)
     monkeypatch.setattr(dispatch, "NEED_ACTOR", ())
-    problems = "\n".join(growth(fill_users, cases)[1])
+    problems = "\n".join(growth(fill_users, cases))
     for name in ("instructions per turn", "rows per turn", "instructions in total"):
         assert f"username=ann as ann: {name} grow" in problems
     assert "instructions per hold grow" in problems, "the long lookup runs on the state machine's thread"
