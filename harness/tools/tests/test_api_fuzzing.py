@@ -18,7 +18,7 @@ from impl.http import header_formats
 from impl.http.server import serve
 from impl.plugin.process import PluginProcess
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.nightly
 
 FEW = ("--phases", "fuzzing", "--max-examples", "2", "--generation-deterministic", "--no-shrink")
 
@@ -32,7 +32,6 @@ def cheap_hashes(monkeypatch):
     passwords._hasher.cache_clear()
 
 
-@pytest.mark.nightly
 async def test_fuzzed_responses_match_the_openapi_description(tmp_path, cheap_hashes):
     service = InMemoryService()
     service.machine.plugin = PluginProcess(KV)
@@ -49,7 +48,6 @@ async def test_fuzzed_responses_match_the_openapi_description(tmp_path, cheap_ha
     assert done.returncode == 0, done.stdout.decode()
 
 
-@pytest.mark.nightly
 def test_the_second_caller_waits_if_the_tool_has_used_up_the_logins_of_its_address(monkeypatch):
     callers = []
 
