@@ -163,7 +163,7 @@ class CodeFinder:
         """Print the folders on a test's import path that belong to neither this checkout nor this Python."""
         root = Path.cwd() if self._move.old == self._move.new else self._move.new
         for path in dict.fromkeys(wrapper.paths):
-            is_local = path in sys.path or any(map(Path(path).is_relative_to, (root, sys.prefix)))
+            is_local = path in sys.path or any(map(Path(path).is_relative_to, (root, Path(sys.prefix))))
             if not is_local and os.path.exists(path):
                 ERROR.write_line(f"importing from {path}, as the saved run did")
 

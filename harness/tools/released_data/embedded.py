@@ -142,4 +142,4 @@ async def record(format_number: int, *ports: int) -> None:
 
 if __name__ == "__main__":
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.ERROR))
-    trio.run(record, *map(int, sys.argv[1:]))
+    trio.run(lambda: record(*map(int, sys.argv[1:])))
