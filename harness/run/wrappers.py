@@ -7,8 +7,12 @@ import os
 import re
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from hashlib import blake2b
+from importlib import import_module
+from importlib.util import find_spec
 from pathlib import Path
+from types import ModuleType
 
 import msgspec
 
@@ -26,7 +30,9 @@ paths = [os.path.normpath(os.path.join(here, path)) for path in {paths!r}]
 sys.path[:0] = [path for path in paths if path not in sys.path]
 """
 
-SYSTEM = """from {module} import {name} as Base
+SYSTEM = """from harness.run.wrappers import import_module_at
+
+Base = import_module_at(os.path.normpath(os.path.join(here, {file!r})), {module!r}).{name}
 
 
 class {name}(Base):
@@ -73,6 +79,25 @@ def import_path() -> tuple[str, ...]:
     """Return the part of this process's import path that a wrapper must restore."""
     paths = [path for path in sys.path if not is_installed(path) and not _has_telegraft(path)]
     return tuple(map(os.path.realpath, paths))
+
+
+def import_module_at(file: str, name: str) -> ModuleType:
+    """Import the module ``name``. If ``file`` exists, that is its code, even if the import path leads to another."""
+    if not os.path.isfile(file) or _source_of(name) == os.path.realpath(file):
+        return import_module(name)
+
+    from harness.simulation.service.loading import import_file
+
+    return import_file(file, name)
+
+
+def _source_of(module: str) -> str:
+    """Return the file that an import of a module runs, or ""."""
+    with suppress(ModuleNotFoundError, ValueError):  # its package is missing, or ``import_file`` has loaded it
+        spec = find_spec(module)
+        if spec and spec.origin:
+            return os.path.realpath(spec.origin)
+    return ""
 
 
 def write_wrapper(wrapper: Wrapper, out: Path) -> Path:

@@ -20,7 +20,7 @@ from harness.run.run_folder import create, new_folder
 from harness.run.user_code import CodeFinder, CodeNotFound, save_code
 from harness.run.wrappers import Wrapper, read_wrapper, write_wrapper
 from harness.simulation.service.loading import load_service
-from harness.systems.registry import params_for
+from harness.systems.registry import load, params_for
 
 FILE = "checks/shop.py"
 RUN = "runs/simulate/first"
@@ -168,6 +168,17 @@ def test_service_of_a_test_is_imported_from_the_local_checkout(ci, laptop, monke
     assert service.operations.__code__.co_filename == str(laptop / FILE)
     assert str(laptop / "src") in sys.path
     assert str(ci / "src") not in sys.path
+
+
+@pytest.mark.parametrize("name", ["shop.py", "fixed_shop.py"])
+def test_adapter_class_of_a_test_is_loaded_from_the_chosen_file(ci, laptop, request, name):
+    request.addfinalizer(lambda: sys.modules.pop("shop", None))
+    wrapper = write_wrapper(Wrapper("Shop", "shop", str(ci / FILE), (str(ci / "checks"),)), ci / "runs")
+    chosen = laptop / "checks" / name
+    chosen.write_text(CODE)
+
+    adapter = load(CodeFinder(ci / RUN, chosen).file(str(wrapper)))
+    assert adapter.workload.__code__.co_filename == str(chosen)
 
 
 def test_import_path_that_leaves_the_checkout_is_announced(ci, laptop, capfd):
