@@ -13,12 +13,18 @@ def install_hint(extra: str) -> str:
 
 def missing_extra(extra: str, module: str) -> str:
     """Return a message that names ``extra`` if its ``module`` cannot be imported, and otherwise ""."""
+    problem = import_problem(module)
+    return f"{problem}; {install_hint(extra)}" if problem else ""
+
+
+def import_problem(module: str) -> str:
+    """Return why a module cannot be imported, or "" if it can."""
     try:
         import_module(module)
     except ImportError as error:
         is_absent = isinstance(error, ModuleNotFoundError) and error.name == module
         problem = "is not installed" if is_absent else f"cannot be imported ({error})"
-        return f"the Python package {module} {problem}; {install_hint(extra)}"
+        return f"the Python package {module} {problem}"
     return ""
 
 
