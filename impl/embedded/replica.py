@@ -35,7 +35,7 @@ from impl.embedded.records import (
     decode_entry,
     decode_state,
 )
-from impl.embedded.responses import StoredResponses, command_hash
+from impl.embedded.responses import StoredResponses, anonymous_caller, command_hash
 from impl.embedded.values import (
     CODEC_ERRORS,
     MAX_DESCRIPTION_LENGTH,
@@ -398,5 +398,7 @@ class Replica:
 
 def name_of(command: Unconfirmed) -> str:
     """Return the words that identify a command in a message."""
-    position = f"log entry {command.outcome.entry_index}, request_id {command.request_id!r}"
+    caller = anonymous_caller(command.request_id)
+    origin = f"called on node {caller}" if caller else f"request_id {command.request_id!r}"
+    position = f"log entry {command.outcome.entry_index}, {origin}"
     return f"command {describe(command.command)} ({position})"

@@ -4,6 +4,7 @@ import enum
 import functools
 import math
 from dataclasses import dataclass
+from random import Random
 
 import msgspec
 import pytest
@@ -13,6 +14,7 @@ from impl.embedded.config import configure
 from impl.embedded.machine import takes_context
 from impl.embedded.records import Command, Receipt, Request
 from impl.embedded.replica import Replica
+from impl.embedded.responses import anonymous_id
 from impl.embedded.values import fingerprint, unordered_hash
 from impl.node.state_machine import SnapshotAbandoned
 from impl.raft.messages import Base, Entry
@@ -140,6 +142,14 @@ def test_replay_with_another_outcome_names_the_command_and_gives_no_snapshot(bef
         replica.open_snapshot().write_to(len)
     with pytest.raises(ReplayMismatch, match=rf"command 'jam' \(log entry 1, request_id 'r'\).*{message}"):
         apply(replica, receipt_for(record, before))
+
+
+def test_mismatch_of_a_call_without_a_request_id_names_its_node():
+    record = command(anonymous_id(3, Random(0)), "jam")
+    replica = replica_of(Echo(len), log_end=2)
+    apply(replica, record)
+    with pytest.raises(ReplayMismatch, match=r"\(log entry 1, called on node 3\)"):
+        apply(replica, receipt_for(record, str))
 
 
 @pytest.mark.parametrize(
