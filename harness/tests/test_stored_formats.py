@@ -82,3 +82,27 @@ def test_generator_rewrites_a_format_only_until_it_is_released(monkeypatch, tmp_
     table.write_text(f"| {newest.format} | {newest.version} | | something |")
     stored_formats.main()
     assert recorded() == [*earlier, changed]
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("tag=3", "tag=999"),
+        ("array=True", "array=False"),
+        ("actor: int, chat_id: int", "chat_id: int, actor: int"),
+        ("txn_id: str, ", ""),
+        ("txn_id: str", "txn_id: bytes"),
+        ("= 0", "= 1"),
+        (")", ", color: int)"),
+    ],
+)
+def test_next_format_cannot_change_how_a_released_record_is_read(old, new):
+    line = "Join(actor: int, chat_id: int, txn_id: str, proposed_id: int = 0) tag=3 array=True"
+    released = stored_formats.Release(1, "0.1.0", frozenset({line}))
+    changed = stored_formats.Release(2, "0.2.0", frozenset({line.replace(old, new)}))
+    (problem,) = problems(changed, [released, changed])
+    assert line in problem
+
+    wider = line.replace("str", "NoneType | str").replace(")", ", color: int = 0)")
+    extended = changed._replace(lines=frozenset({wider}))
+    assert not list(problems(extended, [released, extended]))

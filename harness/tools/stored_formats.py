@@ -39,6 +39,8 @@ STORING_MODULES = (
 
 CONSTANT_NAME = re.compile(r"(.*_)?(FORMATS?|VERSION|SCHEMA|MAGIC|FILE|FOLDER|NAME|SUFFIX|ALIGNMENT_BYTES)")
 SQL_DEFINITION = re.compile(r"\s*(CREATE|ALTER) ")
+ARRAY_RECORD = re.compile(r"(?P<name>\w+)\((?P<fields>.*)\) tag=(?P<tag>\S+) array=True")
+FIELD = re.compile(r"(\w+): (.*?)(?: = (.*?))?(?=, \w+: |$)")  # its name, type and default
 
 RECORDED_NAMES = {
     "ADDED_TABLES": "FORMAT_2_TABLES",
@@ -146,15 +148,42 @@ def _numbers(version: str) -> list[int]:
     return [int(part) for part in re.findall(r"\d+", version)[:3]]
 
 
+def _can_read(new: re.Match[str], old: re.Match[str]) -> bool:
+    """Whether a record decodes what an older one has stored: it may only gain types, and last fields with defaults."""
+    if new.group("name", "tag") != old.group("name", "tag"):
+        return False
+    fields = FIELD.findall(new["fields"])
+    old_fields = FIELD.findall(old["fields"])
+    if len(fields) < len(old_fields):
+        return False
+
+    for (name, types, default), (old_name, old_types, old_default) in zip(fields, old_fields, strict=False):
+        lost_types = set(re.findall(r"\w+", old_types)) - set(re.findall(r"\w+", types))
+        if name != old_name or lost_types or old_default not in ("", default):
+            return False
+    return all(default for _, _, default in fields[len(old_fields) :])
+
+
+def _unreadable(before: Release, after: Release) -> Iterator[str]:
+    """Yield the records of one format that the next cannot decode."""
+    records = [*filter(None, map(ARRAY_RECORD.fullmatch, after.lines))]
+    for old in filter(None, map(ARRAY_RECORD.fullmatch, sorted(before.lines))):
+        if not any(_can_read(new, old) for new in records):
+            yield old.string
+
+
 def problems(now: Release, releases: list[Release]) -> Iterator[str]:
-    """Yield each way in which the code or the records break the rule that a new format has a new version."""
+    """Yield each way in which the code or the records break the rules: a new format has a new version, and reads the
+    records of the one before."""
     for before, after in pairwise(releases):
         if after.format <= before.format:
             yield f"format {before.format} is recorded already: raise FORMAT in impl/runtime/formats.py"
         if _numbers(after.version) <= _numbers(before.version):
             yield f"format {after.format} needs a version above {before.version}: raise it in pyproject.toml"
 
-    newest = releases[-1]
+    previous, newest = releases[-2:]
+    for line in _unreadable(previous, newest):
+        yield f"format {previous.format} stores this record, so only append fields with defaults to it: {line}"
     if now.format != newest.format:
         yield f"format {now.format} is not recorded: run make generate"
     elif now.lines != newest.lines:
