@@ -19,8 +19,8 @@ A new command is a type in its union, and a function with its ``case`` in one of
 ``search``, ``subscriptions`` and ``plugin`` specify the rest of the service. ``permissions`` states what users may rely
 on, for the model checker.
 
-None of today's rules depends on the last two modules. ``old_rules`` replays the log entries of earlier releases, and
-``compat`` keeps their function names working.
+Two modules are no part of today's rules. ``old_rules`` replays the log entries of earlier releases. ``compat`` keeps
+their function names working, including this package's own ``apply`` and ``write``, which know no accounts.
 """
 
 import sys

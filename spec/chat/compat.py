@@ -5,6 +5,7 @@ It states no rules: each function chooses between today's and ``old_rules``. Not
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from functools import partial
 from types import ModuleType
 from typing import TypeAlias
@@ -49,6 +50,7 @@ def add_released_names(package: ModuleType) -> None:
     vars(erasure).update(
         DELETE_LIMIT=old_rules.DELETE_LIMIT,
         ERASE_SCAN_LIMIT=old_rules.ERASE_SCAN_LIMIT,
+        first_step=_first_step,
         close_account=_erase,
         forget_texts=_erase,
         delete_chat=old_rules.delete_chat,
@@ -134,6 +136,10 @@ def _demote(state: State, user_id: int, rules_version: int) -> State:
     if rules_version < RULES_V7:
         return old_rules.with_old_reset_codes(state, demoted)
     return demoted
+
+
+def _first_step(messages: Iterable[Message], limit: int) -> list[Message]:
+    return erasure.next_step(messages, limit) if limit else []
 
 
 def _delete_messages(state: State, subject: Chat, limit: int) -> tuple[State, bool]:

@@ -40,7 +40,7 @@ def split_step(items: list[Item], limit: int, units_per_item: int = 1) -> tuple[
     return items[:count], items[count:]
 
 
-def first_step(messages: Iterable[Message], limit: int) -> list[Message]:
+def next_step(messages: Iterable[Message], limit: int) -> list[Message]:
     """Return the leading messages that one step erases, up to the one with which the work reaches ``limit`` units."""
     taken = []
     units = 0
@@ -182,7 +182,7 @@ def delete_newest_messages(state: State, subject: chat.Chat, limit: int) -> tupl
 
     Return the new state and whether the chat is gone.
     """
-    count = len(first_step(reversed(subject.messages), limit))
+    count = len(next_step(reversed(subject.messages), limit))
     rest = subject.messages[:-count]
     return with_chat(state, subject._replace(messages=rest)), not rest
 
@@ -190,7 +190,7 @@ def delete_newest_messages(state: State, subject: chat.Chat, limit: int) -> tupl
 def erase_reactions(state: State, user_id: int, limit: int) -> tuple[State, bool]:
     """Erase the user's oldest reactions within ``limit``. Return the new state and whether all are erased."""
     reactions = written_by(user_id, ("react",), messages_after(state, 0))
-    step = first_step(reactions, limit)
+    step = next_step(reactions, limit)
     return without_texts(state, step), step == reactions
 
 
@@ -200,7 +200,7 @@ def erase_next_texts(state: State, command: ForgetTexts, limit: int) -> tuple[St
     If more may remain, the response is ``DoneInPart`` with the id after which to continue.
     """
     following = written_by(command.user_id, TEXT_KINDS, messages_after(state, command.after))
-    step = first_step(following, limit)
+    step = next_step(following, limit)
     state = without_texts(state, step)
     if step != following:
         return state, DoneInPart(step[-1].message_id)
@@ -225,7 +225,7 @@ def excess_edits(state: State, command: chat.SendAbout, limit: int) -> list[Mess
     """Return the edits to erase in this step if a message has too many to be deleted at once, or else an empty list."""
     subject = chat.chat_of(state.chat, command.chat_id)
     edits = [edit for edit in user_views.edits_of(subject, command.seq) if not chat.is_deleted(edit)]
-    step = first_step(edits, limit)
+    step = next_step(edits, limit)
     if step == edits:
         return []
     return step

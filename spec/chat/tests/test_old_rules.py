@@ -57,3 +57,9 @@ def test_long_chat_without_a_step_limit_is_deleted_in_batches_only_by_the_releas
     deletion = DeleteChat(ANN, TEA)
     assert service.apply(state, deletion)[1] == Done()
     assert accounts.apply(state, deletion)[1] == erasure.delete_chat(state, deletion, 0)[1] == DoneInPart(0)
+
+
+def test_released_first_step_takes_nothing_without_a_limit(state):
+    messages = chat.chat_of(state.chat, TEA).messages
+    assert erasure.first_step(messages, 0) == []
+    assert erasure.first_step(messages, 1) == [*messages]
