@@ -448,18 +448,21 @@ class Lockstep:
     def _encode(self, command: account_types.Command) -> bytes:
         """Return the payload that a leader logs for a write."""
         write = cast("impl.Write", to_impl(command))
-        rules_version = self.rules_version
-        if impl.schema_of(write) > spec.RULES_V7:
-            rules_version = spec.RULES_V7  # no release has both this command and older rules
-        return impl.encode_command(impl.with_step_limit(write, self.step_limit, rules_version))
+        return impl.encode_command(impl.with_step_limit(write, self.step_limit, self._rules_in_force(command)))
+
+    def _rules_in_force(self, write: account_types.Command) -> int:
+        """Return the newest rules that all members know when they accept this write."""
+        if impl.schema_of(cast("impl.Write", to_impl(write))) > spec.RULES_V7:
+            return spec.RULES_V7  # no release has both this command or kind and older rules
+        return self.rules_version
 
     def _rules_version_for(self, write: account_types.Command) -> int:
         """Return the version that a leader must give to a write. Sending a message does not depend on it, and has none.
         This does not ask the implementation, which could leave out a command whose rules have changed."""
         request = request_of(write)
-        if isinstance(request, spec.Send) or (isinstance(request, spec.SendAbout) and request.kind != "delete"):
+        if isinstance(request, spec.WriteOnChat) and spec.is_plain_message(request):
             return 0
-        return self.rules_version
+        return self._rules_in_force(write)
 
     def _specified(self, write: account_types.Command, step_limit: int, rules_version: int) -> account_types.Reply:
         self.state, reply = old_rules.apply(self.state, write, step_limit, rules_version)

@@ -523,7 +523,9 @@ def may_write(chat: Chat, command: WriteOnChat) -> bool:
 
 def is_plain_message(command: WriteOnChat) -> bool:
     """Return whether a write is a text, reply, edit or reaction. These neither depend on roles nor change them."""
-    return isinstance(command, Send) or (isinstance(command, SendAbout) and command.kind != "delete")
+    if isinstance(command, SendAbout):
+        return command.kind in ("reply", "edit", "react")
+    return isinstance(command, Send)
 
 
 def can_be_invited(chat: Chat, user_id: int) -> bool:

@@ -97,7 +97,9 @@ class Declaration(NamedTuple):
     rules: tuple[int, ...]
     """Those of ``RULES_VERSIONS`` that affect a write: by default, all up to ``since``. Its log entry names the newest
     of them that every member knows."""
-    rules_by_kind: Mapping[str, tuple[int, ...]]  # replaces ``rules`` for some values of the field ``kind``
+    rules_by_kind: Mapping[str, tuple[int, ...]]
+    """Replaces ``rules`` for some values of the field ``kind``. By default, a kind that is newer than its command has
+    all rules up to its own version."""
 
 
 DECLARATIONS: Final[dict[type, Declaration]] = {}
@@ -111,6 +113,10 @@ _NAMES_BY_TAG: Final[dict[object, str]] = {
 """The tags in use, beginning with those of the wrappers."""
 
 _Type = TypeVar("_Type", bound=type[msgspec.Struct])
+
+
+def _rules_up_to(since: int) -> tuple[int, ...]:
+    return tuple(version for version in RULES_VERSIONS if version <= since)
 
 
 def _declare(
@@ -127,7 +133,8 @@ def _declare(
     **values: Values,
 ) -> Callable[[_Type], _Type]:
     """Return a class decorator that adds a command to ``DECLARATIONS``. ``reply`` is a type or a union."""
-    default_rules = tuple(version for version in RULES_VERSIONS if version <= since)
+    kinds = values["kind"].since if "kind" in values else {}
+    rules_of_later_kinds = {str(kind): _rules_up_to(version) for kind, version in kinds.items() if version > since}
 
     def add(kind: _Type) -> _Type:
         name = kind.__name__
@@ -152,8 +159,8 @@ def _declare(
             tokens=tokens,
             appends=appends,
             reads=reads,
-            rules=default_rules if rules is None else rules,
-            rules_by_kind=rules_by_kind,
+            rules=_rules_up_to(since) if rules is None else rules,
+            rules_by_kind={**rules_of_later_kinds, **rules_by_kind},
         )
         return kind
 
@@ -357,7 +364,7 @@ MANAGE = ("remove", "uninvite", *ROLES, "ban", "unban")
     tokens=True,
     appends=dict.fromkeys(MANAGE, Text.USER_ID),
     rules=(6,),
-    rules_by_kind={"ban": (6, 7)},
+    rules_by_kind={"ban": (6, 7), "unban": (6,)},
 )
 class Manage(msgspec.Struct, frozen=True, array_like=True, tag=60):
     """Remove a member, revoke an unused invitation, assign a role, or ban or unban a user. A member removed from a

@@ -11,6 +11,7 @@ from impl.tests.cleanup import closed_after_test
 from model_checks.conformance.chat_lockstep import Lockstep, same, to_impl, to_spec
 from spec import chat as spec
 from spec.chat import user_views
+from spec.chat.account_types import CloseAccount
 
 
 def test_a_text_that_was_read_before_is_gone_with_its_deletion() -> None:
@@ -25,6 +26,28 @@ def test_a_text_that_was_read_before_is_gone_with_its_deletion() -> None:
         lockstep.apply([spec.SendAbout(1, 2, "d", "delete", 2, "", 5)])
     lockstep.compare_states()
     assert texts == [["tea", "one", "2 two"], ["tea", "", "2 "]]
+
+
+@pytest.mark.parametrize("rules_version", [0, spec.RULES_V7])
+def test_new_kind_of_message_appoints_a_successor_on_both_sides(rules_version, monkeypatch) -> None:
+    version = spec.RULES_V7 + 1
+    declared = commands.DECLARATIONS[commands.SendAbout]
+    monkeypatch.setattr(commands, "SCHEMA_VERSION", version)
+    monkeypatch.setitem(declared.values["kind"].since, "example", version)
+    monkeypatch.setitem(declared.rules_by_kind, "example", commands.RULES_VERSIONS)
+
+    # Under the oldest rules, a closed account remains the owner of a chat that it has left.
+    ann, bob, tea = 1, 2, 3
+    lockstep = Lockstep(closed_after_test(ChatStateMachine.open(":memory:")))
+    lockstep.rules_version = 0
+    lockstep.apply([spec.CreateUser("t", "ann"), spec.CreateUser("t", "bob"), spec.CreateChat(ann, "t", "tea")])
+    lockstep.apply([spec.Leave(ann, tea, "l"), CloseAccount(ann, ann, ""), spec.Join(bob, tea, "j")])
+    assert spec.chat_of(lockstep.state.chat, tea).owner == ann
+
+    lockstep.rules_version = rules_version
+    lockstep.apply([spec.SendAbout(bob, tea, "e", "example", 1, "")])
+    lockstep.compare_states()
+    assert spec.chat_of(lockstep.state.chat, tea).owner == bob
 
 
 def test_both_sides_read_the_same_time_from_a_stamp() -> None:

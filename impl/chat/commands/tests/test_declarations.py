@@ -18,15 +18,23 @@ def _restored_declarations():
         yield
 
 
-def declare(tag=9999, access=Access.USER, **traits):
-    command = msgspec.defstruct("Example", ["actor", "proposed_id"], array_like=True, tag=tag)
-    return declarations._declare(SCHEMA_VERSION, commands.Done, access=access, **traits)(command)
+def declare(since=SCHEMA_VERSION, tag=9999, access=Access.USER, **traits):
+    command = msgspec.defstruct("Example", ["actor", "proposed_id", ("kind", str, "")], array_like=True, tag=tag)
+    return declarations._declare(since, commands.Done, access=access, **traits)(command)
 
 
 def test_new_write_gets_a_step_limit_and_the_newest_rules():
     write = declare()(actor=1, proposed_id=2)
     logged = commands.with_step_limit(write, step_limit=10, rules_version=SCHEMA_VERSION)
     assert (logged.step_limit, logged.rules_version) == (10, max(RULES_VERSIONS))
+
+
+def test_new_kind_of_an_old_write_gets_the_newest_rules_and_leaves_the_other_kinds_alone():
+    command = declare(since=2, kind=declarations.Values({"old": 2, "new": SCHEMA_VERSION}))
+    old = command(1, 2, "old")
+    new = command(1, 2, "new")
+    assert commands.with_step_limit(old, 10, SCHEMA_VERSION) == old
+    assert commands.with_step_limit(new, 10, SCHEMA_VERSION) == commands.WriteInSteps(0, new, 10, max(RULES_VERSIONS))
 
 
 def test_new_command_is_denied_to_tokens_and_takes_no_shortcut():
