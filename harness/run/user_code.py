@@ -95,6 +95,7 @@ class CodeFinder:
         self._folder = run.resolve() if os.path.isdir(run) else run.resolve().parent
         self._chosen = chosen.resolve() if chosen else None
         self._out = out
+        self._has_code = False
         self._move = _Move(Path(), self._chosen if self._chosen and self._chosen.is_dir() else Path.cwd())
         self._code = SavedCode()
         with suppress(OSError, ValueError):  # a plan alone has none
@@ -104,6 +105,8 @@ class CodeFinder:
         """Return the absolute path of the file to run for a saved path, or "" for "". Raises ``CodeNotFound``."""
         if not saved:
             return ""
+
+        self._has_code = True
         try:
             wrapper = self._wrapper(saved)
             if wrapper is None:
@@ -127,6 +130,11 @@ class CodeFinder:
         if any(os.path.exists(path) for path in (value, *PATH_IN_TEXT.findall(value)) if os.path.isabs(path)):
             ERROR.write_line(f"using --option {name}={value}. To change it, edit the run's params.json")
         return value
+
+    def warn_if_unused(self) -> None:
+        """Say so if ``--code`` has no effect. Call this after ``file``."""
+        if self._chosen and not self._has_code and not self._code.option_paths:
+            ERROR.write_line("ignoring --code: the run has no service, plug-in or adapter of yours")
 
     def _option_path(self, path: str) -> str:
         saved = self._code.option_paths.get(path)

@@ -51,6 +51,7 @@ def with_local_code(params: RunParams, finder: CodeFinder) -> RunParams:
     """Return a saved run's parameters with the files of this checkout. Raises ``BadParameter``."""
     try:
         file = finder.file(params.user_file)
+        finder.warn_if_unused()
         if isinstance(params, CustomParams):
             return params.model_copy(update={"state_machine": file})
         if isinstance(params, SystemParams):

@@ -38,9 +38,9 @@ def parse(example, commands):
 
 
 def test_every_command_has_examples_that_parse(commands, tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    (tmp_path / "old/bin").mkdir(parents=True)
-    (tmp_path / "old/bin/telegraft").touch()
+    (tmp_path / "my-project/old/bin").mkdir(parents=True)
+    (tmp_path / "my-project/old/bin/telegraft").touch()
+    monkeypatch.chdir(tmp_path / "my-project")
     for name, context in commands.items():
         parsed = {parse(example, commands) for example in help_page(context).examples}
         assert isinstance(context.command, TyperGroup) or parsed == {name}, name

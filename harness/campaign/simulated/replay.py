@@ -78,7 +78,9 @@ def load_plan(path: Path, finder: CodeFinder | None = None) -> Plan:
 def _with_local_code(saved: Saved, finder: CodeFinder) -> Saved:
     file, _ = split_reference(saved.service)
     service = finder.file(file) + saved.service.removeprefix(file)
-    return msgspec.structs.replace(saved, service=service, state_machine=finder.file(saved.state_machine))
+    state_machine = finder.file(saved.state_machine)
+    finder.warn_if_unused()
+    return msgspec.structs.replace(saved, service=service, state_machine=state_machine)
 
 
 def first_failing_plan(campaign: Campaign, summary: Summary) -> Plan:

@@ -21,6 +21,7 @@ from harness.run.user_code import CodeFinder, CodeNotFound, save_code
 from harness.run.wrappers import Wrapper, read_wrapper, write_wrapper
 from harness.simulation.service.loading import load_service
 from harness.systems.registry import load, params_for
+from harness.systems.run_setup import with_local_code
 
 FILE = "checks/shop.py"
 RUN = "runs/simulate/first"
@@ -131,6 +132,19 @@ def test_renamed_file_needs_a_choice(ci, saved):
     assert result.exit_code == 2
     assert "--code" in result.stderr
     assert load_campaign(ci / RUN, CodeFinder(ci / RUN, renamed)).service == str(renamed)
+
+
+@pytest.mark.parametrize(("service", "chosen", "warns"), [("", Path(), True), ("", None, False), (FILE, Path(), False)])
+def test_choice_for_a_plan_is_reported_only_if_it_has_no_effect(ci, capfd, service, chosen, warns):
+    plan = ci / "plan.json"
+    plan.write_text(json.dumps({"seed": 1, "duration_s": 1, "service": service}))
+    load_campaign(plan, CodeFinder(plan, chosen))
+    assert ("ignoring --code" in capfd.readouterr().err) == warns
+
+
+def test_choice_for_a_real_run_without_user_code_is_reported(ci, capfd):
+    with_local_code(RunParams(seed=1), CodeFinder(ci, ci))
+    assert "ignoring --code" in capfd.readouterr().err
 
 
 def simulated(**options):
