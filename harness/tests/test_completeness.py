@@ -3,6 +3,8 @@
 The tests start from the declarations, so that one omission does not hide the next.
 """
 
+import ast
+import builtins
 import re
 from pathlib import Path
 from typing import get_args
@@ -20,6 +22,7 @@ from impl.client.client import Client
 from impl.client.sync import SyncClient
 from impl.ui.terminal import controller
 from model_checks.conformance.chat_lockstep import MISMATCHES, SPECIFIED_ELSEWHERE
+from spec.chat import account_types, accounts, chats, directory, user_views
 
 ROOT = Path(__file__).parents[2]
 DECLARING = "impl/chat/commands/declarations.py"
@@ -75,6 +78,29 @@ def test_every_command_has_a_route_or_is_internal():
 def test_every_command_is_specified():
     if MISMATCHES:
         pytest.fail("\n".join(MISMATCHES), pytrace=False)
+
+
+@pytest.mark.parametrize(
+    ("module", "union"),
+    [
+        (chats, chats.Write | chats.Query),
+        (accounts, account_types.AccountWrite | account_types.AccountQuery),
+        (user_views, user_views.PersonalWrite | user_views.PersonalQuery),
+        (directory, directory.DirectoryQuery),
+    ],
+)
+def test_every_specified_command_has_its_case_and_its_function(module, union):
+    file = f"{module.__name__.replace('.', '/')}.py"
+    nodes = ast.walk(ast.parse((ROOT / file).read_text(encoding="utf-8")))
+    cases = [node for node in nodes if isinstance(node, ast.match_case)]
+
+    matched = {name for case in cases for name in re.findall(r"(\w+)\(", ast.unparse(case.pattern))}
+    needed = {command.__name__ for command in get_args(union)} - {"SetProfile"}  # which returns before the ``match``
+    require(file, "add a function and its `case` for", needed - matched)
+
+    calls = [node for case in cases for node in ast.walk(case) if isinstance(node, ast.Call)]
+    called = {call.func.id for call in calls if isinstance(call.func, ast.Name)}
+    require(file, "add the function", called - {*vars(module), *vars(builtins)})
 
 
 def test_every_command_has_a_handler():

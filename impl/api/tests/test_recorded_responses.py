@@ -188,6 +188,18 @@ def summary(outcome):
     return f"{outcome[:3].decode()}:{hashlib.sha256(outcome).hexdigest()[:5]}"
 
 
+def excerpt(message):
+    """Return a request or an outcome as indented text, with each line shortened."""
+    lines = [repr(line)[2:-1] for line in message.splitlines() if line]  # escapes control characters
+    return "\n".join(f"    {line[:200]}{'...' if line[200:] else ''}" for line in lines[:20])
+
+
+def describe_change(case, outcome, before):
+    if case.path.endswith("/openapi.json") and outcome.startswith(b"200") and before.startswith("200"):
+        return "the OpenAPI document, which changes with any route or its description"
+    return f"that to\n{excerpt(case.pieces()[0])}\n  which had the status {before[:3]}, and is now\n{excerpt(outcome)}"
+
+
 def differences(results):
     """Describe each operation whose responses differ from the record, with the first such response."""
     record = {name: summaries for name, *summaries in map(str.split, RECORD.read_text().splitlines())}
@@ -196,15 +208,17 @@ def differences(results):
 
     for name, outcomes in results.items():
         recorded = record.get(name, [])
-        if len(recorded) != len(outcomes):
-            yield f"{name}: {len(outcomes)} requests instead of {len(recorded)}"
+        if name not in record:
+            yield f"{name}: new operation, tested with {len(outcomes)} requests"
+        elif len(recorded) != len(outcomes):
+            yield f"{name}: now tested with {len(outcomes)} requests, formerly with {len(recorded)}"
         changed = [
-            f"{case.pieces()[0][:300]}\n    had the status {before[:3]}, and now gets {outcome[:700]}"
+            describe_change(case, outcome, before)
             for (case, outcome), before in zip(outcomes, recorded, strict=False)
             if summary(outcome) != before
         ]
         if changed:
-            yield f"{name}: {len(changed)} of {len(outcomes)} responses have changed, such as that to {changed[0]}"
+            yield f"{name}: {len(changed)} of {len(outcomes)} responses have changed, such as {changed[0]}"
 
 
 @unless_commands_are_new(pytest.mark.long)
