@@ -17,6 +17,7 @@ PACKAGE = r"(?:harness|impl|model_checks|spec)\b"
 IMPORT = re.compile(rf"\bfrom (?={PACKAGE}[\w.]* import )")
 RUN_AS_MODULE = re.compile(rf"""(?:-m |"-m",\s+f?")(?={PACKAGE})""")
 QUOTED_NAME = re.compile(rf"""(?<=")(?={PACKAGE}\.)([\w.]+)(?=["{{]|:[\w{{])""")
+LINK_TO_CHECKER = re.compile(r"\]\((?:\.\./)*(?=linearizability/)")
 
 LABELS = {"spec.atomic_log", "spec.chat.plugin", "spec.chat.subscriptions", "spec.raft.incarnations"}
 """Strings that name a module but are only labels. They must be the same in both layouts."""
@@ -51,6 +52,7 @@ class Relocation(BuildHookInterface):
                 text = path.read_text(encoding="utf-8")
                 # The compatibility table holds the names of the checkout.
                 files[name] = text if name == "telegraft/compat.py" else relocate(text, Path(self.root))
+            files |= self._pages()
         self._folder = tempfile.TemporaryDirectory()
         for number, (name, text) in enumerate(files.items()):
             path = Path(self._folder.name, str(number))
@@ -66,6 +68,15 @@ class Relocation(BuildHookInterface):
         # The manual links to its own copy of the examples. Programs use this one.
         examples = {f"telegraft/examples/{path.name}": path for path in root.glob("docs/examples/*.*")}
         return sources | library | examples
+
+    def _pages(self) -> dict[str, str]:
+        """Return the manual and the pages that it links to, by their path in the wheel, with links that work there."""
+        root = Path(self.root)
+        pages = {}
+        for path in (root / "README.md", root / "CONTRIBUTING.md", *sorted(root.glob("docs/**/*.md"))):
+            name = f"telegraft/{path.relative_to(root).as_posix()}"
+            pages[name] = LINK_TO_CHECKER.sub(r"\g<0>_bundled/", path.read_text(encoding="utf-8"))
+        return pages
 
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:
         self._folder.cleanup()

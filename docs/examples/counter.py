@@ -1,4 +1,4 @@
-"""Replicated counters, without the package telegraft: telegraft cluster up --state-machine docs/examples/counter.py"""
+"""Replicated counters, without the package telegraft: telegraft cluster up --state-machine counter.py"""
 
 import json
 import sys

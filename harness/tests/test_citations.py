@@ -40,6 +40,7 @@ def messages():
     texts = {context.command_path: context.command.help for context in contexts()}
     alerts = "deploy/prometheus/alerts.yml"
     texts[alerts] = str(yaml.safe_load((ROOT / alerts).read_text("utf-8")))
+    texts |= {name: file.read_text("utf-8") for name, file in pages().items() if name.startswith("examples/")}
 
     for file in product_files():
         text = file.read_text("utf-8", "replace")

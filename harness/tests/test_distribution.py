@@ -14,7 +14,7 @@ import pytest
 
 from harness.tests.installation import ROOT, USER_MODULES, activated, build_wheel, create_environment, pip, write_files
 from hatch_build import LABELS, relocate
-from impl.cli.manual import pages
+from impl.cli.manual import LINK, pages
 from telegraft.compat import MOVED, PACKAGES
 
 pytestmark = pytest.mark.long
@@ -200,6 +200,14 @@ def test_every_tool_in_the_wheel_names_its_extra(run, sources: dict[str, str]):
 
 def test_the_wheel_has_every_page_of_the_manual(wheel: Path):
     assert {f"telegraft/{file.relative_to(ROOT)}" for file in pages().values()} <= files_of(wheel)
+
+
+def test_every_link_of_the_installed_manual_leads_to_a_file_or_folder(run):
+    root = Path(run("telegraft", "manual", "../README.md", "--path")).parent
+    assert root.name == "telegraft"
+    for page in (*root.glob("*.md"), *root.glob("docs/**/*.md")):
+        links = LINK.findall(page.read_text("utf-8"))
+        assert [link for link in links if not (page.parent / link).exists()] == [], page
 
 
 def test_old_names_work_when_installed(run):

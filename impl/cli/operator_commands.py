@@ -82,6 +82,8 @@ def certs(
 ) -> None:
     """Create a certificate authority and node certificates for a small cluster.
 
+    Needs the `certs` extra.
+
     Examples:
         telegraft certs chat 1=10.0.0.1 2=10.0.0.2 3=10.0.0.3
         telegraft certs chat 2 --renew

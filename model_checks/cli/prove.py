@@ -39,6 +39,8 @@ def prove_command(
 ) -> None:
     """Prove the Raft protocol safe for any cluster size, and check that the specification's models follow it.
 
+    The proof needs the `verify` extra.
+
     Exit code: 0 valid, 1 a counterexample was found, 2 usage error, 3 unknown: the solver gave up or is missing.
 
     Examples:
@@ -64,6 +66,7 @@ def prove_command(
 
 def _proof() -> Part:
     if missing := missing_extra("verify", "z3"):
+        typer.echo(f"checking only the refinement, because {missing}", err=True)
         return Part("proof", Verdict.UNKNOWN, missing)
 
     from model_checks.proof.prover import prove

@@ -68,6 +68,11 @@ def test_missing_solver_is_unknown(no_solver):
     assert "`verify` extra" in record["reason"]
 
 
+def test_missing_solver_is_named_before_the_refinement_runs(no_solver, monkeypatch):
+    monkeypatch.setattr(prove, "_refinement", lambda _: sys.exit())
+    assert "`verify` extra" in CliRunner().invoke(model_app, ["prove"]).stderr
+
+
 def test_command_names_the_guard_that_figure_8_fails(no_solver):
     with injected(BUGS["commits entries of older terms by counting"]):
         exit_code, record = run("--profile", "figure-8")
