@@ -102,8 +102,9 @@ test-default: $(READY)
 	$(BIN)/python -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder --continue-on-collection-errors \
 		-o faulthandler_timeout=$(TEST_LIMIT_S) $(PACKAGES)
 
+# Three processes per two cores, because tests with real nodes often wait.
 test-long: $(READY)
-	$(BIN)/python -m pytest -m "(long or smoke) and not nightly and not slow" -n $(WORKERS) --dist worksteal \
+	$(BIN)/python -m pytest -m "(long or smoke) and not nightly and not slow" -n $$((3 * $(WORKERS) / 2)) --dist worksteal \
 		-o faulthandler_timeout=$(TEST_LIMIT_S)
 
 test-nightly: $(READY)

@@ -192,6 +192,7 @@ def test_table_has_every_file_of_a_data_directory(scenes):
         assert {name for file in FILES for name in names_of(file, files)} == set(files)
 
 
+@pytest.mark.nightly_except("flipped")
 @pytest.mark.parametrize("damage", DAMAGES)
 @pytest.mark.parametrize(("file", "damaged", "voters"), CASES)
 def test_damaged_file_loses_no_write_that_has_a_copy(scenes, tmp_path, capfd, file, damaged, voters, damage):

@@ -191,6 +191,7 @@ print(json.dumps(missing))
     assert json.loads(run("python", "-c", program, *modules)) == NEEDS_A_LIBRARY
 
 
+@pytest.mark.nightly
 def test_every_tool_in_the_wheel_names_its_extra(run, sources: dict[str, str]):
     programs = {Path(file).stem for file, source in sources.items() if "/tools/" in file and '"__main__"' in source}
     assert programs == {line.split()[0] for line in TOOLS}
@@ -251,6 +252,7 @@ def test_pytest_plugin_loads_without_the_pth_file(run, installation, tmp_path: P
     run("python", "-m", "pytest", "--setup-plan", "-W", "error", variables=variables)
 
 
+@pytest.mark.nightly
 def test_the_checks_of_verify_run_when_installed(run, tmp_path: Path):
     write_files(tmp_path, USER_MODULES)
     program = """
@@ -284,6 +286,7 @@ print(*(ModelInstance("", module, None).specification_name() for module in (raft
     assert run("python", "-c", program) == "spec.raft model_checks.models.two_phase"
 
 
+@pytest.mark.nightly
 def test_a_users_pytest_and_mypy_accept_the_package(run, tmp_path: Path):
     source = """
 from linearizability import Verdict
@@ -298,6 +301,7 @@ def test_types() -> None:
     run("python", "-m", "mypy", "--strict", "test_user.py", adding="mypy")  # fails if the ignore comment is unused
 
 
+@pytest.mark.nightly
 def test_the_separate_library_can_be_installed_and_removed(run, wheel: Path, checker_wheel: Path, tmp_path: Path):
     both = tmp_path / "both"
     create_environment(both, wheel, checker_wheel)

@@ -111,5 +111,6 @@ def test_the_leader_is_removed_through_another_node(cluster: Cluster) -> None:
     remove_the_leader(cluster, through_itself=False)
 
 
+@pytest.mark.nightly
 def test_the_leader_is_removed_through_itself(cluster: Cluster) -> None:
     remove_the_leader(cluster, through_itself=True)

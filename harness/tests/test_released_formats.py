@@ -227,6 +227,7 @@ def test_a_database_opens_with_all_rows_and_stays_in_its_format(name: str, versi
     assert [event.get("creating") for event in events] == [*FORMAT_5_SCHEMA, None, *FORMAT_6_SCHEMA, None]
 
 
+@pytest.mark.nightly_except("format_1", "format_7")
 @pytest.mark.parametrize("released", MIGRATED, ids=lambda folder: folder.name)
 def test_the_migration_can_be_interrupted_at_any_statement(released: Path, tmp_path: Path):
     """The files are copied before each statement, as a crash would leave them. Every copy opens with the same state,
@@ -286,6 +287,7 @@ async def test_released_backup_is_restored(released: Path, tmp_path: Path, virtu
         assert await differences(await group.leader(), expected) == []
 
 
+@pytest.mark.nightly_except("format_1")
 @pytest.mark.parametrize("run", RUNS, ids=lambda run: run.parent.name)
 def test_released_run_folder_is_still_readable(run: Path, tmp_path: Path):
     folder = tmp_path / "run"

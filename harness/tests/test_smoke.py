@@ -182,6 +182,7 @@ def test_secured_run_is_valid_with_the_extra_and_writes_ci_reports(shell, instal
     shell.run("harness replay runs/latest", exit_code=2, error="`certs` extra")
 
 
+@pytest.mark.nightly
 @pytest.mark.smoke("harness run", "harness replay")
 def test_an_injected_bug_is_found_and_replayed(shell):
     line = "harness run --bug open-door --seed 1 --duration 2 --faults none --nodes 1 --junit junit.xml"
@@ -200,6 +201,7 @@ def test_short_simulation_is_unknown_for_lack_of_coverage(shell):
     assert json.loads((shell.folder / "runs/latest/verdict.json").read_text()) == record
 
 
+@pytest.mark.nightly
 @pytest.mark.smoke("harness run", "harness new-system")
 def test_systems_can_be_listed_created_and_run(shell):
     assert "chat: installed" in shell.run("harness run --list-systems")

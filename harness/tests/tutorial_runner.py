@@ -2,7 +2,7 @@ r"""Follows a page of the manual in one bash session, as a reader would.
 
 - In a ``console`` block, a line that starts with ``$`` is a command. A trailing ``\`` or a here-document continues it.
 - The lines below a command are its output. ``...`` matches any text, and white space is ignored. If the page shows no
-  output, any is accepted.
+  output, any is accepted. The model checker's progress lines are ignored, because only a slow run prints them.
 - A command must exit with 0, unless the next one is ``echo $?``.
 - A command that ends with ``&`` runs in the background. The next one starts when the shown output has appeared.
 - A block after a paragraph that ends with "as `NAME`:" is saved as that file.
@@ -33,6 +33,7 @@ PAGES = sorted({*DOCS.glob("*/tutorial.md"), *(page for page in GUIDES if "```co
 BLOCK = re.compile(r"(?:\bas\s`(?P<file>[\w.-]+)`:\n\n)?^```(?P<language>\w*)\n(?P<text>(?:.*\n)*?)```$", re.MULTILINE)
 HERE_DOCUMENT = re.compile(r".*<<'?(\w+)'?.*\n(?:.*\n)*?\1\n")
 CONTINUED_LINE = re.compile(r"(?:.*\\\n)*.*\n")
+PROGRESS_LINE = re.compile(r"^[\d,]+ distinct states, [\d,]+ in the queue, .*\n", re.MULTILINE)
 
 
 class File(NamedTuple):
@@ -86,7 +87,7 @@ class Session:
             self.exit_code = self._execute(f"(exit {self.exit_code}); {{ {command.line}\n}} {redirections}")
             shown = command.shown
 
-        printed = log.read_text("utf-8")
+        printed = PROGRESS_LINE.sub("", log.read_text("utf-8"))
         assert matches(shown, printed), f"`{command.line}` printed:\n{printed}\nThe page shows:\n{command.shown}"
         assert "Traceback" not in printed, printed
 

@@ -38,7 +38,9 @@ PROPERTY_TESTS = ("impl/raft", "impl/storage", "impl/node", "impl/transport", "i
 """The packages whose property tests get fresh seeds."""
 
 PUBLISHED_HISTORIES = Check("published histories", "python -m linearizability.tests.corpora --test")
-NIGHTLY_TIER = Check("nightly tier", "python -m pytest -m 'nightly and not slow' -n 2 --dist worksteal")
+NIGHTLY_TIER = Check(
+    "nightly tier", "python -m pytest -m 'nightly and not slow' -n 2 --dist worksteal", timeout_s=LONG_TIMEOUT_S
+)
 IN_EVERY_RUN = (PUBLISHED_HISTORIES, NIGHTLY_TIER)
 
 Job = Sequence[Check]

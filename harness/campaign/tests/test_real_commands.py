@@ -114,6 +114,7 @@ def nodes_using(folder):
     return [line for line in processes_using(folder) if "small_store.py" in line]
 
 
+@pytest.mark.nightly
 def test_assert_valid_fails_with_the_path_of_the_report(tmp_path):
     options = {"bug": "cache"}
     with pytest.raises(AssertionError, match="INVALID: seed 1 failed") as failure:
@@ -136,6 +137,7 @@ def test_ctrl_c_ends_parallel_runs_and_their_nodes(tmp_path):
     assert not processes_using(tmp_path)
 
 
+@pytest.mark.nightly
 def test_a_run_that_reaches_its_deadline_has_no_result_and_waits_for_no_earlier_one(tmp_path):
     params = params_for(RunParams(seed=1, duration_s=600, nodes=1, faults=()), STORE, "", [], chose_faults=True)
     plans = [RunPlan(params, tmp_path / str(limit_s), deadline=time.time() + limit_s) for limit_s in (120, 3)]

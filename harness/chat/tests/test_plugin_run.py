@@ -87,7 +87,7 @@ async def test_the_history_shows_whether_a_store_is_correct(bug, tmp_path, autoj
     assert (found.verdict, found.operations > 200) == ("invalid" if bug else "valid", True), found
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_short_plugin_run_on_real_nodes_has_a_valid_history(tmp_path: Path):
     options = ["--state-machine", str(KV), "--model", "kv", "--duration", "4", "--seed", "1", "--out", str(tmp_path)]
     command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", *options]

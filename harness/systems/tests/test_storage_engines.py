@@ -101,7 +101,7 @@ def test_node_js_runs_without_io_uring(tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("journal-ignores-errors", "journal-disk-failing")
+@pytest.mark.nightly_except("journal-ignores-errors")
 @pytest.mark.parametrize(
     ("mode", "faults", "verdict"),
     [
@@ -116,14 +116,14 @@ def test_a_short_run_gets_the_right_verdict(mode, faults, verdict, tmp_path):
     assert (record["verdict"], record["faults_missed"]) == (verdict, []), record["reason"]
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_a_disk_fault_that_meets_no_sync_makes_the_run_unknown(tmp_path):
     record = run("sqlite-wal-off", tmp_path, "--faults disk-slow,disk-failing --duration 2 --no-report")
     assert (record["verdict"], record["faults_missed"]) == ("unknown", ["disk-slow", "disk-failing"])
     assert all("missed: there was no sync" in note for note in record["fault_notes"])
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_data_outside_the_directory_is_named_in_the_json_the_terminal_and_the_report(tmp_path):
     record = run("journal-outside", tmp_path, f"{POWER_LOSS} --duration 2 --rate 60")
     journal = str(Path(record["run_dir"]).resolve() / "nodes" / "journal")

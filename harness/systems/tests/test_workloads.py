@@ -425,7 +425,7 @@ def harness_run(out, *arguments):
     return json.loads((out / "latest" / "verdict.json").read_text()), done.stdout
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_a_run_with_an_adapters_own_workload_and_model(tmp_path):
     adapter = Path(shutil.copy(OWN, tmp_path))
     record, terminal = harness_run(tmp_path, "--system", str(adapter), "--duration", "2", "--no-report")

@@ -321,6 +321,7 @@ class Crash(BaseException):
     pass
 
 
+@pytest.mark.nightly_except("crash")
 @pytest.mark.parametrize("stride", [7, pytest.param(1, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("error", [Crash(), OSError(errno.EIO, "Input/output error")], ids=["crash", "disk error"])
 def test_recovery_can_be_repeated_after_a_failed_rename(tmp_path, monkeypatch, error, stride):

@@ -62,7 +62,7 @@ OF_ANY_SIZE = pytest.mark.parametrize(
 """Groups of other sizes than three and five."""
 
 
-THREE_OR_FIVE = pytest.mark.parametrize("nodes", [3, pytest.param(5, marks=pytest.mark.long)])
+THREE_OR_FIVE = pytest.mark.parametrize("nodes", [3, pytest.param(5, marks=pytest.mark.nightly)])
 
 
 @THREE_OR_FIVE
@@ -75,7 +75,7 @@ def test_fault_campaigns_pass_in_clusters_of_other_sizes(nodes: int, seeds: int)
     run("faults", nodes, range(seeds), "proposal acknowledged")
 
 
-@pytest.mark.parametrize("nodes", [3, *(pytest.param(nodes, marks=pytest.mark.long) for nodes in (4, 5))])
+@pytest.mark.parametrize("nodes", [3, *(pytest.param(nodes, marks=pytest.mark.nightly) for nodes in (4, 5))])
 def test_partial_connectivity_campaigns_pass(nodes: int) -> None:
     run("partial", nodes, range(6), "read released")
 

@@ -40,6 +40,7 @@ def test_verdict_matches_brute_force_on_more_histories(name):
 
 
 @pytest.mark.long
+@pytest.mark.nightly_except("stack")
 @pytest.mark.parametrize("name", KINDS)
 def test_splitting_a_history_with_repeated_values_keeps_its_verdict(name):
     """The verdicts of the parts combine to the brute-force verdict on the whole history."""

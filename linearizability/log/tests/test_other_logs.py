@@ -73,6 +73,7 @@ def compare(name: str, seeds: range) -> Counter[str]:
 
 
 @pytest.mark.long
+@pytest.mark.nightly_except("group-log")
 @pytest.mark.parametrize("name", CASES)
 def test_the_log_check_agrees_with_the_search_and_brute_force(name: str) -> None:
     case = CASES[name]

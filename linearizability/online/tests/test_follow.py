@@ -47,6 +47,7 @@ def prefix_verdicts(model: Model[Any], lines: list[str], path: Path) -> list[Ver
 
 
 @pytest.mark.long
+@pytest.mark.nightly_except("register", "log")
 @pytest.mark.parametrize("name", [*SUBJECTS, "log", "logs"])
 def test_following_stops_exactly_at_the_first_violation(name: str, tmp_path: Path) -> None:
     model = SUBJECTS[name].model() if name in SUBJECTS else find(name)

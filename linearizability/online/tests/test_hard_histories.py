@@ -82,7 +82,7 @@ def test_lines_read_during_a_search_are_checked_after_it(name, tmp_path, monkeyp
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("kv", "queue", "stack")
+@pytest.mark.nightly_except("kv", "stack")
 @pytest.mark.parametrize("name", MODELS)
 def test_every_model_stops_at_a_plain_violation(name, tmp_path, monkeypatch):
     # The clock stands still, so no timeout ends the search for a better reason.

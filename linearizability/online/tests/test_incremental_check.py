@@ -41,6 +41,7 @@ def follow(model, operations):
     return None
 
 
+@pytest.mark.nightly_except("register", "kv")
 @pytest.mark.parametrize(
     "name", long_except("register", [name for name in SUBJECTS if name not in ("unique-ids", "set")])
 )

@@ -84,7 +84,7 @@ def test_histories_that_need_the_search_match_brute_force(name: str) -> None:
     assert compare(name, map(snapshot_history, range(100)))["by search"] > 0
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 @pytest.mark.parametrize("name", KINDS)
 def test_verdicts_do_not_depend_on_the_limits_of_the_cycle_search(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cycles, "WORK_PER_START", ())

@@ -54,6 +54,7 @@ def run(*arguments: str | File) -> Result:
     return CliRunner().invoke(model_app, [str(argument) for argument in arguments])
 
 
+@pytest.mark.nightly_except("figure-8", "chat")
 @pytest.mark.parametrize("name", NAMES)
 def test_a_path_is_saved_loaded_replayed_and_asked_about(
     name: str, tmp_path: File, monkeypatch: pytest.MonkeyPatch

@@ -58,7 +58,7 @@ def missing(found: Counter[str], *besides: set[str]) -> set[str]:
 # --- the core is refined ---------------------------------------------------------------------------------------------
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_campaigns_refine_the_specification() -> None:
     found = taken("membership", 3, [1])
     for kind, nodes in zip(LOCKSTEP_CAMPAIGNS, (2, 3, 5, 3, 3, 3, 3), strict=True):

@@ -87,7 +87,7 @@ def test_a_spurious_counterexample_is_not_reported(name: str) -> None:
     assert finding.verdict == "unknown"
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 @pytest.mark.parametrize(
     ("name", "reason"),
     [
@@ -105,7 +105,7 @@ def test_an_unexplored_contract_is_unknown(name: str, reason: str) -> None:
     assert Finding(specimen(name), reported, (("bug", Exploration("refuted")),)).verdict == "unknown"
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_a_budget_that_no_path_ends_within_leaves_it_unknown() -> None:
     reported = explore_in_worker(specimen("endless"), 1.0)
     assert (reported.outcome, reported.paths) == ("unknown", 0)
@@ -162,14 +162,14 @@ def test_a_contract_without_bugs_proves_nothing() -> None:
     assert found("without_bugs").verdict == "unknown"
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_a_bug_that_does_not_fit_is_reported() -> None:
     finding = found("outdated")
     assert finding.verdict == "unknown"
     assert "has no attribute 'twice'" in finding.bugs[0][1].reason
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_a_bug_is_not_refuted_by_what_refutes_the_code_without_it() -> None:
     finding = found("half_seen")
     harmless = dict(finding.bugs)["harmless"]
@@ -177,7 +177,7 @@ def test_a_bug_is_not_refuted_by_what_refutes_the_code_without_it() -> None:
     assert "even without the bug" in harmless.reason
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_the_same_exploration_finds_the_same_numbers() -> None:
     contract = find_contract("up_to_date")
     bug = contract.bugs[0].name
@@ -203,7 +203,7 @@ def test_contracts_have_unique_names_and_injected_bugs() -> None:
         assert "post: _" in (contract.predicate.__doc__ or "")
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 @pytest.mark.parametrize("contract", CONTRACTS, ids=lambda contract: contract.name)
 def test_random_numbers_refute_the_injected_bug_and_nothing_else(contract):
     """Symbolic execution could be wrong in both directions."""
@@ -255,7 +255,7 @@ def invoke(*arguments: str) -> Any:
     return CliRunner().invoke(model_app, ["contracts", *arguments])
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_the_command_prints_one_object() -> None:
     result = invoke("--target", "id_taken_apart", "--json", "--jobs", "1")
     assert result.exit_code == 0
@@ -268,7 +268,7 @@ def test_the_command_prints_one_object() -> None:
     assert "1 of 1 contracts confirmed" in result.stderr
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_the_command_prints_a_table() -> None:
     result = invoke("--target", "up_to_date")
     assert result.exit_code == 0

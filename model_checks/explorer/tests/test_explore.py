@@ -279,7 +279,7 @@ def test_a_full_table_ends_the_search():
     assert "memory" in result.stopped
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_fingerprints_distinguish_states():
     for symmetry, distinct in ((False, 13479), (True, 6763)):
         result = explore(raft_tla, SMALL, symmetry=symmetry, limits=Limits(memory_bytes=1 << 20))

@@ -44,6 +44,7 @@ def check(profile: Profile) -> None:
     assert not result.deadlocks
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("name", QUICK)
 def test_a_small_model_holds(name: str) -> None:
     check(PROFILES[name])

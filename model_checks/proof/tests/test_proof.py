@@ -51,7 +51,7 @@ def fails_within(scope, obligation):
     return solver.solve([scope.definition, *formulas]).model is not None
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_hypotheses_and_premises_are_satisfiable(obligations):
     for obligation in obligations:
         is_initial = obligation.name.startswith("initially")  # then nothing has happened, so most premises are false

@@ -48,7 +48,7 @@ def test_messages_of_two_kinds_are_never_equal() -> None:
     assert "mtype" not in repr(vote)
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 @pytest.mark.parametrize("constants", [SMALL, FSYNC], ids=["losses", "fsync"])
 def test_every_action_that_is_offered_is_enabled_and_every_state_is_its_parts(constants: Constants) -> None:
     states = reachable(constants)

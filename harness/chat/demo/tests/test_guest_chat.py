@@ -10,6 +10,7 @@ from harness.chat.system import prepare
 pytestmark = pytest.mark.long
 
 
+@pytest.mark.nightly
 async def test_guests_can_use_the_nodes_of_a_run(tmp_path):
     cluster = await prepare(tmp_path, nodes=3, name="demo")
     async with trio.open_nursery() as links:

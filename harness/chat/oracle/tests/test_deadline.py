@@ -74,6 +74,7 @@ def with_another_chat() -> list[Operation]:
     return [*(send(n, 6) for n in range(3, MANY)), *seen, length(2 * MANY, 8 * MANY, MANY - 2)]
 
 
+@pytest.mark.nightly_except("one_transaction")
 @pytest.mark.parametrize("odd", [one_transaction, no_message_shown, strangers_first, with_another_chat])
 def test_check_of_an_unusual_history_keeps_its_deadline(odd: Callable[[], list[Operation]]) -> None:
     operations = user_and_chats() + odd()

@@ -240,6 +240,7 @@ ANSWERS_FROM_THE_PAST = Bug(
 
 
 @pytest.mark.long
+@pytest.mark.nightly_except("doubled")
 @pytest.mark.parametrize(
     ("bug", "what"),
     [

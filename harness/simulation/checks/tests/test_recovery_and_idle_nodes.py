@@ -62,6 +62,7 @@ def test_a_lost_wakeup_that_a_timer_hides_is_found():
     assert outcome_with(late).failure.property == "latency"
 
 
+@pytest.mark.nightly_except("oldest segment")
 @pytest.mark.parametrize(
     ("replacement", "figure"),
     [

@@ -20,9 +20,9 @@ CORPUS = sorted(Path(__file__).parents[2].glob("tests/corpus/*.json"))
 """Plans that a guided campaign kept, because they reach code that the seeds of ``telegraft verify`` do not."""
 
 GROUPS = {
-    "TLS and embedding": [CYCLE.index("transfers"), CYCLE.index("embedded")],  # OpenSSL has randomness of its own
+    "TLS": [CYCLE.index("transfers")],  # OpenSSL's randomness must not reach the outcome
     "corpus 1": pytest.param(CORPUS[::2], marks=pytest.mark.nightly),
-    "corpus 2": pytest.param(CORPUS[1::2], marks=pytest.mark.nightly),
+    "corpus 2": pytest.param([*CORPUS[1::2], CYCLE.index("embedded")], marks=pytest.mark.nightly),
     **{f"themes {first}": pytest.param(range(first, len(CYCLE), 4), marks=pytest.mark.slow) for first in range(4)},
 }
 

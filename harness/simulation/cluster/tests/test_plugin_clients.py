@@ -74,7 +74,7 @@ def test_read_of_an_unwritten_value_is_shown_with_the_last_write(tmp_path):
     assert failure.detail.endswith(f"last completed write before that is operation {write[0].removeprefix('#')}")
 
 
-@pytest.mark.nightly_except("always matches")
+@pytest.mark.nightly
 @pytest.mark.parametrize(
     ("right", "wrong"),
     [

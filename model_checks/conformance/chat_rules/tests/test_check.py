@@ -71,7 +71,7 @@ def edit(monkeypatch):
     return edit
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_a_moderator_who_may_act_on_a_moderator_is_shown_in_the_fewest_steps(edit):
     edit(
         chats.manage,
@@ -100,7 +100,7 @@ def test_the_default_states_have_every_combination_of_roles_in_the_model():
     assert default == {roles.without_names(state) for state, _ in roles.model_states(every_state=True)}
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_shrinking_removes_a_user_whose_commands_another_can_give(edit):
     def scenario(driver):
         ann, bob, cat = driver.create_users("ann", "bob", "cat")
@@ -115,7 +115,7 @@ def test_shrinking_removes_a_user_whose_commands_another_can_give(edit):
     assert len(shrunk.trace) == 5  # a user, a chat, a text, its deletion and the edit
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 @pytest.mark.parametrize("error", [-1, 1])
 @pytest.mark.parametrize(
     ("module", "limit", "scenario"),
@@ -260,7 +260,7 @@ def test_both_sides_agree_on_arguments_that_the_api_never_sends(scenario):
     assert failure_of(scenario) is None
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_a_crash_of_the_state_machine_is_invalid_and_shrunk(edit):
     edit(chats.join, "if membership.is_member:", "if False:")
     failure = counterexample.shrink(failure_of(*(partial(walks.walk, seed=seed) for seed in "123")))

@@ -104,6 +104,7 @@ SEEN = {
 
 
 @pytest.mark.long
+@pytest.mark.nightly_except("vote-not-persisted")
 @pytest.mark.parametrize(("name", "model"), SEEN.items())
 def test_an_injected_bug_is_not_an_edge(name: str, model: str) -> None:
     with injected(BUGS[name]):
@@ -240,7 +241,7 @@ def test_a_violation_is_exit_code_1() -> None:
     assert "A step of the core is not an edge." in result.stdout
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_coverage_is_the_same_in_any_process() -> None:
     outputs = {
         subprocess.run(

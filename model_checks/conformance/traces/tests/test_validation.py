@@ -72,6 +72,7 @@ def step_like(trace: Recorded, wanted: Callable[[Record], Any]) -> Record:
 # --- what happened ---------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.nightly_except("faults")
 @pytest.mark.parametrize("kind", ["faults", "partial", "membership", "leases", "forgetting"])
 @pytest.mark.parametrize("nodes", [3])
 def test_traces_of_real_cores_are_valid(kind: str, nodes: int, tmp_path: Path) -> None:
@@ -350,6 +351,7 @@ NUMBERS: dict[str, tuple[Callable[[Record], Any], Callable[[Record], None], str]
 """Of which record a number is changed, how, and what is said of it."""
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("name", NUMBERS)
 def test_numbers_that_the_specification_does_not_have_are_compared(
     answering: Recorded, name: str, tmp_path: Path
