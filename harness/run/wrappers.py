@@ -85,10 +85,22 @@ def import_module_at(file: str, name: str) -> ModuleType:
     """Import the module ``name``. If ``file`` exists, that is its code, even if the import path leads to another."""
     if not os.path.isfile(file) or _source_of(name) == os.path.realpath(file):
         return import_module(name)
-
-    from harness.simulation.service.loading import import_file
-
     return import_file(file, name)
+
+
+def import_file(file: str, name: str) -> ModuleType:
+    """Run a file as the module ``name``. Like a script, it can import the modules beside it."""
+    folder = str(Path(file).absolute().parent)
+    if "." not in name and folder not in sys.path:
+        sys.path.insert(0, folder)
+
+    module = ModuleType(name)
+    module.__file__ = file
+    module.__package__ = name.rpartition(".")[0]
+    sys.modules[name] = module  # dataclasses and pickle look classes up there
+    # Assertions are the user's checks, so they stay even under ``python -O``.
+    exec(compile(Path(file).read_bytes(), file, "exec", dont_inherit=True, optimize=0), vars(module))
+    return module
 
 
 def _source_of(module: str) -> str:

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import inspect
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from types import ModuleType
 from typing import Any
 
+from harness.run.wrappers import import_file as import_file  # saved wrappers import it from here
 from harness.simulation.service.definition import Service
 from harness.simulation.service.diagnosis import ServiceUnusable, described
 
@@ -48,21 +47,6 @@ def load_service(reference: str) -> Service:
     if service.upgrade is not None:
         _check_machine(service.upgrade)
     return service
-
-
-def import_file(file: str, name: str) -> ModuleType:
-    """Run a file as the module ``name``. Like a script, it can import the modules beside it."""
-    folder = str(Path(file).absolute().parent)
-    if "." not in name and folder not in sys.path:
-        sys.path.insert(0, folder)
-
-    module = ModuleType(name)
-    module.__file__ = file
-    module.__package__ = name.rpartition(".")[0]
-    sys.modules[name] = module  # dataclasses and pickle look classes up there
-    # Assertions are the user's checks, so they stay even under ``python -O``.
-    exec(compile(Path(file).read_bytes(), file, "exec", dont_inherit=True, optimize=0), vars(module))
-    return module
 
 
 @contextmanager
