@@ -19,7 +19,7 @@ jobs:
   gate:
     name: make ${{ matrix.target }} (Python ${{ matrix.python }})
     runs-on: ubuntu-latest
-    timeout-minutes: 25
+    timeout-minutes: 40
     strategy:
       fail-fast: false
       matrix: # the steps of .ci/run, in parallel

@@ -75,7 +75,7 @@ OWN_RIGHT = 0
 """Stands for the inviter in ``Chat.replaced`` if the user was a guest before being invited."""
 
 MAX_REPLACED = 8
-"""A chat remembers only the first so many replaced invitations of a user."""
+"""The maximum number of replaced invitations that a chat keeps per user. It keeps the earliest."""
 
 NO_RANK = 0
 MODERATOR_RANK = 1

@@ -256,7 +256,7 @@ def forget_texts(state: State, command: ForgetTexts, limit: int, rules_version: 
 
 
 def erase_texts(state: State, command: ForgetTexts, limit: int) -> tuple[State, Reply]:
-    """Erase the next batch of texts. Without a step limit, scan ``ERASE_SCAN_LIMIT`` messages, whoever wrote them."""
+    """Erase the next batch of texts. Without a step limit, scan ``ERASE_SCAN_LIMIT`` messages of any author."""
     if limit:
         return erasure.erase_next_texts(state, command, limit)
 

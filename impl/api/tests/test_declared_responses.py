@@ -1,4 +1,4 @@
-"""Whoever calls a route of a chat gets a response that the route declares."""
+"""Each route of a chat returns only declared responses, for every kind of caller."""
 
 from itertools import product
 
