@@ -83,6 +83,10 @@ class Symbol:
         return self.name
 
 
+MALFORMED = Symbol("#<malformed>")
+"""Replaces a malformed value that is tolerated. With nil, its field would look absent."""
+
+
 class FrozenMap(dict[Any, Any]):
     """A hashable map for use in a set element or a map key. It equals the same ``dict``; do not modify it."""
 
@@ -109,8 +113,8 @@ class _Frame:
 class Scanner:
     """Parses EDN text in pieces that end at line boundaries. ``source`` is the file name for errors.
 
-    If ``keys`` is given, malformed values under a record's other keys are skipped, since programs print arbitrary
-    objects there.
+    If ``keys`` is given, malformed values under a record's other keys become ``MALFORMED``, since programs print
+    arbitrary objects there.
     """
 
     def __init__(self, source: str, keys: Collection[str] | None = None) -> None:
@@ -222,7 +226,7 @@ class Scanner:
         except ValueError as error:
             if self._is_required():
                 raise self.error(first_line, str(error)) from None
-            value = None
+            value = MALFORMED
         stack = self._stack
         while stack and stack[-1].opened not in CLOSED_BY:
             before = stack.pop()

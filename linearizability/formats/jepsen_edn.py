@@ -20,6 +20,9 @@ from linearizability.values import literal
 
 NAME = "edn"
 
+STRICT_KEYS = frozenset((*KEYS, "key", "rebalance-log"))
+"""The fields on which a verdict can depend, whose values must be well-formed."""
+
 FILE_START = re.compile(r"(?:[\s,]|;[^\n]*\n)*(?:[\[(](?:[\s,]|;[^\n]*\n)*)?(?:#[A-Za-z][\w.$/-]*\s*)?\{[\s,]*:[a-z]")
 """Matches a map whose first key is a keyword, optionally tagged or inside a vector."""
 
@@ -41,7 +44,7 @@ class Reader(RecordReader):
 
     def __init__(self, source: str) -> None:
         super().__init__(source, NAME, NOTATION)
-        self._scanner = Scanner(source, KEYS)
+        self._scanner = Scanner(source, STRICT_KEYS)
 
     def take(self, line: int, text: str) -> Sequence[Operation]:
         found: list[Operation] = []

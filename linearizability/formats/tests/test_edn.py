@@ -16,7 +16,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from linearizability import HistoryError, Operation, Outcome, Verdict, check, formats
-from linearizability.formats.edn import Keyword, Scanner, Symbol, Tagged
+from linearizability.formats.edn import MALFORMED, Keyword, Scanner, Symbol, Tagged
 from linearizability.history import UNKNOWN
 from linearizability.models import find
 from linearizability.tests.histories import SUBJECTS, draw
@@ -255,6 +255,8 @@ def test_recorded_times_override_the_order_of_lines(tmp_path: Path) -> None:
         ("{:type :ok, :f :write, :process 0, :time -1, :index 1}", "the record has no :time"),
         ("{:type :ok, :f :write, :process 0, :time -2, :index 1}", ":time is -2"),
         ("{:type :ok, :f :write, :process 0, :time 1, :index 1, :value #{2 2}}", "a set holds an element twice"),
+        ("{:type :ok, :f :write, :process 0, :time 1, :index 1, :key 08}", "not a number: '08'"),
+        ("{:type :ok, :f :write, :process 0, :time 1, :index 1, :rebalance-log [1x]}", "not a number: '1x'"),
     ],
 )
 def test_an_invalid_record_is_rejected(record: str, message: str, tmp_path: Path) -> None:
@@ -291,6 +293,11 @@ def test_malformed_values_under_unused_keys_are_skipped(tmp_path):
     odd = ":error [:timeout #{2 2} 08 1x], :nodes {:a 1, :a 2}, :at #object[a.B 0x7f10 {:value 2}]"
     path.write_text(f"{{:type :invoke, :f :write, :process 0, {odd}, :value 0x7f}}\n")
     assert formats.read(path).operations[0].input == ("write", 127)
+
+
+def test_a_field_with_a_tolerated_malformed_value_keeps_its_name():
+    [(_, record)] = Scanner("file", ("value",)).take(1, "{:value 1, :val 08, :node [2]}")
+    assert record == {"value": 1, "val": MALFORMED, "node": (2,)}
 
 
 def test_minus_one_means_no_time(tmp_path):
