@@ -19,7 +19,7 @@ from __future__ import annotations
 import enum
 import math
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, fields
 from operator import attrgetter
 from typing import Any, Final, TypeAlias
@@ -104,6 +104,8 @@ class Operation:
     outcome: Outcome = Outcome.OK  # whether it happened; an ok operation needs a ``ret``, and a pending one has none
     is_final: bool = field(default=False, repr=False)  # Jepsen's ``:final?``: called after the system had converged
     known_order: Order = field(default=Order.REAL_TIME, repr=False)  # below real time, ``call`` is only a sort key
+    key: Any = field(default=None, repr=False)  # the object that it is for, if recorded beside the value
+    details: Mapping[Any, Any] | None = field(default=None, repr=False, compare=False)  # its records' other fields
 
     def __init__(
         self,
@@ -116,6 +118,8 @@ class Operation:
         outcome: Outcome = Outcome.OK,
         is_final: bool = False,
         known_order: Order = Order.REAL_TIME,
+        key: Any = None,
+        details: Mapping[Any, Any] | None = None,
     ) -> None:
         # Setting the slots directly is much faster than the method that a frozen dataclass generates.
         _set_index(self, index)
@@ -127,6 +131,8 @@ class Operation:
         _set_outcome(self, outcome)
         _set_is_final(self, is_final)
         _set_known_order(self, known_order)
+        _set_key(self, key)
+        _set_details(self, details)
 
     def precedes(self, other: Operation) -> bool:
         """Return whether this operation returned strictly before ``other`` was called."""
@@ -143,22 +149,40 @@ class Operation:
     _set_outcome,
     _set_is_final,
     _set_known_order,
+    _set_key,
+    _set_details,
 ) = (vars(Operation)[slot.name].__set__ for slot in fields(Operation))
 
 
+Draft: Any = type("Draft", (), {"__slots__": Operation.__slots__})
+"""A mutable object with the fields of an ``Operation``, which it becomes by an assignment to ``__class__``.
+
+That is three times as fast as constructing a frozen object, so it is used where every operation of a history is built.
+"""
+
+
 def rewrite(op: Operation, input: Any, output: Any) -> Operation:
-    """Return ``op`` with another input and output. Models do this for every operation, so it bypasses ``__init__``."""
-    copy = object.__new__(Operation)
-    _set_index(copy, op.index)
-    _set_process(copy, op.process)
-    _set_call(copy, op.call)
-    _set_ret(copy, op.ret)
-    _set_input(copy, input)
-    _set_output(copy, output)
-    _set_outcome(copy, op.outcome)
-    _set_is_final(copy, op.is_final)
-    _set_known_order(copy, op.known_order)
-    return copy
+    """Return ``op``, which may be a ``Draft``, as an operation with another input and output."""
+    copy = Draft()
+    copy.index = op.index
+    copy.process = op.process
+    copy.call = op.call
+    copy.ret = op.ret
+    copy.input = input
+    copy.output = output
+    copy.outcome = op.outcome
+    copy.is_final = op.is_final
+    copy.known_order = op.known_order
+    copy.key = op.key
+    copy.details = op.details
+    copy.__class__ = Operation
+    return copy  # type: ignore[no-any-return]
+
+
+class Details(dict[Any, Any]):
+    """The ``Operation.details`` from a file. ``missing`` has the standard fields that its records should have had."""
+
+    missing: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -36,6 +36,7 @@ class ModelWrapper(Model[Any]):
         self.guarantee = model.guarantee
         self.needs_order = model.needs_order
         self.names_failed_writes = model.names_failed_writes
+        self.reads_fields = model.reads_fields
         self._no_lookahead = not is_valid_for_step(model, type(model).leads_to)
 
     def init(self) -> Any:

@@ -1,7 +1,8 @@
 """Models key-value stores: ``kv`` and ``kv-whole`` for strings, and ``map`` for any values.
 
 All take ``("get", key)``, ``("put", (key, value))`` and ``("cas", (key, (old, new)))``, with the replies of
-``cas-register``. A request's value may also be an object: ``{"key": ..., "value": ...}``.
+``cas-register``. A request's value may also be an object: ``{"key": ..., "value": ...}``. If the operation
+has a ``key``, the value is only what is written.
 
 ``kv`` adds ``("append", (key, value))``, and a missing key holds the empty string. Each key is a partition, in which
 inputs are rewritten to ``("get", None)``, ``("put", value)``, ``("append", value)`` and ``("cas", (old, new))``.
@@ -54,6 +55,8 @@ MAX_VALUE_CHARACTERS = 40
 @built_in
 class _StringStore(Model[State]):
     """The base class of the models ``kv``, whose state is one key's value, and ``kv-whole``."""
+
+    reads_fields = ("key",)
 
     def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
         return match_keys(initial, keys_in(operations, KV_OPERATIONS))
@@ -255,6 +258,7 @@ DELETE_EXISTING = ("delete", True)
 @built_in
 class Map(CasRegister):
     name = "map"
+    reads_fields = ("key",)
 
     def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
         return match_keys(match_values(initial, operations), keys_in(operations, MAP_OPERATIONS))

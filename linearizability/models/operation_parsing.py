@@ -112,6 +112,8 @@ AMBIGUOUS = {type(None): "null", list: "list", tuple: "list", dict: "object"}
 def key_and_value(op: Operation) -> tuple[Any, Any]:
     """Return a request's key and the value that it writes. Raise ``HistoryError`` if it is malformed."""
     f, value = op.input
+    if op.key is not None:
+        return op.key, None if f in KEY_ONLY else value
     if isinstance(value, dict) and "key" in value and (f in KEY_ONLY or "value" in value):
         return value["key"], value.get("value")
     if f in KEY_ONLY:
@@ -136,7 +138,9 @@ def reject_misread_keys(operations: Sequence[Operation], known: tuple[str, ...])
     The key of such a request matches no written key, so it would find nothing and hide every lost write.
     """
     suspects = [op for op in operations if type(op.input[1]) in AMBIGUOUS and op.input[0] in KEY_ONLY]
-    suspects = [op for op in suspects if not (isinstance(op.input[1], dict) and "key" in op.input[1])]
+    suspects = [
+        op for op in suspects if op.key is None and not (isinstance(op.input[1], dict) and "key" in op.input[1])
+    ]
     if not suspects:
         return
 
