@@ -182,7 +182,15 @@ def rewrite(op: Operation, input: Any, output: Any) -> Operation:
 class Details(dict[Any, Any]):
     """The ``Operation.details`` from a file. ``missing`` has the standard fields that its records should have had."""
 
-    missing: tuple[str, ...] = ()
+    __slots__ = ("missing",)
+
+    def __init__(self, *fields: Any) -> None:
+        super().__init__(*fields)
+        self.missing: tuple[str, ...] = ()
+
+    def add_missing(self, name: str) -> None:
+        if name not in self.missing:
+            self.missing += (name,)
 
 
 @dataclass(frozen=True, slots=True)

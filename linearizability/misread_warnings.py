@@ -18,6 +18,7 @@ from linearizability.models.keyed import Keyed
 from linearizability.models.operation_parsing import SUCCESS_WORDS, is_word, key_and_value, reject_misread_keys
 from linearizability.models.queue import Collection
 from linearizability.models.reply_modes import ACK, UPDATES, WithReplies
+from linearizability.unread_fields import field_warnings
 from linearizability.values import Keyword, Tagged, equal, literal, value_key
 from linearizability.verdict import Result, Verdict
 
@@ -34,10 +35,10 @@ WITHOUT_ARGUMENT = ("read", "final-read", "dequeue", "pop", "peek", "acquire", "
 
 def add_warnings(model: Model[Any], operations: Sequence[Operation], result: Result) -> Result:
     """Return ``result`` with its warnings. Raise ``HistoryError`` if its verdict cannot be trusted."""
-    if result.verdict is Verdict.UNKNOWN:
-        return result
-    warnings = _warnings(model, [op for op in operations if op.outcome is not FAIL], result.verdict)
-    return replace(result, warnings=tuple(warnings)) if warnings else result
+    warnings = [*field_warnings(model, operations), *result.warnings]
+    if result.verdict is not Verdict.UNKNOWN and not model.guarantee:
+        warnings += _warnings(model, [op for op in operations if op.outcome is not FAIL], result.verdict)
+    return replace(result, warnings=tuple(dict.fromkeys(warnings))) if warnings else result
 
 
 def _warnings(model: Model[Any], operations: Sequence[Operation], verdict: Verdict) -> list[str]:
@@ -105,13 +106,9 @@ def _key_field(input: Any) -> tuple[str | None, bool]:
 
 def _answered_updates(operations: Sequence[Operation], names: Container[str]) -> list[Operation]:
     """Return the successful updates whose reply is more than an echo of the request."""
-    answered = []
-    for op in operations:
-        if op.output is None or op.input[0] not in names or op.outcome is not OK:
-            continue
-        if op.output is not UNKNOWN and op.output is not op.input[1] and not equal(op.output, op.input[1]):
-            answered.append(op)
-    return answered
+    differing = [op for op in operations if op.input[0] in names and op.output != op.input[1]]  # faster than ``equal``
+    answered = [op for op in differing if op.outcome is OK and op.output is not None and op.output is not UNKNOWN]
+    return [op for op in answered if not equal(op.output, op.input[1])]
 
 
 def _ignored_replies(model: Model[Any], keyed: Keyed | None, operations: Sequence[Operation]) -> list[str]:

@@ -20,7 +20,7 @@ from linearizability.values import literal
 
 NAME = "edn"
 
-STRICT_KEYS = frozenset((*KEYS, "key", "rebalance-log"))
+STRICT_KEYS = frozenset((*KEYS, "rebalance-log"))
 """The fields on which a verdict can depend, whose values must be well-formed."""
 
 FILE_START = re.compile(r"(?:[\s,]|;[^\n]*\n)*(?:[\[(](?:[\s,]|;[^\n]*\n)*)?(?:#[A-Za-z][\w.$/-]*\s*)?\{[\s,]*:[a-z]")

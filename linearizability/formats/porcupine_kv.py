@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 
 from linearizability.formats.jepsen_edn import NOTATION
-from linearizability.formats.reader import OUTCOMES, SHOWN_CHARACTERS, RecordReader, read_with
-from linearizability.history import UNKNOWN, Operation
+from linearizability.formats.reader import SHOWN_CHARACTERS, RecordReader, read_with
+from linearizability.history import History, Operation
 
 NAME = "porcupine-kv"
 
@@ -32,15 +33,12 @@ class Reader(RecordReader):
 
     def __init__(self, source: str) -> None:
         super().__init__(source, NAME, NOTATION)
-        self._clients_have["time"] = False
 
     def take(self, line: int, text: str) -> Sequence[Operation]:
         text = text.strip()
         if not text:
             return ()
 
-        self._count += 1
-        self.next_instant = line + 1
         match = LINE.match(text)
         if match is None:
             advice = 'Expected {:process 0, :type :invoke, :f :get, :key "0", :value nil}'
@@ -52,13 +50,15 @@ class Reader(RecordReader):
         key = match[4]
         value = match[6]
         request = key if f == "get" else (key, value or "")
-        if kind == "invoke":
-            return (self._invoke(line, line, line, process, f, request),)
-
-        reply: object = UNKNOWN
+        record = {"index": line, "time": line, "process": process, "type": kind, "f": f, "value": request}
         if kind == "ok":
-            reply = (value or "") if f == "get" else None
-        return (self._complete(line, line, process, f, OUTCOMES[kind], reply, repeated=request),)
+            record["value"] = {"request": request, "reply": (value or "") if f == "get" else None}
+        operations = self.add(line, record)
+        self.next_instant = line + 1
+        return operations
+
+    def history(self) -> History:
+        return replace(super().history(), counts_lines=True)
 
 
 read = partial(read_with, Reader)

@@ -1,6 +1,6 @@
 """The base of all format readers: decodes a file, validates its records, and pairs calls with completions.
 
-Every record has ``process``, ``type`` and ``f``. A missing ``value`` is null, and other keys are ignored. As in
+Every record has ``process``, ``type`` and ``f``. A missing ``value`` is null; ``fields`` handles other keys. As in
 Elle's files, a transaction (a list of steps) may omit ``f``, which is "txn", and ``process``, which is 0.
 
 An integer process is a client, which makes one call at a time: an ``invoke``, then at most one of ``ok``, ``fail`` and
@@ -24,17 +24,32 @@ import gc
 import gzip
 import zlib
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from io import BytesIO
+from io import BytesIO, StringIO
+from operator import attrgetter
 from pathlib import Path
-from typing import IO, Any, Final, NamedTuple, cast
+from typing import IO, Any, NamedTuple, cast
 
+from linearizability.formats.fields import (
+    FINAL,
+    NEEDS_VALUE,
+    USUAL_KEYS,
+    USUAL_TIMED_KEYS,
+    WALL_CLOCK,
+    OtherFields,
+    are_object_keys,
+    details_of,
+    key_as_detail,
+    unknown_suffix,
+)
+from linearizability.formats.fields import KEYS as KEYS
 from linearizability.history import (
     FAIL,
-    OK,
     PENDING,
     UNKNOWN,
+    Draft,
     History,
     HistoryError,
     Operation,
@@ -42,7 +57,7 @@ from linearizability.history import (
     Outcome,
     Process,
     Record,
-    by_call,
+    rewrite,
 )
 from linearizability.limits import gc_paused
 from linearizability.values import Keyword, equal
@@ -55,20 +70,20 @@ END_OF_RUN = "end-of-run"
 
 TRANSACTION = "txn"
 
-FINAL = "final?"
-
-KEYS = ("index", "time", "process", "type", "f", "value", FINAL)
 REQUIRED_KEYS = ("process", "type", "f")
 TYPES = ("invoke", "ok", "fail", "info")
 OUTCOMES = {"ok": Outcome.OK, "fail": Outcome.FAIL, "info": Outcome.UNKNOWN}
 
-NOT_REPEATED: Final = object()
-"""Marks a completion that does not repeat the request. None would be a valid request."""
+REAL_TIME = Order.REAL_TIME
 
 NO_NUMBER = (None, -1)
 UNITS = {"index": "", "time": ", in nanoseconds"}
 
 MONOTONIC_CLOCK = "A process makes one call at a time: take all instants from one monotonic clock"
+MIXED_UP = "The recorder mixed up two calls: fix it and record again"
+
+BATCH_BYTES = 64 * 1024
+"""The lines that are parsed together. Their records fit the processor's cache."""
 
 MANY_RECORDS = 50_000
 """From this size on, reading bypasses the young generations of the garbage collector. That also restarts its counters,
@@ -84,6 +99,27 @@ class Notation(NamedTuple):
     key: Callable[[str], str]
     value: Callable[[Any], str]
     example: str
+
+
+class _Client:
+    """The latest operation of a process, and the line and time of its latest record."""
+
+    __slots__ = ("is_calling", "line", "operation", "time")
+
+    def __init__(self) -> None:
+        self.operation: Any = None
+        self.is_calling = False
+        self.line = 0
+        self.time = 0
+
+
+class _Sequence:
+    """The indices or the times of a file."""
+
+    def __init__(self, key: str) -> None:
+        self.key = key
+        self.is_given: bool | None = None  # set by the first record of a client
+        self.previous = -1  # the last one that was given
 
 
 class RecordReader(ABC):
@@ -102,16 +138,16 @@ class RecordReader(ABC):
         self.first_uninvoked: HistoryError | None = None
         self._format = format
         self._notation = notation
-        self._pending: dict[Process, tuple[Operation, int]] = {}  # each open call with its line
-        self._last_completion: dict[Process, tuple[int, int]] = {}  # line and time
-        self._completed: list[Operation] = []
-        self._failed: list[Operation] = []
+        self._operations: list[Any] = []  # in the order of their first records; a ``Draft`` while the call is open
+        self._clients: dict[Process, _Client] = defaultdict(_Client)
+        self._other_fields = OtherFields(source, notation.key)
+        self._has_keys = False
         self._faults: list[Record] = []
         self._observations: list[Record] = []
         self._count = 0
         self._has_transactions = False  # whether a record was recognized as one by its steps
-        self._clients_have: dict[str, bool] = {}  # an index, a time: set by the first record of a client
-        self._previous: dict[str, int] = {}  # the last index and time that were given
+        self._index = _Sequence("index")
+        self._time = _Sequence("time")
         self._last: tuple[Any, ...] = ()
 
     @property
@@ -126,6 +162,11 @@ class RecordReader(ABC):
         Raise ``HistoryError`` if it is malformed.
         """
 
+    def take_lines(self, first_line: int, text: str) -> None:
+        """Parse many lines, each as ``take`` does. A format overrides this to pass them to ``add_all`` at once."""
+        for line, part in enumerate(StringIO(text), first_line):
+            self.take(line, part)
+
     def decode_damaged(self, line: int, raw: bytes, position: int) -> str:
         """Return a line with invalid UTF-8 at ``position`` as text, or raise ``HistoryError`` if the bytes matter."""
         raise encoding_error(self.source, line, position) from None
@@ -135,160 +176,201 @@ class RecordReader(ABC):
 
     def history(self) -> History:
         """Return the history so far. Open calls are pending."""
+        operations = [op if type(op) is Operation else _pending(op) for op in self._operations]
+        operations.sort(key=attrgetter("call"))  # stable, and the indices increase
+        if self.ignores_keys():
+            operations = list(map(key_as_detail, operations))
         return History(
             source=self.source,
-            operations=tuple(sorted([*self._completed, *(op for op, _ in self._pending.values())], key=by_call)),
-            failed=tuple(sorted(self._failed, key=by_call)),
+            operations=tuple([op for op in operations if op.outcome is not FAIL]),
+            failed=tuple([op for op in operations if op.outcome is FAIL]),
             faults=tuple(self._faults),
             observations=tuple(self._observations),
             records=self._count,
             format=self._format,
-            counts_lines=not self._clients_have.get("time", True),
+            counts_lines=self._time.is_given is False,
         )
+
+    def ignores_keys(self) -> bool:
+        """Return whether the records so far have keys, but not for the purpose of naming an object."""
+        return self._has_keys and not are_object_keys(self._operations)
+
+    def reject_renamed_fields(self) -> None:
+        """Raise ``HistoryError`` if an unknown field of the records so far evidently has their values or times."""
+        of_clients = self._count - len(self._faults) - len(self._observations)
+        self._other_fields.reject_replacements(self._operations, of_clients)
 
     def add(self, line: int, found: Mapping[Any, Any]) -> tuple[Operation, ...]:
         """Process one record, and return the operation that it invoked or completed, if any. May raise
         ``HistoryError``."""
-        if self.is_over:
-            advice = "The mark must be last: two recordings were joined, or the recorder wrote it too early"
-            raise self.error(line, "a record comes after the end-of-run mark", advice)
-
-        process = found.get("process")
-        kind = found.get("type")
-        f = found.get("f")
-        if type(kind) is Keyword and type(f) is Keyword:
-            kind = kind.name
-            f = f.name
-        if type(process) is not int or type(f) is not str or not f or kind not in TYPES:
-            process, kind, f = self._parse_required(line, found)
-        is_client = type(process) is int
-
-        index = found.get("index")
-        time = found.get("time")
-        have = self._clients_have
-        previous = self._previous
-        # Nearly all records continue as the first began. Those cases are inlined, because reading is mostly this.
-        if type(index) is int and have.get("index") and index > previous["index"]:
-            previous["index"] = index
-        elif index is None and have.get("index") is False:
-            index = self._count
-        else:
-            index = self._parse_number(line, found, "index", is_client)
-        if type(time) is int and have.get("time") and time >= 0:
-            previous["time"] = time
-        elif time is None and have.get("time") is False:
-            time = self._count
-        else:
-            time = self._parse_number(line, found, "time", is_client)
-
-        value = found.get("value")
-        self._count += 1
-        self._last = (index, time, process, kind, f, value, line, found.get("utc"))
-        if have:
-            self.next_instant = time if have["time"] else self._count
-
-        if not is_client:
-            (self._observations if process == CLUSTER else self._faults).append(Record(*self._last))
-            self.is_over = process == CLUSTER and f == END_OF_RUN
+        self.add_all([(line, found)])
+        _, _, process, *_ = self._last
+        client = self._clients.get(process)
+        if client is None:
             return ()
+        return (_pending(client.operation) if client.is_calling else client.operation,)
 
-        is_final = FINAL in found and self._parse_final(line, found)
-        if kind == "invoke":
-            return (self._invoke(line, index, time, process, f, value, is_final),)
+    def add_all(self, records: Iterable[tuple[int, Mapping[Any, Any]]]) -> None:
+        """Process records, each with its line. May raise ``HistoryError``.
 
-        request = NOT_REPEATED
-        reply = value
-        if kind != "ok":
-            reply = UNKNOWN
-        elif isinstance(value, dict) and "request" in value and "reply" in value:
-            request = value["request"]
-            reply = value["reply"]
-        if self._pending or (self._last_completion and self.first_uninvoked is None):
-            return (self._complete(line, time, process, f, OUTCOMES[kind], reply, request, is_final),)
-
-        input = (f, value if request is NOT_REPEATED else request)
-        ret = None if kind == "info" else time
-        order = Order.PROCESS if "process" in found else Order.NONE
-        operation = Operation(index, process, time, ret, input, reply, OUTCOMES[kind], is_final, order)
-        self._add_uninvoked(line, operation)
-        return (operation,)
-
-    def _add_uninvoked(self, line: int, op: Operation) -> None:
-        """Record an operation of a history without invocations. Raise ``HistoryError`` if its time goes backward."""
-        if self.first_uninvoked is None:
-            self.first_uninvoked = self._no_open_call(line, op.process, op.input[0])
-        last_line, last_time = self._last_completion.get(op.process, (0, op.call))
-        if op.call < last_time and op.known_order is Order.PROCESS:
-            fault = (
-                f"process {op.process} ends a call at {op.call}, before its last end at {last_time} (line {last_line})"
-            )
-            raise self.error(line, fault, MONOTONIC_CLOCK)
-        self._last_completion[op.process] = line, op.call
-        (self._failed if op.outcome is FAIL else self._completed).append(op)
-
-    def _invoke(
-        self, line: int, index: int, time: int, process: Process, f: str, value: Any, is_final: bool = False
-    ) -> Operation:
-        """Record a new call and return it as pending. Raise ``HistoryError`` if it overlaps its process's last call."""
-        if self.first_uninvoked is not None:
-            raise self.first_uninvoked
-        if process in self._pending:
-            other, other_line = self._pending[process]
-            fault = f"process {process} starts {f!r} while its {other.input[0]!r} of line {other_line} is still open"
-            advice = "A process makes one call at a time; after an unknown outcome the client takes a new number"
-            raise self.error(line, fault, advice)
-        last_line, last_time = self._last_completion.get(process, (0, time))
-        if time < last_time:
-            fault = f"process {process} starts {f!r} at {time}, before its last end at {last_time} (line {last_line})"
-            raise self.error(line, fault, MONOTONIC_CLOCK)
-        operation = Operation(index, process, time, None, (f, value), UNKNOWN, PENDING, is_final)
-        self._pending[process] = operation, line
-        return operation
-
-    def _complete(
-        self,
-        line: int,
-        time: int,
-        process: Process,
-        f: str,
-        outcome: Outcome,
-        output: Any,
-        repeated: Any,
-        is_final: bool = False,
-    ) -> Operation:
-        """Complete a call and return its operation. ``repeated`` is the echoed request, or ``NOT_REPEATED``.
-
-        Raise ``HistoryError`` if the process has no open call, or that call has another name, another request or a
-        later start.
+        Reading is mostly this loop. It handles the records that continue as the file began, and delegates all else.
         """
-        if process not in self._pending:
-            raise self._no_open_call(line, process, f)
+        indices = self._index
+        times = self._time
+        found = None
+        for line, found in records:
+            if self.is_over:
+                advice = "The mark must be last: two recordings were joined, or the recorder wrote it too early"
+                raise self.error(line, "a record comes after the end-of-run mark", advice)
 
-        op, call_line = self._pending.pop(process)
-        called, request = op.input
-        if called != f:
-            fault = f"process {process} ends {f!r}, but the call it has open since line {call_line} is {called!r}"
+            process = found.get("process")
+            kind = found.get("type")
+            f = found.get("f")
+            if type(kind) is Keyword and type(f) is Keyword:
+                kind = kind.name
+                f = f.name
+            if type(process) is not int or type(f) is not str or not f or kind not in TYPES:
+                process, kind, f = self._parse_required(line, found)
+
+            index = found.get("index")
+            if type(index) is int and indices.is_given and index > indices.previous:
+                indices.previous = index
+            elif index is None and indices.is_given is False:
+                index = self._count
+            else:
+                index = self._parse_number(line, found, indices, process)
+
+            time = found.get("time")
+            if type(time) is int and times.is_given and time >= 0:
+                times.previous = time
+            elif time is None and times.is_given is False:
+                time = self._count
+            else:
+                time = self._parse_number(line, found, times, process)
+
+            self._count += 1
+            if type(process) is int:
+                self._add_of_client(line, found, index, time, process, kind, f)
+            else:
+                record = Record(index, time, process, kind, f, found.get("value"), line, found.get(WALL_CLOCK))
+                (self._observations if process == CLUSTER else self._faults).append(record)
+                self.is_over = process == CLUSTER and f == END_OF_RUN
+
+        if found is not None:
+            self._last = (index, time, process, kind, f, found.get("value"), line, found.get(WALL_CLOCK))
+            if self._clients:
+                self.next_instant = times.previous if times.is_given else self._count
+
+    def _add_of_client(
+        self, line: int, found: Mapping[Any, Any], index: int, time: int, process: int, kind: str, f: str
+    ) -> None:
+        """Begin or complete an operation. Raise ``HistoryError`` if that does not fit the process's last record."""
+        client = self._clients[process]
+        value = found.get("value")
+        if client.is_calling:
+            op = client.operation
+            if kind == "invoke" or op.input[0] != f or time < client.time:
+                raise self._not_its_end(line, client, kind, f, time)
+        else:
+            op = Draft()
+            op.index = index
+            op.process = process
+            op.call = time
+            op.ret = None
+            op.input = (f, value)
+            op.output = UNKNOWN
+            op.outcome = PENDING
+            op.is_final = False
+            op.known_order = REAL_TIME
+            op.key = None
+            op.details = None
+            if kind != "invoke":
+                self._begin_uninvoked(line, client, op, kind, has_process="process" in found)
+            elif time < client.time or self.first_uninvoked is not None:
+                raise self.first_uninvoked or self._too_early(line, client, f"starts {f!r} at {time}")
+            self._operations.append(op)
+            client.operation = op
+
+        if "key" in found:
+            self._add_key(line, op, found["key"])
+        usual = USUAL_TIMED_KEYS[kind] if self._time.is_given else USUAL_KEYS[kind]
+        if not usual.issuperset(found) or (value is None and "value" not in found and f in NEEDS_VALUE[kind]):
+            op.is_final |= FINAL in found and self._parse_final(line, found)
+            self._other_fields.collect(line, found, kind, op, has_times=bool(self._time.is_given))
+
+        client.line = line
+        client.time = time
+        if kind == "invoke":
+            client.is_calling = True
+            return
+
+        if kind == "ok":
+            op.output = self._reply(line, op, value) if isinstance(value, dict) else value
+        elif value is not None and value != op.input[1]:
+            details_of(op)["value"] = value
+        op.ret = None if kind == "info" else time
+        op.outcome = OUTCOMES[kind]
+        op.__class__ = Operation
+        client.is_calling = False
+
+    def _begin_uninvoked(self, line: int, client: _Client, op: Any, kind: str, *, has_process: bool) -> None:
+        """Accept a completion without an open call if the history has no invocations. Else raise ``HistoryError``."""
+        f, value = op.input
+        if self.first_uninvoked is None:
+            past = f"; its last call ended at line {client.line}" if client.operation else ""
+            advice = "Every call starts with an invoke record and ends at most once"
+            error = self.error(line, f"process {op.process} ends {f!r} but has no open call{past}", advice)
+            if self._operations:
+                raise error
+            self.first_uninvoked = error
+        if has_process and op.call < client.time:
+            raise self._too_early(line, client, f"ends a call at {op.call}")
+
+        op.known_order = Order.PROCESS if has_process else Order.NONE
+        if kind == "ok" and isinstance(value, dict) and "request" in value and "reply" in value:
+            op.input = (f, value["request"])
+
+    def _add_key(self, line: int, op: Any, key: Any) -> None:
+        if op.key is None:
+            op.key = key
+            self._has_keys |= key is not None
+        elif key != op.key and key is not None and not equal(key, op.key):  # == is faster
+            fault = f"{self._notation.key('key')} differs from that of the call of process {op.process}"
+            raise self.error(line, f"{fault} (record {op.index})", MIXED_UP)
+
+    def _reply(self, line: int, op: Operation, value: Mapping[Any, Any]) -> Any:
+        """Return the reply in the value of an ok record. Raise ``HistoryError`` if it repeats another request."""
+        if "request" not in value or "reply" not in value:
+            return value
+        if value["request"] != op.input[1] and not equal(value["request"], op.input[1]):  # == is faster
+            fault = f"the reply is to a different request than process {op.process} made (record {op.index})"
+            raise self.error(line, fault, MIXED_UP)
+        return value["reply"]
+
+    def _too_early(self, line: int, client: _Client, event: str) -> HistoryError:
+        fault = f"process {client.operation.process} {event}, before its last end at {client.time} (line {client.line})"
+        return self.error(line, fault, MONOTONIC_CLOCK)
+
+    def _not_its_end(self, line: int, client: _Client, kind: str, f: str, time: int) -> HistoryError:
+        """Return the error for a record that cannot complete the open call of its process."""
+        process = client.operation.process
+        called = client.operation.input[0]
+        if kind == "invoke":
+            fault = f"process {process} starts {f!r} while its {called!r} of line {client.line} is still open"
+            advice = "A process makes one call at a time; after an unknown outcome the client takes a new number"
+        elif called != f:
+            fault = f"process {process} ends {f!r}, but the call it has open since line {client.line} is {called!r}"
             advice = "Records of two clients may have been mixed: give each its own process number"
-            raise self.error(line, fault, advice)
-        if repeated is not NOT_REPEATED and repeated != request and not equal(repeated, request):  # == is faster
-            fault = f"the reply is to a different request than process {process} made (record {op.index})"
-            raise self.error(line, fault, "The recorder mixed up two calls: fix it and record again")
-        if time < op.call:
-            fault = f"process {process} ends {f!r} at {time}, before its start at {op.call} (line {call_line})"
+        else:
+            fault = f"process {process} ends {f!r} at {time}, before its start at {client.time} (line {client.line})"
             advice = "Take both instants from one monotonic clock, in the task that makes the call"
-            raise self.error(line, fault, advice)
+        return self.error(line, fault, advice)
 
-        self._last_completion[process] = line, time
-        ret = time if outcome is OK or outcome is FAIL else None
-        operation = Operation(op.index, process, op.call, ret, op.input, output, outcome, is_final or op.is_final)
-        (self._failed if outcome is FAIL else self._completed).append(operation)
-        return operation
-
-    def _no_open_call(self, line: int, process: Process, f: str) -> HistoryError:
-        last = self._last_completion.get(process)
-        past = f"; its last call ended at line {last[0]}" if last is not None else ""
-        advice = "Every call starts with an invoke record and ends at most once"
-        return self.error(line, f"process {process} ends {f!r} but has no open call{past}", advice)
+    def _missing(self, record: Mapping[Any, Any], keys: Iterable[str]) -> str:
+        """Say that a record lacks ``keys``, and which unknown fields may be meant for them."""
+        name = self._notation.key
+        unknown = [key for key in record if key not in KEYS]
+        return f"the record has no {', '.join(map(name, keys))}{unknown_suffix(unknown, name)}"
 
     def _parse_final(self, line: int, record: Mapping[Any, Any]) -> bool:
         if record[FINAL] not in (True, False, None):
@@ -305,8 +387,8 @@ class RecordReader(ABC):
             kind = _keyword_name(record["type"])
             f = _keyword_name(record["f"])
         except KeyError:
-            missing = ", ".join(self._notation.key(key) for key in REQUIRED_KEYS if key not in record)
-            raise self.error(line, f"the record has no {missing}", f"Expected {self._notation.example}") from None
+            fault = self._missing(record, [key for key in REQUIRED_KEYS if key not in record])
+            raise self.error(line, fault, f"Expected {self._notation.example}") from None
 
         if kind not in TYPES:
             raise self._invalid_field(line, record, "type", f"Give one of {', '.join(TYPES)}")
@@ -330,39 +412,40 @@ class RecordReader(ABC):
         steps = record.get("value")
         if _keyword_name(record.get("f", TRANSACTION)) != TRANSACTION:
             return False
-        if type(process) is int and process in self._pending:
-            return bool(self._pending[process][0].input[0] == TRANSACTION)
+        if type(process) is int and process in self._clients and self._clients[process].is_calling:
+            return bool(self._clients[process].operation.input[0] == TRANSACTION)
         if not isinstance(steps, list | tuple):
             return False
         if not steps:
             return self._has_transactions
         return all(map(_is_step, steps))
 
-    def _parse_number(self, line: int, record: Mapping[Any, Any], key: str, is_client: bool) -> int:
+    def _parse_number(self, line: int, record: Mapping[Any, Any], sequence: _Sequence, process: Process) -> int:
         """Return a record's index or time. A fault or an observation without one inherits the previous record's."""
+        key = sequence.key
         value = record.get(key)
-        is_used = self._clients_have.get(key)
+        is_used = sequence.is_given
         if type(value) is float:
             value = _as_int(value)
         is_given = type(value) is int and value >= 0
         if not is_given and value not in NO_NUMBER:
             raise self._invalid_field(line, record, key, "Give an integer that is not negative" + UNITS[key])
 
-        if is_client and is_used is not is_given:
+        if type(process) is int and is_used is not is_given:
             if is_used is not None:
                 name = self._notation.key(key)
-                fault = f"the record has {name}, unlike those before" if is_given else f"the record has no {name}"
+                fault = f"the record has {name}, unlike those before" if is_given else self._missing(record, [key])
                 raise self.error(line, fault, f"Give {name} in all records of clients, or in none")
-            is_used = self._clients_have[key] = is_given
+            is_used = sequence.is_given = is_given
 
         if is_used is False:
             return self._count
         if type(value) is not int or value < 0:
-            return self._previous.get(key, self._count)
-        if key == "index" and value <= self._previous.get(key, -1):
+            return sequence.previous if sequence.previous >= 0 else self._count
+        if key == "index" and value <= sequence.previous:
             advice = "Indices grow from record to record: lines were swapped, repeated, or joined from two recordings"
-            raise self.error(line, f"index {value} comes after index {self._previous[key]}", advice)
-        self._previous[key] = value
+            raise self.error(line, f"index {value} comes after index {sequence.previous}", advice)
+        sequence.previous = value
         return value
 
     def _invalid_field(self, line: int, found: Mapping[Any, Any], key: str, advice: str) -> HistoryError:
@@ -374,6 +457,10 @@ class RecordReader(ABC):
         return HistoryError(fault, source=self.source, line=line, advice=advice)
 
     refusal = error  # the released name
+
+
+def _pending(draft: Any) -> Operation:
+    return rewrite(draft, draft.input, UNKNOWN)
 
 
 def _as_int(number: float) -> int | float:
@@ -401,9 +488,19 @@ def read_with(new_reader: Callable[[str], RecordReader], path: str | Path) -> Hi
 def read_stream(new_reader: Callable[[str], RecordReader], file: IO[bytes], source: str) -> History:
     """Read the rest of an open file as a history. Raise ``HistoryError`` if it is malformed, or ``OSError``."""
     reader = new_reader(source)
-    for line, text in numbered_lines(file, source, reader.decode_damaged):
-        reader.take(line, text)
+    first_line = 1
+    while batch := file.read(BATCH_BYTES) + file.readline():
+        try:
+            text = batch.decode("utf-8")
+        except UnicodeDecodeError:
+            for line, text in numbered_lines(BytesIO(batch), source, reader.decode_damaged, first_line):
+                reader.take(line, text)
+        else:
+            reader.take_lines(first_line, text)
+        first_line += batch.count(b"\n")
+
     reader.finish()
+    reader.reject_renamed_fields()
     history = reader.history()
     if history.records >= MANY_RECORDS and not gc.get_freeze_count():
         gc.freeze()  # with the next line, moves all objects to the oldest generation, which spares two scans of them
@@ -448,13 +545,13 @@ def open_history(path: Path) -> Iterator[IO[bytes]]:
 
 
 def numbered_lines(
-    file: IO[bytes], source: str, decode_damaged: Callable[[int, bytes, int], str] | None = None
+    file: IO[bytes], source: str, decode_damaged: Callable[[int, bytes, int], str] | None = None, first: int = 1
 ) -> Iterator[tuple[int, str]]:
-    """Yield the remaining lines with their newlines, numbered from 1.
+    """Yield the remaining lines with their newlines, numbered from ``first``.
 
     Invalid UTF-8 raises ``HistoryError``, unless ``decode_damaged`` accepts it (see ``RecordReader``).
     """
-    for number, raw in enumerate(file, start=1):
+    for number, raw in enumerate(file, start=first):
         try:
             yield number, raw.decode("utf-8")
         except UnicodeDecodeError as error:

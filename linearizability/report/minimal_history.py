@@ -274,6 +274,7 @@ def to_json_lines(operations: Sequence[Operation]) -> tuple[str, bool]:
             "f": name_of(op),
             "value": _value(op) if kind == "invoke" else _reply(op, kind),
         }
+        record |= _other_fields(op)
         if op.is_final:
             record["final?"] = True
         if not keeps_indices and kind == "invoke":
@@ -294,7 +295,14 @@ def _completion(op: Operation) -> dict[str, Any]:
     }
     if op.known_order is Order.NONE:
         del record["process"]
-    return record
+    return record | _other_fields(op)
+
+
+def _other_fields(op: Operation) -> dict[Any, Any]:
+    """Return the key of an operation, and those of its details that could be one."""
+    details = (op.details or {}).items()
+    fields = {name: detail for name, detail in details if name != "value" and isinstance(detail, str | int)}
+    return fields if op.key is None else fields | {"key": op.key}
 
 
 def _json_line(record: dict[str, Any]) -> str:
