@@ -47,7 +47,7 @@ def cycle_finding(
         if kind in (PROCESS, REALTIME):
             sentence = describe_order(kind, operations[source], operations[target])
         else:
-            involved, sentence = explain(kind, source, target)
+            involved, sentence, _ = explain(kind, source, target)
             transactions += involved
         shown_kind = WW if kind in (OTV, FRACTURED_READ) else kind
         edges.append(Dependency(operations[source].index, operations[target].index, shown_kind, sentence + "."))

@@ -1,46 +1,64 @@
-"""Cuts the transactions of a list-append anomaly loose from the rest of their history, for a short reproduction."""
+"""Cuts the transactions of an anomaly loose from the rest of their history.
+
+Removing transactions together with what they wrote never adds an anomaly.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Sequence
-from typing import Any
+from collections.abc import Callable, Hashable, Mapping, Sequence
 
-from linearizability.history import UNKNOWN, Operation, by_call, rewrite
-from linearizability.transactions.steps import APPEND, READ, function_of, group_by_key, is_answered, request_of
+from linearizability.history import UNKNOWN, Operation, rewrite
+from linearizability.transactions.steps import APPEND, READ, function_of, is_answered, request_of
 from linearizability.values import as_key
 
 
 def list_excerpt(core: Sequence[Operation], operations: Sequence[Operation]) -> list[Operation]:
-    """Return the ``core`` with only its own elements, and the reads that show the order of those.
-
-    Removing transactions together with their elements never adds an anomaly.
-    """
-    keys = group_by_key(operations, lambda: None)
-    indices = {op.index for op in core}
-    foreign: dict[Hashable, set[Hashable]] = {}  # by key, the elements of other transactions
-    witnesses: dict[int, list[Any]] = {}  # by transaction, its reads that show an order
-    for name in dict.fromkeys(as_key(step[1]) for op in core for step in request_of(op)):
-        key = keys[name]
-        foreign[name] = {element for element, writer in key.writers.items() if operations[writer].index not in indices}
-        if key.reads and len(foreign[name]) < len(key.writers):
-            reader, _, _, step = max(key.reads, key=lambda read: len(read[1]))
-            if operations[reader].index not in indices:
-                witnesses.setdefault(reader, []).append(operations[reader].output[step])
-
-    excerpt = [_with_steps(op, op.output if is_answered(op) else request_of(op), foreign) for op in core]
-    excerpt += [_with_steps(operations[reader], reads, foreign) for reader, reads in witnesses.items()]
-    return sorted(excerpt, key=by_call)
+    """Return the ``core`` without the elements that the other ``operations`` appended."""
+    foreign = _appended(operations) - _appended(core)
+    return [_with_elements(op, lambda element: element not in foreign) for op in core]
 
 
-def _with_steps(op: Operation, steps: Sequence[Any], foreign: dict[Hashable, set[Hashable]]) -> Operation:
+def lists_alone(core: Sequence[Operation]) -> list[Operation]:
+    """Return the ``core`` with only its own elements. Unlike ``list_excerpt``, this also drops garbage."""
+    own = _appended(core)
+    return [_with_elements(op, own.__contains__) for op in core]
+
+
+def registers_alone(core: Sequence[Operation], initial: Mapping[Hashable, Hashable]) -> list[Operation]:
+    """Return normalized transactions with only their reads of initial values and of each other's writes."""
+    own = {(key, value) for op in core for function, key, value in op.input[1] if function == "w"}
+
+    def alone(op: Operation) -> Operation:
+        values = iter(op.output)
+        steps = []
+        output = []
+        for step in op.input[1]:
+            function, key, _ = step
+            if function == READ:
+                value = next(values)
+                if (key, value) not in own and value != initial.get(key):
+                    continue
+                output.append(value)
+            steps.append(step)
+        return rewrite(op, (op.input[0], tuple(steps)), tuple(output))
+
+    return [op if op.output is UNKNOWN else alone(op) for op in core]
+
+
+def _appended(operations: Sequence[Operation]) -> set[tuple[Hashable, Hashable]]:
+    steps = (step for op in operations for step in request_of(op))
+    return {(as_key(step[1]), as_key(step[2])) for step in steps if function_of(step[0]) == APPEND}
+
+
+def _with_elements(op: Operation, is_kept: Callable[[tuple[Hashable, Hashable]], bool]) -> Operation:
     request = []
     reply = []
-    for function, name, *value in steps:
+    for function, name, *value in op.output if is_answered(op) else request_of(op):
         if function_of(function) == APPEND:
             request.append([APPEND, name, *value])
             reply.append(request[-1])
         else:
             elements = (value[0] or ()) if is_answered(op) else ()
             request.append([READ, name, None])
-            reply.append([READ, name, [each for each in elements if as_key(each) not in foreign[as_key(name)]]])
+            reply.append([READ, name, [each for each in elements if is_kept((as_key(name), as_key(each)))]])
     return rewrite(op, (op.input[0], request), reply if is_answered(op) else UNKNOWN)

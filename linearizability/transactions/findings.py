@@ -95,7 +95,7 @@ def _evident_anomalies(
         findings = {}
         order = None
 
-    for name, (transactions, sentence) in inference.examples.items():
+    for name, ((transactions, sentence, _), *_) in inference.examples.items():
         cycles_found = findings[Anomaly(name)].occurrences if Anomaly(name) in findings else 0
         findings[Anomaly(name)] = Finding(inference.counts[name] + cycles_found, transactions, sentence)
     return findings, order

@@ -4,19 +4,35 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections import Counter
-from collections.abc import Callable, Collection, Hashable, Iterator, Sequence
-from typing import Any, NamedTuple
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple, TypeAlias
 
 from linearizability.history import FAIL, OK, Operation, Order
 from linearizability.transactions.accesses import Accesses, Schedule
 from linearizability.transactions.dependencies import DependencyGraph
 
+MAX_EXAMPLES = 20
+"""Of each class of anomaly, this many examples are kept, and any later one that is smaller."""
+
+Cited: TypeAlias = Mapping[Hashable, Collection[Any]]
+"""The keys that a sentence is about, each with the values or elements that matter."""
+
 
 class Example(NamedTuple):
-    """One occurrence of an anomaly, or one edge: the numbers of the transactions that show it, and a sentence."""
+    """One occurrence of an anomaly, or one edge: the numbers of all transactions that show it, and a sentence."""
 
     transactions: tuple[int, ...]
     sentence: str
+    cited: Cited
+
+
+def fewest_others(examples: Iterable[Example | None], among: Collection[int]) -> Example | None:
+    """Return the first of the examples that add the fewest transactions to those ``among`` which it is shown."""
+
+    def others(example: Example) -> int:
+        return sum(number not in among for number in set(example.transactions))
+
+    return min(filter(None, examples), key=others, default=None)
 
 
 class MissingWrite(NamedTuple):
@@ -59,7 +75,8 @@ class Inference(ABC):
         self.tick = tick
         self.graph = DependencyGraph(operations)
         self.counts: Counter[str] = Counter()
-        self.examples: dict[str, Example] = {}
+        self.examples: dict[str, list[Example]] = {}
+        """By anomaly, with the smallest first."""
         self.committed = {number for number, op in enumerate(operations) if op.outcome is OK}
         self.failed = {
             number
@@ -67,10 +84,15 @@ class Inference(ABC):
             if op.outcome is FAIL or (rolls_back and op.outcome is not OK)
         }
 
-    def report(self, anomaly: str, sentence: str, *transactions: int) -> None:
-        """Count an anomaly, and keep the first example."""
+    def report(self, anomaly: str, sentence: str | Callable[[], str], cited: Cited, *transactions: int) -> None:
+        """Count an anomaly, and keep a few examples. For a frequent anomaly, pass a function as the ``sentence``."""
         self.counts[anomaly] += 1
-        self.examples.setdefault(anomaly, Example(transactions, sentence))
+        examples = self.examples.setdefault(anomaly, [])
+        involved = set(transactions)
+        if len(examples) < MAX_EXAMPLES or len(involved) < len(examples[0].transactions):
+            text = sentence if isinstance(sentence, str) else sentence()
+            examples.append(Example(tuple(sorted(involved)), text, cited))
+            examples.sort(key=lambda example: len(example.transactions))
 
     def name(self, transaction: int) -> str:
         return f"T{self.operations[transaction].index}"
@@ -104,13 +126,28 @@ class Inference(ABC):
         """Return the number of writes that ``missing_writes`` could yield."""
 
     @abstractmethod
-    def explain_edge(self, kind: str, source: int, target: int) -> Example:
-        """Return the evidence for an edge from data, which the graph does not store."""
+    def explain_edge(self, kind: str, source: int, target: int, among: Collection[int] = ()) -> Example | None:
+        """Return the evidence for a dependency from data, or None. Every such edge of the graph has some.
+
+        If it takes a third transaction to show it, one ``among`` these is preferred.
+        """
 
     @abstractmethod
-    def describe_read(self, reader: int, key: Hashable) -> str:
+    def explain_commit(self, writer: int, among: Collection[int]) -> Example | None:
+        """Return a read of a transaction's write, preferably by a reader ``among`` these."""
+
+    @abstractmethod
+    def describe_read(self, reader: int, key: Hashable) -> Example:
         """Say what a transaction first read from a key."""
 
     @abstractmethod
-    def describe_write(self, writer: int, key: Hashable) -> str:
+    def describe_write(self, writer: int, key: Hashable) -> Example:
         """Say what a transaction last wrote to a key."""
+
+    @abstractmethod
+    def label(self, transaction: int, cited: Cited) -> str:
+        """Describe the steps of a transaction on the ``cited`` keys."""
+
+    @abstractmethod
+    def only(self, transactions: Sequence[int], *, rolls_back: bool) -> Inference:
+        """Return what some transactions show without the writes of all others. Their numbers must ascend."""

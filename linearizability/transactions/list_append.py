@@ -9,8 +9,8 @@ from typing import Any, TypeAlias
 from linearizability.history import UNKNOWN, Operation
 from linearizability.transactions.excerpts import list_excerpt
 from linearizability.transactions.isolation import IsolationModel
+from linearizability.transactions.labels import list_label
 from linearizability.transactions.list_inference import ListInference
-from linearizability.transactions.sentences import describe_transaction
 from linearizability.transactions.steps import APPEND, function_of
 from linearizability.values import as_key
 from linearizability.verdict import Decision
@@ -37,7 +37,7 @@ class ListAppend(IsolationModel[Lists]):
         return [frozenset(lists.items())]
 
     def describe_operation(self, operation: Operation) -> str:
-        return describe_transaction(operation)
+        return list_label(operation)
 
     def decide(self, operations: Sequence[Operation], tick: Callable[[], None]) -> Decision:
         return self._decide(operations, partial(ListInference, operations, self.level.form, tick))

@@ -23,7 +23,9 @@ from typing import Any
 from linearizability.history import OK, Operation
 from linearizability.limits import ticking
 from linearizability.transactions.accesses import NOBODY, Accesses, Schedule
-from linearizability.transactions.inference import Example, Inference, MissingWrite
+from linearizability.transactions.excerpts import lists_alone
+from linearizability.transactions.inference import Cited, Example, Inference, MissingWrite, fewest_others
+from linearizability.transactions.labels import list_label
 from linearizability.transactions.levels import FRACTURED_READ, OTV, RW, SNAPSHOT_ISOLATION, WR, WW
 from linearizability.transactions.sentences import Evidence, excerpt, show
 from linearizability.transactions.steps import Key, Read, View, group_by_key, request_of, views_by_reader
@@ -50,6 +52,7 @@ class ListInference(Inference):
         self.has_observed_writes = any(values for key in self.keys.values() for _, values, _, _ in key.reads)
         self._has_unordered_appends = False
         self._evidence = cache(partial(_evidence, self.keys, operations))
+        self._keys_of = cache(partial(_keys_of, operations))
 
         keys = list(self.keys.values())
         last_readers = [self._examine(key) for key in ticking(keys, tick)]
@@ -86,7 +89,7 @@ class ListInference(Inference):
                 where = (positions[later], positions.get(earlier, 0))
                 sentence = f"{self.name(writer)} appended {show(earlier)} and then {show(later)}, but "
                 sentence += self._read_text(key, longest_reader, order, *where)
-                self.report("reordered-append", sentence, writer, longest_reader)
+                self.report("reordered-append", sentence, {key.name: (earlier, later)}, writer, longest_reader)
         return self._examine_reads(key, ordered_writers, following)
 
     def _is_regular(self, key: Key, order: Sequence[Any]) -> bool:
@@ -114,18 +117,19 @@ class ListInference(Inference):
         if None in writers:
             at = writers.index(None)
             sentence = f"{self._read_text(key, reader, values, at)}, but no transaction appended {show(values[at])}"
-            self.report("garbage-read", sentence, reader)
+            self.report("garbage-read", sentence, {key.name: (values[at],)}, reader)
         if len(set(values)) < len(values):
             element = Counter(values).most_common(1)[0][0]
             where = [at for at, other in enumerate(values) if other == element][:2]
             sentence = f"{self._read_text(key, reader, values, *where)}, which repeats {show(element)}"
-            self.report("duplicate-element", sentence, reader)
+            self._report_elements("duplicate-element", sentence, key, (element,), reader)
             return None
         if not self.failed.isdisjoint(writers):
             at = next(at for at, writer in enumerate(writers) if writer in self.failed)
             writer = key.writers[values[at]]
             sentence = f"{self.name(writer)} appended {show(values[at])} and failed, but "
-            self.report("G1a", sentence + self._read_text(key, reader, values, at), writer, reader)
+            sentence += self._read_text(key, reader, values, at)
+            self.report("G1a", sentence, {key.name: (values[at],)}, writer, reader)
             values = [element for element, writer in zip(values, writers, strict=True) if writer not in self.failed]
         return None if None in writers else (reader, tuple(values), appended, step)
 
@@ -136,7 +140,8 @@ class ListInference(Inference):
                 at = next(at for at, element in enumerate(values) if element != order[at])
                 sentence = f"{self._read_text(key, reader, values, at)} and {self.name(longest_reader)} read it as "
                 sentence += f"{excerpt(order, at)}; neither is a prefix of the other"
-                self.report("incompatible-order", sentence, reader, longest_reader)
+                differing = (values[at], order[at])
+                self._report_elements("incompatible-order", sentence, key, differing, reader, longest_reader)
                 return False
         return True
 
@@ -189,7 +194,7 @@ class ListInference(Inference):
                 if values[-1] in following:
                     sentence = f"{self.name(reader)} saw key {show(key.name)} as {excerpt(values)}, but "
                     sentence += f"{self.name(writer)} appended {show(following[values[-1]])} after {show(values[-1])}"
-                    self.report("G1b", sentence, writer, reader)
+                    self.report("G1b", sentence, {key.name: (values[-1], following[values[-1]])}, writer, reader)
                     continue
                 wr.append((writer, reader))
             if seen == size:
@@ -198,14 +203,32 @@ class ListInference(Inference):
                 rw.append((reader, ordered_writers[seen]))
         return last_readers
 
+    def _report_elements(self, anomaly: str, sentence: str, key: Key, elements: Sequence[Any], *readers: int) -> None:
+        """Report an anomaly that rests on some elements, and so involves their writers."""
+        writers = [key.writers[element] for element in elements if element in key.writers]
+        self.report(anomaly, sentence, {key.name: elements}, *readers, *writers)
+
     def _report_lost_update(self, key: Key, rival: int, reader: int, values: Sequence[Any]) -> None:
-        sentence = f"{self.name(rival)} and {self.name(reader)} both saw key {show(key.name)} as "
-        self.report("lost-update", f"{sentence}{excerpt(values)}, and both appended to it", rival, reader)
+        def sentence() -> str:
+            start = f"{self.name(rival)} and {self.name(reader)} both saw key {show(key.name)} as "
+            return f"{start}{excerpt(values)}, and both appended to it"
+
+        self.report("lost-update", sentence, {key.name: values[-1:]}, rival, reader)
 
     def _report_changed_read(self, key: Key, reader: int, previous: Sequence[Any], values: Sequence[Any]) -> None:
-        at = next((at for at, (a, b) in enumerate(zip(previous, values, strict=False)) if a != b), 0)
-        sentence = f"{self.name(reader)} saw key {show(key.name)} as {excerpt(previous, at)} and then as "
-        self.report("non-repeatable-read", f"{sentence}{excerpt(values, at)}, besides its own appends", reader)
+        shorter, longer = sorted((previous, values), key=len)
+        at = len(shorter)
+        if key.order is None:
+            at = next((at for at, element in enumerate(shorter) if element != longer[at]), at)
+        differing = [*shorter[at : at + 1], longer[at]]
+        writers = [key.writers[element] for element in differing]
+
+        def sentence() -> str:
+            text = f"{self.name(reader)} saw key {show(key.name)} as {excerpt(previous, at)} and then as "
+            text += excerpt(values, at) + (", besides its own appends" if reader in key.writers.values() else "")
+            return f"{text}; {self.name(writers[-1])} appended the {show(longer[at])}"
+
+        self.report("non-repeatable-read", sentence, {key.name: differing}, reader, *writers)
 
     def _without_own(
         self, key: Key, reader: int, values: Sequence[Any], earlier: list[Hashable], later: list[Hashable]
@@ -214,7 +237,8 @@ class ListInference(Inference):
         for element in later:
             if element in values:
                 sentence = self._read_text(key, reader, values, values.index(element))
-                self.report("future-read", f"{sentence} before it appended {show(element)}", reader)
+                sentence += f" before it appended {show(element)}"
+                self.report("future-read", sentence, {key.name: (element,)}, reader)
                 return None
         if not earlier:
             return values
@@ -223,7 +247,8 @@ class ListInference(Inference):
         culprit = next((a for a, b in zip(earlier[::-1], values[::-1], strict=False) if a != b), earlier[0])
         sentence = self._read_text(key, reader, values, values.index(culprit) if culprit in values else 0)
         sentence += f", which does not end with its own appends {excerpt(earlier, earlier.index(culprit))}"
-        self.report("internal-inconsistency", sentence, reader)
+        after = values[values.index(culprit) + 1 :] if culprit in values else ()
+        self._report_elements("internal-inconsistency", sentence, key, (culprit, *after[:1]), reader)
         return None
 
     def _link_unread(self, key: Key, last_readers: list[int]) -> None:
@@ -266,9 +291,19 @@ class ListInference(Inference):
                     breaches.setdefault(FRACTURED_READ, (writer, sighting, view))
 
         for anomaly, (writer, sighting, view) in breaches.items():
-            saw = self._evidence(sighting.key.name).sighting(reader, sighting.seen, writer)
-            missed = self._evidence(view.key.name).miss(view.seen, writer)
-            self.report(anomaly, f"{saw}, but {'then' if anomaly == OTV else 'had'} {missed}", writer, reader)
+            self._report_breach(anomaly, writer, reader, sighting, view)
+
+    def _report_breach(self, anomaly: str, writer: int, reader: int, sighting: View, view: View) -> None:
+        seen = self._evidence(sighting.key.name)
+        missed = self._evidence(view.key.name)
+
+        def sentence() -> str:
+            when = "then" if anomaly == OTV else "had"
+            return f"{seen.sighting(reader, sighting.seen, writer)}, but {when} {missed.miss(view.seen, writer)}"
+
+        cited = {sighting.key.name: seen.appends[writer][:1]}
+        cited.setdefault(view.key.name, []).append(missed.appends[writer][-1])
+        self.report(anomaly, sentence, cited, writer, reader)
 
     def needs_search(self, strength: int, *, is_cyclic: bool) -> bool:
         # Unread appends fit into any serial order. Only snapshot isolation also needs their writers not to overlap.
@@ -316,17 +351,29 @@ class ListInference(Inference):
         writers = (writer for key in self.keys.values() for writer in key.writers.values())
         return sum(self.operations[writer].outcome is OK for writer in writers)
 
-    def explain_edge(self, kind: str, source: int, target: int) -> Example:
-        explain = {WW: Evidence.overwrites, WR: Evidence.observations, RW: Evidence.misses}[kind]
-        names = dict.fromkeys(as_key(step[1]) for step in request_of(self.operations[source]))
-        sentence = next(text for name in names for text in explain(self._evidence(name), source, target))
-        return Example((source, target), sentence)
+    def explain_edge(self, kind: str, source: int, target: int, among: Collection[int] = ()) -> Example | None:
+        shared = (self._evidence(name) for name in self._keys_of(source) if name in self._keys_of(target))
+        return fewest_others((evidence.edge(kind, source, target, among) for evidence in shared), among)
 
-    def describe_read(self, reader: int, key: Hashable) -> str:
+    def explain_commit(self, writer: int, among: Collection[int]) -> Example | None:
+        return fewest_others((self._evidence(name).commit(writer, among) for name in self._keys_of(writer)), among)
+
+    def describe_read(self, reader: int, key: Hashable) -> Example:
         return self._evidence(key).read(reader)
 
-    def describe_write(self, writer: int, key: Hashable) -> str:
+    def describe_write(self, writer: int, key: Hashable) -> Example:
         return self._evidence(key).append(writer)
+
+    def label(self, transaction: int, cited: Cited) -> str:
+        return list_label(self.operations[transaction], cited)
+
+    def only(self, transactions: Sequence[int], *, rolls_back: bool) -> Inference:
+        operations = lists_alone([self.operations[number] for number in transactions])
+        return ListInference(operations, self.form, self.tick, rolls_back=rolls_back)
+
+
+def _keys_of(operations: Sequence[Operation], transaction: int) -> Collection[Hashable]:
+    return dict.fromkeys(as_key(step[1]) for step in request_of(operations[transaction]))
 
 
 def _evidence(keys: Mapping[Hashable, Key], operations: Sequence[Operation], name: Hashable) -> Evidence:

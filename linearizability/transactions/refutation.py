@@ -145,10 +145,10 @@ class _OrderedWrites:
 
         earlier = source if kind == WW else self._core.sources[source][key]
         first = inference.describe_write(source, key) if kind == WW else inference.describe_read(source, key)
-        sentence = f"{first}, and {inference.describe_write(target, key)} after that"
+        sentence = f"{first.sentence}, and {inference.describe_write(target, key).sentence} after that"
         if earlier != NOBODY:
             sentence += f" ({self._why_before(earlier, target, key)})"
-        return Example((source, target), sentence)
+        return Example((source, target), sentence, {})
 
     def _why_before(self, earlier: int, later: int, key: Hashable) -> str:
         """Say why one write of a key precedes another."""

@@ -19,13 +19,16 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping, Sequence
+from itertools import chain
 from types import MappingProxyType
 from typing import Any, TypeAlias
 
 from linearizability.history import OK, UNKNOWN, HistoryError, Operation
 from linearizability.limits import ticking
 from linearizability.transactions.accesses import NOBODY, Accesses, Schedule
-from linearizability.transactions.inference import Example, Inference, MissingWrite
+from linearizability.transactions.excerpts import registers_alone
+from linearizability.transactions.inference import MAX_EXAMPLES, Cited, Example, Inference, MissingWrite, fewest_others
+from linearizability.transactions.labels import register_label
 from linearizability.transactions.levels import FRACTURED_READ, OTV, RW, SNAPSHOT_ISOLATION, WR, WW
 from linearizability.transactions.sentences import show
 
@@ -119,7 +122,9 @@ class RegisterInference(Inference):
                     reads.append((key, source))
             elif value != own[key]:
                 sentence = f"{self.name(reader)} wrote {show(own[key])} to key {show(key)}, but then read {show(value)}"
-                self.report("internal-inconsistency", sentence, reader)
+                writer = self._writers[key].get(value, SEVERAL)
+                involved = {reader, writer} - {SEVERAL}
+                self.report("internal-inconsistency", sentence, {key: (own[key], value)}, *involved)
 
         sources = self._sources[reader] = dict(reads)
         distinct = sources.items() if len(sources) == len(reads) else self._examine_repeated(reader, reads)
@@ -144,12 +149,14 @@ class RegisterInference(Inference):
 
         self.has_observed_writes = True
         if writer is None:
-            self.report("garbage-read", f"{self._read_text(reader, key, value)}, but no transaction wrote that", reader)
+            sentence = f"{self._read_text(reader, key, value)}, but no transaction wrote that"
+            self.report("garbage-read", sentence, {key: (value,)}, reader)
         elif writer == reader:
-            self.report("future-read", f"{self._read_text(reader, key, value)} before it wrote that", reader)
+            sentence = f"{self._read_text(reader, key, value)} before it wrote that"
+            self.report("future-read", sentence, {key: (value,)}, reader)
         elif writer in self.failed:
             sentence = f"{self.name(writer)} wrote {show(value)} and failed, but {self._read_text(reader, key, value)}"
-            self.report("G1a", sentence, writer, reader)
+            self.report("G1a", sentence, {key: (value,)}, writer, reader)
         else:
             self.committed.add(writer)
             last = self._written[writer][key]
@@ -157,7 +164,7 @@ class RegisterInference(Inference):
                 sentence = (
                     f"{self._read_text(reader, key, value)}, but {self.name(writer)} wrote {show(last)} after that"
                 )
-                self.report("G1b", sentence, writer, reader)
+                self.report("G1b", sentence, {key: (value, last)}, writer, reader)
                 self._intermediate[reader, key, writer] = value
             return int(writer)
         return None
@@ -175,11 +182,23 @@ class RegisterInference(Inference):
             first = first_sources.setdefault(key, source)
             if first != source:
                 self._reads_twice[reader] = distinct
-                sentence = (
-                    f"{self._read_from(reader, key, first)} and then as {show(self._value_read(reader, key, source))}"
-                )
-                self.report("non-repeatable-read", sentence, reader, *{first, source} - {NOBODY})
+                self._report_changed_read(reader, key, first, source)
         return distinct
+
+    def _report_changed_read(self, reader: int, key: Hashable, first: int, second: int) -> None:
+        values = (self._value_read(reader, key, first), self._value_read(reader, key, second))
+
+        def sentence() -> str:
+            return f"{self._read_from(reader, key, first)} and then as {show(values[1])}"
+
+        self.report("non-repeatable-read", sentence, {key: values}, reader, *{first, second} - {NOBODY})
+
+    def _report_lost_update(self, rival: int, updater: int, key: Hashable, source: int) -> None:
+        def sentence() -> str:
+            return f"{self.name(rival)} and {self._read_from(updater, key, source)}, and both then wrote to it"
+
+        cited = {key: (self._value_read(updater, key, source),)}
+        self.report("lost-update", sentence, cited, rival, updater, *{source} - {NOBODY})
 
     def _add_update(self, updater: int, read: Read) -> None:
         key, source = read
@@ -187,8 +206,7 @@ class RegisterInference(Inference):
             self.graph.edges[WW].append((source, updater))
         rivals = self._updaters[read]
         if rivals:
-            sentence = f"{self.name(rivals[0])} and {self._read_from(updater, key, source)}, and both then wrote to it"
-            self.report("lost-update", sentence, rivals[0], updater, *{source} - {NOBODY})
+            self._report_lost_update(rivals[0], updater, key, source)
         rivals.append(updater)
 
     def _link_visible_writers(self, reader: int, reads: list[Read]) -> None:
@@ -216,14 +234,14 @@ class RegisterInference(Inference):
 
     def _order_writers(self, kind: str, writer: int, source: int, reader: int, key: Hashable) -> None:
         """Note that ``reader`` saw ``writer``, but read from ``source`` a key that both wrote."""
-        if source == NOBODY and kind in self.examples:
-            self.counts[kind] += 1  # the sentence would cost a pass over the reader's steps
+        if source == NOBODY and self.counts[kind] >= MAX_EXAMPLES:
+            self.counts[kind] += 1  # the example would cost a pass over the reader's steps
         elif source == NOBODY:
-            sentence = (
-                f"{self._sighting(reader, writer)}, but {'then' if kind == OTV else 'had'} read key {show(key)} as "
-            )
-            sentence += f"{show(self._value(key, NOBODY))}, without the {show(self._value(key, writer))} that "
-            self.report(kind, f"{sentence}{self.name(writer)} wrote", writer, reader)
+            saw = self._sighting(reader, writer)
+            values = (self._value(key, NOBODY), self._value(key, writer))
+            sentence = f"{saw.sentence}, but {'then' if kind == OTV else 'had'} read key {show(key)} as "
+            sentence += f"{show(values[0])}, without the {show(values[1])} that {self.name(writer)} wrote"
+            self.report(kind, sentence, {**saw.cited, key: values}, writer, reader)
         elif source != writer:
             self._witnesses[kind].setdefault((writer, source), (reader, key))
 
@@ -287,41 +305,73 @@ class RegisterInference(Inference):
     def count_acknowledged_writes(self) -> int:
         return sum(len(written) for op, written in zip(self.operations, self._written, strict=True) if op.outcome is OK)
 
-    def explain_edge(self, kind: str, source: int, target: int) -> Example:
+    def explain_edge(self, kind: str, source: int, target: int, among: Collection[int] = ()) -> Example | None:
         if kind in self._witnesses:
-            reader, key = self._witnesses[kind][source, target]
-            sentence = (
-                f"{self._sighting(reader, source)} and {'then' if kind == OTV else 'had'} read key {show(key)} as "
-            )
-            sentence += f"{show(self._value_read(reader, key, target))}, so {self.name(target)} overwrote the "
-            sentence += f"{show(self._value(key, source))} of {self.name(source)}"
-            return Example((source, target, reader), sentence)
+            return self._explain_visibility(kind, source, target) if (source, target) in self._witnesses[kind] else None
         if kind == RW:
-            return self._explain_miss(source, target)
+            return fewest_others(self._explain_misses(source, target), among)
 
-        keys = (key for key, writer in self._reads(target) if writer == source)
-        key = next(key for key in keys if kind == WR or key in self._written[target])
-        value = show(self._value_read(target, key, source))
-        sentence = f"{self.name(source)} wrote {value} to key {show(key)}, and {self.name(target)} read it"
-        if kind == WW:
-            sentence += f" and then wrote {show(self._value(key, target))}"
-        return Example((source, target), sentence)
+        for key, writer in self._reads(target):
+            if writer == source and (kind == WR or key in self._written[target]):
+                values = [self._value_read(target, key, source)]
+                sentence = f"{self.name(source)} wrote {show(values[0])} to key {show(key)}, "
+                sentence += f"and {self.name(target)} read it"
+                if kind == WW:
+                    values.append(self._value(key, target))
+                    sentence += f" and then wrote {show(values[1])}"
+                return Example((source, target), sentence, {key: values})
+        return None
 
-    def _explain_miss(self, reader: int, writer: int) -> Example:
+    def _explain_visibility(self, kind: str, source: int, target: int) -> Example:
+        reader, key = self._witnesses[kind][source, target]
+        saw = self._sighting(reader, source)
+        values = (self._value_read(reader, key, target), self._value(key, source))
+        sentence = f"{saw.sentence} and {'then' if kind == OTV else 'had'} read key {show(key)} as "
+        sentence += f"{show(values[0])}, so {self.name(target)} overwrote the {show(values[1])} of {self.name(source)}"
+        return Example((source, target, reader), sentence, {**saw.cited, key: values})
+
+    def _explain_misses(self, reader: int, writer: int) -> Iterator[Example]:
         updates = set(self._reads(writer))
-        missed = (read for read in self._reads(reader) if read[0] in self._written[writer])
-        key, source = next(read for read in missed if read[1] == NOBODY or read in updates)
-        start = self._read_from(reader, key, source)
-        value = show(self._value(key, writer))
-        if source == NOBODY:
-            return Example((reader, writer), f"{start}, without the {value} that {self.name(writer)} wrote")
-        return Example((reader, writer, source), f"{start}, which {self.name(writer)} read and overwrote with {value}")
+        for key, source in self._reads(reader):
+            if key not in self._written[writer] or (source != NOBODY and (key, source) not in updates):
+                continue
+            start = self._read_from(reader, key, source)
+            value = self._value(key, writer)
+            cited = {key: (self._value_read(reader, key, source), value)}
+            if source == NOBODY:
+                sentence = f"{start}, without the {show(value)} that {self.name(writer)} wrote"
+                yield Example((reader, writer), sentence, cited)
+            else:
+                sentence = f"{start} from {self.name(source)}, which {self.name(writer)} read and overwrote with "
+                yield Example((reader, writer, source), sentence + show(value), cited)
 
-    def describe_read(self, reader: int, key: Hashable) -> str:
-        return self._read_from(reader, key, self._sources[reader][key])
+    def explain_commit(self, writer: int, among: Collection[int]) -> Example | None:
+        for reader in chain(among, range(writer, len(self.operations)), range(writer)):
+            if any(source == writer for _, source in self._reads(reader)):
+                return self._sighting(reader, writer)
+        return None
 
-    def describe_write(self, writer: int, key: Hashable) -> str:
-        return f"{self.name(writer)} wrote {show(self._value(key, writer))} to key {show(key)}"
+    def describe_read(self, reader: int, key: Hashable) -> Example:
+        source = self._sources[reader][key]
+        return Example((reader,), self._read_from(reader, key, source), {key: (self._value_read(reader, key, source),)})
+
+    def describe_write(self, writer: int, key: Hashable) -> Example:
+        value = self._value(key, writer)
+        return Example((writer,), f"{self.name(writer)} wrote {show(value)} to key {show(key)}", {key: (value,)})
+
+    def label(self, transaction: int, cited: Cited) -> str:
+        return register_label(self.operations[transaction], cited)
+
+    def only(self, transactions: Sequence[int], *, rolls_back: bool) -> Inference:
+        operations = registers_alone([self.operations[number] for number in transactions], self._initial)
+        return RegisterInference(
+            operations,
+            self.form,
+            self.tick,
+            rolls_back=rolls_back,
+            initial=self._initial,
+            has_sessions=self.has_sessions,
+        )
 
     def _value(self, key: Hashable, writer: int) -> Hashable:
         return self._initial.get(key) if writer == NOBODY else self._written[writer][key]
@@ -335,10 +385,11 @@ class RegisterInference(Inference):
     def _read_from(self, reader: int, key: Hashable, source: int) -> str:
         return self._read_text(reader, key, self._value_read(reader, key, source))
 
-    def _sighting(self, reader: int, writer: int) -> str:
+    def _sighting(self, reader: int, writer: int) -> Example:
         key = next(key for key, source in self._reads(reader) if source == writer)
         value = self._value_read(reader, key, writer)
-        return f"{self.name(reader)} saw the {show(value)} of {self.name(writer)} in key {show(key)}"
+        sentence = f"{self.name(reader)} saw the {show(value)} of {self.name(writer)} in key {show(key)}"
+        return Example((writer, reader), sentence, {key: (value,)})
 
 
 def _execute(steps: Sequence[Any], store: Mapping[Hashable, Hashable]) -> tuple[Hashable, ...]:

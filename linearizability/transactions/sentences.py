@@ -1,16 +1,17 @@
-"""Describes lists, transactions on them and their dependencies. ``T12`` is the one whose call has the index 12."""
+"""Describes lists and the dependencies that they show. ``T12`` is the transaction whose call has the index 12."""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Collection, Hashable, Iterator, Sequence
 from itertools import pairwise
 from math import inf
 from typing import Any
 
 from linearizability.history import Operation
-from linearizability.model import NO_REPLY
-from linearizability.transactions.steps import APPEND, Key, function_of, is_answered, request_of
+from linearizability.transactions.inference import Example
+from linearizability.transactions.levels import RW, WR, WW
+from linearizability.transactions.steps import Key
 from linearizability.values import literal, shorten
 
 MAX_WHOLE_LIST = 6
@@ -30,27 +31,16 @@ def excerpt(values: Sequence[Any], *positions: int) -> str:
     return f"[{', '.join(parts)}]"
 
 
-def describe_transaction(op: Operation) -> str:
-    """Describe the steps of a transaction on one line."""
-    parts = []
-    for function, key, *rest in op.output if is_answered(op) else request_of(op):
-        value = rest[0] if rest else None
-        if function_of(function) == APPEND:
-            parts.append(f"append {show(value)} to {show(key)}")
-        else:
-            parts.append(f"read {show(key)}" + (f" -> {excerpt(value or ())}" if is_answered(op) else ""))
-    return ("; ".join(parts) or "no steps") + ("" if is_answered(op) else f" ({NO_REPLY[op.outcome]})")
-
-
 class Evidence:
     """The steps on one key by transaction, so that a long cycle is explained in linear time.
 
-    ``full_lengths`` has, by writer, the length that a read needs to include all its elements. The methods that take a
-    ``source`` and a ``target`` yield the sentences that justify an edge of one kind.
+    ``full_lengths`` has, by writer, the length that a read needs to include all its elements. The graph links only
+    neighbors in a list, but a list orders any two of its elements, so an ``edge`` here may skip those in between.
     """
 
     def __init__(self, key: Key, operations: Sequence[Operation]) -> None:
         self.operations = operations
+        self.name = key.name
         self.key = show(key.name)
         self.writers = key.writers
         self.order = key.order or ()
@@ -63,13 +53,16 @@ class Evidence:
             self.read_lengths[reader].append(len(values))
         self.ordered_writers = [key.writers[element] for element in self.order]
         self.full_lengths = {writer: self.positions.get(element, inf) + 1 for element, writer in key.writers.items()}
+        self.longest_reader = max(self.read_lengths, key=lambda reader: max(self.read_lengths[reader]), default=-1)
 
-    def read(self, reader: int) -> str:
-        values, _ = next(self._reads(reader))
-        return f"{self._name(reader)} read key {self.key} as {excerpt(values)}"
+    def read(self, reader: int) -> Example:
+        values = self.order[: self.read_lengths[reader][0]]
+        sentence = f"{self._name(reader)} read key {self.key} as {excerpt(values)}"
+        return Example((reader,), sentence, {self.name: values[-1:]})
 
-    def append(self, writer: int) -> str:
-        return f"{self._name(writer)} appended {show(self.appends[writer][-1])} to key {self.key}"
+    def append(self, writer: int) -> Example:
+        element = self.appends[writer][-1]
+        return Example((writer,), self._appended(element), {self.name: (element,)})
 
     def sighting(self, reader: int, seen: int, writer: int) -> str:
         """Say that a read of the first ``seen`` elements has one of ``writer``."""
@@ -82,37 +75,71 @@ class Evidence:
         start = f"read key {self.key} as {excerpt(self.order[:seen])}"
         return f"{start}, without the {show(self.appends[writer][-1])} that {self._name(writer)} appended"
 
-    def overwrites(self, source: int, target: int) -> Iterator[str]:
-        for one in filter(self.positions.__contains__, self.appends[source]):
-            start = f"{self._name(source)} appended {show(one)} to key {self.key}"
-            is_last = self.positions[one] == len(self.order) - 1
-            for other in self._next(self.positions[one] + 1, target):
-                link, when = ("which ends the longest list read, so", "later") if is_last else ("and", "next")
-                yield f"{start}, {link} {self._name(target)} appended {show(other)} {when}"
+    def edge(self, kind: str, source: int, target: int, among: Collection[int]) -> Example | None:
+        """Return the evidence that this key gives for a dependency, if any."""
+        if kind == WW:
+            return self._overwrite(source, target, among)
+        if kind == WR:
+            return self._observation(source, target)
+        return self._omission(source, target) if kind == RW else None
 
-    def observations(self, source: int, target: int) -> Iterator[str]:
-        for values, seen in self._reads(target):
-            if seen and self.writers[values[seen - 1]] == source:
-                start = f"{self._name(source)} appended {show(values[seen - 1])} to key {self.key}"
-                yield f"{start}, and {self._name(target)} saw it in {excerpt(values, seen - 1)}"
+    def commit(self, writer: int, among: Collection[int]) -> Example | None:
+        """Return a read with an element of ``writer``, if there is one."""
+        at = self._first_position(writer)
+        if at == len(self.order):
+            return None
+        reader, length = self._read_of(at, among)
+        return Example((writer, reader), self.sighting(reader, length, writer), {self.name: (self.order[at],)})
 
-    def misses(self, source: int, target: int) -> Iterator[str]:
-        for values, seen in self._reads(source):
-            for element in self._next(seen, target):
-                start = f"{self._name(source)} read key {self.key} as {excerpt(values)}"
-                yield f"{start}, without the {show(element)} that {self._name(target)} appended"
+    def _overwrite(self, source: int, target: int, among: Collection[int]) -> Example | None:
+        at = self._first_position(source)
+        for other in self._elements_from(at + 1, target):
+            reader, length = self._read_of(at, among)
+            values = excerpt(self.order[:length], at, self._position(other))
+            sentence = f"{self._appended(self.order[at])}, and {self._name(target)} appended {show(other)} later: "
+            sentence += f"{self._name(reader)} read {values}"
+            if self._position(other) >= length:
+                sentence += f", still without the {show(other)}"
+            return Example((source, target, reader), sentence, {self.name: (self.order[at], other)})
+        return None
+
+    def _observation(self, source: int, target: int) -> Example | None:
+        at = self._first_position(source)
+        for length in self.read_lengths[target]:
+            if at < length:
+                values = excerpt(self.order[:length], at)
+                sentence = f"{self._appended(self.order[at])}, and {self._name(target)} saw it in {values}"
+                return Example((source, target), sentence, {self.name: (self.order[at],)})
+        return None
+
+    def _omission(self, source: int, target: int) -> Example | None:
+        # What follows the reader's own append depends on it by ww, which is the stronger claim.
+        own = self._first_position(source)
+        for length in self.read_lengths[source]:
+            for element in self._elements_from(length, target):
+                if self._position(element) <= own:
+                    sentence = f"{self._name(source)} read key {self.key} as {excerpt(self.order[:length])}, "
+                    sentence += f"without the {show(element)} that {self._name(target)} appended"
+                    return Example((source, target), sentence, {self.name: (element,)})
+        return None
+
+    def _read_of(self, at: int, among: Collection[int]) -> tuple[int, int]:
+        """Return the reader and the length of a read that includes a position, preferably ``among`` these readers."""
+        reads = ((reader, length) for reader in among for length in self.read_lengths[reader] if length > at)
+        return max(reads, key=lambda read: read[1], default=(self.longest_reader, len(self.order)))
+
+    def _position(self, element: Hashable) -> int:
+        """Return an element's position. Those that nobody read share the one after the order."""
+        return self.positions.get(element, len(self.order))
+
+    def _first_position(self, writer: int) -> int:
+        return min(map(self._position, self.appends[writer]), default=len(self.order))
+
+    def _elements_from(self, at: int, writer: int) -> Iterator[Hashable]:
+        return (element for element in self.appends[writer] if self._position(element) >= at)
+
+    def _appended(self, element: Hashable) -> str:
+        return f"{self._name(self.writers[element])} appended {show(element)} to key {self.key}"
 
     def _name(self, transaction: int) -> str:
         return f"T{self.operations[transaction].index}"
-
-    def _reads(self, reader: int) -> Iterator[tuple[Sequence[Any], int]]:
-        """Yield the lists that a transaction read, each with the length before its own elements."""
-        for length in self.read_lengths[reader]:
-            values = self.order[:length]
-            yield values, next((at for at, each in enumerate(values) if self.writers[each] == reader), length)
-
-    def _next(self, length: int, writer: int) -> list[Hashable]:
-        """Return the elements of ``writer`` that count as next after the first ``length`` of the order."""
-        if length == len(self.order):
-            return [element for element in self.appends[writer] if element not in self.positions]
-        return [self.order[length]] if self.writers[self.order[length]] == writer else []

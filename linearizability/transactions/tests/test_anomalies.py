@@ -18,7 +18,7 @@ from linearizability.transactions.tests.stores import run_store, transaction
 LADDER = RU, RC, MAV, RA, SI, SER = BASES
 
 ANOMALIES = {
-    "G0": ("x+1 y+1 | x+2 y+2 | x=12 y=21", RU, "T1 appended 2 to key 'y', and T0 appended 1 next"),
+    "G0": ("x+1 y+1 | x+2 y+2 | x=12 y=21", RU, "T1 appended 2 to key 'y', and T0 appended 1 later: T2 read [2, 1]"),
     "garbage-read": ("x+1 | x=19", RU, "T1 read key 'x' as [1, 9], but no transaction appended 9"),
     "duplicate-element": ("x+1 | x=11", RU, "T1 read key 'x' as [1, 1], which repeats 1"),
     "incompatible-order": ("x+1 | x+2 | x=12 | x=2", RU, "T3 read key 'x' as [2] and T2 read it as [1, 2]"),
@@ -90,7 +90,7 @@ def test_levels_that_do_not_imply_each_other_are_both_named() -> None:
 
 
 def test_an_unread_append_follows_the_longest_read() -> None:
-    sentence = "T0 appended 1 to key 'x', which ends the longest list read, so T1 appended 2 later."
+    sentence = "T0 appended 1 to key 'x', and T1 appended 2 later: T2 read [1], still without the 2."
     assert checked("x+1 y=3 | x+2 y+3 | x=1").cycle[0] == (0, 1, "ww", sentence)
 
 
