@@ -2,16 +2,16 @@
 
 Imports take up to a second, during which Ctrl-C must exit without a traceback, so the slow ones happen inside ``main``.
 
-The usual command lines of a node and its state-machine process are matched here, because importing typer would take a
-quarter of their startup time. ``impl.cli.app`` handles all others, including invalid ones.
+The usual command lines of a node, its state-machine process and ``check`` are matched here, because importing typer
+would take much of their startup time. ``impl.cli.app`` handles all others, including invalid ones.
 """
 
 from __future__ import annotations
 
 import os
 import sys
+from importlib import import_module
 
-from impl.cli.startup import run_node, run_state_machine, without_garbage_collection
 from impl.runtime.output import EXIT_INTERRUPTED, crash_guard
 
 
@@ -23,6 +23,11 @@ def main() -> None:
         os.environ["PYTHONPATH"] = os.pathsep.join(map(os.path.abspath, search_path.split(os.pathsep)))
 
     try:
+        if sys.argv[1:2] == ["check"] and (code := _run_check(sys.argv[2:])) is not None:
+            sys.exit(code)
+
+        from impl.cli.startup import run_node, run_state_machine, without_garbage_collection
+
         match sys.argv[1:]:
             case ["node", "--config", config] if sys.platform != "win32":
                 sys.exit(run_node(config))
@@ -43,6 +48,17 @@ def main() -> None:
         app.main()
     except KeyboardInterrupt:
         sys.exit(EXIT_INTERRUPTED)
+
+
+def _run_check(words: list[str]) -> int | None:
+    """Run ``telegraft check`` without typer and return its exit code, or return None if typer is needed."""
+    if sys.platform == "win32":  # typer expands wildcards there, which the shell does not
+        return None
+
+    # Loaded by name, like the entry points in impl.cli.app. A separately installed checker may predate the function.
+    run = getattr(import_module("linearizability.__main__"), "run_subcommand", None)
+    code: int | None = None if run is None else run(words, "telegraft check")
+    return code
 
 
 if __name__ == "__main__":

@@ -13,6 +13,7 @@ from linearizability.command import DESCRIPTION, HISTORY_HELP, OPTIONS, Argument
 EXAMPLES = """Examples:
     telegraft check store/latest
     telegraft check history.jsonl --model register --explain
+    telegraft check runs/*.edn --junit results.xml
     telegraft check history.edn --model cas-register --html report.html
     telegraft check history.jsonl --model list-append --level serializable"""
 
@@ -20,16 +21,18 @@ EXAMPLES = """Examples:
 def register(app: typer.Typer) -> None:
     """Add the ``check`` command to ``app``."""
 
-    def check(**arguments: Any) -> None:
-        raise typer.Exit(run(Arguments(**arguments)))
+    def check(history: list[Path], **options: Any) -> None:
+        raise typer.Exit(run(Arguments(history[0], more_histories=tuple(history[1:]), **options)))
 
-    history = Annotated[Path, typer.Argument(help=HISTORY_HELP, show_default=False)]
+    # An unreadable file must not keep the others from being checked.
+    history = Annotated[list[Path], typer.Argument(help=HISTORY_HELP, show_default=False, readable=False)]
     parameters = [Parameter("history", Parameter.KEYWORD_ONLY, annotation=history)]
     defaults = Arguments(Path())
-    for flag, field, kind, metavar, help, aliases in OPTIONS:
+    for each in OPTIONS:
+        flag, field, kind, metavar, _, aliases = each
         default = getattr(defaults, field)
         minimum = 0 if kind is float else None
-        option = typer.Option(flag, *aliases, metavar=metavar, help=help, min=minimum, show_default=bool(default))
+        option = typer.Option(flag, *aliases, metavar=metavar, help=each.help, min=minimum, show_default=bool(default))
         parameters.append(Parameter(field, Parameter.KEYWORD_ONLY, default=default, annotation=Annotated[kind, option]))
     vars(check)["__signature__"] = Signature(parameters)  # typer reads the options from the signature
     app.command("check", help=f"{DESCRIPTION}\n\n{EXAMPLES}")(check)

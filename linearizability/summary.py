@@ -115,6 +115,22 @@ def _invalid_partition(model: Model[Any], result: Result) -> str | None:
     return model.describe_partition(bad[0]) if bad and len(result.partitions) > 1 else None
 
 
+def verdict_line(result: Result, seconds: float) -> str:
+    return f"{result.verdict} ({describe_check(result)}, {seconds:.2f} s)"
+
+
+def brief_summary(model: Model[Any], result: Result, seconds: float) -> str:
+    """Return the line for one of several histories, after its verdict and name. It needs no explained result."""
+    parts = [f"{describe_check(result)}, {seconds:.2f} s"]
+    if result.verdict is Verdict.UNKNOWN:
+        parts.append(result.reason)
+    elif result.anomalies:
+        parts.append(", ".join(result.anomalies))
+    elif where := _invalid_partition(model, result):
+        parts.append(f"in {where}")
+    return "; ".join(parts)
+
+
 def text_summary(
     model: Model[Any], recorded: History, result: Result, end: StopReason | None, *, explain: bool
 ) -> list[str]:
@@ -126,9 +142,9 @@ def text_summary(
     where = _invalid_partition(model, result)
     is_named = where is None or where in reason
     text = [
-        f"{result.verdict} ({describe_check(result)}, {result.seconds:.2f} s)",
+        verdict_line(result, result.seconds),
         reason if is_named else f"in {where}: {reason}",
-        *_warning_lines(result.warnings),
+        *warning_lines(result.warnings),
         *more,
     ]
 
@@ -151,7 +167,7 @@ def text_summary(
     return text
 
 
-def _warning_lines(warnings: Sequence[str]) -> list[str]:
+def warning_lines(warnings: Sequence[str]) -> list[str]:
     lines = [f"warning: {warning}" for warning in warnings[:MAX_WARNINGS]]
     if len(warnings) > MAX_WARNINGS:
         lines.append(f"warning: and {len(warnings) - MAX_WARNINGS:,} more, which --json lists")

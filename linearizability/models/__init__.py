@@ -7,79 +7,68 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from importlib.metadata import EntryPoint, entry_points
-from importlib.util import module_from_spec, spec_from_file_location
-from pkgutil import resolve_name
-from typing import Any, Literal
+from importlib import import_module
+from importlib.util import find_spec, module_from_spec, spec_from_file_location
+from typing import TYPE_CHECKING, Any, Literal
 
+from linearizability.lazy_table import LazyTable, load
 from linearizability.model import Model, ModelError
-from linearizability.models.bank import Bank
-from linearizability.models.bounded_queue import BoundedQueue
-from linearizability.models.counter import Counter
-from linearizability.models.echo import Echo
-from linearizability.models.eventual_counter import CounterBounds, EventualCounter
-from linearizability.models.eventual_set import EventualSet
-from linearizability.models.group_log import GroupLog
-from linearizability.models.joined_logs import JoinedLogs
-from linearizability.models.kafka import Kafka
-from linearizability.models.kv import KeyValue, Map, WholeKeyValue
-from linearizability.models.lock import ExpiringLease, FencedLock, Mutex
-from linearizability.models.log import Log, Logs
-from linearizability.models.multi_register import MultiRegister
-from linearizability.models.queue import PriorityQueue, Queue, Stack, UnorderedQueue
-from linearizability.models.register import CasRegister, Register
-from linearizability.models.register_transactions import RegisterTransactions
-from linearizability.models.reply_modes import ReplyMeaning as ReplyMeaning
-from linearizability.models.reply_modes import WithReplies
-from linearizability.models.set import Set
-from linearizability.models.sparse_log import SparseLog
-from linearizability.models.unique_ids import UniqueIds
-from linearizability.transactions.levels import LevelName as LevelName
-from linearizability.transactions.list_append import ListAppend
+
+if TYPE_CHECKING:
+    from importlib.metadata import EntryPoint
+
+    from linearizability.models.reply_modes import ReplyMeaning as ReplyMeaning
+    from linearizability.transactions.levels import LevelName as LevelName
 
 GROUP = "linearizability.models"
 
-BUILT_IN: dict[str, Callable[[], Model[Any]]] = {
-    "register": Register,
-    "cas-register": CasRegister,
-    "group-log": GroupLog,
-    "joined-logs": JoinedLogs,
-    "kv": KeyValue,
-    "kv-whole": WholeKeyValue,
-    "set": Set,
-    "counter": Counter,
-    "queue": Queue,
-    "stack": Stack,
-    "priority-queue": PriorityQueue,
-    "unordered-queue": UnorderedQueue,
-    "bounded-queue": BoundedQueue,
-    "mutex": Mutex,
-    "fenced-lock": FencedLock,
-    "lease": ExpiringLease,
-    "unique-ids": UniqueIds,
-    "bank": Bank,
-    "multi-register": MultiRegister,
-    "map": Map,
-    "log": Log,
-    "logs": Logs,
-    "sparse-log": SparseLog,
-}
+BUILT_IN: LazyTable[Callable[[], Model[Any]]] = LazyTable(
+    {
+        "register": "models.register:Register",
+        "cas-register": "models.register:CasRegister",
+        "group-log": "models.group_log:GroupLog",
+        "joined-logs": "models.joined_logs:JoinedLogs",
+        "kv": "models.kv:KeyValue",
+        "kv-whole": "models.kv:WholeKeyValue",
+        "set": "models.set:Set",
+        "counter": "models.counter:Counter",
+        "queue": "models.queue:Queue",
+        "stack": "models.queue:Stack",
+        "priority-queue": "models.queue:PriorityQueue",
+        "unordered-queue": "models.queue:UnorderedQueue",
+        "bounded-queue": "models.bounded_queue:BoundedQueue",
+        "mutex": "models.lock:Mutex",
+        "fenced-lock": "models.lock:FencedLock",
+        "lease": "models.lock:ExpiringLease",
+        "unique-ids": "models.unique_ids:UniqueIds",
+        "bank": "models.bank:Bank",
+        "multi-register": "models.multi_register:MultiRegister",
+        "map": "models.kv:Map",
+        "log": "models.log:Log",
+        "logs": "models.log:Logs",
+        "sparse-log": "models.sparse_log:SparseLog",
+    }
+)
 """The built-in models that are checked for linearizability."""
 
-OTHER_GUARANTEES: dict[str, Callable[[], Model[Any]]] = {
-    "eventual-set": EventualSet,
-    "eventual-counter": EventualCounter,
-    "counter-bounds": CounterBounds,
-    "list-append": ListAppend,
-    "kafka": Kafka,
-    "echo": Echo,
-}
+OTHER_GUARANTEES: LazyTable[Callable[[], Model[Any]]] = LazyTable(
+    {
+        "eventual-set": "models.eventual_set:EventualSet",
+        "eventual-counter": "models.eventual_counter:EventualCounter",
+        "counter-bounds": "models.eventual_counter:CounterBounds",
+        "list-append": "transactions.list_append:ListAppend",
+        "kafka": "models.kafka:Kafka",
+        "echo": "models.echo:Echo",
+    }
+)
 """The built-in models that have a ``Model.guarantee``."""
 
-WITH_LEVELS: dict[str, Callable[[str], Model[Any]]] = {
-    "list-append": ListAppend,
-    "multi-register": RegisterTransactions,
-}
+WITH_LEVELS: LazyTable[Callable[[str], Model[Any]]] = LazyTable(
+    {
+        "list-append": "transactions.list_append:ListAppend",
+        "multi-register": "models.register_transactions:RegisterTransactions",
+    }
+)
 """The built-in models that take an isolation level."""
 
 
@@ -95,6 +84,8 @@ def find(name: str, *, replies: ReplyMeaning | Literal[""] = "", level: LevelNam
     ``ModelError`` if the name is unknown, the plug-in fails to load, or an option does not apply.
     """
     if replies:
+        from linearizability.models.reply_modes import WithReplies
+
         return WithReplies(find(name, level=level), replies)
     if level:
         if name not in WITH_LEVELS:
@@ -104,7 +95,7 @@ def find(name: str, *, replies: ReplyMeaning | Literal[""] = "", level: LevelNam
         return WITH_LEVELS[name](level)
     if built_in := BUILT_IN.get(name) or OTHER_GUARANTEES.get(name):
         return built_in()
-    external = _external().get(name)
+    external = None if ".py:" in name else _external().get(name)
     if external is None and ":" not in name:
         raise ModelError(f"unknown model {name!r}. Known models: {', '.join(names())}")
     source = name if external is None else external.value
@@ -127,6 +118,8 @@ def _load(reference: str) -> Any:
     file, _, name = reference.rpartition(":")
     spec = spec_from_file_location(f"_model_file_{file.encode().hex()}", file) if file.endswith(".py") else None
     if spec is None or spec.loader is None:
+        from pkgutil import resolve_name
+
         return resolve_name(reference)
     module = sys.modules[spec.name] = module_from_spec(spec)  # dataclasses look their module up by name
     spec.loader.exec_module(module)
@@ -136,4 +129,24 @@ def _load(reference: str) -> Any:
 
 
 def _external() -> dict[str, EntryPoint]:
+    from importlib.metadata import entry_points
+
     return {point.name: point for point in entry_points(group=GROUP)}
+
+
+if not TYPE_CHECKING:
+
+    def __getattr__(name: str) -> object:
+        """Import a model's class or module, or a type, on first use."""
+        others = ("models.reply_modes:ReplyMeaning", "models.reply_modes:WithReplies", "transactions.levels:LevelName")
+        for reference in (
+            *BUILT_IN.data.values(),
+            *OTHER_GUARANTEES.data.values(),
+            *WITH_LEVELS.data.values(),
+            *others,
+        ):
+            if isinstance(reference, str) and reference.endswith(f":{name}"):
+                return load(reference)
+        if name.isidentifier() and not name.startswith("_") and find_spec(f"{__name__}.{name}"):
+            return import_module(f"{__name__}.{name}")
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

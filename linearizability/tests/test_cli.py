@@ -32,6 +32,7 @@ def test_a_linearizable_history_is_valid(run: Run, tmp_path: Path) -> None:
     found = only_object(outcome)
     seconds = found.pop("seconds")
     assert isinstance(seconds, float)
+    assert found.pop("total_seconds") >= seconds
     assert found == {
         "verdict": "valid",
         "complete": True,

@@ -10,8 +10,9 @@ from xml.etree import ElementTree
 
 import pytest
 
-from linearizability import command, formats
+from linearizability import formats
 from linearizability.__main__ import main
+from linearizability.command import one_history
 from linearizability.models.register import Register
 from linearizability.tests.command_line import history
 
@@ -33,7 +34,7 @@ def junit_tag(path):
 )
 @pytest.mark.parametrize(
     ("owner", "name"),
-    [(formats, "read"), (Register, "partition"), (command, "text_summary"), (command, "write_report")],
+    [(formats, "read"), (Register, "partition"), (one_history, "text_summary"), (one_history, "write_report")],
 )
 def test_a_crash_gives_no_verdict(owner, name, error, cause, tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(owner, name, failing(error))

@@ -105,7 +105,7 @@ def test_mistyped_class_in_a_model_file_is_named_with_the_file(tmp_path):
 )
 def test_an_entry_point_without_a_model_is_rejected(monkeypatch: pytest.MonkeyPatch, value: str, message: str) -> None:
     points = [EntryPoint("mine", value, models.GROUP)]
-    monkeypatch.setattr(models, "entry_points", lambda group: points)
+    monkeypatch.setattr("importlib.metadata.entry_points", lambda group: points)
     assert "mine" in models.names()
     with pytest.raises(ModelError, match=message):
         find("mine")
@@ -113,7 +113,7 @@ def test_an_entry_point_without_a_model_is_rejected(monkeypatch: pytest.MonkeyPa
 
 def test_a_model_is_found_by_its_entry_point(monkeypatch: pytest.MonkeyPatch) -> None:
     points = [EntryPoint("mine", f"{__name__}:Tagged", models.GROUP)]
-    monkeypatch.setattr(models, "entry_points", lambda group: points)
+    monkeypatch.setattr("importlib.metadata.entry_points", lambda group: points)
     assert type(find("mine")).__name__ == "Tagged"
 
 
@@ -228,8 +228,7 @@ def test_no_key_is_none() -> None:
     assert class_key(None) == class_key(None) != class_key((None,))
 
 
-def test_a_model_is_found_by_its_file_or_module(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(models, "EntryPoint", None)  # its value must name a module, not a path
+def test_a_model_is_found_by_its_file_or_module(tmp_path: Path) -> None:
     file = tmp_path / "my models.py"
     file.write_text("from linearizability.models.counter import Counter\nclass Mine(Counter):\n    name = 'mine'\n")
     assert find(f"{file}:Mine").name == "mine"

@@ -132,7 +132,7 @@ def test_the_output_does_not_depend_on_the_hash_seed(tmp_path: Path) -> None:
         environment = os.environ | {"PYTHONHASHSEED": seed}
         done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
         assert json.loads(done.stdout)["cycle"]
-        outputs.add(re.sub(r'"seconds": [^,]+', "", done.stdout))
+        outputs.add(re.sub(r'seconds": [^,]+', "", done.stdout))
     assert len(outputs) == 1
 
 

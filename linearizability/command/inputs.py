@@ -1,0 +1,104 @@
+"""Finds the history that a path stands for, and completes the options for it."""
+
+from __future__ import annotations
+
+import shlex
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from linearizability import formats
+from linearizability.command.arguments import DEADLINE_S, Arguments, format_options
+from linearizability.history import CheckError, History, HistoryError
+from linearizability.saved_runs.choices import CHOOSABLE, Choices, choose_options
+from linearizability.saved_runs.evident_model import NO_MODEL
+from linearizability.saved_runs.folders import history_files, locate, run_of
+from linearizability.saved_runs.saved_run import SavedRun, read_run
+
+
+class Input(NamedTuple):
+    """What to check. In ``arguments``, the history is a file and the chosen options are set. ``recorded`` is None if
+    the file has not been read yet."""
+
+    arguments: Arguments
+    recorded: History | None = None
+    run: SavedRun | None = None
+    choices: Choices | None = None
+    is_file: bool = False  # whether the user named one file of the run
+
+    @property
+    def notes(self) -> list[str]:
+        """Return the sentences that say what was chosen."""
+        return [*(self.run.notes if self.run else ()), *(self.choices.notes if self.choices else ())]
+
+    @property
+    def brief_notes(self) -> str:
+        """Return the end of a one-line result: the options that were chosen, except the model, which it names."""
+        chosen = [name for name in self.choices.chosen if name != "model"] if self.choices else []
+        options = format_options(self.arguments, *chosen)
+        return f"; chose{options}" if options else ""
+
+    @property
+    def warnings(self) -> list[str]:
+        return [*(self.run.warnings if self.run else ()), *(self.choices.warnings if self.choices else ())]
+
+    @property
+    def command(self) -> str:
+        """Return the command that repeats the check. It names the run itself, since a link may move."""
+        arguments = self.arguments
+        path = arguments.history
+        if self.run and self.is_file and history_files(self.run.folder)[:1] != [self.run.folder / path.name]:
+            # The folder stands for another file, and with --model this one would be checked without its run.
+            path = self.run.folder / path.name
+            arguments = replace(arguments, model="")
+        elif self.run:
+            path = self.run.folder
+
+        repeated = ("model", "level", "format", "partition", "replies", "initial", "availability")
+        deadline = "" if arguments.deadline_s == DEADLINE_S else f" --deadline {arguments.deadline_s:g}"
+        return f"{arguments.program} {shlex.quote(str(path))}{format_options(arguments, *repeated)}{deadline}"
+
+
+class NothingRecorded(CheckError):
+    """A run has no operations, and so no evident model."""
+
+
+def resolve_input(arguments: Arguments) -> Input:
+    """Find the history and complete the options. A file with a model is checked exactly as given."""
+    file = None
+    location = locate(arguments.history)
+    if location is None and arguments.model:
+        return Input(arguments)
+    if location is None:
+        file = arguments.history
+        location = run_of(file)
+
+    run = None
+    if location is not None:
+        run = read_run(location, arguments.format or None, file, follow=arguments.follow)
+        arguments = replace(arguments, follow=run.is_growing)
+
+    has_model = bool(arguments.model or (run and (run.workload or run.options)))
+    if arguments.follow and not has_model:
+        raise CheckError(f"{NO_MODEL}, and --follow needs one before the first record. Select one with --model")
+    recorded = run.history if run else _read_without_model(arguments)
+    if run and not has_model and not recorded.operations and not recorded.failed:
+        raise NothingRecorded(f"{run.folder} has no operations" + (f": {run.doubt}" if run.doubt else ""))
+
+    try:
+        choices = choose_options({name: getattr(arguments, name) for name in CHOOSABLE}, recorded, run)
+    except CheckError as error:
+        if run is None:
+            raise
+        raise HistoryError(str(error), source=recorded.source) from None  # the user may have named only the store
+    chosen: dict[str, Any] = choices.chosen
+    completed = replace(arguments, history=Path(recorded.source), **chosen)
+    return Input(completed, None if arguments.follow else recorded, run, choices, is_file=file is not None)
+
+
+def _read_without_model(arguments: Arguments) -> History:
+    try:
+        return formats.read(arguments.history, arguments.format or None)
+    except HistoryError as error:
+        advice = f"{error.advice}. Also, {NO_MODEL}, and only a readable history can show one".removeprefix(". ")
+        raise HistoryError(error.fault, source=error.source, line=error.line, advice=advice) from None

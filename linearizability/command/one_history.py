@@ -1,0 +1,213 @@
+"""Checks one history of the command line, and writes its HTML report."""
+
+from __future__ import annotations
+
+import json
+import re
+import time
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from linearizability import formats, models, progress
+from linearizability.checker import check
+from linearizability.command.arguments import Arguments, format_options
+from linearizability.command.heap import Heap
+from linearizability.command.inputs import Input, NothingRecorded, resolve_input
+from linearizability.command.outcome import Outcome, input_error, no_verdict
+from linearizability.command.printing import print_stderr
+from linearizability.history import CheckError, History, HistoryError, Operation
+from linearizability.model import Model, initial_operations, name_of
+from linearizability.models.keyed import Keyed
+from linearizability.report import write_report
+from linearizability.saved_runs.availability import required_share
+from linearizability.saved_runs.conclusion import conclude
+from linearizability.summary import brief_summary, json_summary, text_summary, verdict_line
+from linearizability.transactions.isolation import IsolationModel
+from linearizability.verdict import EXIT_CODES, NO_VERDICT, Result, Verdict
+
+if TYPE_CHECKING:
+    from linearizability.online.follow import StopReason
+
+OPERATION_ERROR = re.compile(r"operation (-?\d+)\b")
+"""Matches the start of a model's error message about one operation."""
+
+
+class _Checked(NamedTuple):
+    """A result and what it is about. ``end`` is why ``--follow`` stopped."""
+
+    model: Model[Any]
+    recorded: History
+    result: Result
+    end: StopReason | None = None
+
+
+def check_history(arguments: Arguments, heap: Heap, *, is_brief: bool) -> Outcome:
+    """Check ``arguments.history``. If ``is_brief``, only one line will be shown, so a violation is not explained."""
+    started_s = time.monotonic()
+    try:
+        with heap.reading():
+            given = resolve_input(arguments)
+    except NothingRecorded as error:
+        return no_verdict(arguments.history, f"{NO_VERDICT}{error}")
+    except (CheckError, OSError) as error:
+        return input_error(error, arguments.history)
+
+    heap.keep(given)
+    return _check_input(given, heap, started_s, is_brief=is_brief)._replace(command=given.command)
+
+
+def _check_input(given: Input, heap: Heap, started_s: float, *, is_brief: bool) -> Outcome:
+    arguments = given.arguments
+    file = arguments.history
+    recorded = given.recorded
+    try:
+        model = _find_model(arguments)
+        initial = _parse_initial(model, arguments)
+        share = required_share(arguments.availability)
+        if recorded is None and not arguments.follow:
+            with heap.reading():
+                recorded = formats.read(file, arguments.format or None)
+    except (CheckError, OSError) as error:
+        return input_error(error, file, given.notes)
+
+    end: StopReason | None = None
+    try:
+        if recorded is None:
+            recorded, result, end = _follow(model, arguments, initial)
+        else:
+            operations = recorded.operations + recorded.failed
+            result = check(model, operations, deadline_s=arguments.deadline_s, initial=initial, explain=not is_brief)
+            result = model.check_recording(recorded, result, arguments.deadline_s)
+        if initial is None and result.verdict is Verdict.INVALID and not is_brief:
+            from linearizability.initial_hint import suggest_initial
+
+            result = suggest_initial(model, recorded, result, arguments.deadline_s)
+        result = conclude(result, recorded, given.run, share)
+        result = replace(result, warnings=(*result.warnings, *given.warnings))
+        if before := initial_operations(model, initial, recorded.operations):  # a contradiction may name them
+            recorded = replace(recorded, operations=(*before, *recorded.operations))
+
+        heap.keep(recorded, result)
+        return _outcome(_Checked(model, recorded, result, end), given, started_s, is_brief=is_brief)
+    except HistoryError as error:
+        return input_error(_add_line_number(error, model, arguments), file, given.notes)
+    except OSError as error:
+        return input_error(error, file)
+    except MemoryError:
+        raise
+    except Exception as error:
+        exception = " ".join([f"{type(error).__name__}: {error}", *getattr(error, "__notes__", ())])
+        reason = f"the model {name_of(model)!r} failed on this history: {exception}"
+        recorded = recorded or History(str(file), ())
+        result = Result(Verdict.UNKNOWN, name_of(model), len(recorded.operations), 0.0, reason=reason, progress=reason)
+        return _outcome(_Checked(model, recorded, result, end), given, started_s, is_brief=is_brief)
+
+
+def _follow(model: Model[Any], arguments: Arguments, initial: Any) -> tuple[History, Result, StopReason]:
+    from linearizability.online.follow import StopReason, follow
+
+    file = arguments.history
+    recorded, result, end = follow(
+        model,
+        file,
+        arguments.format or None,
+        deadline_s=arguments.deadline_s,
+        initial=initial,
+        on_start=lambda: print_stderr(f"following {file}; press Ctrl-C to stop and check what has been read"),
+        on_wait=print_stderr,
+    )
+    if end is StopReason.MARK:
+        result = model.check_recording(recorded, result, arguments.deadline_s)
+    return recorded, result, end
+
+
+def _outcome(checked: _Checked, given: Input, started_s: float, *, is_brief: bool) -> Outcome:
+    """Describe a result in the forms that were requested."""
+    model, recorded, result, _ = checked
+    arguments = given.arguments
+    reason, *details = [result.reason] if is_brief else text_summary(*checked, explain=arguments.explain)[1:]
+    fields: dict[str, Any] = {}
+    if arguments.as_json:
+        fields = json_summary(*checked, partition=arguments.partition, explain=arguments.explain)
+    if given.choices is not None and (given.notes or given.run is not None):
+        folder = str(given.run.folder) if given.run else None
+        fields |= {"run": folder, "chosen": given.choices.chosen, "notes": given.notes, "command": given.command}
+        details += [*given.notes, f"repeat with: {given.command}"]
+    write_error = _write_report(model, recorded, result, given)
+
+    seconds = time.monotonic() - started_s  # measured last, to include the drawings and the report
+    headline = verdict_line(result, seconds)
+    outcome = Outcome(
+        EXIT_CODES[result.verdict],
+        reason,
+        fields | {"total_seconds": round(seconds, 6)},
+        text=[headline, reason, *details],
+        details="\n".join([headline, *details]),
+        brief=brief_summary(model, result, seconds) + given.brief_notes,
+        warnings=result.warnings,
+    )
+    return outcome.with_write_error(write_error) if write_error else outcome
+
+
+def _find_model(arguments: Arguments) -> Model[Any]:
+    model = models.find(arguments.model, replies=arguments.replies, level=arguments.level)
+    if arguments.partition and isinstance(model, IsolationModel):
+        raise CheckError(f"--partition does not apply to the model {model.name}, whose transactions span keys. Omit it")
+    if model.guarantee and arguments.follow:
+        raise CheckError(
+            f"--follow checks only linearizability, and the model {arguments.model} checks {model.guarantee}. "
+            "Check the file without --follow; calls that are still open count as unknown"
+        )
+    return Keyed(model, arguments.partition) if arguments.partition else model
+
+
+def _parse_initial(model: Model[Any], arguments: Arguments) -> Any:
+    """Return the value of ``--initial``, or None. Raise ``CheckError`` if it is invalid."""
+    try:
+        initial = json.loads(arguments.initial) if arguments.initial else None
+    except ValueError:
+        raise CheckError(f"--initial {arguments.initial} is not valid JSON. Write a string as '\"text\"'") from None
+    if initial is not None:
+        model.beginning(initial, ())  # reports an unusable value before the file is read
+    return initial
+
+
+def _write_report(model: Model[Any], recorded: History, result: Result, given: Input) -> str:
+    """Write the HTML report if one was requested. Return an error message, or "" on success."""
+    arguments = given.arguments
+    out = arguments.out
+    if out is None:
+        return ""
+    command = arguments.program + format_options(arguments, "level", "partition", "replies")
+    progress.report("writing the report")
+    try:
+        write_report(out, model, recorded, result, command, notes=given.notes)
+    except OSError as error:
+        why = error.strerror or str(error)
+        return f"the report cannot be written to {out}: {why}. Choose a file in an existing folder with free space"
+    except MemoryError:
+        return "the report cannot be generated: out of memory"
+    except Exception as error:  # for example, the model cannot describe an operation; the verdict stands
+        return f"the report cannot be generated: {type(error).__name__}: {error}"
+    return ""
+
+
+def _add_line_number(error: HistoryError, model: Model[Any], arguments: Arguments) -> HistoryError:
+    """Add the file and line number to a model's error about an operation."""
+    named = OPERATION_ERROR.match(error.fault)
+    if named is None or error.line or not arguments.history.is_file():  # a pipe can be read only once
+        return error
+
+    def is_rejected(op: Operation) -> bool:
+        if op.index != int(named[1]):
+            return False
+        try:
+            model.partition([op])
+        except HistoryError:
+            return True
+        return False
+
+    line = formats.line_of(arguments.history, arguments.format or None, is_rejected)
+    # If the operation is rejected only together with others, use the line of its call.
+    line = line or formats.line_of(arguments.history, arguments.format or None, lambda op: op.index == int(named[1]))
+    return HistoryError(error.fault, source=str(arguments.history), line=line, advice=error.advice)

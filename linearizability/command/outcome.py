@@ -1,0 +1,68 @@
+"""Defines how the check of one history ended, also if it gave no result."""
+
+from __future__ import annotations
+
+import gc
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from linearizability.history import CheckError, HistoryError
+from linearizability.verdict import EXIT_CODES, ExitCode, Verdict
+
+INTERRUPTED = "interrupted: no verdict"
+
+
+class Outcome(NamedTuple):
+    """What there is to print and report about one history. It does not keep the history in memory."""
+
+    code: ExitCode
+    reason: str
+    fields: dict[str, Any]  # for --json
+    text: Sequence[str] = ()  # the summary, if there is a result
+    messages: Sequence[str] = ()  # for standard error
+    details: str = ""  # for the CI reports
+    command: str = ""  # if the input could be read
+    brief: str = ""  # the result in one line
+    warnings: Sequence[str] = ()
+
+    @property
+    def verdict(self) -> Verdict:
+        return next((verdict for verdict in Verdict if EXIT_CODES[verdict] is self.code), Verdict.UNKNOWN)
+
+    def with_write_error(self, error: str) -> Outcome:
+        """Return the outcome for a result that could not be written."""
+        messages = [*self.messages, f"error: {error}"]
+        return self._replace(code=ExitCode.USAGE, reason=error, messages=messages, details="\n".join(self.text))
+
+
+def no_verdict(history: Path, why: str) -> Outcome:
+    fields = {"verdict": str(Verdict.UNKNOWN), "complete": False, "history": str(history), "reason": why}
+    return Outcome(ExitCode.UNKNOWN, why, fields, messages=[why])
+
+
+def input_error(error: CheckError | OSError, history: Path, notes: Sequence[str] = ()) -> Outcome:
+    """Return the outcome of unusable input. ``notes`` describe the choices that may have led to the error."""
+    if isinstance(error, OSError):
+        error = HistoryError(f"cannot be read: {error.strerror}", source=str(error.filename or history))
+    source, line = (error.source, error.line) if isinstance(error, HistoryError) else ("", 0)
+    message = str(error)
+    if isinstance(error, HistoryError) and not source:
+        message = f"{history}: {message}"
+
+    fields = {"error": message, "file": source or str(history), "line": line or None}
+    return Outcome(ExitCode.USAGE, message, fields, messages=[*notes, f"error: {message}"], details="\n".join(notes))
+
+
+def crash_reason(error: BaseException) -> str:
+    """Describe an exception that ended a check, and free its frames, in case memory has run out."""
+    error.__traceback__ = None
+    error.__context__ = None
+    error.__cause__ = None
+    if isinstance(error, KeyboardInterrupt):
+        return INTERRUPTED
+
+    gc.collect()
+    if isinstance(error, MemoryError):
+        return "out of memory: no verdict. Allow the process more memory, or check a shorter history"
+    return f"the checker crashed, no verdict: {type(error).__name__}: {error}"

@@ -1,0 +1,76 @@
+"""Prints the outcomes of the ``check`` command: in full for one history, or one line each for several."""
+
+from __future__ import annotations
+
+import json
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from linearizability.command.arguments import Arguments
+from linearizability.command.outcome import Outcome
+from linearizability.output import OutputLost, writing_to
+from linearizability.summary import warning_lines
+from linearizability.verdict import ExitCode
+
+LABELS = {ExitCode.VALID: "valid", ExitCode.INVALID: "invalid", ExitCode.UNKNOWN: "unknown", ExitCode.USAGE: "unusable"}
+INDENT = " " * 9
+
+
+def print_in_full(outcome: Outcome, arguments: Arguments) -> Outcome:
+    """Print the only outcome. Return it, with an error if its result cannot be written."""
+    try:
+        _print(outcome.text, outcome.fields, arguments)
+    except OutputLost as lost:
+        if outcome.text:
+            verdict = outcome.text[0].split()[0]
+            outcome = outcome.with_write_error(f"the verdict ({verdict}) cannot be written to standard output: {lost}")
+    for message in outcome.messages:
+        print_stderr(message)
+    return outcome
+
+
+def print_line(history: Path, outcome: Outcome, arguments: Arguments) -> None:
+    """Print one of several outcomes, with its warnings or its explanation below it. May raise ``OutputLost``."""
+    name = str(history)
+    result = outcome.brief or outcome.reason.removeprefix(f"{name}: ").removeprefix(f"{name}, ")
+    below = warning_lines(outcome.warnings)
+    if arguments.explain and outcome.code is not ExitCode.VALID:
+        below = "\n".join(outcome.text[1:] or [outcome.details]).splitlines()
+
+    lines = [f"{LABELS[outcome.code]:{len(INDENT)}}{name}: {result}", *(INDENT + line for line in below)]
+    _print([_escaped(line).rstrip() for line in lines], outcome.fields, arguments)
+
+
+def print_count(codes: Sequence[ExitCode], arguments: Arguments) -> None:
+    """Print the closing line for several histories. May raise ``OutputLost``."""
+    counts = ", ".join(f"{codes.count(code)} {label}" for code, label in LABELS.items() if code in codes)
+    advice = ". Add --explain for the reasons" if ExitCode.INVALID in codes and not arguments.explain else ""
+    _print([f"{len(codes)} histories: {counts}{advice}"], {}, arguments)
+
+
+def print_stderr(text: str) -> None:
+    """Print to stderr, ignoring write errors."""
+    with suppress(OutputLost), writing_to(sys.stderr):
+        print(text, file=sys.stderr)
+
+
+def _print(text: Sequence[str], fields: dict[str, Any], arguments: Arguments) -> None:
+    if arguments.as_json and fields:
+        with writing_to(sys.stdout):
+            print(json.dumps(fields))
+
+    if text and arguments.as_json:
+        print_stderr("\n".join(text))
+    elif text:
+        with writing_to(sys.stdout):
+            print("\n".join(text))
+
+
+def _escaped(line: str) -> str:
+    """Escape line breaks and control characters, with which a file's name could pass for another line."""
+    if line.isprintable():
+        return line
+    return "".join(character if character.isprintable() else ascii(character)[1:-1] for character in line)

@@ -1,0 +1,24 @@
+"""Provides a table whose values are imported when they are looked up, so that a check loads only what it uses."""
+
+from __future__ import annotations
+
+from collections import UserDict
+from importlib import import_module
+from typing import Any, Generic, TypeVar
+
+Value = TypeVar("Value")
+
+
+def load(reference: str) -> Any:
+    """Return the object ``MODULE:NAME``, where the module is relative to this package."""
+    module, _, name = reference.partition(":")
+    return getattr(import_module(f"linearizability.{module}"), name)
+
+
+class LazyTable(UserDict[str, Any], Generic[Value]):
+    """A dictionary in which a string stands for the object that ``load`` returns for it."""
+
+    def __getitem__(self, name: str) -> Value:
+        entry = self.data[name]
+        value: Value = load(entry) if isinstance(entry, str) else entry
+        return value
