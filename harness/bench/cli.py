@@ -70,6 +70,7 @@ Baseline = Annotated[
 class CheckPart(enum.StrEnum):
     """The benchmarks that ``telegraft bench check`` can run."""
 
+    COMMAND = "command"
     RECORDED = "recorded"
     GROWTH = "growth"
     ISOLATION = "isolation"
@@ -644,6 +645,7 @@ def check_command(
     ] = None,
     plot: Annotated[Path | None, typer.Option("--plot", help="Plot the growth to this SVG file.")] = None,
     program: Annotated[Path | None, typer.Option("--polylin", help="PolyLin executable to compare with.")] = None,
+    baseline: Baseline = None,
 ) -> None:
     """Benchmark the linearizability checker, optionally against Porcupine and PolyLin.
 
@@ -651,7 +653,8 @@ def check_command(
     (https://github.com/solarrabbit99/PolyLin) with CMake.
 
     Parts:
-        recorded   Porcupine's test data. The verdicts must agree; explanations are not timed.
+        command    Whole processes: 100,000 operations, the etcd logs, a small file, and the memory for a set.
+        recorded   Only the search, on Porcupine's test data. The verdicts must agree.
         growth     Time and memory against the length of generated histories.
         isolation  Time and memory for transactions on registers, against the same ones on lists.
         reasons    The time that explaining a violation adds to the check.
@@ -660,11 +663,20 @@ def check_command(
         polylin    Queues, stacks, priority queues and sets, against PolyLin.
 
     Examples:
+        telegraft bench check --only command --porcupine porcupine
         telegraft bench check --only growth --plot growth.svg
-        telegraft bench check --only recorded --porcupine porcupine
+        telegraft bench check --only command --baseline old/bin/telegraft
         telegraft bench check --only polylin --polylin PolyLin/build/polylin
     """
-    from harness.bench.checker import parsing, polylin, porcupine, scaling, transactions, violation_latency
+    from harness.bench.checker import (
+        parsing,
+        polylin,
+        porcupine,
+        scaling,
+        transactions,
+        violation_latency,
+        whole_command,
+    )
     from linearizability import HistoryError
 
     require_folder(checkout, "--porcupine", porcupine.INSTALL_HINT)
@@ -676,27 +688,32 @@ def check_command(
     if needs_polylin and not (program and program.is_file()):
         raise typer.BadParameter(f"executable not found.\n{polylin.INSTALL_HINT}", param_hint="--polylin")
     require_folder(plot and plot.parent, "--plot")
+    if baseline is not None and CheckPart.COMMAND not in parts:
+        raise typer.BadParameter(f"--only {only} does not compare with a baseline", param_hint="--baseline")
+    require_baseline(baseline)
 
     rounds = 1 if quick else rounds
     slow_rounds = min(rounds, scaling.ROUNDS)
     corpora: list[porcupine.Corpus] = []
-    if CheckPart.RECORDED in parts:
-        if checkout is None:
-            log(porcupine.INSTALL_HINT)
-        with exit_on_error(HistoryError, code=EXIT_USAGE):
+    if checkout is None and parts & {CheckPart.COMMAND, CheckPart.RECORDED}:
+        log(porcupine.INSTALL_HINT)
+    if parts & {CheckPart.COMMAND, CheckPart.RECORDED, CheckPart.REASONS}:
+        tolerated = () if CheckPart.RECORDED in parts else (InputError,)  # the others also generate histories
+        with exit_on_error(HistoryError, code=EXIT_USAGE), suppress(*tolerated):
             corpora = porcupine.read_corpora(porcupine.find_corpora(checkout), quick=quick)
 
+    figures: list[Figure] = []
     with exit_on_error(HistoryError):
-        rows = porcupine.measure(corpora, checkout, rounds=rounds, log=log) if corpora else []
+        if CheckPart.COMMAND in parts:
+            figures += whole_command.figures(corpora, checkout, baseline, quick=quick, rounds=rounds, log=log)
+        rows = porcupine.measure(corpora, checkout, rounds=rounds, log=log) if CheckPart.RECORDED in parts else []
         cases = scaling.QUICK if quick else scaling.CASES
         growth = scaling.measure(cases, rounds=slow_rounds, log=log) if CheckPart.GROWTH in parts else []
-        figures = [*porcupine.figures(rows), *scaling.figures(growth)]
+        figures += [*porcupine.figures(rows), *scaling.figures(growth)]
         if CheckPart.ISOLATION in parts:
             figures += transactions.figures(quick=quick, rounds=slow_rounds, log=log)
         if CheckPart.REASONS in parts:
             figures += violation_latency.explanation_figures(quick=quick, rounds=rounds, log=log)
-            with suppress(InputError):
-                corpora = corpora or porcupine.read_corpora(porcupine.find_corpora(checkout), quick=quick)
             figures += violation_latency.recorded_explanation_figures(corpora, rounds=slow_rounds, log=log)
         if CheckPart.FOLLOW in parts:
             figures += violation_latency.follow_figures(quick=quick, rounds=slow_rounds, log=log)

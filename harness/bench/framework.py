@@ -35,6 +35,9 @@ Log: TypeAlias = Callable[[str], None]
 OUTPUT_TAIL = 500
 """Characters of a failed process's output that an error message quotes."""
 
+MAXRSS_BYTES = 1 if sys.platform == "darwin" else 1024
+"""The unit of ``ru_maxrss``."""
+
 
 class BenchmarkError(Exception):
     """A measurement failed, or produced a wrong result that makes its time meaningless. Exit code 1."""
@@ -67,7 +70,7 @@ def timed(call: Callable[[], Sample], clock: Callable[[], float] = time.perf_cou
 
 
 def peak_rss_bytes() -> int:
-    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
+    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * MAXRSS_BYTES
 
 
 class ProcessResult(NamedTuple):
@@ -85,7 +88,7 @@ def python(*arguments: str) -> list[str]:
 
 @contextmanager
 def launch(
-    command: Sequence[str], cwd: Path | None = None, env: Mapping[str, str] | None = None
+    command: Sequence[str], cwd: Path | None = None, env: Mapping[str, str] | None = None, stderr: int = subprocess.PIPE
 ) -> Iterator[subprocess.Popen[str]]:
     """Start a process with piped output and extra ``env``. It is killed when the block or this process ends."""
     with subprocess.Popen(
@@ -93,7 +96,7 @@ def launch(
         cwd=cwd,
         env={**os.environ, **(env or {})},
         stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
+        stderr=stderr,
         errors="replace",
         preexec_fn=parent_death_hook(),
     ) as process:
@@ -129,6 +132,30 @@ def run(
 def _children_cpu_s() -> float:
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)
     return usage.ru_utime + usage.ru_stime
+
+
+class Usage(NamedTuple):
+    """Both output streams of a child process, its elapsed and CPU time, and its peak RSS."""
+
+    output: str
+    seconds: float
+    cpu_s: float
+    peak_bytes: int  # at least the RSS of this process, from which the child was forked
+
+
+def run_measured(name: str, command: Sequence[str], exit_code: int = 0) -> Usage:
+    """Run a process that limits its own time. Raise ``BenchmarkError`` unless it exits with ``exit_code``."""
+    start_s = time.perf_counter()
+    with launch(command, stderr=subprocess.STDOUT) as process:
+        assert process.stdout is not None
+        output = process.stdout.read()
+        _, status, usage = os.wait4(process.pid, 0)  # ``Popen.wait`` discards the peak RSS
+        seconds = time.perf_counter() - start_s
+        process.returncode = os.waitstatus_to_exitcode(status)
+
+    if process.returncode != exit_code:
+        raise BenchmarkError(f"{name} exited with {process.returncode}, not {exit_code}: {output[-OUTPUT_TAIL:]}")
+    return Usage(output, seconds, usage.ru_utime + usage.ru_stime, usage.ru_maxrss * MAXRSS_BYTES)
 
 
 Relation: TypeAlias = Literal["at least", "at most", "below"]

@@ -8,10 +8,9 @@ import time
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 from harness.bench.framework import BenchmarkError, Figure, Log, medians, timed
-from harness.bench.histories.concurrent_clients import Shape, history, json_lines
+from harness.bench.histories.concurrent_clients import Shape, edn_lines, history, json_lines
 from harness.bench.histories.objects import SUBJECTS, ListAppend
 from linearizability import Operation, formats
 from linearizability.limits import gc_paused
@@ -46,9 +45,9 @@ def figures(*, quick: bool, rounds: int, log: Log) -> Iterator[Figure]:
             yield _against_loads(name, history(subject, QUICK if quick else size), as_json, rounds)
         for model in MODELS:
             log(f"parsing a history: {model}")
-            lines = json_lines(_history(model, shape))
-            as_json.write_text("".join(lines), encoding="utf-8")
-            as_edn.write_text("".join(_edn_record(json.loads(line)) for line in lines), encoding="utf-8")
+            operations = _history(model, shape)
+            as_json.write_text("".join(json_lines(operations)), encoding="utf-8")
+            as_edn.write_text("".join(edn_lines(operations)), encoding="utf-8")
             if _times(as_json) != _times(as_edn):
                 raise BenchmarkError(f"{model}: the EDN and JSON files parse to different histories")
             json_s, edn_s = medians((as_json, as_edn), _parse_s, rounds).values()
@@ -81,22 +80,6 @@ def _history(model: str, shape: Shape) -> list[Operation]:
         else op
         for op in operations
     ]
-
-
-def _edn_record(record: dict[str, Any]) -> str:
-    """Format a history record as one line of EDN, the format that Jepsen writes."""
-    fields = (f":{key} {f':{value}' if isinstance(value, str) else _edn_value(value)}" for key, value in record.items())
-    return f"{{{', '.join(fields)}}}\n"
-
-
-def _edn_value(value: Any) -> str:
-    if isinstance(value, list):
-        return f"[{' '.join(map(_edn_value, value))}]"
-    if value is None:
-        return "nil"
-    if isinstance(value, str):
-        return f":{value}"
-    return json.dumps(value)
 
 
 def _parse_s(path: Path) -> float:

@@ -5,7 +5,7 @@ without parsing and without an explanation, which Porcupine does not give either
 verdicts, and the known ones, or nothing is compared.
 
 Porcupine is a Go library whose models and parsers are in its tests. The checkout is copied to a temporary folder, and
-compiled once together with ``TIMING_TEST``. Porcupine is not distributed here, and the checkout is not modified.
+compiled once together with ``DRIVER``. Porcupine is not distributed here, and the checkout is not modified.
 """
 
 from __future__ import annotations
@@ -54,55 +54,7 @@ BUILD_TIMEOUT_S = 600.0
 RUN_TIMEOUT_S = 1_800.0
 """Far longer than any of Porcupine's own tests."""
 
-TIMING_TEST = """package porcupine
-
-import (
-	"bufio"
-	"encoding/json"
-	"fmt"
-	"os"
-	"runtime"
-	"strings"
-	"testing"
-	"time"
-)
-
-// Each task is a line with a model, a tab and a path. Each result is a line with the verdict and the nanoseconds.
-func TestTelegraftTiming(t *testing.T) {
-	tasks, err := os.ReadFile(os.Getenv("TELEGRAFT_TASKS"))
-	if err != nil {
-		t.Skip("no tasks")
-	}
-	file, err := os.Create(os.Getenv("TELEGRAFT_ANSWERS"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer file.Close()
-	answers := bufio.NewWriter(file)
-	defer answers.Flush()
-	for _, task := range strings.Split(strings.TrimSpace(string(tasks)), "\\n") {
-		kind, path, _ := strings.Cut(task, "\\t")
-		var model Model
-		var events []Event
-		switch kind {
-		case "cas-register":
-			model, events = etcdModel, parseJepsenLog(path)
-		case "kv":
-			model, events = kvModel, parseKvLog(path)
-		case "kv-whole":
-			model, events = kvNoPartitionModel, parseKvLog(path)
-		default:
-			t.Fatal("unknown kind " + kind)
-		}
-		runtime.GC()
-		began := time.Now()
-		ok := CheckEvents(model, events)
-		took := time.Since(began)
-		line, _ := json.Marshal(map[string]interface{}{"valid": ok, "ns": took.Nanoseconds()})
-		fmt.Fprintln(answers, string(line))
-	}
-}
-"""
+DRIVER = Path(__file__).with_name("porcupine_driver.go")
 
 
 class TimedVerdict(NamedTuple):
@@ -128,9 +80,14 @@ class Porcupine:
             raise BenchmarkError(f"{checkout} has no go.mod and porcupine_test.go.\n{INSTALL_HINT}")
         source = folder / "porcupine"
         shutil.copytree(checkout, source, ignore=shutil.ignore_patterns(".git", "test_data"))
-        (source / "telegraft_timing_test.go").write_text(TIMING_TEST, encoding="utf-8")
+        shutil.copyfile(DRIVER, source / "telegraft_timing_test.go")
         command = [go, "test", "-c", "-vet=off", "-o", str(self._program), "."]
         run("go", command, cwd=source, env={"GOFLAGS": "-mod=mod", "GOPROXY": "off"}, timeout_s=BUILD_TIMEOUT_S)
+
+    @property
+    def command(self) -> list[str]:
+        """The command that checks the files named after it: etcd logs, or keyed registers in JSON Lines."""
+        return [str(self._program), "check"]
 
     def check(self, tasks: Sequence[Task]) -> list[TimedVerdict]:
         """Check each history once, and return the verdicts and times."""

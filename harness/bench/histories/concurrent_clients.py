@@ -124,7 +124,30 @@ def json_lines(operations: Sequence[Operation]) -> list[str]:
         events.append((op.call, 0, common | {"type": "invoke", "value": value}))
         if op.ret is None:
             events.append((op.call, 1, common | {"type": "info", "value": None}))
+        elif op.outcome is Outcome.FAIL:
+            events.append((op.ret, 1, common | {"type": "fail", "value": value}))
         else:
             events.append((op.ret, 1, common | {"type": "ok", "value": op.output}))
     events.sort(key=lambda event: event[:2])
     return [json.dumps({"index": index, "time": at, **record}) + "\n" for index, (at, _, record) in enumerate(events)]
+
+
+def edn_lines(operations: Sequence[Operation]) -> list[str]:
+    """Format the records of ``json_lines`` as EDN."""
+    return [_edn_record(json.loads(line)) for line in json_lines(operations)]
+
+
+def _edn_record(record: dict[str, Any]) -> str:
+    """Format a history record as one line of EDN, the format that Jepsen writes."""
+    fields = (f":{key} {f':{value}' if isinstance(value, str) else _edn_value(value)}" for key, value in record.items())
+    return f"{{{', '.join(fields)}}}\n"
+
+
+def _edn_value(value: Any) -> str:
+    if isinstance(value, list):
+        return f"[{' '.join(map(_edn_value, value))}]"
+    if value is None:
+        return "nil"
+    if isinstance(value, str):
+        return f":{value}"
+    return str(value) if type(value) is int else json.dumps(value)
