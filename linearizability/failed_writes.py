@@ -19,10 +19,10 @@ from itertools import islice, takewhile
 from typing import Any, NamedTuple
 
 from linearizability.history import FAIL, OK, UNKNOWN, Operation, Outcome, by_call, validated
-from linearizability.ineffective_updates import is_update
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import INITIAL, Model
 from linearizability.trials import Trial, Trials, conflict_of, up_to_conflict, without_reply
+from linearizability.vacuity import is_update
 from linearizability.values import literal, name_operation, scalars
 from linearizability.verdict import Result, Verdict
 

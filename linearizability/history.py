@@ -213,7 +213,7 @@ class History:
 
     source: str  # the path of the file
     operations: tuple[Operation, ...]  # the input of ``check``: the ok, unknown and pending operations, in call order
-    failed: tuple[Operation, ...] = ()  # the failed operations, which matter only to a model with a ``guarantee``
+    failed: tuple[Operation, ...] = ()  # the failed operations, which ``check`` needs to tell a vacuous history
     faults: tuple[Record, ...] = ()  # the records of the process ``nemesis``, for reports
     observations: tuple[Record, ...] = ()  # the records of the process ``cluster``, for reports
     records: int = 0  # the number of records read

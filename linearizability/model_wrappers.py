@@ -37,6 +37,7 @@ class ModelWrapper(Model[Any]):
         self.needs_order = model.needs_order
         self.names_failed_writes = model.names_failed_writes
         self.reads_fields = model.reads_fields
+        self._knows_reads = is_valid_for_step(model, type(model).observes)
         self._no_lookahead = not is_valid_for_step(model, type(model).leads_to)
 
     def init(self) -> Any:
@@ -71,6 +72,9 @@ class ModelWrapper(Model[Any]):
 
     def only_reads(self, input: Any, output: Any) -> bool:
         return self.model.only_reads(input, output)
+
+    def observes(self, input: Any, output: Any) -> bool | None:
+        return self.model.observes(input, output) if self._knows_reads else None
 
     def fast_whole(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         return fast_whole_of(self.model)(operations, tick)

@@ -57,7 +57,7 @@ def valid_for_any_init(method: Method) -> Method:
 
 
 def is_valid_for_step(model: Model[Any], method: object) -> bool:
-    """Return False if ``method`` (``leads_to`` or ``prepares``) is built-in but the model overrides ``step``."""
+    """Return False if ``method`` (a hint such as ``leads_to``) is built-in but the model overrides ``step``."""
     return not (method in _BUILT_IN_METHODS and overrides_step(model))
 
 

@@ -59,6 +59,9 @@ class Bank(Model[Balances]):
                 balances[account] = balances.get(account, 0) + change
         return (frozenset((account, balance) for account, balance in balances.items() if balance),)
 
+    def observes(self, input: Any, output: Any) -> bool:
+        return self.only_reads(input, output)  # an accepted transfer shows no balance
+
     def is_read_only(self, input: Any) -> bool:
         return bool(input[0] == "read")
 

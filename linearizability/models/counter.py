@@ -46,6 +46,9 @@ class Counter(Model[int]):
             return (state + amount,)
         return (state,) if output is UNKNOWN or output == state else ()
 
+    def observes(self, input: Any, output: Any) -> bool:
+        return self.is_read_only(input)
+
     def is_read_only(self, input: Any) -> bool:
         return bool(input[0] == "read")
 

@@ -32,19 +32,18 @@ class Echo(Model[None]):
     def step(self, state: None, input: Any, output: Any) -> Iterable[None]:
         return [state] if output is UNKNOWN or _is_echo(input[1], output) else []
 
+    def observes(self, input: Any, output: Any) -> bool:
+        return True
+
     def decide(self, operations: Sequence[Operation], tick: Callable[[], None]) -> Decision:
-        replies = 0
         wrong = []
         for op in ticking(operations, tick):
             _, payload = parse_request(op.input, (ECHO,), op.index)
             if op.outcome is not OK or op.output is UNKNOWN:
                 continue
-            replies += 1
             if not _is_echo(payload, op.output):
                 wrong.append(op)
 
-        if not replies:
-            return Decision(Verdict.UNKNOWN, "nothing to check: no reply was recorded")
         if not wrong:
             return Decision(Verdict.VALID, f"{self.guarantee} holds: every reply repeats its request")
 

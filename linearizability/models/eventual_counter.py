@@ -38,6 +38,7 @@ from linearizability.models.final_reads import (
     returned_at,
 )
 from linearizability.models.subset_sums import SubsetSums
+from linearizability.vacuity import require
 from linearizability.values import literal, shorten
 from linearizability.verdict import AnomalyExample, Decision, Verdict
 
@@ -48,8 +49,6 @@ IMPOSSIBLE_SUM = "impossible-sum"
 # The limit on the work for subset sums: a few seconds, and more in proportion to the history.
 MAX_STEPS = 5_000_000
 MAX_STEPS_PER_READ = 200
-
-NO_LATER_READ = "nothing to check: no read was answered after an add had taken effect. Add reads to the workload"
 
 
 class _Miscount(NamedTuple):
@@ -133,12 +132,11 @@ class EventualCounter(Counter):
 
         is_seen = any(read.output != adds.initial for read in history.reads)
         has_only_initial = history.has_only_initial_value()
-        if not (adds.acknowledged or is_seen or has_only_initial):
-            return history.nothing_added()
+        has_update = bool(adds.acknowledged) or is_seen or has_only_initial
+        if not has_update or not self.allows_stale_reads:
+            has_read = is_seen or any(adds.acknowledged_before(read) or has_only_initial for read in history.reads)
+            return require(has_update=has_update, has_read=has_read, tried_update=bool(history.adds))
 
-        if not self.allows_stale_reads:
-            is_tested = any(adds.acknowledged_before(read) or has_only_initial for read in history.reads)
-            return None if is_seen or is_tested else Decision(Verdict.UNKNOWN, NO_LATER_READ)
         if not adds.are_all_read(history, tick):
             return Decision(Verdict.UNKNOWN, NO_FINAL_READ)
         if not adds.are_fresh(history.beside_last_read(), tick):

@@ -33,6 +33,7 @@ from linearizability.models.final_reads import (
     returned_at,
 )
 from linearizability.models.set import BROADCAST, Repeated, Set, normalize
+from linearizability.vacuity import require
 from linearizability.values import literal, shorten, sorted_for_display
 from linearizability.verdict import AnomalyExample, Decision, Verdict
 
@@ -86,8 +87,8 @@ class EventualSet(Set):
 
         if violations:
             decision = self._violation(violations, summary)
-        elif not _has_effective_add(history, stable):
-            return history.nothing_added()
+        elif vacuous := require(has_update=_has_effective_add(history, stable), tried_update=bool(history.adds)):
+            return vacuous
         elif not _are_all_read(history, tick):
             return Decision(Verdict.UNKNOWN, f"{NO_FINAL_READ}. {summary}")
         elif _absences(history, history.beside_last_read(), tick):

@@ -19,7 +19,6 @@ from linearizability.history import OK, UNKNOWN, Operation, rewrite
 from linearizability.limits import ticking
 from linearizability.model import INITIAL
 from linearizability.models.operation_parsing import parse_request
-from linearizability.verdict import Decision, Verdict
 
 EVENTUAL_CONSISTENCY = "eventual consistency"
 
@@ -43,16 +42,6 @@ NOT_CONVERGED = (
 )
 
 ONLY_SEEN = "no add was acknowledged, so the verdict rests on adds that only a read has shown"
-
-ONLY_READS = Decision(Verdict.UNKNOWN, "nothing to check: the history has no add. Add some to the workload")
-"""The decision for an object that nobody tried to change. Among other keys, such a key does not count."""
-
-NOTHING_ADDED = Decision(
-    Verdict.UNKNOWN,
-    "nothing to check: no add that changes the value was acknowledged or seen by a read. "
-    "Find out why the system accepts none",
-)
-"""The decision for an object that no add has changed. Among other keys, such a key gets only a warning."""
 
 
 class AddsAndReads(NamedTuple):
@@ -93,10 +82,6 @@ class AddsAndReads(NamedTuple):
                 "A node that answered none was not checked for lost adds"
             )
         return tuple(warnings)
-
-    def nothing_added(self) -> Decision:
-        """Return the decision for a history in which no add is known to have had an effect."""
-        return NOTHING_ADDED if self.adds else ONLY_READS
 
 
 def as_plain_read(op: Operation, adds: tuple[str, ...] = ("add",)) -> Operation:

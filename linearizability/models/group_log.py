@@ -108,6 +108,9 @@ class GroupLog(Model[State]):
         claims = _claims(operations)
         return {} if claims is None else {WHOLE: claims}
 
+    def observes(self, input: Any, output: Any) -> bool:
+        return True  # every write depends on the members
+
     def is_read_only(self, input: Any) -> bool:
         return input[0] not in WRITES
 

@@ -65,6 +65,9 @@ class JoinedLogs(Model[State]):
             _validate(op)
         return super().partition(operations)
 
+    def observes(self, input: Any, output: Any) -> bool:
+        return input[0] != "append" or type(output) is int
+
     def is_read_only(self, input: Any) -> bool:
         return input[0] == "sizes" or SINGLE_LOG.is_read_only(input)
 

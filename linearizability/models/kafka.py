@@ -15,14 +15,12 @@ from linearizability.limits import gc_paused, ticking
 from linearizability.model import NO_REPLY, Model, ModelError
 from linearizability.models.kafka_anomalies import CLASSES, NONMONOTONIC_POLL, POLL_SKIP, Analysis
 from linearizability.models.kafka_operations import SUBSCRIBE, WITH_STEPS, parse_call
+from linearizability.vacuity import require
 from linearizability.values import literal
 from linearizability.verdict import Decision, Verdict
 
 AFTER_REBALANCE = (NONMONOTONIC_POLL, POLL_SKIP)
 """What a history with subscriptions allows: the system may move a key between consumers at any time."""
-
-NOTHING_SENT = "nothing to check: no send was acknowledged or seen by a poll. Find out why the system accepts none"
-NOTHING_POLLED = "nothing to check: sends were acknowledged, but no poll returned a message. Find out why"
 
 
 class Kafka(Model[None]):
@@ -36,6 +34,9 @@ class Kafka(Model[None]):
 
     def step(self, state: None, input: Any, output: Any) -> Iterable[None]:
         raise ModelError(f"the model {self.name} has no sequential steps. Check the whole history with it")
+
+    def observes(self, input: Any, output: Any) -> bool:
+        return input[0] in ("poll", "txn")
 
     def describe_operation(self, operation: Operation) -> str:
         f, request = operation.input
@@ -73,8 +74,9 @@ class Kafka(Model[None]):
     def _confirm(self, analysis: Analysis) -> Decision:
         """Decide a history without forbidden anomalies."""
         acknowledged = sum(send.op.outcome is OK for send in analysis.sends.values())
-        if not analysis.first_polls:
-            return Decision(Verdict.UNKNOWN, NOTHING_POLLED if acknowledged else NOTHING_SENT)
+        has_polled = bool(analysis.first_polls)
+        if vacuous := require(has_update=has_polled or acknowledged > 0, has_read=has_polled):
+            return vacuous
 
         reason = (
             f"{self.guarantee} holds: the polls agree with the sends, and leave out no earlier message. "

@@ -66,6 +66,9 @@ class _StringStore(Model[State]):
         require_initial(is_valid, "a key-value store", initial, "Give an object: a value for each key")
         return [(("put", (key, value)), UNKNOWN) for key, value in initial.items()]
 
+    def observes(self, input: Any, output: Any) -> bool:
+        return input[0] in ("get", "cas")
+
     def is_read_only(self, input: Any) -> bool:
         return bool(input[0] == "get")
 

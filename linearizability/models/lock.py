@@ -60,6 +60,9 @@ class Mutex(Model[bool]):
             return (False,) if state else ()
         return (True,) if output is UNKNOWN or not state else ()
 
+    def observes(self, input: Any, output: Any) -> bool:
+        return True
+
     def is_read_only(self, input: Any) -> bool:
         return input[0] in REFUSALS
 
@@ -158,6 +161,9 @@ class FencedLock(Model[LeaseState]):
         if output is UNKNOWN:
             return (done, *others, *ended)
         return (*others, *ended)
+
+    def observes(self, input: Any, output: Any) -> bool:
+        return True
 
     def only_reads(self, input: Any, output: Any) -> bool:
         return input[0] == "acquire" and output is False

@@ -135,6 +135,9 @@ class Log(Model[Entries]):
         found = {label: claims_of(own, lambda: None) for label, own in self.partition(operations).items()}
         return {self.describe_partition(label): claims for label, claims in found.items() if claims is not None}
 
+    def observes(self, input: Any, output: Any) -> bool:
+        return input[0] != "append" or type(output) is int
+
     def is_read_only(self, input: Any) -> bool:
         return is_read_only(input)
 

@@ -87,6 +87,9 @@ class MultiRegister(Model[Values]):
                 return ()
         return (frozenset((key, value) for key, value in values.items() if value is not None),)
 
+    def observes(self, input: Any, output: Any) -> bool:
+        return any(f == "r" for f, _, _ in input[1])
+
     def is_read_only(self, input: Any) -> bool:
         return all(f == "r" for f, _, _ in input[1])
 

@@ -149,6 +149,9 @@ class Collection(Model[State]):
             return rewrite(op, ("empty", None), None)
         return rewrite(op, (DRAIN, None), tuple(map(as_value, values)))
 
+    def observes(self, input: Any, output: Any) -> bool:
+        return input[0] not in (self.puts, "capacity")
+
     def is_read_only(self, input: Any) -> bool:
         return input[0] in ("empty", "peek")
 

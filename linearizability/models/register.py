@@ -58,6 +58,9 @@ class Register(Model[Hashable]):
         """Return the names of this model's operations."""
         return ("read", "write")
 
+    def observes(self, input: Any, output: Any) -> bool:
+        return bool(input[0] != "write")
+
     def is_read_only(self, input: Any) -> bool:
         return bool(input[0] == "read")
 

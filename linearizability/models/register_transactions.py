@@ -39,6 +39,9 @@ class RegisterTransactions(IsolationModel[Values]):
         op = normalize(Operation(0, 0, 0, 0, input, output))
         return _REGISTERS.step(state, op.input, op.output)
 
+    def observes(self, input: Any, output: Any) -> bool:
+        return _REGISTERS.observes(normalize(Operation(0, 0, 0, 0, input)).input, output)
+
     def describe_operation(self, operation: Operation) -> str:
         return _REGISTERS.describe_operation(normalize(operation))
 

@@ -134,6 +134,9 @@ class WithReplies(ModelWrapper):
             return states
         return [after for after in states if self._expected(state, after, input) == output.value]
 
+    def observes(self, input: Any, output: Any) -> bool | None:
+        return type(output) is Reply or super().observes(input, output)
+
     def _expected(self, before: Any, after: Any, input: Any) -> Any:
         observe = self._updates.observe
         if self.meaning == CHANGED:

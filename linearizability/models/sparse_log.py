@@ -110,6 +110,9 @@ class SparseLog(Model[State]):
     def describe_state(self, state: State) -> str:
         return f"a log up to position {state[0]}: {state[1]!r}"
 
+    def observes(self, input: Any, output: Any) -> bool:
+        return input[0] != "append" or type(output) is int
+
     def is_read_only(self, input: Any) -> bool:
         return False  # a read may reveal that the index has grown
 

@@ -51,6 +51,9 @@ class UniqueIds(Model[Issued]):
             return (state,)  # an unseen identifier conflicts with none
         return () if output in state else (state | {output},)
 
+    def observes(self, input: Any, output: Any) -> bool:
+        return True
+
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         first: dict[Hashable, Operation] = {}
         for op in ticking(operations, tick):

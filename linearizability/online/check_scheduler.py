@@ -205,7 +205,7 @@ class Watcher:
         """Check ``operations`` for linearizability, with a search budget that grows with their number."""
         options.setdefault("max_configurations", BASE_CONFIGURATIONS + CONFIGURATIONS_PER_OPERATION * len(operations))
         deadline_s = math.inf if self._deadline_s is None else self._deadline_s  # with None the clock is never read
-        return check(model, operations, deadline_s=deadline_s, clock=self._search_clock, **options)
+        return check(model, operations, deadline_s=deadline_s, clock=self._search_clock, allow_vacuous=True, **options)
 
     def _settled(self, history: History | None) -> list[Operation]:
         """Return the operations, with those that returned at the latest instant turned back into pending ones."""

@@ -32,7 +32,7 @@ def checked_histories() -> list[tuple[Subject, list[Operation], Verdict]]:
 
 
 def verdict(subject: Subject, operations: list[Operation]) -> Verdict:
-    return check(subject.model(), operations, explain=False, max_bytes=None).verdict
+    return check(subject.model(), operations, explain=False, max_bytes=None, allow_vacuous=True).verdict
 
 
 def at_other_times(operations: list[Operation], moved: Callable[[int], int]) -> list[Operation]:

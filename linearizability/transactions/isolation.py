@@ -26,6 +26,7 @@ from linearizability.transactions.levels import (
     weakest_violated,
 )
 from linearizability.transactions.sentences import show
+from linearizability.vacuity import require
 from linearizability.verdict import AnomalyExample, Decision, Verdict
 
 FORBIDS_STALE_READS = level_of(SNAPSHOT_ISOLATION, STRONG)
@@ -58,8 +59,9 @@ class IsolationModel(Model[State]):
         """Implement ``decide``. The inference may have rewritten the ``operations``, but keeps their positions."""
         analysis = analyze(infer, self.level)
         inference = analysis.inference
-        if not analysis.findings and (reason := _nothing_to_check(inference)):
-            return Decision(Verdict.UNKNOWN, reason)
+        vacuous = require(has_update=inference.has_writes, has_read=inference.has_reads)
+        if vacuous and not analysis.findings:
+            return vacuous
 
         decision = decide(analysis, self.level, operations)
         warnings = [] if self.level.implies(FORBIDS_STALE_READS) else _lost_write_warnings(inference)
@@ -114,18 +116,6 @@ def _no_violation(analysis: Analysis, level: Level, operations: Sequence[Operati
     reason = f"{level.noun} holds: one serial order of the committed transactions explains every read; replayed"
     serial = tuple(map(operations.__getitem__, analysis.schedule.commit_order()))
     return Decision(Verdict.VALID, reason, order=serial)
-
-
-def _nothing_to_check(inference: Inference) -> str:
-    """Return why a history without anomalies proves nothing, or "" if it does."""
-    writes = inference.writes_noun
-    if not inference.has_reads:
-        fault = f"no ok transaction read a key, and {writes} alone show no dependency. Add reads to the workload"
-    elif not inference.has_writes:
-        fault = f"no transaction with {writes} was acknowledged, and none was read. Find out why they did not commit"
-    else:
-        return ""
-    return f"nothing to check: {fault}"
 
 
 def _lost_write_warnings(inference: Inference) -> list[str]:

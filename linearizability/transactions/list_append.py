@@ -11,7 +11,7 @@ from linearizability.transactions.excerpts import list_excerpt
 from linearizability.transactions.isolation import IsolationModel
 from linearizability.transactions.labels import list_label
 from linearizability.transactions.list_inference import ListInference
-from linearizability.transactions.steps import APPEND, function_of
+from linearizability.transactions.steps import APPEND, function_of, request_of
 from linearizability.values import as_key
 from linearizability.verdict import Decision
 
@@ -35,6 +35,9 @@ class ListAppend(IsolationModel[Lists]):
             elif output is not UNKNOWN and tuple(map(as_key, value[0] or ())) != current:
                 return []
         return [frozenset(lists.items())]
+
+    def observes(self, input: Any, output: Any) -> bool:
+        return any(function_of(step[0]) != APPEND for step in request_of(Operation(0, 0, 0, 0, input)))
 
     def describe_operation(self, operation: Operation) -> str:
         return list_label(operation)

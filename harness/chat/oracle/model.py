@@ -96,6 +96,9 @@ class ChatModel(Model[State]):
     def count_violations(self, operations: Sequence[Operation]) -> Mapping[str, int]:
         return _count_violations(operations)
 
+    def observes(self, input: Any, output: Any) -> bool:
+        return True  # the reply to an update has its position in a log
+
     def is_read_only(self, input: Any) -> bool:
         if isinstance(input, tuple):  # not partitioned: reports use this to omit queries
             return input[0] in QUERIES

@@ -119,7 +119,8 @@ class History:
             return
 
         with blaming("the model fails"):
-            result = check(model, operations, max_configurations=MAX_CONFIGURATIONS)
+            # The faults of one seed may leave every read unanswered, which is no failure of the service.
+            result = check(model, operations, max_configurations=MAX_CONFIGURATIONS, allow_vacuous=True)
         if result.verdict == "unknown":
             raise RuntimeError(f"the history could not be checked against the model: {result.reason}")
         if result.verdict == "invalid":

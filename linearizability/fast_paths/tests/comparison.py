@@ -32,7 +32,7 @@ def compare(name, seeds):
         assert (found.verdict is Verdict.VALID) == expected, f"seed {seed}: {operations}"
         if seed % 5 == 0:
             for engine in ENGINES:
-                searched = check(model, recorded, explain=False, fast=False, engine=engine)
+                searched = check(model, recorded, explain=False, fast=False, engine=engine, allow_vacuous=True)
                 assert searched.verdict is found.verdict, f"{engine}, seed {seed}: {recorded}"
         seen[found.verdict] += 1
         if expected:

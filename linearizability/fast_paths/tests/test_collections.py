@@ -54,7 +54,9 @@ def test_splitting_a_history_with_repeated_values_keeps_its_verdict(name):
         expected = explainable(model, whole)
         assert [op.index for op in whole] == [op.index for op in recorded]
         assert all(explainable(model, part) for part in parts) == expected, f"seed {seed}: {recorded}"
-        assert (check(model, recorded).verdict is Verdict.VALID) == expected, f"seed {seed}: {recorded}"
+        assert (check(model, recorded, allow_vacuous=True).verdict is Verdict.VALID) == expected, (
+            f"seed {seed}: {recorded}"
+        )
         seen[expected] += 1
     assert min(seen[True], seen[False]) > 10, seen
 

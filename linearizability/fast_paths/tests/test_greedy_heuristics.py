@@ -38,7 +38,7 @@ def test_the_greedy_pass_orders_valid_histories_without_peeks(name, monkeypatch)
     model, valid, missed = find(name), 0, []
     for seed in range(600):
         recorded = [op for op in played(random.Random(seed), name, 9) if op.input[0] != KINDS[name].peeks]
-        if check(model, recorded, explain=False, fast=False).verdict is not Verdict.VALID:
+        if check(model, recorded, explain=False, fast=False, allow_vacuous=True).verdict is not Verdict.VALID:
             continue
         valid += 1
         (operations,) = model.partition(recorded).values()

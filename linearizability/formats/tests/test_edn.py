@@ -340,8 +340,8 @@ def test_edn_and_json_give_the_same_history(name: str, tmp_path: Path) -> None:
         path.write_text(as_edn(operations))
         read = formats.read(path)
         assert (read.format, read.counts_lines) == ("edn", False)
-        verdict = check(model, read.operations).verdict
-        assert verdict is check(model, operations).verdict
+        verdict = check(model, read.operations, allow_vacuous=True).verdict
+        assert verdict is check(model, operations, allow_vacuous=True).verdict
         seen.add(verdict)
     assert {Verdict.VALID, Verdict.INVALID} <= seen
 

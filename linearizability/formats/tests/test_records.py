@@ -129,8 +129,8 @@ def test_the_order_of_lines_of_different_clients_changes_no_verdict(layout: str,
         records = [unwritten[process].pop(0) for process in rng.sample([*unwritten] * 2, 2 * len(drawn))]
         operations = read(layout, records, tmp_path).operations
         assert {op.process: (op.call, op.ret) for op in operations} == {op.index: (op.call, op.ret) for op in drawn}
-        seen.add(verdict := check(model, operations).verdict)
-        assert verdict is check(model, drawn).verdict, seed
+        seen.add(verdict := check(model, operations, allow_vacuous=True).verdict)
+        assert verdict is check(model, drawn, allow_vacuous=True).verdict, seed
     assert {Verdict.VALID, Verdict.INVALID} <= seen
 
 

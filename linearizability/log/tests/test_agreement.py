@@ -36,7 +36,7 @@ def compare(seeds: range) -> Counter[str]:
         operations = history(seed)
         expected = Verdict.VALID if explainable(model, operations) else Verdict.INVALID
         for engine in ENGINES:
-            general = check(model, operations, fast=False, explain=False, engine=engine)
+            general = check(model, operations, fast=False, explain=False, engine=engine, allow_vacuous=True)
             assert general.verdict is expected, f"history {seed}: {engine} says {general.verdict}"
         fast = check_log(operations, no_tick)
         if fast is None:
@@ -66,7 +66,9 @@ def _is_first(model: Log, seed: int, operations: list[Operation], offending: Ope
     at_it = check(model, prefix_through(operations, offending), fast=False, explain=False)
     assert at_it.verdict is Verdict.INVALID, f"history {seed}: the offending return is too early"
     if place > 0:
-        before = check(model, prefix_through(operations, returns[place - 1]), fast=False, explain=False)
+        before = check(
+            model, prefix_through(operations, returns[place - 1]), fast=False, explain=False, allow_vacuous=True
+        )
         assert before.verdict is Verdict.VALID, f"history {seed}: the offending return is too late"
 
 
@@ -83,7 +85,7 @@ def test_the_log_check_agrees_with_the_search_and_brute_force() -> None:
 def test_the_log_check_agrees_in_corner_cases(name: str) -> None:
     model, operations = Log(), CORNERS[name]
     expected = Verdict.VALID if explainable(model, operations) else Verdict.INVALID
-    result = check(model, operations)
+    result = check(model, operations, allow_vacuous=True)
     assert result.verdict is expected
     assert result.partitions[0].method == ("search" if name == "the same message twice" else METHOD)
 

@@ -42,7 +42,7 @@ def known() -> Iterator[tuple[list[Operation], Verdict]]:
 
 
 def verdict(operations: list[Operation]) -> Verdict:
-    return check(Log(), operations, explain=False).verdict
+    return check(Log(), operations, explain=False, allow_vacuous=True).verdict
 
 
 def at_other_times(operations: list[Operation], factor: int, shift: int) -> list[Operation]:

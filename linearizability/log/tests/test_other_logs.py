@@ -59,11 +59,14 @@ def compare(name: str, seeds: range) -> Counter[str]:
         (projected,) = model.partition(operations).values()
         expected = Verdict.VALID if explainable(model, projected) else Verdict.INVALID
         for engine in ENGINES:
-            assert check(model, operations, fast=False, explain=False, engine=engine).verdict is expected, (
+            assert (
+                check(model, operations, fast=False, explain=False, engine=engine, allow_vacuous=True).verdict
+                is expected
+            ), (
                 seed,
                 engine,
             )
-        result = check(model, operations)
+        result = check(model, operations, allow_vacuous=True)
         assert result.verdict is expected, (seed, result.reason)
         seen[f"{result.verdict} by {result.partitions[0].method}"] += 1
         seen[result.anomaly or ""] += 1

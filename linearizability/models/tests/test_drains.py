@@ -47,7 +47,7 @@ def filled(count):
 def test_concurrent_drains_share_the_values(drains, fifo, unordered):
     history = filled(4) + [call(10 + n, 20 + n, 30 + n, "drain", output=values) for n, values in enumerate(drains)]
     for name, verdict in (("queue", fifo), ("unordered-queue", unordered)):
-        result = check(find(name), history)
+        result = check(find(name), history, allow_vacuous=True)
         assert result.verdict == verdict
         assert {op.index for op in result.core} <= {op.index for op in history}
         assert bool(result.core) == (verdict == "invalid")
@@ -172,7 +172,7 @@ def test_drains_agree_with_brute_force(name):
     for _ in range(HISTORIES):
         history = drawn(rng, model)
         expected = "valid" if is_linearizable(name, history) else "invalid"
-        assert check(model, history).verdict == expected, history
+        assert check(model, history, allow_vacuous=True).verdict == expected, history
         seen[expected] += 1
     assert min(seen["valid"], seen["invalid"]) > HISTORIES // 5
 

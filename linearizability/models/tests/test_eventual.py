@@ -62,7 +62,7 @@ def in_sequence(calls: Sequence[Call]) -> list[Operation]:
         ([add([1]), read([[1], [1.0]])], "invalid", {"duplicate-element": 1}, "read [1] twice"),
         ([add(1)], "unknown", {}, "no final read"),
         ([add(1, INFO), add(2, FAIL), final([])], "unknown", {}, "acknowledged or seen by a read"),
-        ([final([])], "unknown", {}, "the history has no add"),
+        ([final([])], "unknown", {}, "the history has no update"),
         ([add(1, INFO), final([1])], "valid", {}, "1 stable"),
         ([add(1), read([1]), add(1)], "valid", {}, "1 stable"),
         ([add(1), read([1]), read([]), add(1)], "unknown", {}, "no final read"),
@@ -190,7 +190,10 @@ def test_some_key_needs_an_effective_add():
     unchanged = keyed("b", add(1, INFO), final([]))
     assert "in key 'b': nothing to check" in check(model, in_sequence(unchanged + keyed("c", final([])))).reason
     result = check(model, in_sequence(good + unchanged))
-    assert (result.verdict, result.warnings) == (Verdict.VALID, ("no add took effect in 1 of 2 keys, such as key 'b'",))
+    assert (result.verdict, result.warnings) == (
+        Verdict.VALID,
+        ("no update took effect in 1 of 2 keys, such as key 'b'",),
+    )
 
 
 def test_each_class_has_an_example_from_some_key():

@@ -49,8 +49,8 @@ def test_the_verdict_is_that_of_each_key(name: str, spelling: str) -> None:
             for place, (key, history) in enumerate(zip(keys, histories, strict=True))
             for op in history
         ]
-        alone = {check(model, history, explain=False).verdict for history in histories}
-        found = check(Keyed(model, spelling), together)
+        alone = {check(model, history, explain=False, allow_vacuous=True).verdict for history in histories}
+        found = check(Keyed(model, spelling), together, allow_vacuous=True)
         expected = Verdict.INVALID if Verdict.INVALID in alone else Verdict.VALID
         assert found.verdict is expected, (seed, found.reason)
         seen.add(expected)

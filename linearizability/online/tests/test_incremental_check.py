@@ -32,7 +32,11 @@ def follow(model, operations):
                 parts[label] = IncrementalCheck(model)
             parts[label].add(own)
         whole = check(
-            model, sorted(reported.values(), key=lambda op: (op.call, op.index)), explain=False, max_bytes=None
+            model,
+            sorted(reported.values(), key=lambda op: (op.call, op.index)),
+            explain=False,
+            max_bytes=None,
+            allow_vacuous=True,
         )
         violated = [part for part in parts.values() if part.is_violated()]
         assert bool(violated) == (whole.verdict is Verdict.INVALID), sorted(reported.values(), key=lambda op: op.call)

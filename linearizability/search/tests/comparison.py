@@ -24,10 +24,12 @@ def compare_with_brute_force(name: str, seeds: range) -> None:
         operations = draw(random.Random(f"{name} {seed}"), subject)
         expected = Verdict.VALID if all_partitions_explainable(model, operations) else Verdict.INVALID
         for engine in ENGINES:
-            found = check(model, operations, explain=False, fast=False, engine=engine, max_bytes=None)
+            found = check(
+                model, operations, explain=False, fast=False, engine=engine, max_bytes=None, allow_vacuous=True
+            )
             assert found.verdict is expected, f"{engine}, seed {seed}: {operations}"
         if is_fast:
-            found = check(model, operations, explain=False, max_bytes=None)
+            found = check(model, operations, explain=False, max_bytes=None, allow_vacuous=True)
             assert found.verdict is expected, f"fast, seed {seed}: {operations}"
         seen[expected] += 1
     # The comparison is worth something only if both verdicts are common.

@@ -203,7 +203,7 @@ def test_an_unfinished_search_is_not_valid(monkeypatch: pytest.MonkeyPatch) -> N
 def test_a_history_in_which_no_append_took_effect_is_unknown(text: str) -> None:
     result = checked(text, SER)
     assert result.verdict is Verdict.UNKNOWN
-    assert "no transaction with appends was acknowledged, and none was read" in result.reason
+    assert "no update was acknowledged or seen by a read" in result.reason
 
 
 @pytest.mark.parametrize(

@@ -220,7 +220,7 @@ def assert_core_is_irreducible(result: Result) -> None:
     assert check(OpenWorld(), core).verdict is Verdict.INVALID
     for left_out in core:
         rest = [op for op in core if op is not left_out]
-        assert not rest or check(OpenWorld(), rest).verdict is Verdict.VALID, result.reason
+        assert not rest or check(OpenWorld(), rest, allow_vacuous=True).verdict is Verdict.VALID, result.reason
 
 
 @pytest.mark.parametrize(("anomaly", "inject"), INJECTED, ids=[inject.__name__ for _, inject in INJECTED])

@@ -1,0 +1,271 @@
+"""Detects histories that are valid only because they tested nothing.
+
+A system that answers no read, or accepts no update, contradicts no model. Its history must not pass as a test, so the
+verdict is unknown if
+
+* reads were tried, and none was answered;
+* many reads were not answered, and the others came before any update had taken effect; or
+* many updates were tried, and none was acknowledged or seen.
+
+A *read* is any call whose reply depends on the state (``Model.observes``), such as a dequeue or a compare-and-set. Some
+guarantees mean nothing without updates and reads, whether or not any were tried. Their models also call ``require``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from enum import IntEnum
+from itertools import takewhile
+from typing import Any, NamedTuple
+
+from linearizability.history import OK, UNKNOWN, Operation
+from linearizability.limits import ticking
+from linearizability.model import INITIAL, Model
+from linearizability.model_wrappers import CopyingModel
+from linearizability.verdict import Decision, Verdict
+
+MANY_CALLS = 10
+"""Fewer calls may all be lost by chance, or belong to an example of what a failed call means."""
+
+SAMPLE_OPERATIONS = 16
+"""This many answered calls at each end of an ordinary history include an update and a later read."""
+
+CONDITIONAL = ("cas", "txn")
+"""The names of requests that may or may not be updates."""
+
+NOTHING = "nothing to check: "
+
+NO_UPDATE_TRIED = Decision(Verdict.UNKNOWN, f"{NOTHING}the history has no update. Add some to the workload")
+NO_UPDATE = Decision(
+    Verdict.UNKNOWN, f"{NOTHING}no update was acknowledged or seen by a read. Find out why none took effect"
+)
+NO_READ = Decision(
+    Verdict.UNKNOWN,
+    f"{NOTHING}no read returned data after an update had taken effect. Add reads, or find out why they return none",
+)
+
+_WRONG_REPLY = object()
+
+
+class Gaps(NamedTuple):
+    """What a valid history left untested. With a ``reason``, that is everything, and the verdict is unknown."""
+
+    reason: str = ""
+    warnings: tuple[str, ...] = ()
+
+
+class _Progress(IntEnum):
+    """How far the test of one partition got."""
+
+    UNCHANGED = 0  # no update was acknowledged or seen
+    UPDATED = 1
+    TESTED = 2  # a read shows an update, or follows one
+
+
+def has_certain_operation(operations: Iterable[Operation]) -> bool:
+    """Return whether a client's operation certainly happened. Without one, no model needs to be asked."""
+    return any(op.outcome is OK and op.process is not INITIAL for op in operations)
+
+
+def empty_reason(given: Sequence[Operation], usable: Sequence[Operation], initial_count: int) -> str:
+    """Return the reason for the verdict on a history without a certain operation."""
+    if len(usable) > initial_count:
+        return f"{NOTHING}no operation certainly happened"
+    failed = len(given) - len(usable)
+    if failed:
+        which = "its only operation" if failed == 1 else f"each of its {failed} operations"
+        return f"{NOTHING}{which} failed, so it certainly did not happen"
+    return f"{NOTHING}the history has no operations"
+
+
+def require(*, has_update: bool, has_read: bool = True, tried_update: bool = True) -> Decision | None:
+    """Return the decision for a history that lacks an effective update or a read of it; None if it has both."""
+    if not has_update:
+        return NO_UPDATE if tried_update else NO_UPDATE_TRIED
+    return None if has_read else NO_READ
+
+
+def without_unchanged(
+    decisions: Mapping[Hashable, Decision], describe: Callable[[Hashable], str]
+) -> tuple[dict[Hashable, Decision], tuple[str, ...]]:
+    """Drop the keys that no update changed, unless all are like that. Return the others, and the warnings."""
+    tried = {key: decision for key, decision in decisions.items() if decision is not NO_UPDATE_TRIED} or dict(decisions)
+    unchanged = [key for key, decision in tried.items() if decision is NO_UPDATE]
+    if len(unchanged) in (0, len(tried)):
+        return tried, ()
+
+    # A key may have been in use only during a fault.
+    warning = f"no update took effect in {len(unchanged):,} of {len(tried):,} keys, such as {describe(unchanged[0])}"
+    return {key: decision for key, decision in tried.items() if decision is not NO_UPDATE}, (warning,)
+
+
+def unless_vacuous(
+    decision: Decision, model: Model[Any], recorded: Sequence[Operation], tick: Callable[[], None]
+) -> Decision:
+    """Apply ``find_gaps`` to a valid decision on a ``guarantee``. The operations are in call order."""
+    certain = [op for op in recorded if op.outcome is OK]
+    first_count = len(_setup(certain)) + SAMPLE_OPERATIONS
+    sample = certain[:first_count] + certain[first_count:][-SAMPLE_OPERATIONS:]
+
+    # ``decide`` leaves no partitions behind, and the sample spares most histories a second split.
+    probe = _Probe(model, tick)
+    if any(probe.progress(part) is _Progress.TESTED for part in model.partition(sample).values()):
+        return decision
+
+    gaps = find_gaps(model, recorded, model.partition(certain), tick)
+    if gaps.reason:
+        return Decision(Verdict.UNKNOWN, gaps.reason)
+    return replace(decision, warnings=decision.warnings + gaps.warnings)
+
+
+def find_gaps(
+    model: Model[Any],
+    recorded: Sequence[Operation],
+    parts: Mapping[Hashable, Sequence[Operation]],
+    tick: Callable[[], None],
+) -> Gaps:
+    """Return what a valid history left untested. ``recorded`` includes the failed operations, and ``parts`` do not."""
+    unsuccessful = [op for op in recorded if op.outcome is not OK]
+    unrecorded = [op for part in parts.values() for op in part if op.output is UNKNOWN and op.outcome is OK]
+    if not unsuccessful and not unrecorded:
+        return Gaps()
+    probe = _Probe(model, tick)
+
+    def answered() -> Iterator[Operation]:
+        return (op for part in parts.values() for op in part if _is_answered(op))
+
+    def lost_reads() -> Iterator[Operation]:
+        yield from (op for op in ticking(unrecorded, tick) if op.process is not INITIAL and probe.is_read(op))
+        for op in ticking(unsuccessful, tick):
+            yield from filter(probe.is_read, _requests(model, op))
+
+    progress = {label: probe.progress(part) for label, part in ticking(list(parts.items()), tick)}
+    furthest = max(progress.values(), default=_Progress.UNCHANGED)
+    if furthest is _Progress.UNCHANGED and (updates := _count_lost_updates(model, recorded, tick)) >= MANY_CALLS:
+        fault = f"none of {updates:,} updates was acknowledged or seen by a read"
+        return Gaps(f"{NOTHING}{fault}. Find out why the system accepts none")
+
+    if furthest is not _Progress.TESTED:
+        lost = len({op.index for op in lost_reads()})
+        calls = "1 call that reads the state" if lost == 1 else f"{lost:,} calls that read the state"
+        advice = f"{calls} failed or had no recorded reply. Find out why"
+        if lost and not any(map(probe.is_read, answered())):
+            return Gaps(f"{NOTHING}no read was answered; {advice}")
+        if lost and furthest is _Progress.UPDATED:
+            fault = f"no read was answered after an update had taken effect; {advice}"
+            return Gaps(NOTHING + fault) if lost >= MANY_CALLS else Gaps(warnings=(fault,))
+        return Gaps()
+
+    warnings = []
+    unread = [label for label, reached in progress.items() if reached is _Progress.UPDATED]
+    if unread and any(lost_reads()):
+        warnings.append(
+            f"no read was answered after an update in {len(unread):,} of {len(parts):,} partitions, such as "
+            f"{model.describe_partition(unread[0])}, so their updates were not checked"
+        )
+    has_plain_read = any(model.is_read_only(op.input) for op in answered())
+    if not has_plain_read and any(model.is_read_only(op.input) for op in lost_reads()):
+        warnings.append("no read-only call was answered, so the verdict rests on the replies to updates")
+    return Gaps(warnings=tuple(warnings))
+
+
+def is_update(model: Model[Any], op: Operation) -> bool:
+    """Return whether a recorded request is one that the model understands and that can change the state."""
+    return any(not model.is_read_only(request.input) for request in _requests(model, op))
+
+
+def _requests(model: Model[Any], op: Operation) -> list[Operation]:
+    """Return a recorded call without its reply, as ``partition`` rewrites it; nothing if the model rejects it."""
+    try:
+        # As ok, because a model may drop an uncertain call that stands alone.
+        parts = model.partition([replace(op, ret=op.call, output=UNKNOWN, outcome=OK)])
+    except Exception:  # the check itself never shows the model a failed request, so it need not expect this one
+        return []
+    return [request for part in parts.values() for request in part]
+
+
+def _count_lost_updates(model: Model[Any], recorded: Sequence[Operation], tick: Callable[[], None]) -> int:
+    """Count the updates of a history in which every successful call has only read."""
+    reads = {_name(op) for op in recorded if op.outcome is OK and op.process is not INITIAL}.difference(CONDITIONAL)
+    lost = [op for op in recorded if op.outcome is not OK and _name(op) not in reads]
+    return sum(is_update(model, op) for op in ticking(lost, tick))
+
+
+def _name(op: Operation) -> Any:
+    """Return the name of a request, or None if the model has inputs of its own form."""
+    return op.input[0] if type(op.input) is tuple and op.input and type(op.input[0]) is str else None
+
+
+def _is_answered(op: Operation) -> bool:
+    return op.outcome is OK and op.output is not UNKNOWN and op.process is not INITIAL
+
+
+def _setup(operations: Sequence[Operation]) -> list[Operation]:
+    """Return the operations that establish the initial value."""
+    return list(takewhile(lambda op: op.process is INITIAL, operations))
+
+
+class _Probe:
+    """Classifies partitioned operations, if necessary by trying them in the model's initial state."""
+
+    def __init__(self, model: Model[Any], tick: Callable[[], None]) -> None:
+        self._model = CopyingModel(model)
+        self._tick = tick
+        self._empty: set[Hashable] = set()
+        with suppress(Exception):  # ``decide`` needs neither ``init`` nor ``step``
+            self._empty = {self._model.init()}
+
+    def progress(self, part: Sequence[Operation]) -> _Progress:
+        """Return how far the test of a partition got. Its first few operations usually show that."""
+        initial = self._empty
+        first_update: Operation | None = None  # the one that was acknowledged first
+        for op in part:
+            if op.process is INITIAL:
+                initial = self._step(initial, op.input, op.output)
+            if op.process is INITIAL or op.outcome is not OK:
+                continue
+
+            if op.output is not UNKNOWN and self.is_read(op):
+                if first_update is not None and first_update.precedes(op):
+                    return _Progress.TESTED
+                after = self._step(initial, op.input, op.output)
+                if after == initial:
+                    continue
+                # The reply shows an update, or this is an update that might have conflicted with another.
+                if not after or first_update is not None:
+                    return _Progress.TESTED
+
+            is_first = first_update is None or (op.ret or 0) < (first_update.ret or 0)
+            if is_first and not self._model.only_reads(op.input, op.output):
+                first_update = op
+        return _Progress.UNCHANGED if first_update is None else _Progress.UPDATED
+
+    def is_read(self, op: Operation) -> bool:
+        """Return whether the reply depends on the state or, if it is unknown, would have."""
+        declared = self._model.observes(op.input, op.output)
+        if declared is not None:
+            return declared
+        if self._model.only_reads(op.input, op.output):
+            return True
+
+        empty = self._empty
+        unanswered = self._step(empty, op.input, UNKNOWN)
+        if self._model.guarantee and not unanswered:
+            return False
+        if unanswered == empty and not self._step(empty, op.input, _WRONG_REPLY):
+            return True
+        if op.output is UNKNOWN:
+            return False
+
+        # A mere acknowledgment is possible in the initial state, and again after that.
+        once = self._step(empty, op.input, op.output)
+        return not self._step(once, op.input, op.output)
+
+    def _step(self, states: set[Hashable], input: Any, output: Any) -> set[Hashable]:
+        self._tick()
+        try:
+            return {after for state in states for after in self._model.step(state, input, output)}
+        except Exception:  # the model need not expect a state or a reply that the history does not have
+            return set()
