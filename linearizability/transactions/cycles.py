@@ -16,7 +16,19 @@ from typing import NamedTuple, TypeAlias
 from linearizability.history import OK, Operation, Process
 from linearizability.limits import ticking
 from linearizability.transactions.graph import Edges, on_cycles, on_snapshot_cycles
-from linearizability.transactions.levels import FRACTURED_READ, ORDER_EDGES, OTV, PROCESS, REALTIME, RW, WR, WW, Anomaly
+from linearizability.transactions.levels import (
+    ADDED_EDGES,
+    FRACTURED_READ,
+    MISSED_OWN_WRITE,
+    OTV,
+    PROCESS,
+    REALTIME,
+    RW,
+    VISIBILITY_EDGES,
+    WR,
+    WW,
+    Anomaly,
+)
 
 Cycle: TypeAlias = tuple[tuple[int, str], ...]
 """Each transaction with the kind of the edge to the next one. A cycle starts at its lowest transaction."""
@@ -51,16 +63,15 @@ PATTERNS = {
     "G2-item": Pattern(({RW: 1}, _not_rw(1) | {RW: 2}, _not_rw(1) | {RW: 2}), 2),
     OTV: Pattern(({OTV: 1}, _not_rw(1) | {OTV: 1}), 1),
     FRACTURED_READ: Pattern(({FRACTURED_READ: 1}, _not_rw(1) | {OTV: 1, FRACTURED_READ: 1}), 1),
+    MISSED_OWN_WRITE: Pattern(({MISSED_OWN_WRITE: 1}, _not_rw(1) | dict.fromkeys(VISIBILITY_EDGES, 1)), 1),
 }
 
 
 def classify(cycle: Cycle) -> Anomaly:
     """Return the anomaly that a simple cycle shows."""
     kinds = [kind for _, kind in cycle]
-    form = next(
-        form for form, added in enumerate(ORDER_EDGES) if set(kinds) <= {WW, WR, RW, OTV, FRACTURED_READ, *added}
-    )
-    for kind in (FRACTURED_READ, OTV):
+    form = max(form for form, added in enumerate(ADDED_EDGES) if any(kind in kinds for kind in added))
+    for kind in VISIBILITY_EDGES:
         if kind in kinds:
             return Anomaly(kind, form)
     if RW not in kinds:
@@ -75,8 +86,8 @@ def find_cycles(edges: Edges, transactions: int, form: int, tick: Callable[[], N
     """Return cycles by anomaly. A kind of cycle is reported only in the weakest form in which it was found."""
     by_anomaly: defaultdict[Anomaly, set[Cycle]] = defaultdict(set)
     by_form = [on_cycles(edges, tick)]
-    for kind in reversed(ORDER_EDGES[form]):
-        by_form.insert(0, on_cycles(_without(by_form[0], kind), tick))
+    for stronger in range(form, 0, -1):
+        by_form.insert(0, _on_cycles_without(by_form[0], ADDED_EDGES[stronger], tick))
 
     for cyclic in by_form:
         known = {anomaly.base for anomaly in by_anomaly}
@@ -97,16 +108,16 @@ def find_cycles(edges: Edges, transactions: int, form: int, tick: Callable[[], N
 
 def _usable_edges(cyclic: Edges, transactions: int, tick: Callable[[], None]) -> dict[str, Edges]:
     """Return, for each pattern, the edges on cycles that its weakest level forbids."""
-    atomic: Edges = {}
-    monotonic: Edges = {}
-    if cyclic.get(OTV) or cyclic.get(FRACTURED_READ):
-        atomic = on_cycles(_without(cyclic, RW), tick)
-        monotonic = on_cycles(_without(atomic, FRACTURED_READ), tick)
-        cyclic = on_cycles(_without(cyclic, OTV, FRACTURED_READ), tick)
-    snapshot = on_snapshot_cycles(cyclic, transactions, tick)
-    committed = on_cycles(_without(snapshot, RW), tick)
-    uncommitted = on_cycles(_without(committed, WR), tick)
-    return dict(zip(PATTERNS, (uncommitted, committed, snapshot, snapshot, cyclic, monotonic, atomic), strict=True))
+    session = _on_cycles_without(cyclic, [RW], tick) if any(map(cyclic.get, VISIBILITY_EDGES)) else {}
+    atomic = _on_cycles_without(session, [MISSED_OWN_WRITE], tick)
+    monotonic = _on_cycles_without(atomic, [FRACTURED_READ], tick)
+
+    serial = _on_cycles_without(cyclic, VISIBILITY_EDGES, tick)
+    snapshot = on_snapshot_cycles(serial, transactions, tick)
+    committed = _on_cycles_without(snapshot, [RW], tick)
+    uncommitted = _on_cycles_without(committed, [WR], tick)
+    usable = (uncommitted, committed, snapshot, snapshot, serial, monotonic, atomic, session)
+    return dict(zip(PATTERNS, usable, strict=True))
 
 
 def with_session_shortcuts(cycle: Cycle, operations: Sequence[Operation]) -> Cycle:
@@ -115,7 +126,7 @@ def with_session_shortcuts(cycle: Cycle, operations: Sequence[Operation]) -> Cyc
     The edges that name the cycle are kept.
     """
     kinds = {kind for _, kind in cycle}
-    naming = next((kind for kind in (FRACTURED_READ, OTV, RW) if kind in kinds), WR)
+    naming = next((kind for kind in (*VISIBILITY_EDGES, RW) if kind in kinds), WR)
     path: dict[int, str] = {}
     earliest: dict[Process, int] = {}  # since the last naming edge
     for node, kind in cycle:
@@ -133,8 +144,10 @@ def with_session_shortcuts(cycle: Cycle, operations: Sequence[Operation]) -> Cyc
     return tuple(path.items())
 
 
-def _without(edges: Edges, *kinds: str) -> Edges:
-    return {other: pairs for other, pairs in edges.items() if other not in kinds}
+def _on_cycles_without(cyclic: Edges, kinds: Sequence[str], tick: Callable[[], None]) -> Edges:
+    """Of edges that all lie on cycles, return those that still do without the edges of some ``kinds``."""
+    rest = {kind: pairs for kind, pairs in cyclic.items() if kind not in kinds}
+    return on_cycles(rest, tick) if any(map(cyclic.get, kinds)) else rest
 
 
 def _simple_cycles(walk: Cycle) -> Iterator[Cycle]:

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from linearizability.history import Operation
 from linearizability.transactions.cycles import Cycle, with_session_shortcuts
 from linearizability.transactions.inference import Example, Inference
-from linearizability.transactions.levels import FRACTURED_READ, OTV, PROCESS, REALTIME, SESSION, WW
+from linearizability.transactions.levels import PROCESS, REALTIME, SESSION, VISIBILITY_EDGES, WW
 from linearizability.verdict import Dependency
 
 MAX_EDGES_IN_SENTENCE = 12
@@ -49,7 +49,7 @@ def cycle_finding(
         else:
             involved, sentence, _ = explain(kind, source, target)
             transactions += involved
-        shown_kind = WW if kind in (OTV, FRACTURED_READ) else kind
+        shown_kind = WW if kind in VISIBILITY_EDGES else kind
         edges.append(Dependency(operations[source].index, operations[target].index, shown_kind, sentence + "."))
 
     text = " ".join(edge.sentence for edge in edges[:MAX_EDGES_IN_SENTENCE])

@@ -17,18 +17,20 @@ from linearizability.limits import Exhausted
 from linearizability.transactions.accesses import Schedule
 from linearizability.transactions.cycles import find_cycles
 from linearizability.transactions.examples import Finding, cycle_finding, shortest_cycle
-from linearizability.transactions.graph import peel, without_nodes
+from linearizability.transactions.graph import peel
 from linearizability.transactions.inference import Inference
 from linearizability.transactions.levels import (
     PLAIN,
     READ_COMMITTED,
     READ_UNCOMMITTED,
     SERIALIZABLE,
+    SESSION,
     SNAPSHOT_ISOLATION,
     Anomaly,
     Level,
     level_of,
     searched_levels,
+    weakest_form,
 )
 from linearizability.transactions.refutation import explain_refutation
 from linearizability.transactions.version_order import Refutation, search
@@ -90,14 +92,15 @@ def _evident_anomalies(
     try:
         findings, order = _cycles(inference)
     except Exhausted:
-        if level is None or not _is_violated(level, map(Anomaly, inference.examples)):
+        if level is None or not _is_violated(level, map(weakest_form, inference.examples)):
             raise
         findings = {}
         order = None
 
     for name, ((transactions, sentence, _), *_) in inference.examples.items():
-        cycles_found = findings[Anomaly(name)].occurrences if Anomaly(name) in findings else 0
-        findings[Anomaly(name)] = Finding(inference.counts[name] + cycles_found, transactions, sentence)
+        anomaly = weakest_form(name)
+        cycles_found = findings[anomaly].occurrences if anomaly in findings else 0
+        findings[anomaly] = Finding(inference.counts[name] + cycles_found, transactions, sentence)
     return findings, order
 
 
@@ -106,17 +109,23 @@ def _cycles(inference: Inference) -> tuple[dict[Anomaly, Finding], list[int] | N
     graph = inference.graph
     operations = inference.operations
     graph.link_order(sorted(inference.committed), inference.form, has_sessions=inference.has_sessions)
-    order = peel(graph.nodes, graph.edges, inference.tick)
+    order, cyclic = peel(graph.nodes, graph.edges, inference.tick)
     is_cyclic = len(order) < graph.nodes
 
     findings = {}
     if is_cyclic:
-        cycles = find_cycles(without_nodes(graph.edges, order), len(operations), inference.form, inference.tick)
+        cycles = find_cycles(cyclic, len(operations), inference.form, inference.tick)
         for anomaly, examples in cycles.items():
             cycle = shortest_cycle(examples, anomaly.form, operations)
             findings[anomaly] = cycle_finding(inference, cycle, inference.explain_edge, len(examples), inference.tick)
-        if _is_violated(level_of(SNAPSHOT_ISOLATION, PLAIN), cycles):  # as it is by every breach of read atomic
-            inference.examine_atomicity(inference.committed.difference(order))
+
+        # Every breach of read atomic puts its reader on a cycle that snapshot isolation forbids.
+        suspects = {source for pairs in cyclic.values() for source, _ in pairs}
+        suspects |= inference.unlinked_readers.difference(order)
+        if _is_violated(level_of(SNAPSHOT_ISOLATION, PLAIN), cycles):
+            inference.examine_atomicity(suspects)
+        if inference.form >= SESSION and _is_violated(level_of(SNAPSHOT_ISOLATION, SESSION), cycles):
+            inference.examine_sessions(suspects)
     return findings, None if is_cyclic else order
 
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from itertools import chain
 from typing import TypeAlias
 
 from linearizability.limits import ITEMS_PER_TICK, ticking
@@ -12,10 +13,15 @@ from linearizability.transactions.levels import RW
 Edges: TypeAlias = dict[str, list[tuple[int, int]]]
 """The (source, target) pairs of each kind of edge."""
 
+UNVISITED = 0
+"""The label of a node that the search for components has not reached."""
 
-def peel(nodes: int, edges: Edges, tick: Callable[[], None]) -> list[int]:
-    """Remove nodes without a predecessor while there are any, and return them in that order: all, if there is no
-    cycle."""
+
+def peel(nodes: int, edges: Edges, tick: Callable[[], None]) -> tuple[list[int], Edges]:
+    """Remove nodes without a predecessor while there are any, which removes all of them if there is no cycle.
+
+    Return the nodes in the order of their removal, and the edges that lie on a cycle.
+    """
     successors: list[list[int]] = [[] for _ in range(nodes)]
     waiting = [0] * nodes
     for pairs in edges.values():
@@ -28,19 +34,17 @@ def peel(nodes: int, edges: Edges, tick: Callable[[], None]) -> list[int]:
             waiting[target] -= 1
             if not waiting[target]:
                 order.append(target)
-    return order
+    if len(order) == nodes:
+        return order, {}
 
-
-def without_nodes(edges: Edges, removed: Iterable[int]) -> Edges:
-    """Return the edges that do not leave a node that ``peel`` has ``removed``."""
-    gone = set(removed)
-    return {kind: [edge for edge in pairs if edge[0] not in gone] for kind, pairs in edges.items()}
+    # Most edges lead to higher numbers, so starting from the highest keeps the paths short.
+    remaining = [node for node in reversed(range(nodes)) if waiting[node]]
+    return order, _within(edges, _components_from(remaining, successors, nodes, tick))
 
 
 def on_cycles(edges: Edges, tick: Callable[[], None]) -> Edges:
     """Return the edges that lie on a cycle."""
-    component = _components(edges.values(), tick)
-    return {kind: [(a, b) for a, b in pairs if component[a] == component[b]] for kind, pairs in edges.items()}
+    return _within(edges, _components(edges.values(), tick))
 
 
 def on_snapshot_cycles(edges: Edges, transactions: int, tick: Callable[[], None]) -> Edges:
@@ -58,41 +62,71 @@ def on_snapshot_cycles(edges: Edges, transactions: int, tick: Callable[[], None]
     return {kind: [(a // 2, b // 2) for a, b in pairs if component[a] == component[b]] for kind, pairs in split.items()}
 
 
-def _components(edge_lists: Iterable[list[tuple[int, int]]], tick: Callable[[], None]) -> dict[int, int]:
-    """Map each node to a representative of its strongly connected component (Tarjan's algorithm)."""
+def _within(edges: Edges, component: Sequence[int]) -> Edges:
+    """Return the edges whose ends are in one component."""
+    return {
+        kind: [(a, b) for a, b in pairs if component[a] == component[b] != UNVISITED] for kind, pairs in edges.items()
+    }
+
+
+def _components(edge_lists: Collection[list[tuple[int, int]]], tick: Callable[[], None]) -> list[int]:
+    """Return, by node, a label of its strongly connected component."""
     successors: defaultdict[int, list[int]] = defaultdict(list)
     for pairs in edge_lists:
         for source, target in ticking(pairs, tick):
             successors[source].append(target)
+    nodes = 1 + max(chain(successors, *successors.values()), default=0)
+    return _components_from(sorted(successors, reverse=True), successors, nodes, tick)
 
-    component: dict[int, int] = {}
-    low: dict[int, int] = {}  # the lowest visit number that an unassigned node is known to reach
+
+def _components_from(
+    roots: Iterable[int],
+    successors: Sequence[list[int]] | Mapping[int, list[int]],
+    nodes: int,
+    tick: Callable[[], None],
+) -> list[int]:
+    """Label the strongly connected components that the ``roots`` reach (Tarjan's algorithm).
+
+    Until its component is complete, a node's label is its visit number. Labels of components exceed all of those, so
+    an edge into a complete component never lowers ``low``, the lowest visit number that a node is known to reach.
+    """
+    labels = [UNVISITED] * nodes
+    visits = 0
     unassigned: list[int] = []
-    for root in list(successors):
-        if root in low:
+    path: list[tuple[int, int, Iterator[int]]] = []  # explicit, because it can exceed Python's recursion limit
+    for root in roots:
+        if labels[root] != UNVISITED:
             continue
 
-        # The stack is explicit, because a path can be far longer than Python's recursion limit.
-        low[root] = len(low)
-        path = [(root, low[root], iter(successors[root]))]
-        while path:
-            node, number, rest = path[-1]
-            for target in rest:
-                if target not in low:
-                    low[target] = len(low)
-                    path.append((target, low[target], iter(successors.get(target, ()))))
-                    break
-                if low[target] < low[node] and target not in component:
-                    low[node] = low[target]
+        node = root
+        visits += 1
+        low = labels[node] = visits
+        targets = iter(successors[node])
+        while True:
+            for target in targets:
+                if labels[target] >= low:
+                    continue
+                if labels[target] != UNVISITED:
+                    low = labels[target]
+                    continue
+                path.append((node, low, targets))
+                node = target
+                visits += 1
+                low = labels[node] = visits
+                targets = iter(successors[node])
+                break
             else:
-                path.pop()
-                if number % ITEMS_PER_TICK == 0:
+                if labels[node] % ITEMS_PER_TICK == 1:
                     tick()
-                if low[node] == number:
-                    component[node] = node
-                    while unassigned and low[unassigned[-1]] >= number:
-                        component[unassigned.pop()] = node
+                if low == labels[node]:
+                    labels[node] = nodes + low
+                    while unassigned and labels[unassigned[-1]] > low:
+                        labels[unassigned.pop()] = labels[node]
                 else:
                     unassigned.append(node)
-                    low[path[-1][0]] = min(low[path[-1][0]], low[node])
-    return component
+                if not path:
+                    break
+                node, parent_low, targets = path.pop()
+                if parent_low < low:
+                    low = parent_low
+    return labels

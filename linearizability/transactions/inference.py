@@ -77,6 +77,8 @@ class Inference(ABC):
         self.counts: Counter[str] = Counter()
         self.examples: dict[str, list[Example]] = {}
         """By anomaly, with the smallest first."""
+        self.unlinked_readers: set[int] = set()
+        """The transactions with a read of a list that gave no edges, because it is an anomaly by itself."""
         self.committed = {number for number, op in enumerate(operations) if op.outcome is OK}
         self.failed = {
             number
@@ -97,6 +99,9 @@ class Inference(ABC):
     def name(self, transaction: int) -> str:
         return f"T{self.operations[transaction].index}"
 
+    def describe_session(self, earlier: int, later: int) -> str:
+        return f"{self.name(later)} came after {self.name(earlier)} in process {self.operations[later].process}"
+
     def is_acknowledged_before(self, earlier: int, later: int) -> bool:
         op = self.operations[earlier]
         return op.outcome is OK and op.known_order is Order.REAL_TIME and op.precedes(self.operations[later])
@@ -104,6 +109,10 @@ class Inference(ABC):
     @abstractmethod
     def examine_atomicity(self, readers: Collection[int]) -> None:
         """Report those of the ``readers`` that saw only a part of some transaction, unless the graph shows that."""
+
+    @abstractmethod
+    def examine_sessions(self, readers: Collection[int]) -> None:
+        """Report those of the ``readers`` that missed a write of their own process, unless the graph shows that."""
 
     @abstractmethod
     def needs_search(self, strength: int, *, is_cyclic: bool) -> bool:

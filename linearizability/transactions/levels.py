@@ -1,7 +1,9 @@
 """Defines the isolation levels, the anomalies, and which level forbids which.
 
 A level has a strength and a form. The form says which order of transactions it must respect besides their data
-dependencies: none, that of each client (strong session), or also real time (strong).
+dependencies: none, that of each client (strong session), or also real time (strong). At every strength, the
+commits keep that order. From read atomic on, a transaction also sees the earlier ones of its client. From snapshot
+isolation on, it sees all that precede it in that order.
 """
 
 from __future__ import annotations
@@ -24,8 +26,14 @@ REALTIME = "realtime"
 OTV = "OTV"
 FRACTURED_READ = "fractured-read"
 
-ORDER_EDGES = ((), (PROCESS,), (PROCESS, REALTIME))
-"""By form: the kinds of edge that it adds."""
+# The same, but the reader must see the writer because that came earlier in its session. The plain form has none.
+MISSED_OWN_WRITE = "missed-own-write"
+
+VISIBILITY_EDGES = (MISSED_OWN_WRITE, FRACTURED_READ, OTV)
+"""A cycle is named for the first of these kinds that it has."""
+
+ADDED_EDGES = ((WW, WR, RW, OTV, FRACTURED_READ), (PROCESS, MISSED_OWN_WRITE), (REALTIME,))
+"""By form: the kinds of edge that it adds to the form before it."""
 
 SUFFIXES = ("", "-process", "-realtime")
 """By form: the suffix of a cycle that needs its edges."""
@@ -47,6 +55,7 @@ FORBIDDEN_FROM = {
     OTV: MONOTONIC_ATOMIC_VIEW,
     FRACTURED_READ: READ_ATOMIC,
     "non-repeatable-read": READ_ATOMIC,
+    MISSED_OWN_WRITE: READ_ATOMIC,
     "G2-item": SERIALIZABLE,
 }
 """The lowest strength that forbids each anomaly. Anomalies are reported in this order."""
@@ -148,6 +157,11 @@ class Anomaly(NamedTuple):
     def rank(self) -> tuple[int, int]:
         """Return a sort key that puts the anomalies of weaker levels first."""
         return self.form, list(FORBIDDEN_FROM).index(self.base)
+
+
+def weakest_form(base: str) -> Anomaly:
+    """Return the class of an anomaly that is evident without any process or real-time edge."""
+    return Anomaly(base, SESSION if base == MISSED_OWN_WRITE else PLAIN)
 
 
 def weakest_violated(anomalies: Collection[Anomaly]) -> list[Level]:

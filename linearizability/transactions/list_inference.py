@@ -20,13 +20,13 @@ from functools import cache, partial
 from itertools import pairwise
 from typing import Any
 
-from linearizability.history import OK, Operation
+from linearizability.history import OK, Operation, Process
 from linearizability.limits import ticking
 from linearizability.transactions.accesses import NOBODY, Accesses, Schedule
 from linearizability.transactions.excerpts import lists_alone
-from linearizability.transactions.inference import Cited, Example, Inference, MissingWrite, fewest_others
+from linearizability.transactions.inference import MAX_EXAMPLES, Cited, Example, Inference, MissingWrite, fewest_others
 from linearizability.transactions.labels import list_label
-from linearizability.transactions.levels import FRACTURED_READ, OTV, RW, SNAPSHOT_ISOLATION, WR, WW
+from linearizability.transactions.levels import FRACTURED_READ, MISSED_OWN_WRITE, OTV, RW, SNAPSHOT_ISOLATION, WR, WW
 from linearizability.transactions.sentences import Evidence, excerpt, show
 from linearizability.transactions.steps import Key, Read, View, group_by_key, request_of, views_by_reader
 from linearizability.values import as_key
@@ -74,7 +74,7 @@ class ListInference(Inference):
                 return []
 
         key.order = order
-        ordered_writers = list(map(key.writers.__getitem__, order))
+        ordered_writers = key.ordered_writers = list(map(key.writers.__getitem__, order))
         self.committed.update(ordered_writers)
         self.graph.edges[WW] += [edge for edge in pairwise(ordered_writers) if edge[0] != edge[1]]
 
@@ -174,6 +174,7 @@ class ListInference(Inference):
                     self.tick()
                 others = self._without_own(key, reader, values, elements[start:appended], elements[appended:end])
                 if others is None:
+                    self.unlinked_readers.add(reader)
                     continue
                 values = others
                 rival = updaters.setdefault(tuple(values), reader)
@@ -195,6 +196,7 @@ class ListInference(Inference):
                     sentence = f"{self.name(reader)} saw key {show(key.name)} as {excerpt(values)}, but "
                     sentence += f"{self.name(writer)} appended {show(following[values[-1]])} after {show(values[-1])}"
                     self.report("G1b", sentence, {key.name: (values[-1], following[values[-1]])}, writer, reader)
+                    self.unlinked_readers.add(reader)
                     continue
                 wr.append((writer, reader))
             if seen == size:
@@ -265,8 +267,8 @@ class ListInference(Inference):
         self.graph.link_misses(last_readers, writers)
 
     def examine_atomicity(self, readers: Collection[int]) -> None:
-        for reader, views in ticking(list(views_by_reader(self.keys.values()).items()), self.tick):
-            if reader in readers and len(views) > 1:
+        for reader, views in ticking(list(views_by_reader(self.keys.values(), readers).items()), self.tick):
+            if len(views) > 1:
                 self._examine_views(reader, views)
 
     def _examine_views(self, reader: int, views: Sequence[View]) -> None:
@@ -274,24 +276,27 @@ class ListInference(Inference):
         first_seen: dict[int, int] = {}  # by writer, the first of the views with one of its elements
         for number in reversed(range(len(views))):
             _, key, seen = views[number]
-            first_seen |= dict.fromkeys(self._evidence(key.name).ordered_writers[:seen], number)
+            first_seen |= dict.fromkeys(key.ordered_writers[:seen], number)
 
         breaches: dict[str, tuple[int, View, View]] = {}
         for view in views:
             if len(views) >= MANY_STEPS:
                 self.tick()
-            lengths = self._evidence(view.key.name).full_lengths
-            for writer in sorted(lengths.keys() & first_seen.keys()):
+            lengths = view.key.full_lengths
+            seen = view.seen
+            incomplete = {writer for writer in lengths.keys() & first_seen.keys() if seen < lengths[writer]}
+            for writer in sorted(incomplete - {reader}):
                 sighting = views[first_seen[writer]]
-                if view.seen >= lengths[writer] or writer == reader:
-                    continue
                 if sighting.step < view.step:
                     breaches.setdefault(OTV, (writer, sighting, view))
                 elif sighting.key is not view.key:  # on one key, it is an intermediate or a non-repeatable read
                     breaches.setdefault(FRACTURED_READ, (writer, sighting, view))
 
         for anomaly, (writer, sighting, view) in breaches.items():
-            self._report_breach(anomaly, writer, reader, sighting, view)
+            if self.counts[anomaly] >= MAX_EXAMPLES:
+                self.counts[anomaly] += 1  # the example would cost a pass over two keys
+            else:
+                self._report_breach(anomaly, writer, reader, sighting, view)
 
     def _report_breach(self, anomaly: str, writer: int, reader: int, sighting: View, view: View) -> None:
         seen = self._evidence(sighting.key.name)
@@ -305,20 +310,47 @@ class ListInference(Inference):
         cited.setdefault(view.key.name, []).append(missed.appends[writer][-1])
         self.report(anomaly, sentence, cited, writer, reader)
 
+    def examine_sessions(self, readers: Collection[int]) -> None:
+        for key in ticking(list(self.keys.values()), self.tick):
+            reads = [read for read in key.reads if read[0] in readers]
+            if reads and key.order is not None:
+                self._examine_own_appends(key, reads)
+
+    def _examine_own_appends(self, key: Key, reads: Sequence[Read]) -> None:
+        """Report the reads that lack an element of an earlier ok transaction of their process."""
+        lengths = key.full_lengths
+        later_writers = [writer for writer in reversed(lengths) if self.operations[writer].outcome is OK]
+        farthest: dict[Process, int] = {}  # of a process's writers so far, the one that needs the longest read
+        for reader, values, _, _ in ticking(reads, self.tick):
+            while later_writers and later_writers[-1] < reader:
+                writer = later_writers.pop()
+                process = self.operations[writer].process
+                if process not in farthest or lengths[writer] >= lengths[farthest[process]]:
+                    farthest[process] = writer
+
+            own = farthest.get(self.operations[reader].process)
+            if own is None or len(values) >= lengths[own]:
+                continue
+            if self.counts[MISSED_OWN_WRITE] >= MAX_EXAMPLES:
+                self.counts[MISSED_OWN_WRITE] += 1
+            else:
+                evidence = self._evidence(key.name)
+                sentence = f"{self.describe_session(own, reader)}, but {evidence.miss(len(values), own)}"
+                self.report(MISSED_OWN_WRITE, sentence, {key.name: evidence.appends[own][-1:]}, own, reader)
+
     def needs_search(self, strength: int, *, is_cyclic: bool) -> bool:
         # Unread appends fit into any serial order. Only snapshot isolation also needs their writers not to overlap.
         return strength == SNAPSHOT_ISOLATION and is_cyclic and self._has_unordered_appends
 
     def accesses(self) -> Accesses:
         sources: list[dict[Hashable, int]] = [{} for _ in self.operations]
-        for reader, views in views_by_reader(self.keys.values()).items():
-            for _, key, seen in views:
-                sources[reader][key.name] = key.writers[key.order[seen - 1]] if key.order and seen else NOBODY
-
         written: list[dict[Hashable, None]] = [{} for _ in self.operations]
         orders = {}
         for key in ticking(list(self.keys.values()), self.tick):
-            orders[key.name] = list(dict.fromkeys(map(key.writers.__getitem__, key.order or ())))
+            orders[key.name] = list(dict.fromkeys(key.ordered_writers))
+            for reader, values, _, _ in key.reads if key.order is not None else ():
+                seen = key.count_seen(reader, values)
+                sources[reader][key.name] = key.ordered_writers[seen - 1] if seen else NOBODY
             for writer in key.writers.values():
                 written[writer][key.name] = None
         return Accesses(self.operations, sorted(self.committed), sources, written, orders, self.has_sessions)

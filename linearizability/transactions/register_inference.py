@@ -9,7 +9,8 @@ values that it read before. The edges:
     rw        a reader -> the writers known to follow its source
 
 If a reader saw one write of a transaction, atomic visibility lets it read nothing older than that transaction's other
-writes. This gives the edges ``OTV`` and ``FRACTURED_READ``. With them, the graph decides every level up to read atomic.
+writes. This gives the edges ``OTV`` and ``FRACTURED_READ``. In a session, it must likewise see its process's last
+write of each key, which gives ``MISSED_OWN_WRITE``. With these edges, the graph decides every level up to read atomic.
 
 The input of an operation is ``("txn", steps)`` with hashable keys and values, and its output is the tuple of the values
 that it read, as ``models.register_steps`` returns them.
@@ -23,13 +24,22 @@ from itertools import chain
 from types import MappingProxyType
 from typing import Any, TypeAlias
 
-from linearizability.history import OK, UNKNOWN, HistoryError, Operation
+from linearizability.history import OK, UNKNOWN, HistoryError, Operation, Process
 from linearizability.limits import ticking
 from linearizability.transactions.accesses import NOBODY, Accesses, Schedule
 from linearizability.transactions.excerpts import registers_alone
 from linearizability.transactions.inference import MAX_EXAMPLES, Cited, Example, Inference, MissingWrite, fewest_others
 from linearizability.transactions.labels import register_label
-from linearizability.transactions.levels import FRACTURED_READ, OTV, RW, SNAPSHOT_ISOLATION, WR, WW
+from linearizability.transactions.levels import (
+    FRACTURED_READ,
+    MISSED_OWN_WRITE,
+    OTV,
+    RW,
+    SESSION,
+    SNAPSHOT_ISOLATION,
+    WR,
+    WW,
+)
 from linearizability.transactions.sentences import show
 
 Read: TypeAlias = tuple[Hashable, int]
@@ -37,6 +47,8 @@ Read: TypeAlias = tuple[Hashable, int]
 
 SEVERAL = -2
 """The writer of a value that a key got more than once."""
+
+READ_VERBS = {OTV: "then read", FRACTURED_READ: "had read", MISSED_OWN_WRITE: "read"}
 
 NOTHING: Mapping[Any, Any] = MappingProxyType({})
 
@@ -76,7 +88,11 @@ class RegisterInference(Inference):
         """All reads of the transactions that read a key from several sources."""
         self._intermediate: dict[tuple[int, Hashable, int], Hashable] = {}
         """By reader, key and source, a value that was not the source's last."""
-        self._witnesses: dict[str, dict[tuple[int, int], tuple[int, Hashable]]] = {OTV: {}, FRACTURED_READ: {}}
+        self._witnesses: dict[str, dict[tuple[int, int], tuple[int, Hashable]]] = {
+            OTV: {},
+            FRACTURED_READ: {},
+            MISSED_OWN_WRITE: {},
+        }
         """For each edge from atomic visibility, the reader and the key."""
 
         for number, op in enumerate(ticking(operations, tick)):
@@ -85,6 +101,8 @@ class RegisterInference(Inference):
                 self._examine(number, op)
         self.has_writes = any(self._written[number] for number in self.committed)
         self._link_misses()
+        if form >= SESSION and has_sessions:
+            self._link_own_writers()
         self.graph.edges |= {kind: list(witnesses) for kind, witnesses in self._witnesses.items()}
 
     def _index_writes(self, number: int, op: Operation) -> Mapping[Hashable, Hashable]:
@@ -232,14 +250,27 @@ class RegisterInference(Inference):
                     if other in previous:
                         self._order_writers(FRACTURED_READ, source, previous[other], reader, other)
 
+    def _link_own_writers(self) -> None:
+        """Put a process's last ok writer of a key before the source of each later read of the key in that process."""
+        by_process: defaultdict[Process, dict[Hashable, int]] = defaultdict(dict)
+        for number, op in enumerate(ticking(self.operations, self.tick)):
+            if op.outcome is not OK:
+                continue
+            last_writers = by_process[op.process]
+            for key, source in self._reads(number):
+                if key in last_writers:
+                    self._order_writers(MISSED_OWN_WRITE, last_writers[key], source, number, key)
+            for key in self._written[number]:
+                last_writers[key] = number
+
     def _order_writers(self, kind: str, writer: int, source: int, reader: int, key: Hashable) -> None:
-        """Note that ``reader`` saw ``writer``, but read from ``source`` a key that both wrote."""
+        """Note that ``writer`` is visible to ``reader``, which read from ``source`` a key that both wrote."""
         if source == NOBODY and self.counts[kind] >= MAX_EXAMPLES:
             self.counts[kind] += 1  # the example would cost a pass over the reader's steps
         elif source == NOBODY:
-            saw = self._sighting(reader, writer)
+            saw = self._why_visible(kind, reader, writer)
             values = (self._value(key, NOBODY), self._value(key, writer))
-            sentence = f"{saw.sentence}, but {'then' if kind == OTV else 'had'} read key {show(key)} as "
+            sentence = f"{saw.sentence}, but {READ_VERBS[kind]} key {show(key)} as "
             sentence += f"{show(values[0])}, without the {show(values[1])} that {self.name(writer)} wrote"
             self.report(kind, sentence, {**saw.cited, key: values}, writer, reader)
         elif source != writer:
@@ -271,6 +302,9 @@ class RegisterInference(Inference):
 
     def examine_atomicity(self, readers: Collection[int]) -> None:
         """Report nothing: breaches of atomic visibility are cycles of the graph."""
+
+    def examine_sessions(self, readers: Collection[int]) -> None:
+        """Report nothing, for the same reason."""
 
     def needs_search(self, strength: int, *, is_cyclic: bool) -> bool:
         return strength >= SNAPSHOT_ISOLATION
@@ -324,9 +358,9 @@ class RegisterInference(Inference):
 
     def _explain_visibility(self, kind: str, source: int, target: int) -> Example:
         reader, key = self._witnesses[kind][source, target]
-        saw = self._sighting(reader, source)
+        saw = self._why_visible(kind, reader, source)
         values = (self._value_read(reader, key, target), self._value(key, source))
-        sentence = f"{saw.sentence} and {'then' if kind == OTV else 'had'} read key {show(key)} as "
+        sentence = f"{saw.sentence} and {READ_VERBS[kind]} key {show(key)} as "
         sentence += f"{show(values[0])}, so {self.name(target)} overwrote the {show(values[1])} of {self.name(source)}"
         return Example((source, target, reader), sentence, {**saw.cited, key: values})
 
@@ -384,6 +418,11 @@ class RegisterInference(Inference):
 
     def _read_from(self, reader: int, key: Hashable, source: int) -> str:
         return self._read_text(reader, key, self._value_read(reader, key, source))
+
+    def _why_visible(self, kind: str, reader: int, writer: int) -> Example:
+        if kind == MISSED_OWN_WRITE:
+            return Example((writer, reader), self.describe_session(writer, reader), {})
+        return self._sighting(reader, writer)
 
     def _sighting(self, reader: int, writer: int) -> Example:
         key = next(key for key, source in self._reads(reader) if source == writer)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterator, Sequence
 from itertools import pairwise
-from math import inf
 from typing import Any
 
 from linearizability.history import Operation
@@ -34,7 +33,7 @@ def excerpt(values: Sequence[Any], *positions: int) -> str:
 class Evidence:
     """The steps on one key by transaction, so that a long cycle is explained in linear time.
 
-    ``full_lengths`` has, by writer, the length that a read needs to include all its elements. The graph links only
+    The graph links only
     neighbors in a list, but a list orders any two of its elements, so an ``edge`` here may skip those in between.
     """
 
@@ -51,8 +50,7 @@ class Evidence:
             self.appends[writer].append(element)
         for reader, values, _, _ in key.reads if key.order is not None else ():
             self.read_lengths[reader].append(len(values))
-        self.ordered_writers = [key.writers[element] for element in self.order]
-        self.full_lengths = {writer: self.positions.get(element, inf) + 1 for element, writer in key.writers.items()}
+        self.ordered_writers = key.ordered_writers
         self.longest_reader = max(self.read_lengths, key=lambda reader: max(self.read_lengths[reader]), default=-1)
 
     def read(self, reader: int) -> Example:

@@ -8,7 +8,9 @@ is its position in the history, in call order.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
+from functools import cached_property
+from math import inf
 from typing import Any, NamedTuple, TypeAlias
 
 from linearizability.history import OK, UNKNOWN, HistoryError, Operation
@@ -30,16 +32,28 @@ class Key:
     """The steps on one key, in the order of transactions and of their steps.
 
     ``writers`` maps each element to the transaction that appended it. ``list_inference`` sets ``order``, the longest
-    list that was read, if all reads agree with it.
+    list that was read, if all reads agree with it, and ``ordered_writers``, the writer of each of its elements.
     """
-
-    __slots__ = ("name", "order", "reads", "writers")
 
     def __init__(self, name: Hashable) -> None:
         self.name = name
         self.writers: dict[Hashable, int] = {}
         self.reads: list[Read] = []
         self.order: Sequence[Any] | None = None
+        self.ordered_writers: list[int] = []
+
+    @cached_property
+    def full_lengths(self) -> dict[int, float]:
+        """Return, by ascending writer, the length that a read needs to include all of its elements."""
+        lengths = {element: length for length, element in enumerate(self.order or (), 1)}
+        return {writer: lengths.get(element, inf) for element, writer in self.writers.items()}
+
+    def count_seen(self, reader: int, values: Sequence[Any]) -> int:
+        """Return the length of a prefix of ``order`` without the reader's own elements at its end."""
+        seen = len(values)
+        while seen and self.ordered_writers[seen - 1] == reader:
+            seen -= 1
+        return seen
 
 
 class View(NamedTuple):
@@ -115,15 +129,13 @@ def group_by_key(operations: Sequence[Operation], tick: Callable[[], None]) -> d
     return keys
 
 
-def views_by_reader(keys: Iterable[Key]) -> dict[int, list[View]]:
-    """Return each transaction's reads of the keys that have an order, in the order of its steps."""
+def views_by_reader(keys: Iterable[Key], readers: Collection[int]) -> dict[int, list[View]]:
+    """Return what each of the ``readers`` saw of the keys that have an order, in the order of its steps."""
     views: defaultdict[int, list[View]] = defaultdict(list)
     for key in keys:
         for reader, values, _, step in key.reads if key.order is not None else ():
-            seen = len(values)
-            while seen and key.writers[values[seen - 1]] == reader:
-                seen -= 1
-            views[reader].append(View(step, key, seen))
+            if reader in readers:
+                views[reader].append(View(step, key, key.count_seen(reader, values)))
     return {reader: sorted(views[reader]) for reader in sorted(views)}
 
 

@@ -5,10 +5,14 @@ concatenation of its appends in that order. The levels differ in what a read may
 
     serializable         all earlier commits
     snapshot isolation   the commits up to one point, which follows every earlier writer of the transaction's own keys
-    read atomic          as below, and each read includes the writes of every transaction that the reader sees
-    monotonic atomic     as below, but only if it saw that write in an earlier read
+    read atomic          as read committed, but all reads return the writes of one set of earlier commits, which
+                         includes the reader's session (Cerone, Bernardi and Gotsman: the axioms EXT and SESSION)
+    monotonic atomic     as read committed, but from a point after each writer of the key that an earlier read saw
     read committed       the commits up to any earlier point, chosen for each read
     read uncommitted     any prefix of the final list, with elements of transactions that did not commit anywhere
+
+A prefix constrains the commit order at every level, and also the point of a snapshot. Only a level with a prefix has
+sessions. No level is derived from another, so the results can test which level implies which.
 
 A register is a list of which a read shows only the last element.
 """
@@ -38,14 +42,13 @@ def satisfied_levels(history: Sequence[Operation]) -> set[str]:
     for order in _commit_orders(history):
         for form in FORMS:
             if any(must_precede(later, op, form) for op, later in combinations(order, 2)):
-                break
+                continue
             for base in BASES:
                 if form + base in satisfied:
                     continue
-                if not all(_is_explained(history, order, position, base, form) for position in range(len(order))):
-                    break
-                satisfied.add(form + base)
-        if "strong-serializable" in satisfied:
+                if all(_is_explained(history, order, position, base, form) for position in range(len(order))):
+                    satisfied.add(form + base)
+        if len(satisfied) == len(FORMS) * len(BASES):
             break
     return satisfied
 
@@ -98,6 +101,12 @@ def _is_explained(
                 return True
         return False
 
+    if base == "read-atomic" and not any(
+        all(_shows(value, _writes(visible, key) + own) for key, value, own in reads)
+        for visible in _visible_sets(op, order[:position], form)
+    ):
+        return False
+
     # For each read, the positions of the other transactions whose writes it shows.
     seen = [
         [
@@ -108,12 +117,21 @@ def _is_explained(
         for key, value, _ in reads
     ]
     for number, (key, value, own) in enumerate(reads):
-        binding = {"read-committed": [], "monotonic-atomic-view": seen[:number], "read-atomic": seen}[base]
+        binding = seen[:number] if base == "monotonic-atomic-view" else []
         earliest = max((at + 1 for writers in binding for at in writers if _writes([order[at]], key)), default=0)
         points = [position] if own else range(earliest, position + 1)  # after its own write, it holds the key's lock
         if not any(_shows(value, _writes(order[:point], key) + own) for point in points):
             return False
     return True
+
+
+def _visible_sets(op: Operation, earlier: Sequence[Operation], form: str) -> Iterator[tuple[Operation, ...]]:
+    """Yield each subset of the ``earlier`` commits that includes the session of ``op`` so far."""
+    session = {other.index for other in earlier if form and must_precede(other, op, "strong-session-")}
+    for size in range(len(session), len(earlier) + 1):
+        for visible in combinations(earlier, size):
+            if session <= {other.index for other in visible}:
+                yield visible
 
 
 def _is_dirty_read(

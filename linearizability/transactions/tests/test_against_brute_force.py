@@ -11,7 +11,7 @@ import pytest
 from linearizability import Operation, Verdict, check
 from linearizability.models import find
 from linearizability.transactions import cycles, version_order
-from linearizability.transactions.levels import FORBIDDEN_FROM, LEVELS, SUFFIXES
+from linearizability.transactions.levels import FORBIDDEN_FROM, LEVELS, SUFFIXES, weakest_form
 from linearizability.transactions.tests.brute_force import BASES, FORMS, must_precede, satisfied_levels
 from linearizability.transactions.tests.stores import as_registers, small_history, snapshot_history
 
@@ -32,6 +32,8 @@ def compare(name: str, histories: Iterable[list[Operation]]) -> Counter[str]:
             seen.update(list(result.anomalies))
             seen["by search"] += "every other order" in result.reason
             assert (result.verdict is Verdict.INVALID) == (level not in satisfied), where
+            if level in satisfied:
+                assert {other for other in NAMES if LEVELS[level].implies(LEVELS[other])} <= satisfied, where
             assert [example.anomaly for example in result.examples] == [*result.anomalies, *result.allowed_anomalies]
             if result.verdict is Verdict.UNKNOWN:
                 assert is_vacuous(history), where
@@ -74,7 +76,7 @@ def test_a_sample_of_histories_matches_brute_force(name: str) -> None:
     seen = compare(name, map(small_history, range(600)))
     for level in NAMES:
         assert min(seen[f"{level} valid"], seen[f"{level} invalid"]) >= 20, level
-    unseen = {anomaly for anomaly in FORBIDDEN_FROM if not seen[anomaly]}
+    unseen = {anomaly for anomaly in FORBIDDEN_FROM if not seen[weakest_form(anomaly).name]}
     assert unseen <= {"G-nonadjacent", *(() if name == "list-append" else ("G0", *ONLY_LISTS))}
 
 
@@ -104,4 +106,5 @@ def test_100_000_histories_agree(name: str, tenth: int) -> None:
     seen = compare(name, map(small_history, range(9_000 * tenth, 9_000 * (tenth + 1))))
     seen += compare(name, map(snapshot_history, range(1_000 * tenth, 1_000 * (tenth + 1))))
     print(*sorted(seen.items()), sep="\n")
-    assert all(seen[anomaly] for anomaly in FORBIDDEN_FROM if name == "list-append" or anomaly not in ONLY_LISTS)
+    possible = [anomaly for anomaly in FORBIDDEN_FROM if name == "list-append" or anomaly not in ONLY_LISTS]
+    assert all(seen[weakest_form(anomaly).name] for anomaly in possible)

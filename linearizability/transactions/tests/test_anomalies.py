@@ -9,7 +9,7 @@ import pytest
 from linearizability import Verdict, check
 from linearizability.limits import Exhausted
 from linearizability.transactions import cycles, findings, isolation
-from linearizability.transactions.levels import FORBIDDEN_FROM
+from linearizability.transactions.levels import FORBIDDEN_FROM, MISSED_OWN_WRITE
 from linearizability.transactions.list_append import ListAppend
 from linearizability.transactions.tests.brute_force import BASES
 from linearizability.transactions.tests.notation import checked, concurrent, history
@@ -38,7 +38,7 @@ ANOMALIES = {
 }
 
 
-@pytest.mark.parametrize("name", FORBIDDEN_FROM)
+@pytest.mark.parametrize("name", [name for name in FORBIDDEN_FROM if name != MISSED_OWN_WRITE])  # see test_prefixes
 def test_an_anomaly_is_forbidden_from_its_level_on(name: str) -> None:
     text, weakest, sentence = ANOMALIES[name]
     for level in LADDER[: LADDER.index(weakest)]:
@@ -59,7 +59,7 @@ def test_an_anomaly_is_forbidden_from_its_level_on(name: str) -> None:
 
 def test_a_stale_read_needs_the_order_that_shows_it() -> None:
     for order, anomaly, weakest, passes, sentence in (
-        ("process", "G-single-process", f"strong-session-{SI}", SER, "T0 came before T1 in process 0."),
+        ("process", "G-single-process", f"strong-session-{RA}", SER, "T0 came before T1 in process 0."),
         ("realtime", "G-single-realtime", f"strong-{SI}", f"strong-session-{SER}", "T0 returned before T1 was called."),
     ):
         result = checked("x+1 | x=", order=order)
@@ -141,7 +141,7 @@ def test_true_is_not_the_element_1() -> None:
 
 @pytest.mark.parametrize("text", ["x+1 | x=1", "x= | x+1", "x+1 | x+2 | x=12"])
 def test_a_wrong_serial_order_is_not_valid(text: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(findings, "peel", lambda nodes, *_: [1, 0, *range(2, nodes)])
+    monkeypatch.setattr(findings, "peel", lambda nodes, *_: ([1, 0, *range(2, nodes)], {}))
     assert "failed its replay" in check(ListAppend(SER), history(text)).reason
 
 

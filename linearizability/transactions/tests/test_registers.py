@@ -155,10 +155,11 @@ def test_without_a_level_unique_values_need_no_states() -> None:
 def test_a_violation_that_spans_the_history_takes_linear_work(monkeypatch: pytest.MonkeyPatch) -> None:
     searches, run = [], version_order._Search.run
     monkeypatch.setattr(version_order._Search, "run", lambda self, limit: searches.append(self) or run(self, limit))
-    steps = [[["w", "x", n]] for n in range(3_000)] + [[["r", "x", 0]]]
+    steps = [[["w", "x", n]] for n in range(3_000)] + [[["w", "y", 1]]]
     operations = [transaction(n, each, 2 * n, 2 * n + 1, 0) for n, each in enumerate(steps)]
+    operations.append(transaction(3_001, [["r", "y", 1], ["r", "x", 0]], 7_000, 7_001, 1))
     result = check(find("multi-register", level=f"strong-session-{SI}"), operations)
-    assert (result.anomaly, len(result.core)) == ("G-single-process", 3)
+    assert (result.anomaly, len(result.core)) == ("G-single-process", 4)
     assert max(search.work for search in searches) < 10 * len(operations)
 
 
