@@ -11,17 +11,16 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from xml.etree import ElementTree
 
 from linearizability.verdict import Verdict
 
 JUNIT_HELP = "Also write the result as JUnit XML."
 MARKDOWN_HELP = "Also write the result as Markdown, for a CI job summary."
 
-_UNPRINTABLE = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff\ufffe\uffff]")
+_UNPRINTABLE = "[\x00-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff\ufffe\uffff]"
 """Control characters, and the code points that XML 1.0 or UTF-8 cannot represent."""
 
-_MARKDOWN_SYNTAX = re.compile(r"[\\`*_\[\]<>|&~#$!@:]")
+_MARKDOWN_SYNTAX = r"[\\`*_\[\]<>|&~#$!@:]"
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +45,8 @@ def overall_verdict(results: Sequence[CheckResult]) -> Verdict:
 
 def junit_report(title: str, results: Sequence[CheckResult], notes: Sequence[str] = ()) -> str:
     """Return JUnit XML with one test case for each check, and the notes as the output of the suite."""
+    from xml.etree import ElementTree  # every check imports this module, and few write a report
+
     totals = {
         "name": _printable(title),
         "tests": str(len(results)),
@@ -111,7 +112,7 @@ def write_ci_reports(
 
 
 def _printable(text: str) -> str:
-    return _UNPRINTABLE.sub(lambda match: match[0].encode("unicode_escape").decode(), text)
+    return re.sub(_UNPRINTABLE, lambda match: match[0].encode("unicode_escape").decode(), text)
 
 
 def _one_line(text: str) -> str:
@@ -119,7 +120,7 @@ def _one_line(text: str) -> str:
 
 
 def _text(text: str) -> str:
-    return _MARKDOWN_SYNTAX.sub(r"\\\g<0>", _one_line(text))
+    return re.sub(_MARKDOWN_SYNTAX, r"\\\g<0>", _one_line(text))
 
 
 def _fence(code: str, minimum: int) -> str:

@@ -55,7 +55,7 @@ class _StatusLine:
 _lines: list[_StatusLine] = []
 
 
-def report(phase: str, measure: Callable[[], str] = str) -> None:
+def report_phase(phase: str, measure: Callable[[], str] = str) -> None:
     """Announce a phase. Another thread may call ``measure`` until the next phase begins."""
     for line in _lines:
         line.activity = (phase, measure)

@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from linearizability.explanation import format_state
 from linearizability.history import History, Operation
 from linearizability.model import Model
-from linearizability.online.follow import StopReason
 from linearizability.report import contradiction_text
-from linearizability.report.contradiction import contradiction_lines
-from linearizability.report.cycle import cycle_lines
 from linearizability.report.formatting import NS_PER_S, clock_of, visible
 from linearizability.report.headline import (
     MAX_WARNINGS,
@@ -21,14 +18,15 @@ from linearizability.report.headline import (
     further_examples,
     split_reason,
 )
-from linearizability.report.page import operation_rows
-from linearizability.transactions.isolation import IsolationModel
 from linearizability.verdict import AnomalyExample, Result, Verdict, describe_check, reason_lines
 
+if TYPE_CHECKING:
+    from linearizability.online.follow import StopReason
+
 STOP_MESSAGES = {
-    StopReason.VIOLATION: "followed up to the first violation",
-    StopReason.MARK: "followed up to the end-of-run mark",
-    StopReason.INTERRUPT: "followed until interrupted",
+    "violation": "followed up to the first violation",
+    "end-of-run": "followed up to the end-of-run mark",
+    "interrupt": "followed until interrupted",
 }
 
 
@@ -89,11 +87,20 @@ def _guarantee_fields(model: Model[Any], result: Result) -> dict[str, Any]:
         reported["guarantee"] = result.guarantee
         reported["anomalies"] = dict(result.anomalies)
         reported["allowed_anomalies"] = list(result.allowed_anomalies)
-    if isinstance(model, IsolationModel):
-        reported["level"] = model.level.name
+    if level := isolation_level(model):
+        reported["level"] = level
         reported["weakest_violated"] = result.weakest_violated
         reported["cycle"] = [edge._asdict() for edge in result.cycle]
     return reported
+
+
+def isolation_level(model: Model[Any]) -> str | None:
+    """Return the name of the isolation level that a model checks, or None if it checks something else."""
+    if not model.guarantee:
+        return None
+    from linearizability.transactions.isolation import IsolationModel
+
+    return model.level.name if isinstance(model, IsolationModel) else None
 
 
 def _example_fields(model: Model[Any], example: AnomalyExample, *, explain: bool) -> dict[str, Any]:
@@ -137,6 +144,8 @@ def text_summary(
     """Return the lines that the command prints: the verdict, its reason, the warnings, and then the details."""
     reason, *more = reason_lines(result)
     if result.cycle:  # the drawing has the other sentences
+        from linearizability.report.cycle import cycle_lines
+
         reason = split_reason(reason, None)[0]
         more = ["", *cycle_lines(result.cycle), ""]
     where = _invalid_partition(model, result)
@@ -175,9 +184,14 @@ def warning_lines(warnings: Sequence[str]) -> list[str]:
 
 
 def _example_lines(model: Model[Any], recorded: History, example: AnomalyExample, *, explain: bool) -> list[str]:
+    from linearizability.report.cycle import cycle_lines
+
     heading = f"example of {example_title(example)}:"
     lines = [heading, *cycle_lines(example.cycle)] if example.cycle else [f"{heading} {visible(example.sentence)}"]
     if explain and example.core:
+        from linearizability.report.contradiction import contradiction_lines
+        from linearizability.report.page import operation_rows
+
         lines += ["", *contradiction_lines(operation_rows(model, example.core), clock_of(recorded))]
     return lines
 

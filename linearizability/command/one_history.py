@@ -8,7 +8,7 @@ import time
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from linearizability import formats, models, progress
+from linearizability import formats, models
 from linearizability.checker import check
 from linearizability.command.arguments import Arguments, format_options
 from linearizability.command.heap import Heap
@@ -18,11 +18,11 @@ from linearizability.command.printing import print_stderr
 from linearizability.history import CheckError, History, HistoryError, Operation
 from linearizability.model import Model, initial_operations, name_of
 from linearizability.models.keyed import Keyed
+from linearizability.progress import report_phase
 from linearizability.report import write_report
 from linearizability.saved_runs.availability import required_share
 from linearizability.saved_runs.conclusion import conclude
-from linearizability.summary import brief_summary, json_summary, text_summary, verdict_line
-from linearizability.transactions.isolation import IsolationModel
+from linearizability.summary import brief_summary, isolation_level, json_summary, text_summary, verdict_line
 from linearizability.verdict import EXIT_CODES, NO_VERDICT, Result, Verdict
 
 if TYPE_CHECKING:
@@ -151,7 +151,7 @@ def _outcome(checked: _Checked, given: Input, started_s: float, *, is_brief: boo
 
 def _find_model(arguments: Arguments) -> Model[Any]:
     model = models.find(arguments.model, replies=arguments.replies, level=arguments.level)
-    if arguments.partition and isinstance(model, IsolationModel):
+    if arguments.partition and isolation_level(model):
         raise CheckError(f"--partition does not apply to the model {model.name}, whose transactions span keys. Omit it")
     if model.guarantee and arguments.follow:
         raise CheckError(
@@ -179,7 +179,7 @@ def _write_report(model: Model[Any], recorded: History, result: Result, given: I
     if out is None:
         return ""
     command = arguments.program + format_options(arguments, "level", "partition", "replies")
-    progress.report("writing the report")
+    report_phase("writing the report")
     try:
         write_report(out, model, recorded, result, command, notes=given.notes)
     except OSError as error:

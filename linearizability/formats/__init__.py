@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
-from typing import IO, Literal, NamedTuple, TypeAlias
+from typing import IO, TYPE_CHECKING, Literal, NamedTuple, TypeAlias
 
-from linearizability.formats import jepsen_edn, jepsen_log, jsonl, porcupine_kv
+from linearizability.formats import jsonl as jsonl
 from linearizability.formats.reader import HEAD_BYTES as HEAD_BYTES
 from linearizability.formats.reader import RecordReader, numbered_lines, open_history, read_stream
 from linearizability.history import History, HistoryError, Operation
+from linearizability.lazy_imports import load, submodule
 
 
 class Format(NamedTuple):
@@ -20,12 +22,24 @@ class Format(NamedTuple):
 
 FormatName: TypeAlias = Literal["jsonl", "porcupine-kv", "edn", "jepsen-log"]
 
+
+def _format_in(module: str) -> Format:
+    """Return the format of a module, which is imported on first use."""
+    return Format(
+        lambda head: load(f"formats.{module}:recognises")(head),
+        lambda source: load(f"formats.{module}:Reader")(source),
+    )
+
+
 FORMATS: dict[str, Format] = {
-    jsonl.NAME: Format(jsonl.recognises, jsonl.Reader),
-    porcupine_kv.NAME: Format(porcupine_kv.recognises, porcupine_kv.Reader),
-    jepsen_edn.NAME: Format(jepsen_edn.recognises, jepsen_edn.Reader),
-    jepsen_log.NAME: Format(jepsen_log.recognises, jepsen_log.Reader),
+    "jsonl": _format_in("jsonl"),
+    "porcupine-kv": _format_in("porcupine_kv"),
+    "edn": _format_in("jepsen_edn"),
+    "jepsen-log": _format_in("jepsen_log"),
 }
+
+if not TYPE_CHECKING:
+    __getattr__ = partial(submodule, __name__)
 
 
 def read(path: str | Path, format: FormatName | None = None) -> History:

@@ -60,6 +60,7 @@ from linearizability.history import (
     rewrite,
 )
 from linearizability.limits import gc_paused
+from linearizability.progress import report_phase, share_read
 from linearizability.values import Keyword, equal
 
 # The processes that are not clients: one injects faults, the other observes the system.
@@ -487,6 +488,7 @@ def read_with(new_reader: Callable[[str], RecordReader], path: str | Path) -> Hi
 @gc_paused()
 def read_stream(new_reader: Callable[[str], RecordReader], file: IO[bytes], source: str) -> History:
     """Read the rest of an open file as a history. Raise ``HistoryError`` if it is malformed, or ``OSError``."""
+    report_phase("reading", lambda: share_read(file))
     reader = new_reader(source)
     first_line = 1
     while batch := file.read(BATCH_BYTES) + file.readline():

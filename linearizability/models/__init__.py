@@ -7,11 +7,10 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from importlib import import_module
-from importlib.util import find_spec, module_from_spec, spec_from_file_location
+from importlib.util import module_from_spec, spec_from_file_location
 from typing import TYPE_CHECKING, Any, Literal
 
-from linearizability.lazy_table import LazyTable, load
+from linearizability.lazy_imports import LazyTable, load, submodule
 from linearizability.model import Model, ModelError
 
 if TYPE_CHECKING:
@@ -147,6 +146,4 @@ if not TYPE_CHECKING:
         ):
             if isinstance(reference, str) and reference.endswith(f":{name}"):
                 return load(reference)
-        if name.isidentifier() and not name.startswith("_") and find_spec(f"{__name__}.{name}"):
-            return import_module(f"{__name__}.{name}")
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        return submodule(__name__, name)

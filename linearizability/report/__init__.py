@@ -6,7 +6,8 @@
     model, history = models.find("log"), formats.read("history.jsonl")
     write_report(Path("report.html"), model, history, check(model, history.operations))
 
-``html_document``, ``line_plot`` and ``formatting`` are also used to build the project's other HTML pages.
+``html_document``, ``line_plot`` and ``formatting`` are also used to build the project's other HTML pages. Every
+check imports ``headline``, so this file imports the other modules only on use.
 """
 
 from __future__ import annotations
@@ -17,10 +18,6 @@ from typing import Any
 
 from linearizability.history import History
 from linearizability.model import Model
-from linearizability.report import page
-from linearizability.report.contradiction import contradiction_lines
-from linearizability.report.formatting import clock_of
-from linearizability.report.html_document import write_atomically
 from linearizability.verdict import Result
 
 __all__ = ["contradiction_text", "write_report"]
@@ -40,9 +37,16 @@ def write_report(
     ``command`` is the check command, without the file and ``--model``, that the report shows for reproducing it.
     ``notes`` are sentences to show beside the verdict.
     """
+    from linearizability.report import page
+    from linearizability.report.html_document import write_atomically
+
     write_atomically(target, page.render(model, history, result, command, notes=notes))
 
 
 def contradiction_text(model: Model[Any], history: History, result: Result) -> list[str]:
     """Return the lines that draw the contradicting operations in a terminal; [] if there are none."""
+    from linearizability.report import page
+    from linearizability.report.contradiction import contradiction_lines
+    from linearizability.report.formatting import clock_of
+
     return contradiction_lines(page.rows_of(model, result), clock_of(history))

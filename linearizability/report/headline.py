@@ -7,12 +7,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from linearizability.history import Operation
-from linearizability.report.fault_intervals import Fault
 from linearizability.values import shorten
 from linearizability.verdict import AnomalyExample, Result
+
+if TYPE_CHECKING:
+    from linearizability.report.fault_intervals import Fault
 
 UNCLASSIFIED = "not-linearizable"
 

@@ -1,0 +1,34 @@
+"""``telegraft check`` skips typer only for command lines that typer would read in the same way."""
+
+import shlex
+
+import pytest
+
+from linearizability import cli
+from linearizability.command import OPTIONS
+from linearizability.command.parser import parse, parse_plain
+
+EVERY_OPTION = " ".join(option.flag if option.type is bool else f"{option.flag} 1" for option in OPTIONS)
+
+
+@pytest.mark.parametrize(
+    "line", [f"a {EVERY_OPTION}", "- --out=x", "--json a --model m b --model n c", "'a b' --initial -1", "a --model="]
+)
+def test_a_plain_command_line_means_the_same_to_typer(line, run, monkeypatch):
+    parsed = []
+    monkeypatch.setattr(cli, "run", parsed.append)
+    run(*shlex.split(line))
+    assert parsed == [parse_plain(shlex.split(line), "telegraft check")]
+
+
+@pytest.mark.parametrize(
+    "line", ["", "a -h", "a --help", "a --mod m", "a --model", "a --deadline -1", "a --json=1", "-1", "'--a b'", "-- a"]
+)
+def test_any_other_command_line_is_left_to_typer_silently(line, capsys):
+    assert parse_plain(shlex.split(line), "telegraft check") is None
+    assert capsys.readouterr() == ("", "")
+
+
+def test_the_standalone_command_takes_abbreviations_and_a_separator():
+    arguments = parse(["--mod", "m", "--", "-a", "b"], "linearizability")
+    assert (arguments.model, [*map(str, arguments.histories)]) == ("m", ["-a", "b"])
