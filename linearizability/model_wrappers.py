@@ -128,6 +128,24 @@ class ModelWrapper(Model[Any]):
         return self.model.classify(core)
 
 
+PARTITION_METHODS = (
+    *("init", "step", "is_read_only", "only_reads", "fast_check", "prepares", "accesses"),
+    *("leads_to", "rescues", "may_rescue", "is_expected", "describe_state"),
+)
+"""The methods that the fast check, the search and the replay of one partition call."""
+
+
+def partition_model(model: Model[Any]) -> Model[Any]:
+    """Return the model without the wrappers that only forward ``PARTITION_METHODS``, to save a call in each step."""
+    while isinstance(model, ModelWrapper) and all(_is_forwarded(model, name) for name in PARTITION_METHODS):
+        model = model.model
+    return model
+
+
+def _is_forwarded(wrapper: ModelWrapper, name: str) -> bool:
+    return getattr(type(wrapper), name) is getattr(ModelWrapper, name) and name not in vars(wrapper)
+
+
 class HashableState(ByContent):
     """Wraps an unhashable state, so that it is hashed and compared by content."""
 

@@ -9,17 +9,23 @@ on the state of one partition.
 from __future__ import annotations
 
 from collections.abc import Hashable
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from linearizability.fast_check import FastCheck, Monitor, decided
 from linearizability.history import Operation
 from linearizability.model import Accessed, Model
+
+if TYPE_CHECKING:
+    from linearizability.model_wrappers import ModelWrapper
 
 Method = TypeVar("Method")
 
 Class = TypeVar("Class", bound=type)
 
 _BUILT_IN_METHODS: set[object] = set()
+
+_WRAPPER_METHODS: set[object] = set()
+"""The built-in methods that call the same method of a wrapped ``model``, which may be a user's."""
 
 
 def built_in(cls: Class) -> Class:
@@ -30,7 +36,9 @@ def built_in(cls: Class) -> Class:
 
 def built_in_wrapper(cls: Class) -> Class:
     """Class decorator: mark all methods as built-in except ``partition``, which may forward to a user's model."""
-    _BUILT_IN_METHODS.update(method for name, method in vars(cls).items() if callable(method) and name != "partition")
+    methods = [method for name, method in vars(cls).items() if callable(method) and name != "partition"]
+    _BUILT_IN_METHODS.update(methods)
+    _WRAPPER_METHODS.update(methods)
     return cls
 
 
@@ -59,6 +67,20 @@ def valid_for_any_init(method: Method) -> Method:
 def is_valid_for_step(model: Model[Any], method: object) -> bool:
     """Return False if ``method`` (a hint such as ``leads_to``) is built-in but the model overrides ``step``."""
     return not (method in _BUILT_IN_METHODS and overrides_step(model))
+
+
+def looks_ahead(model: Model[Any]) -> bool:
+    """Return whether the search can prune with ``model.leads_to``: it is defined and valid for the model's ``step``."""
+    method = type(model).leads_to
+    if method is Model.leads_to or not is_valid_for_step(model, method):
+        return False
+    return method not in _WRAPPER_METHODS or looks_ahead(cast("ModelWrapper", model).model)
+
+
+def has_built_in_step(model: Model[Any]) -> bool:
+    """Return whether the model's ``step`` is a built-in one that does not just forward to another model."""
+    step = type(model).step
+    return step in _BUILT_IN_METHODS and step not in _WRAPPER_METHODS
 
 
 def has_built_in_partition(model: Model[Any]) -> bool:

@@ -128,6 +128,13 @@ def value_key(value: Any) -> Hashable:
 
 
 def equal(one: Any, other: Any) -> bool:
+    """Return whether two values have the same ``value_key``."""
+    kind = type(one)
+    if kind is type(other):
+        if kind in PLAIN:
+            return one == other  # type: ignore[no-any-return]
+        if (kind is list or kind is tuple) and len(one) == len(other) == 2:  # as in a compare-and-set
+            return (one[0] is other[0] or equal(one[0], other[0])) and (one[1] is other[1] or equal(one[1], other[1]))
     return value_key(one) == value_key(other)
 
 
@@ -189,6 +196,13 @@ def class_key(value: Any) -> Hashable:
     kind = type(value)
     if kind in PLAIN:
         return NONE if value is None else value
+    if (kind is list or kind is tuple) and len(value) == 2:  # most requests, and their values
+        first, second = value
+        return (
+            kind,
+            first if type(first) in PLAIN else class_key(first),
+            second if type(second) in PLAIN else class_key(second),
+        )
     if kind is tuple:
         if not PLAIN.issuperset(map(type, value)):
             for each in value:
@@ -196,6 +210,8 @@ def class_key(value: Any) -> Hashable:
                 if kind not in PLAIN and not (kind is tuple and PLAIN.issuperset(map(type, each))):
                     return tuple(map(class_key, value))
         return tuple(value)
+    if kind is bool or kind is Keyword:
+        return (kind, value)
     if isinstance(value, tuple | list):
         return (kind, *map(class_key, value))
     if isinstance(value, dict):

@@ -37,8 +37,8 @@ def is_read(op: Operation) -> bool:
 def sort_by_instant(placed: list[Placed], uninformative: Sequence[Operation]) -> list[Operation]:
     """Sort operations by the times chosen for them to take effect; ``uninformative`` reads use their call times."""
     placed.extend((op.call, -1, 0, op) for op in uninformative if op.outcome is Outcome.OK)
-    placed.sort(key=lambda each: (*each[:3], each[3].index))
-    return [op for *_, op in placed]
+    placed.sort(key=lambda each: (each[0], each[1], each[2], each[3].index))
+    return [op for _, _, _, op in placed]
 
 
 @dataclass(frozen=True, slots=True)

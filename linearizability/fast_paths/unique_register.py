@@ -16,38 +16,32 @@ covers S. The zones then follow one another, each starting with its write.
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Sequence
-from itertools import pairwise
-from typing import Any, NamedTuple
+from dataclasses import dataclass
+from itertools import accumulate, pairwise
+from operator import attrgetter, itemgetter
+from typing import Any
 
 from linearizability.fast_check import FastResult
-from linearizability.fast_paths.intervals import (
-    NEVER,
-    Placed,
-    Refutation,
-    end,
-    is_informative,
-    is_read,
-    run_check,
-    sort_by_instant,
-)
-from linearizability.history import Operation, Outcome
+from linearizability.fast_paths.intervals import NEVER, Placed, Refutation, end, is_read, run_check, sort_by_instant
+from linearizability.history import OK, UNKNOWN, Operation
 from linearizability.limits import ticking
-from linearizability.values import literal
+from linearizability.values import PLAIN, as_value, literal
 
 METHOD = "unique-register"
 
+BY_FIRST_END = attrgetter("first_end", "last_call")
+BY_LAST_CALL = attrgetter("last_call")
+BY_INTERVAL = itemgetter(0, 1)
 
-class Zone(NamedTuple):
-    """A value's operations: the write (None for the initial value) and the reads that saw it."""
+
+@dataclass(slots=True)
+class Zone:
+    """A value's operations: the write (None for the initial value) and the reads that saw it, in call order."""
 
     write: Operation | None
     reads: list[Operation]
     first_end: float  # F
     last_call: float  # S
-
-    @property
-    def is_forward(self) -> bool:
-        return self.first_end < self.last_call
 
     @property
     def value(self) -> Any:
@@ -61,15 +55,13 @@ class Zone(NamedTuple):
         return [*operations[:2], ends, calls] if self.write is not None else [ends, calls]
 
 
-def check(
-    operations: Sequence[Operation], initial: Hashable, as_value: Callable[[Any], Hashable], tick: Callable[[], None]
-) -> FastResult | None:
+def check(operations: Sequence[Operation], initial: Hashable, tick: Callable[[], None]) -> FastResult | None:
     """Return the verdict, or None if a value is written twice or the initial value is written."""
-    return run_check(METHOD, operations, lambda some: decide(some, initial, as_value, tick), is_read)
+    return run_check(METHOD, operations, lambda some: decide(some, initial, tick), is_read)
 
 
 def decide(
-    operations: Sequence[Operation], initial: Hashable, as_value: Callable[[Any], Hashable], tick: Callable[[], None]
+    operations: Sequence[Operation], initial: Hashable, tick: Callable[[], None]
 ) -> list[Operation] | Refutation | None:
     """Return a linearization of a register's history or a contradiction, or None if this check does not apply."""
     writes: dict[Hashable, Operation] = {}
@@ -78,16 +70,19 @@ def decide(
     for op in ticking(operations, tick):
         f, value = op.input
         if f == "write":
-            written = as_value(value)
+            written = value if type(value) in PLAIN else as_value(value)
             if written in writes or written == initial:
                 return None
             writes[written] = op
         elif f != "read":
             return None
-        elif is_informative(op):
-            reads.setdefault(as_value(op.output), []).append(op)
-        else:
+        elif op.outcome is not OK:
+            continue
+        elif op.output is UNKNOWN:
             uninformative.append(op)
+        else:
+            seen = op.output if type(op.output) in PLAIN else as_value(op.output)
+            reads.setdefault(seen, []).append(op)
 
     zones = _zones(writes, reads, initial)
     if isinstance(zones, Refutation):
@@ -95,7 +90,7 @@ def decide(
     placed = _place_zones(zones)
     if isinstance(placed, Refutation):
         return placed
-    return sort_by_instant(_assign_instants(placed), uninformative)
+    return _linearization(placed, uninformative)
 
 
 def _zones(
@@ -105,17 +100,23 @@ def _zones(
     zones: list[Zone] = []
     for value, seen in reads.items():
         write = writes.get(value)
-        if write is None and value != initial:
-            return Refutation(seen[:1], f"the value {literal(seen[0].output)} was read but never written")
+        last_call = seen[-1].call
+        if write is None:
+            if value != initial:
+                return Refutation(seen[:1], f"the value {literal(seen[0].output)} was read but never written")
+            zones.append(Zone(None, seen, -NEVER, last_call))
+            continue
+
+        first_end = end(write)
         for op in seen:
-            if write is not None and end(op) < write.call:
-                return Refutation([write, op], f"the value {literal(op.output)} was read before it was written")
-        first_end = -NEVER if write is None else min(end(write), *map(end, seen))
-        last_call = max(op.call for op in (*seen, *([write] if write is not None else [])))
-        zones.append(Zone(write, seen, first_end, last_call))
+            if op.ret is not None and op.ret < first_end:
+                first_end = op.ret
+                if first_end < write.call:
+                    return Refutation([write, op], f"the value {literal(op.output)} was read before it was written")
+        zones.append(Zone(write, seen, first_end, last_call if last_call > write.call else write.call))
 
     for value, write in writes.items():
-        if value not in reads and write.outcome is Outcome.OK:
+        if value not in reads and write.outcome is OK:
             zones.append(Zone(write, [], end(write), write.call))
     return zones
 
@@ -123,7 +124,7 @@ def _zones(
 def _place_zones(zones: Sequence[Zone]) -> list[tuple[float, float, Zone]] | Refutation:
     """Give each zone an interval in which the register holds its value, or return two zones that conflict."""
     # A forward zone needs its whole interval, so no two may overlap.
-    forward = sorted((zone for zone in zones if zone.is_forward), key=lambda zone: (zone.first_end, zone.last_call))
+    forward = sorted([zone for zone in zones if zone.first_end < zone.last_call], key=BY_FIRST_END)
     for earlier, later in pairwise(forward):
         if later.first_end < earlier.last_call:
             a, b = literal(earlier.value), literal(later.value)
@@ -133,7 +134,7 @@ def _place_zones(zones: Sequence[Zone]) -> list[tuple[float, float, Zone]] | Ref
     # Every other zone needs one instant outside all forward zones.
     placed: list[tuple[float, float, Zone]] = [(zone.first_end, zone.last_call, zone) for zone in forward]
     passed = 0
-    for zone in sorted((zone for zone in zones if not zone.is_forward), key=lambda zone: zone.last_call):
+    for zone in sorted([zone for zone in zones if zone.first_end >= zone.last_call], key=BY_LAST_CALL):
         instant = zone.last_call
         while passed < len(forward) and forward[passed].last_call <= instant:
             passed += 1
@@ -150,14 +151,18 @@ def _place_zones(zones: Sequence[Zone]) -> list[tuple[float, float, Zone]] | Ref
     return placed
 
 
-def _assign_instants(placed: list[tuple[float, float, Zone]]) -> list[Placed]:
-    """Choose the time at which each operation takes effect, value by value, with each write before its reads."""
-    placed.sort(key=lambda each: each[:2])
-    found: list[Placed] = []
-    for rank, (begins, _, zone) in enumerate(placed):
+def _linearization(placed: list[tuple[float, float, Zone]], uninformative: Sequence[Operation]) -> list[Operation]:
+    """Order the operations value by value, with each write before its reads."""
+    placed.sort(key=BY_INTERVAL)
+    order: list[Operation] = []
+    for _, _, zone in placed:
         if zone.write is not None:
-            found.append((max(begins, zone.write.call), rank, 0, zone.write))
-        for op in zone.reads:
-            # The zone of the initial value begins before all time.
-            found.append((max(begins, op.call), rank, 1, op))
-    return found
+            order.append(zone.write)
+        order += zone.reads
+    if not uninformative:
+        return order
+
+    # Each operation can take effect as soon as it and all before it have been called.
+    instants = accumulate((op.call for op in order), max)
+    timed: list[Placed] = [(instant, rank, 0, order[rank]) for rank, instant in enumerate(instants)]
+    return sort_by_instant(timed, uninformative)

@@ -20,6 +20,9 @@ from linearizability.monitors.last_writes import Access, LastWrites
 from linearizability.subclass_overrides import built_in, valid_for_any_init
 from linearizability.values import MISMATCH, as_value, equal, literal
 
+NOT_WORDS = frozenset((type(None), bool, list, tuple))
+"""The types of nearly all replies to a compare-and-set. ``is_word`` takes longer to rule them out."""
+
 
 @built_in
 class Register(Model[Hashable]):
@@ -37,8 +40,13 @@ class Register(Model[Hashable]):
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         known = self.operations()
         for op in operations:
-            f, value = parse_request(op.input, known, op.index)
-            if f == "write" and op.output is not None:
+            input = op.input
+            if type(input) is not tuple or len(input) != 2 or input[0] not in known:
+                parse_request(input, known, op.index)  # raises the error
+
+            f, value = input
+            output = op.output
+            if f == "write" and output is not None and not equal(output, value):
                 require_acknowledgment(op, value)
         return {WHOLE: operations}
 
@@ -66,7 +74,7 @@ class Register(Model[Hashable]):
 
     @valid_for_any_init
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-        return unique_register.check(operations, self.init(), as_value, tick)
+        return unique_register.check(operations, self.init(), tick)
 
     def new_monitor(self) -> Monitor:
         return LastWrites(lambda op: {WHOLE: self._access(op)}, None, self.describe_operation)
@@ -108,13 +116,16 @@ class CasRegister(Register):
             input = op.input
             if type(input) is not tuple or len(input) != 2 or input[0] not in known:
                 parse_request(input, known, op.index)  # raises the error
-            if input[0] == "cas":
-                if type(input[1]) is not tuple or len(input[1]) != 2:
-                    parse_cas(input[1], op.index)
-                if op.output is not MISMATCH and op.output is not input[1]:
-                    require_cas_reply(op, input[1])
-            elif input[0] == "write" and op.output is not input[1] and op.output is not UNKNOWN:
-                require_acknowledgment(op, input[1])
+
+            f, value = input
+            output = op.output
+            if f == "cas":
+                if type(value) not in (list, tuple) or len(value) != 2:
+                    parse_cas(value, op.index)
+                if output is not MISMATCH and output is not value:
+                    require_cas_reply(op, value)
+            elif f == "write" and output is not value and output is not None:
+                require_acknowledgment(op, value)
         return {WHOLE: operations}
 
     def about(self, operation: Operation) -> None:
@@ -166,16 +177,16 @@ class CasRegister(Register):
 
 def is_mismatch(output: Any) -> bool:
     """Return whether the reply to a compare-and-set means that it found another value."""
-    if output is MISMATCH or output is None:  # nearly all replies: ``is_word`` takes longer
-        return output is MISMATCH
-    return output is False or is_word(output, MISMATCH)
+    if output is MISMATCH or output is False:
+        return True
+    return type(output) not in NOT_WORDS and is_word(output, MISMATCH)
 
 
 def require_cas_reply(op: Operation, sent: Any) -> None:
     """Raise ``HistoryError`` unless the reply to a compare-and-set is a success or a mismatch."""
     output = op.output
-    is_success = output is None or output is True or output is UNKNOWN or is_word(output, "ok")
-    if not (is_success or is_mismatch(output) or equal(output, sent)):
+    is_success = output is None or output is True or output is UNKNOWN
+    if not (is_success or is_mismatch(output) or equal(output, sent) or is_word(output, "ok")):
         expected = 'null, true, "ok" and the pair itself (the value was set), false and "mismatch" (it was another one)'
         reject_reply(op, expected)
 

@@ -15,7 +15,9 @@ from linearizability.history import Operation
 from linearizability.limits import Limits
 from linearizability.model import Model, ModelError
 from linearizability.search.guided_search import GuidedSearch
+from linearizability.search.step_cache import Steps
 from linearizability.search.wing_gong import WingGong
+from linearizability.subclass_overrides import has_built_in_step
 from linearizability.verdict import Verdict
 
 
@@ -62,9 +64,34 @@ ENGINES: dict[str, EngineType] = {
 
 DEFAULT_ENGINE: EngineName = "just-in-time"
 
+MAX_SHARED_ENTRIES = 4_096
+"""A step cache with more states and classes than this is not passed on: its partitions have little in common."""
+
 
 def find_engine(name: str) -> EngineType:
     """Return the engine with this name. Raise ``ModelError`` if there is none."""
     if name not in ENGINES:
         raise ModelError(f"unknown engine {name!r}; expected one of {', '.join(ENGINES)}")
     return ENGINES[name]
+
+
+class Searches:
+    """Starts the searches of one history's partitions.
+
+    Keys often have the same few values, so the default engine shares its step cache between them. It does not for a
+    user's model, which may have states in different partitions that are equal but behave differently, like 1 and True.
+    """
+
+    def __init__(self, engine: EngineType, model: Model[Any], limits: Limits) -> None:
+        self._engine = engine
+        self._model = model
+        self._limits = limits
+        self._steps = Steps(model, limits.tick) if engine is GuidedSearch and has_built_in_step(model) else None
+
+    def start(self, operations: Sequence[Operation]) -> Engine:
+        """Return a new search of one partition. May raise ``Exhausted``."""
+        if self._steps is None:
+            return self._engine(self._model, operations, self._limits)
+        if len(self._steps.states) + len(self._steps.table) > MAX_SHARED_ENTRIES:
+            self._steps = Steps(self._model, self._limits.tick)
+        return GuidedSearch(self._model, operations, self._limits, self._steps)

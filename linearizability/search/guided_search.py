@@ -40,6 +40,7 @@ Versions: TypeAlias = frozenset[Version]
 class GuidedSearch(Search):
     """The plain search, which hands over to ``StubbornSearch`` if it is slow and the model has ``accesses``."""
 
+    _defers_lookahead = True
     _is_slow = False
     _stubborn: StubbornSearch | None = None
 

@@ -14,7 +14,8 @@ effect (a mask over slots, see ``Timeline``), the state, and the operations of u
   may take effect. Only the first of equal unknown operations is tried. One is not tried if every possible next
   operation leads to the same state without it, if an open operation with the same request leads to the same state, or
   if ``Model.prepares`` rules it out.
-* **Look ahead.** A configuration is dropped if the model proves that a pending read can never become legal.
+* **Look ahead.** A configuration is dropped if the model proves that a pending read can never become legal. This
+  costs more than it saves while the search rarely backtracks, so a search may defer it until then.
 * **Memoize.** No configuration is entered twice (Wing and Gong 1993, with Lowe's cache). One that differs from another
   only by using a superset of its unknown operations is *dominated* and dropped.
 
@@ -30,14 +31,13 @@ import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from operator import itemgetter
 from typing import Any, TypeAlias
 
 from linearizability.history import OK, Operation, by_call
 from linearizability.limits import Limits
 from linearizability.model import Model
 from linearizability.search.step_cache import Steps
-from linearizability.subclass_overrides import is_valid_for_step
+from linearizability.subclass_overrides import looks_ahead
 from linearizability.verdict import Verdict
 
 Trail: TypeAlias = "tuple[Trail | None, int]"
@@ -49,16 +49,19 @@ UNLIMITED_MOVES = 1 << 62
 FIELD_BITS = 40
 """The width of the return number and the state number in a configuration's integer key."""
 
-RETURNS_PER_SWEEP = 8
-"""The number of returns per sweep: enough to amortize resuming it, and few compared with most histories."""
+MIN_RETURNS_PER_SWEEP = 8
+MAX_RETURNS_PER_SWEEP = 64
+"""Sweeps grow as the search advances: short ones waste little if it fails early, and long ones amortize resuming."""
+
+MIN_DEAD_ENDS = 8
+RETURNS_PER_DEAD_END = 2
+"""A search that defers its lookahead starts it after more dead ends than these allow."""
 
 Move: TypeAlias = tuple[int, int, int, int]
 """An open operation: its slot bit, class, index, and the slots of equal operations that must go first.
 
 This and ``Return`` are plain tuples because the search unpacks them at every step.
 """
-
-CLASS = itemgetter(1)
 
 Return: TypeAlias = tuple[int, tuple[Move, ...], tuple[Move, ...], int]
 """A return: its operation's slot bit, the moves to branch on, the eager moves, and the unknown operations called."""
@@ -118,6 +121,7 @@ class Timeline:
         self._free = -1  # the free slots, as a mask: at first all
         self._branching: dict[int, Move] = {}  # the open operations by place, in the order of their calls
         self._eager: dict[int, Move] = {}
+        self._open_by_class: dict[int, list[int]] = {}  # the places in ``_branching``
 
     def prepare(self, count: int) -> None:
         """Compute which operations are in progress at each of the first ``count`` returns, if not yet known."""
@@ -134,11 +138,16 @@ class Timeline:
         eager = self._eager
         place = self._next
         free = self._free
+        open_by_class = self._open_by_class
+        returns = self.returns
+        read_only = steps.read_only
 
         steps.tick()
-        begin = len(self.returns)
+        begin = len(returns)
+        count = min(MIN_RETURNS_PER_SWEEP + begin, MAX_RETURNS_PER_SWEEP)
         called = (1 << len(self.unknown)) - 1
-        for returning in self.returning[begin : begin + RETURNS_PER_SWEEP]:
+        moves: tuple[Move, ...] | None = None  # None after a change of ``branching``
+        for returning in self.returning[begin : begin + count]:
             # Open every operation that was called by this return. One that will return takes the lowest free slot.
             end = ends[returning]
             while calls[place] <= end:
@@ -146,8 +155,16 @@ class Timeline:
                     class_number = steps.class_of(operations[place])
                     slot_bit = free & -free
                     free ^= slot_bit
-                    kind = eager if steps.read_only[class_number] else branching
-                    kind[place] = (slot_bit, class_number, place, 0)
+                    if read_only[class_number]:
+                        eager[place] = (slot_bit, class_number, place, 0)
+                    else:
+                        branching[place] = (slot_bit, class_number, place, 0)
+                        moves = None
+                        if class_number in open_by_class:
+                            open_by_class[class_number].append(place)
+                            self._order_equal_moves(open_by_class[class_number])
+                        else:
+                            open_by_class[class_number] = [place]
                 elif place in self._unknown_updates:
                     class_number = steps.class_of(operations[place])
                     own_bit = called + 1
@@ -156,31 +173,41 @@ class Timeline:
                     self.unknown.append(place)
                 place += 1
 
-            moves = tuple(branching.values())
-            if len(moves) > 1 and len(set(map(CLASS, moves))) < len(moves):
-                moves = self._order_equal_moves(moves)
-            kind = branching if returning in branching else eager
-            slot_bit = kind[returning][0]
-            self.returns.append((slot_bit, moves, tuple(eager.values()), called))
-            del kind[returning]
+            if moves is None:
+                moves = tuple(branching.values())
+            reads = tuple(eager.values()) if eager else ()
+            if returning in eager:
+                slot_bit = eager.pop(returning)[0]
+                returns.append((slot_bit, moves, reads, called))
+            else:
+                slot_bit, class_number, _, _ = branching.pop(returning)
+                returns.append((slot_bit, moves, reads, called))
+                moves = None
+                equal = open_by_class.pop(class_number)
+                if len(equal) > 1:
+                    equal.remove(returning)
+                    open_by_class[class_number] = equal
+                    self._order_equal_moves(equal)
             free |= slot_bit
 
         self._next = place
         self._free = free
 
-    def _order_equal_moves(self, moves: tuple[Move, ...]) -> tuple[Move, ...]:
+    def _order_equal_moves(self, places: list[int]) -> None:
         """Make identical ok operations take effect in return order. They are interchangeable, so this is safe."""
-        before: dict[int, int] = {}  # by place
-        same_class: dict[int, int] = {}  # by class
-        for slot_bit, class_number, place, _ in sorted(moves, key=lambda move: self._ends[move[2]]):
+        places.sort(key=self._ends.__getitem__)
+        before = 0
+        for place in places:
             if place not in self.expiring:
-                before[place] = same_class.get(class_number, 0)
-                same_class[class_number] = before[place] | slot_bit
-        return tuple([(bit, number, place, before.get(place, 0)) for bit, number, place, _ in moves])
+                slot_bit, class_number, _, _ = self._branching[place]
+                self._branching[place] = (slot_bit, class_number, place, before)
+                before |= slot_bit
 
 
 class Search:
     """A depth-first search for a linearization of one partition. It implements ``search.Engine``."""
+
+    _defers_lookahead = False
 
     def __init__(
         self, model: Model[Any], operations: Sequence[Operation], limits: Limits, steps: Steps | None = None
@@ -191,7 +218,9 @@ class Search:
         self.steps = steps if steps is not None else Steps(model, limits.tick)
         self.timeline = Timeline(model, operations, self.steps)
         self.configurations = 0
-        self._is_located = not looks_ahead(model)
+        self._looks_ahead = looks_ahead(model)
+        self._is_located = not self._looks_ahead
+        self._dead_ends = 0
         self._restart(len(self.timeline.returning))
 
     def _restart(self, until: int) -> None:
@@ -202,7 +231,9 @@ class Search:
         self._last: Trail | None = None
         self._stack: list[Frame] = []
         self._seen: dict[int, int | list[int]] = {}  # the used unknown operations, by the rest of the configuration
-        self._lookahead = Lookahead(self.model, self.timeline, self.steps, until) if looks_ahead(self.model) else None
+        self._lookahead: Lookahead | None = None
+        if self._looks_ahead and not self._defers_lookahead:
+            self._lookahead = Lookahead(self.model, self.timeline, self.steps, until)
         self._start()
 
     def _start(self) -> None:
@@ -269,8 +300,9 @@ class Search:
         compute = self.steps.compute
         enter = self._enter
         is_certain = self.timeline.is_certain
+        undecided = Verdict.UNKNOWN
 
-        while stack and self.verdict is Verdict.UNKNOWN:
+        while stack and self.verdict is undecided:
             if moves <= 0:
                 return False
             untried, position, mask, state, used, trail = stack[-1]
@@ -289,12 +321,23 @@ class Search:
             else:
                 # Operations that need not have happened are tried only after all others have failed.
                 stack.pop()
+                if self._looks_ahead and self._defers_lookahead:
+                    self._count_dead_end()
                 if not is_certain:
                     moves -= self._use_uncertain(position, mask, state, used, trail)
 
         if self.verdict is Verdict.UNKNOWN:
             self.verdict = Verdict.INVALID
+        stack.clear()  # the next partition reuses the memory
+        self._seen.clear()
         return True
+
+    def _count_dead_end(self) -> None:
+        """Start the deferred lookahead if the search backtracks often."""
+        self._dead_ends += 1
+        if self._dead_ends > MIN_DEAD_ENDS + self.explained // RETURNS_PER_DEAD_END:
+            self._defers_lookahead = False
+            self._lookahead = Lookahead(self.model, self.timeline, self.steps, self._until)
 
     def _enter(self, position: int, mask: int, state: int, used: int, trail: Trail | None) -> bool:
         """Push a search state on the stack, after applying all legal reads and passing the returns of applied
@@ -302,7 +345,6 @@ class Search:
         returns = self.timeline.returns
         lookahead = self._lookahead
         table = self.steps.table
-        compute = self.steps.compute
 
         while True:
             if position == self._until:
@@ -316,7 +358,7 @@ class Search:
                 if not mask & slot_bit:
                     successors = table[class_number].get(state)
                     if successors is None:
-                        successors = compute(class_number, state)
+                        successors = self.steps.compute(class_number, state)
                     if successors:
                         mask |= slot_bit
                         trail = (trail, place)
@@ -446,6 +488,7 @@ class WatchedRead:
     """A successful read that the search checks early, from return number ``first`` on, to prune hopeless orders."""
 
     operation: Operation
+    return_number: int
     first: int
     rescuers: list[tuple[int, int]]  # updates that may make it legal: the return number and slot bit of each
     unknown: int  # the mask of unknown updates that may
@@ -454,11 +497,6 @@ class WatchedRead:
 
 Watched: TypeAlias = tuple[tuple[int, int, WatchedRead], ...]
 """Reads to check, each with its slot bit if it is open, and the slots of the operations that may still rescue it."""
-
-
-def looks_ahead(model: Model[Any]) -> bool:
-    """Return whether the search can prune with ``model.leads_to``: it is defined and valid for the model's ``step``."""
-    return type(model).leads_to is not Model.leads_to and is_valid_for_step(model, type(model).leads_to)
 
 
 class Lookahead:
@@ -522,15 +560,14 @@ class Lookahead:
         while len(self._reads) < last:
             self._reads.append(self._watch(self._read_returns[len(self._reads)]))
         found: list[tuple[int, int, WatchedRead]] = []
-        for return_number, read in zip(self._read_returns[next_one:last], self._reads[next_one:last], strict=True):
+        for read in self._reads[next_one:last]:
             if read is not None and read.first <= position:
-                place = timeline.returning[return_number]
-                is_open = timeline.operations[place].call <= self._ends[position]
+                is_open = read.operation.call <= self._ends[position]
                 rescuers = 0
                 for ends, slot_bit in read.rescuers:
                     if ends >= position:
                         rescuers |= slot_bit
-                found.append((timeline.returns[return_number][0] if is_open else 0, rescuers, read))
+                found.append((timeline.returns[read.return_number][0] if is_open else 0, rescuers, read))
         return tuple(found)
 
     def _watch(self, return_number: int) -> WatchedRead | None:
@@ -555,7 +592,7 @@ class Lookahead:
             (n for n in range(called - 1, oldest - 1, -1) if rescues(operations[self._returning_updates[n]], op)), None
         )
         if last is None:
-            return WatchedRead(op, 0, [], unknown) if oldest == 0 else None
+            return WatchedRead(op, return_number, 0, [], unknown) if oldest == 0 else None
 
         first = bisect_left(self._ends, self._returning_update_calls[last])
         rescuers = [
@@ -563,4 +600,4 @@ class Lookahead:
             for slot_bit, _, place, _ in timeline.returns[first][1]
             if rescues(operations[place], op)
         ]
-        return WatchedRead(op, first, rescuers, unknown)
+        return WatchedRead(op, return_number, first, rescuers, unknown)

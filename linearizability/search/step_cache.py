@@ -39,7 +39,7 @@ class UnhashableState(ModelError):
 
 
 class Steps:
-    """Caches a model's state transitions for one partition. States and classes of identical operations get numbers.
+    """Caches a model's state transitions. States and classes of identical operations get numbers.
 
     ``table[class][state]`` is the tuple of next states, and ``compute`` fills in missing entries. ``tick`` may raise to
     end the search.

@@ -6,12 +6,17 @@ every ok operation appears once, no operation appears twice, real-time order is 
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from linearizability.history import Operation, Outcome
+from linearizability.history import OK, Operation
 from linearizability.model import Model
 from linearizability.search.step_cache import note_boolean_state
+from linearizability.subclass_overrides import has_built_in_step
+
+BUILT_IN_STEPS_PER_TICK = 32
+"""Most built-in steps take less time than reading the clock. A user's step may take any time."""
 
 
 def replay_error(
@@ -19,7 +24,7 @@ def replay_error(
 ) -> str | None:
     """Return why ``order`` is not a linearization of ``operations``, or None if it is one.
 
-    ``tick`` is called before each step and may raise to end the replay.
+    ``tick`` is called before each step, or every few if they are built-in, and may raise to end the replay.
     """
     return _membership_error(operations, order) or _real_time_error(order) or _model_error(model, order, tick)
 
@@ -28,40 +33,47 @@ def _membership_error(operations: Sequence[Operation], order: Sequence[Operation
     placed = {op.index for op in order}
     if len(placed) != len(order):
         return "an operation takes effect twice"
-    known = {op.index for op in operations}
-    if not placed <= known:
+
+    omitted = [op for op in operations if op.index not in placed]
+    if len(operations) - len(omitted) != len(placed):  # the indices in a history are unique
         return "an operation takes effect that is not in the history"
-    for op in operations:
-        if op.outcome is Outcome.OK and op.index not in placed:
+    for op in omitted:
+        if op.outcome is OK:
             return f"operation {op.index} is ok but never takes effect"
     return None
 
 
 def _real_time_error(order: Sequence[Operation]) -> str | None:
-    earliest_return_after: int | None = None
+    earliest_return_after = math.inf
     for op in reversed(order):
-        if earliest_return_after is not None and earliest_return_after < op.call:
+        if earliest_return_after < op.call:
             return f"operation {op.index} takes effect before one that had returned when it was called"
-        if op.ret is not None and (earliest_return_after is None or op.ret < earliest_return_after):
+        if op.ret is not None and op.ret < earliest_return_after:
             earliest_return_after = op.ret
     return None
 
 
 def _model_error(model: Model[Any], order: Sequence[Operation], tick: Callable[[], None]) -> str | None:
+    steps_per_tick = BUILT_IN_STEPS_PER_TICK if has_built_in_step(model) else 1
+    until_tick = 0
     initial = model.init()
-    states = [initial]
+    states: tuple[Any, ...] = (initial,)
     for op in order:
-        tick()
+        if not until_tick:
+            tick()
+            until_tick = steps_per_tick
+        until_tick -= 1
+
         try:
             if len(states) == 1:
-                states = list(model.step(states[0], op.input, op.output))
+                states = tuple(model.step(states[0], op.input, op.output))
             else:
-                states = [after for state in states for after in model.step(state, op.input, op.output)]
+                states = tuple([after for state in states for after in model.step(state, op.input, op.output)])
         except Exception as error:
             note_boolean_state(error, initial, states)
             raise
         if not states:
             return f"the model does not allow operation {op.index} at its position in the order"
         if len(states) > 1:
-            states = list(dict.fromkeys(states))
+            states = tuple(dict.fromkeys(states))
     return None
