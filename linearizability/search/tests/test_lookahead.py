@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from linearizability import Model, Operation, Outcome, Verdict
+from linearizability import Model, Operation, Outcome, Verdict, check
 from linearizability.limits import Limits
 from linearizability.models import BUILT_IN, find
 from linearizability.models.counter import Counter
@@ -124,3 +124,8 @@ def test_lookahead_prunes_dead_ends() -> None:
         assert search.verdict is Verdict.INVALID
         visited.append(search.configurations)
     assert visited[0] * 20 < visited[1]
+
+
+def test_a_check_that_backtracks_often_starts_to_look_ahead() -> None:
+    result = check(find("kv"), puts_and_appends(1, 10), max_configurations=200, fast=False, explain=False)
+    assert result.verdict is Verdict.INVALID
