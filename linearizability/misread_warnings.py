@@ -6,20 +6,20 @@ cannot be trusted, the history is rejected; otherwise the result gets a warning.
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Container, Sequence
 from dataclasses import replace
 from typing import Any
 
 from linearizability.history import FAIL, OK, UNKNOWN, HistoryError, Operation
-from linearizability.model import INITIAL, Model
+from linearizability.key_shapes import WITHOUT_ARGUMENT, Evidence, find_keys
+from linearizability.model import Model
 from linearizability.models import BUILT_IN, OTHER_GUARANTEES, kv
 from linearizability.models.keyed import Keyed
 from linearizability.models.operation_parsing import SUCCESS_WORDS, is_word, key_and_value, reject_misread_keys
 from linearizability.models.queue import Collection
 from linearizability.models.reply_modes import ACK, UPDATES, WithReplies
 from linearizability.unread_fields import field_warnings
-from linearizability.values import Keyword, Tagged, equal, literal, value_key
+from linearizability.values import Keyword, equal, literal, value_key
 from linearizability.verdict import Result, Verdict
 
 KEY_VALUE_MODELS = {"kv": kv.KV_OPERATIONS, "kv-whole": kv.KV_OPERATIONS, "map": kv.MAP_OPERATIONS}
@@ -30,7 +30,7 @@ KEYED_MODELS = (*KEY_VALUE_MODELS, "logs", "joined-logs")
 ELEMENT_OPERATIONS = {"set": ("add", ("contains", "remove")), "log": ("append", ("contains",))}
 """By model: the operation that adds an element, and those that look one up."""
 
-WITHOUT_ARGUMENT = ("read", "final-read", "dequeue", "pop", "peek", "acquire", "generate", "size")
+REGISTERS = ("register", "cas-register")
 
 
 def add_warnings(model: Model[Any], operations: Sequence[Operation], result: Result) -> Result:
@@ -70,38 +70,15 @@ def missing_partition(model: Model[Any], operations: Sequence[Operation]) -> His
     if model.name not in BUILT_IN | OTHER_GUARANTEES or model.name in KEYED_MODELS or isinstance(model, Keyed):
         return None
 
-    fields = set()
-    evidence = None
-    for op in operations:
-        if op.process is INITIAL:
-            continue
-        field, is_evidence = _key_field(op.input)
-        if field is None:
-            return None
-        fields.add(field)
-        if is_evidence and evidence is None:
-            evidence = op
-
-    if evidence is None or len(fields) > 1:
+    # The reads of other models may have arguments, such as the node that is asked.
+    needed = Evidence.STRONG if model.name in REGISTERS else Evidence.CERTAIN
+    keys = find_keys(operations)
+    if keys is None or keys.evidence < needed:
         return None
     return HistoryError(
-        f"{_request(evidence)}: every request seems to have a key, but the model {model.name} is a single object",
-        advice=f"Use --partition {shlex.quote(fields.pop())} to check each key separately",
+        f"{_request(keys.example)}: every request seems to have a key, but the model {model.name} is a single object",
+        advice=keys.advice,
     )
-
-
-def _key_field(input: Any) -> tuple[str | None, bool]:
-    """Return the field of a request that may be a key, or None, and whether the request makes no sense otherwise."""
-    if type(input) is not tuple or len(input) != 2:
-        return None, False
-
-    f, value = input
-    if isinstance(value, dict) and "key" in value:
-        return "key", f in WITHOUT_ARGUMENT
-    if isinstance(value, list | tuple) and len(value) == 2 and type(value[0]) in (int, str, Keyword, Tagged):
-        is_keyed_cas = f == "cas" and isinstance(value[1], list | tuple) and len(value[1]) == 2
-        return "0", is_keyed_cas or (f in WITHOUT_ARGUMENT and value[1] is None)
-    return None, False
 
 
 def _answered_updates(operations: Sequence[Operation], names: Container[str]) -> list[Operation]:
@@ -184,6 +161,10 @@ def _reject_empty_markers(model: Collection[Any], operations: Sequence[Operation
 
 def _likely_causes(model: Model[Any], operations: Sequence[Operation]) -> list[str]:
     """Return warnings about recording conventions that would make a correct system look invalid."""
+    if model.name in REGISTERS and (keys := find_keys(operations)):
+        doubt = f"operation {keys.example.index} may have a key, but all calls were checked as one register"
+        return [f"{doubt}. {keys.advice}"]
+
     is_log = model.name in ("log", "logs", "joined-logs")
     ignored = [f for f in WITHOUT_ARGUMENT if f != "read" or model.name in UPDATES]  # a read of a log has a window
     for op in operations:

@@ -14,6 +14,7 @@ from linearizability.saved_runs.choices import CHOOSABLE, Choices, choose_option
 from linearizability.saved_runs.evident_model import NO_MODEL
 from linearizability.saved_runs.folders import history_files, locate, run_of
 from linearizability.saved_runs.saved_run import SavedRun, read_run
+from linearizability.verdict import Result
 
 
 class Input(NamedTuple):
@@ -25,6 +26,7 @@ class Input(NamedTuple):
     run: SavedRun | None = None
     choices: Choices | None = None
     is_file: bool = False  # whether the user named one file of the run
+    result: Result | None = None  # if the history had to be checked to choose its model
 
     @property
     def notes(self) -> list[str]:

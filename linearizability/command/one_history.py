@@ -16,12 +16,15 @@ from linearizability.command.inputs import Input, NothingRecorded, resolve_input
 from linearizability.command.outcome import Outcome, input_error, no_verdict
 from linearizability.command.printing import print_stderr
 from linearizability.history import CheckError, History, HistoryError, Operation
+from linearizability.key_shapes import with_keys_moved
 from linearizability.model import Model, initial_operations, name_of
 from linearizability.models.keyed import Keyed
 from linearizability.progress import report_phase
 from linearizability.report import write_report
 from linearizability.saved_runs.availability import required_share
+from linearizability.saved_runs.candidates import Candidate, compare
 from linearizability.saved_runs.conclusion import conclude
+from linearizability.saved_runs.evident_model import NO_MODEL
 from linearizability.summary import brief_summary, isolation_level, json_summary, text_summary, verdict_line
 from linearizability.verdict import EXIT_CODES, NO_VERDICT, Result, Verdict
 
@@ -47,6 +50,7 @@ def check_history(arguments: Arguments, heap: Heap, *, is_brief: bool) -> Outcom
     try:
         with heap.reading():
             given = resolve_input(arguments)
+        given = _compare_candidates(given, explain=not is_brief)
     except NothingRecorded as error:
         return no_verdict(arguments.history, f"{NO_VERDICT}{error}")
     except (CheckError, OSError) as error:
@@ -54,6 +58,40 @@ def check_history(arguments: Arguments, heap: Heap, *, is_brief: bool) -> Outcom
 
     heap.keep(given)
     return _check_input(given, heap, started_s, is_brief=is_brief)._replace(command=given.command)
+
+
+def _compare_candidates(given: Input, *, explain: bool) -> Input:
+    """If several models fit, choose one and add its result. Raise ``HistoryError`` if their verdicts differ."""
+    choices = given.choices
+    if choices is None or not choices.candidates or given.recorded is None:
+        return given
+    recorded = given.recorded.operations + given.recorded.failed
+    end_s = time.monotonic() + given.arguments.deadline_s
+
+    def arguments_for(candidate: Candidate) -> Arguments:
+        partition = (candidate.keys.partition or "key") if candidate.keys else given.arguments.partition
+        return replace(given.arguments, model=candidate.model, partition=partition)
+
+    def check_as(candidate: Candidate, deadline_s: float, explain: bool = False) -> Result:
+        keys = candidate.keys
+        operations = with_keys_moved(recorded, keys.place) if keys and not candidate.is_selectable else recorded
+        model = _find_model(arguments_for(candidate))
+        initial = _parse_initial(model, given.arguments)
+        return check(model, operations, deadline_s=deadline_s, initial=initial, explain=explain)
+
+    try:
+        candidate, result, reason = compare(choices.candidates, check_as, given.arguments.deadline_s)
+    except CheckError as error:
+        partition = format_options(given.arguments, "partition")
+        also = f"\nAlso give{partition}" if "partition" in choices.chosen else ""
+        raise HistoryError(f"{NO_MODEL}, and {error}{also}", source=given.recorded.source) from None
+
+    if explain and result.verdict is Verdict.INVALID:
+        explained = check_as(candidate, max(0.0, end_s - time.monotonic()), explain=True)
+        result = explained if explained.is_complete else result
+    arguments = arguments_for(candidate)
+    choices.choose({"model": arguments.model, "partition": arguments.partition}, reason)
+    return given._replace(arguments=arguments, result=result)
 
 
 def _check_input(given: Input, heap: Heap, started_s: float, *, is_brief: bool) -> Outcome:
@@ -76,7 +114,9 @@ def _check_input(given: Input, heap: Heap, started_s: float, *, is_brief: bool) 
             recorded, result, end = _follow(model, arguments, initial)
         else:
             operations = recorded.operations + recorded.failed
-            result = check(model, operations, deadline_s=arguments.deadline_s, initial=initial, explain=not is_brief)
+            result = given.result or check(
+                model, operations, deadline_s=arguments.deadline_s, initial=initial, explain=not is_brief
+            )
             result = model.check_recording(recorded, result, arguments.deadline_s)
         if initial is None and result.verdict is Verdict.INVALID and not is_brief:
             from linearizability.initial_hint import suggest_initial

@@ -14,12 +14,12 @@ from linearizability.fast_paths import unit_counter
 from linearizability.history import UNKNOWN, HistoryError, Operation, rewrite
 from linearizability.model import WHOLE, Model, outcome_suffix, project_by_partition
 from linearizability.models.initial_value_matching import require_initial
-from linearizability.models.operation_parsing import parse_request, require_acknowledgment
+from linearizability.models.operation_parsing import FINAL_READ, parse_request, require_acknowledgment
 from linearizability.monitors.totals import Effect, Totals
 from linearizability.subclass_overrides import built_in
 from linearizability.values import as_integer, literal
 
-OPERATIONS = ("add", "read")
+OPERATIONS = ("add", "read", FINAL_READ)
 
 SUM = "the counter"
 
@@ -96,6 +96,7 @@ def normalize(op: Operation) -> Operation:
         if not _is_integer(output):
             require_acknowledgment(op, op.input[1])
     else:
+        f = "read"
         value = None
         if op.output is not UNKNOWN and not _is_integer(output):
             raise HistoryError(

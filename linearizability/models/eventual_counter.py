@@ -17,14 +17,14 @@ import math
 from bisect import bisect_left, bisect_right
 from collections import Counter as Counts
 from collections import deque
-from collections.abc import Callable, Hashable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from itertools import accumulate
 from typing import NamedTuple
 
 from linearizability.history import FAIL, OK, Operation, by_call
 from linearizability.limits import ticking
-from linearizability.model import INITIAL, WHOLE
+from linearizability.model import INITIAL
 from linearizability.models.counter import Counter, normalize
 from linearizability.models.final_reads import (
     ASSUMED_FINAL,
@@ -34,7 +34,6 @@ from linearizability.models.final_reads import (
     STALE,
     AddsAndReads,
     adds_and_reads,
-    as_plain_read,
     returned_at,
 )
 from linearizability.models.subset_sums import SubsetSums
@@ -65,11 +64,8 @@ class EventualCounter(Counter):
     allows_stale_reads = True
     names_failed_writes = False  # a sum does not show which adds it includes
 
-    def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
-        return {WHOLE: [_normalize(op) for op in operations]}
-
     def decide(self, operations: Sequence[Operation], tick: Callable[[], None]) -> Decision:
-        history = adds_and_reads(operations, _normalize, tick)
+        history = adds_and_reads(operations, normalize, tick)
         adds = _Adds(history.adds)
 
         wrong: list[_Miscount] = []
@@ -160,10 +156,6 @@ class CounterBounds(EventualCounter):
     name = "counter-bounds"
     guarantee = "bounded counting"
     allows_stale_reads = False
-
-
-def _normalize(op: Operation) -> Operation:
-    return normalize(as_plain_read(op))
 
 
 def _example(history: AddsAndReads, miscount: _Miscount) -> AnomalyExample:

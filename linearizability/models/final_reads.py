@@ -18,11 +18,9 @@ from typing import NamedTuple
 from linearizability.history import OK, UNKNOWN, Operation, rewrite
 from linearizability.limits import ticking
 from linearizability.model import INITIAL
-from linearizability.models.operation_parsing import parse_request
+from linearizability.models.operation_parsing import FINAL_READ, parse_request
 
 EVENTUAL_CONSISTENCY = "eventual consistency"
-
-FINAL_READ = "final-read"
 
 STALE = "stale-read"
 

@@ -303,7 +303,8 @@ def _parse_map(op: Operation) -> tuple[Any, Operation]:
     if f == "get":
         input: tuple[str, Any] = ("read", None)
     elif f == "put":
-        require_acknowledgment(op, written)
+        if not is_acknowledgment(output, written):
+            require_acknowledgment(op, op.input[1])
         input = ("write", written)
         output = None
     elif f == "delete" and output is False:

@@ -21,6 +21,9 @@ from typing import Any
 from linearizability.history import FAIL, UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.values import Keyword, as_key, equal, literal
 
+FINAL_READ = "final-read"
+"""A read after the system has converged. To a linearizable set or counter, it is a read like any other."""
+
 ACKNOWLEDGMENTS = 'null, true, "ok", the value that was sent, a positive number, or a version or token such as "v17"'
 
 SUCCESS_WORDS = frozenset(

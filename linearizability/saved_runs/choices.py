@@ -4,21 +4,22 @@ from __future__ import annotations
 
 import os
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from linearizability.history import OK, CheckError, History, Operation
-from linearizability.misread_warnings import KEYED_MODELS, missing_partition
+from linearizability.key_shapes import Evidence, Keys, find_keys
+from linearizability.misread_warnings import KEYED_MODELS, REGISTERS
 from linearizability.models import BUILT_IN, OTHER_GUARANTEES, WITH_LEVELS
-from linearizability.models.multi_register import MultiRegister
-from linearizability.models.register import Register
 from linearizability.saved_runs.availability import SOME, TOTAL
-from linearizability.saved_runs.evident_model import NO_MODEL, evident_model, operation_names, steps_of
+from linearizability.saved_runs.candidates import Candidate
+from linearizability.saved_runs.evident_model import NO_MODEL, listed, plausible_models, require_register, steps_in
 from linearizability.saved_runs.folders import LOG, REPLAY
 from linearizability.saved_runs.maelstrom import WORKLOADS
 from linearizability.saved_runs.saved_run import SavedRun
 from linearizability.transactions.levels import DEFAULT_LEVEL, KNOWN_LEVELS, LEVELS
-from linearizability.values import field_name, value_key
+from linearizability.unread_fields import SPANNING_KEYS
+from linearizability.values import as_value, field_name
 
 MODEL_OPTIONS = ("model", "level", "partition", "replies", "initial")
 
@@ -48,12 +49,16 @@ LEVEL_SYNONYMS = {
 
 @dataclass(slots=True)
 class Choices:
-    """The options that were ``given`` and ``chosen``, with a sentence for each reason."""
+    """The options that were ``given`` and ``chosen``, with a sentence for each reason.
+
+    If there are ``candidates``, no model is chosen until they have been compared.
+    """
 
     given: Mapping[str, str]
     chosen: dict[str, str] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
+    candidates: list[Candidate] = field(default_factory=list)
 
     def value(self, option: str) -> str:
         return self.given.get(option) or self.chosen.get(option, "")
@@ -79,7 +84,8 @@ def choose_options(given: Mapping[str, str], history: History, run: SavedRun | N
         workload = WORKLOADS[run.workload]
         if choices.value("model") in ("", workload.model):
             options = {"model": workload.model, "partition": workload.partition}
-            choices.choose(options, f"this is Maelstrom's workload {run.workload}")
+            basis = "" if run.settings.workload == run.workload else ", judging by its folder and its operations"
+            choices.choose(options, f"this is Maelstrom's workload {run.workload}{basis}")
     _choose_by_shape(choices, operations)
     if choices.value("model") in WITH_LEVELS and not choices.value("level"):
         _choose_level(choices, run.settings.levels if run else (), operations)
@@ -102,25 +108,48 @@ def _choose_as_recorded(choices: Choices, options: Mapping[str, str]) -> None:
 
 
 def _choose_by_shape(choices: Choices, operations: Sequence[Operation]) -> None:
-    partition = choices.value("partition") or _evident_partition(operations)
-    if not choices.value("model"):
-        model = evident_model(operations, partition)
-        choices.choose({"model": model}, f"it fits the operations ({operation_names(operations)})")
-
     model = choices.value("model")
-    if model in BUILT_IN | OTHER_GUARANTEES and model not in KEYED_MODELS:
+    if model and (choices.value("partition") or not _is_single_object(model)):
+        return
+
+    used = {op.input[0] for op in operations}
+    partition = choices.value("partition")
+    doubtful = None
+    if not partition:
+        partition, doubtful = _find_partition(operations, used)
+
+    plausible = {model: ""} if model else plausible_models(operations, used, partition)
+    first = next(iter(plausible))
+    if not model and first in REGISTERS and (doubtful is None or doubtful.evidence is Evidence.REPLIES):
+        require_register(first, operations, partition)
+
+    if model or (len(plausible) == 1 and doubtful is None):
+        choices.choose({"model": first}, f"it fits the operations ({listed(used)})")
+    else:
+        choices.candidates = [Candidate(name, meaning) for name, meaning in plausible.items()]
+        if doubtful is not None:
+            choices.candidates += [Candidate(name, meaning, doubtful) for name, meaning in plausible.items()]
+    if _is_single_object(first):
         choices.choose({"partition": partition}, "every request has a key there")
 
 
-def _evident_partition(operations: Sequence[Operation]) -> str:
-    if missing_partition(Register(), operations) is None:
-        return ""
-    return "key" if isinstance(operations[0].input[1], dict) else "0"
+def _is_single_object(model: str) -> bool:
+    return (model in BUILT_IN or model in OTHER_GUARANTEES) and model not in KEYED_MODELS
+
+
+def _find_partition(operations: Sequence[Operation], used: set[str]) -> tuple[str, Keys | None]:
+    """Return the evident value of ``--partition`` or "", and the keys that the operations only may have."""
+    if operations and used.isdisjoint(SPANNING_KEYS) and all(op.key is not None for op in operations):
+        return "key", None
+    keys = find_keys(operations)
+    if keys is not None and keys.evidence is Evidence.CERTAIN:
+        return keys.partition, None
+    return "", keys
 
 
 def _choose_level(choices: Choices, names: Sequence[str], operations: Sequence[Operation]) -> None:
     if not names:
-        if choices.value("model") == MultiRegister.name and (choices.value("partition") or _repeats_write(operations)):
+        if choices.value("model") == "multi-register" and (choices.value("partition") or _repeats_write(operations)):
             choices.notes.append("chose no --level, since levels need unique values; linearizability was checked")
             return
         reason = "it is the default, and no level is recorded. If the system promises less, give its --level"
@@ -140,9 +169,16 @@ def _choose_level(choices: Choices, names: Sequence[str], operations: Sequence[O
 
 
 def _repeats_write(operations: Sequence[Operation]) -> bool:
-    steps = [step for op in operations for step in steps_of(op)]
-    writes = [value_key(step[1:]) for step in steps if field_name(step[0]) == "w"]
-    return len(set(writes)) < len(writes)
+    written: set[Hashable] = set()
+    for step in steps_in(operations):
+        if field_name(step[0]) != "w":
+            continue
+        is_plain = len(step) == 3 and type(step[1]) in (int, str) and type(step[2]) in (int, str)
+        write = (step[1], step[2]) if is_plain else tuple(map(as_value, step[1:]))
+        if write in written:
+            return True
+        written.add(write)
+    return False
 
 
 def _choose_availability(choices: Choices, run: SavedRun, operations: Sequence[Operation]) -> None:

@@ -10,12 +10,9 @@ from dataclasses import replace
 from fractions import Fraction
 
 from linearizability.history import History
-from linearizability.models.eventual_counter import EventualCounter
-from linearizability.models.eventual_set import EventualSet
-from linearizability.models.final_reads import FINAL_READ
-from linearizability.models.kafka import Kafka
-from linearizability.models.kafka_anomalies import LOST, UNSEEN
+from linearizability.models.operation_parsing import FINAL_READ
 from linearizability.saved_runs.availability import AVAILABILITY, UNSUCCESSFUL, shortfall
+from linearizability.saved_runs.evident_model import EVENTUAL
 from linearizability.saved_runs.saved_run import SavedRun
 from linearizability.verdict import NO_VERDICT, Result, Verdict
 
@@ -47,15 +44,14 @@ def conclude(result: Result, history: History, run: SavedRun | None, share: Frac
 
 def _assumes_finished_run(result: Result, history: History) -> bool:
     """Return whether a violation was found only because the last reads or polls were taken as final."""
-    if result.verdict is not Verdict.INVALID or result.model not in (
-        EventualSet.name,
-        EventualCounter.name,
-        Kafka.name,
-    ):
+    if result.verdict is not Verdict.INVALID or result.model not in (*EVENTUAL, "kafka"):
         return False
     if any(op.is_final or op.input[0] == FINAL_READ for op in history.operations):
         return False
-    return result.model == EventualCounter.name or result.anomalies.keys() <= {LOST, UNSEEN}
+
+    from linearizability.models.kafka_anomalies import LOST, UNSEEN  # imported late: few runs are truncated
+
+    return result.model == "eventual-counter" or result.anomalies.keys() <= {LOST, UNSEEN}
 
 
 def _without_findings(result: Result, verdict: Verdict, reason: str) -> Result:

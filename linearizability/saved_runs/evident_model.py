@@ -1,30 +1,31 @@
-"""Tells from the operations of a history which model it is for.
-
-A model is evident only if it is the single one for these operations. Where several check different guarantees, the
-error lists them, because the weaker one could pass a system that promised more.
-"""
+"""Tells from the operations of a history which models it may be for. ``candidates`` compares them."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from itertools import islice
 from typing import Any
 
 from linearizability import models
 from linearizability.history import OK, CheckError, HistoryError, Operation
-from linearizability.models import kafka_operations, kv
-from linearizability.models.final_reads import FINAL_READ
+from linearizability.key_shapes import SAMPLE_OPERATIONS, sample_of
+from linearizability.models import kafka_operations
 from linearizability.models.keyed import Keyed
-from linearizability.models.register import CasRegister, Register
+from linearizability.models.operation_parsing import FINAL_READ
 from linearizability.values import field_name, literal, shorten, value_key
 
 NO_MODEL = "no model was given"
 
-COLLECTIONS = (list, tuple, set, frozenset)
+SEQUENCES = (list, tuple)
+COLLECTIONS = (*SEQUENCES, set, frozenset)
 
+EVENTUAL = ("eventual-set", "eventual-counter")
+
+# The models are checked in this order, in which the first verdict usually implies others.
 SETS = {"set": "every read is up to date", "eventual-set": "only the final reads are"}
 COUNTERS = {
-    "counter": "it is linearizable",
     "counter-bounds": "as Jepsen's counter",
+    "counter": "it is linearizable",
     "eventual-counter": "only the final reads are up to date",
 }
 QUEUES = {
@@ -43,13 +44,13 @@ BY_OPERATIONS: Sequence[tuple[Collection[str], Collection[str], Mapping[str, str
     ({"send", "poll"}, kafka_operations.OPERATIONS, {"kafka": ""}),
     ({"cas"}, {"read", "write"}, {"cas-register": ""}),
     ({"write"}, {"read"}, {"register": ""}),
-    ({"remove", "contains"}, {"add", "read"}, {"set": ""}),
+    ({"remove", "contains"}, {"add", "read", FINAL_READ}, {"set": ""}),
     ({"push"}, {"pop", "peek"}, {"stack": ""}),
     ({"enqueue"}, {"dequeue", "drain", "peek", "capacity"}, QUEUES),
     ({"acquire"}, {"release", "renew"}, LOCKS),
     ({"get", "put"}, {"cas"}, KEY_VALUE_STORES),
-    ({"get", "put"}, kv.KV_OPERATIONS, {"kv": ""}),
-    ({"get", "put"}, kv.MAP_OPERATIONS, {"map": ""}),
+    ({"get", "put"}, {"cas", "append"}, {"kv": ""}),
+    ({"get", "put"}, {"cas", "delete", "put_if_absent"}, {"map": ""}),
 )
 """Operations of which a history must have one, the others that it may have, and the models for it, each with what
 distinguishes it. The first row that fits applies."""
@@ -58,68 +59,61 @@ BY_STEP = {"append": "list-append", "w": "multi-register", "send": "kafka", "pol
 """The model for transactions that have a step of this name."""
 
 
-def evident_model(operations: Sequence[Operation], partition: str) -> str:
-    """Return the name of the model, given the ``partition`` that applies. Raise ``CheckError`` if none is evident."""
-    candidates = _candidates(operations, partition)
-    if len(candidates) == 1:
-        (model,) = candidates
-        if model in (Register.name, CasRegister.name):
-            _require_register(model, _without_keys(operations, partition))
-        return model
-
-    if any(op.input[0] == "transfer" for op in operations):
-        raise CheckError(f"{NO_MODEL}. For transfers, give --model bank, and the starting balances with --initial")
-    if not candidates:
-        known = ", ".join(models.names())
-        raise CheckError(
-            f"{NO_MODEL}, and none is evident from the operations ({operation_names(operations) or 'there are none'}). "
-            f"Select one with --model, or write your own and give --model FILE.py:CLASS; known models: {known}"
-        )
-    options = " or ".join(f"--model {name} ({meaning})" for name, meaning in candidates.items())
-    raise CheckError(f"{NO_MODEL}, and several fit the operations ({operation_names(operations)}). Give {options}")
-
-
-def operation_names(operations: Sequence[Operation]) -> str:
-    return shorten(", ".join(sorted({op.input[0] for op in operations})))
-
-
-def _candidates(operations: Sequence[Operation], partition: str) -> Mapping[str, str]:
-    used = {op.input[0] for op in operations}
+def plausible_models(operations: Sequence[Operation], used: set[str], partition: str) -> Mapping[str, str]:
+    """Return the models for operations with the ``used`` names. Raise ``CheckError`` if there is none."""
     for required, optional, candidates in BY_OPERATIONS:
         if used.intersection(required) and used <= {*required, *optional}:
             return candidates
 
     if "txn" in used:
-        steps = {field_name(step[0]) for op in operations for step in steps_of(op)}
-        return {model: f"for the step {step}" for step, model in BY_STEP.items() if step in steps}
+        names = (field_name(step[0]) for step in steps_in(operations))
+        if steps := set(islice(filter(BY_STEP.__contains__, names), SAMPLE_OPERATIONS)):
+            return {model: f"for the step {step}" for step, model in BY_STEP.items() if step in steps}
     if "add" in used and used <= {"add", "read", FINAL_READ}:
         return _sets_or_counters(operations, partition)
-    return {}
+
+    if "transfer" in used:
+        raise CheckError(f"{NO_MODEL}. For transfers, give --model bank, and the starting balances with --initial")
+    known = ", ".join(models.names())
+    raise CheckError(
+        f"{NO_MODEL}, and none is evident from the operations ({listed(used) or 'there are none'}). "
+        f"Select one with --model, or write your own and give --model FILE.py:CLASS; known models: {known}"
+    )
 
 
-def _require_register(model: str, operations: Sequence[Operation]) -> None:
+def listed(names: set[str]) -> str:
+    return shorten(", ".join(sorted(names)))
+
+
+def require_register(model: str, operations: Sequence[Operation], partition: str) -> None:
     """Raise ``CheckError`` if reads return collections, but never one that was written.
 
     Jepsen's tests for long forks, causal order and versioned values also name their operations read and write.
     """
+    if _read_of_unwritten(_without_keys(sample_of(operations), partition)) is None:
+        return
+    if read := _read_of_unwritten(_without_keys(operations, partition)):
+        raise CheckError(
+            f"{NO_MODEL}, and the reads return collections that nobody wrote, such as "
+            f"{shorten(literal(read.output))}. If the object is a register, give --model {model}; "
+            "otherwise select another with --model"
+        )
+
+
+def _read_of_unwritten(operations: Sequence[Operation]) -> Operation | None:
+    """Return the first read of a collection, unless some read returned one that was written."""
     reads = [op for op in operations if op.input[0] == "read" and isinstance(op.output, (*COLLECTIONS, dict))]
     written = {value_key(value) for f, value in (op.input for op in operations) if f == "write"}
     swaps = [value for f, value in (op.input for op in operations) if f == "cas" and isinstance(value, list | tuple)]
     written.update(value_key(value) for swap in swaps for value in swap[1:])
-
-    if reads and written.isdisjoint(value_key(op.output) for op in reads):
-        raise CheckError(
-            f"{NO_MODEL}, and the reads return collections that nobody wrote, such as "
-            f"{shorten(literal(reads[0].output))}. If the object is a register, give --model {model}; "
-            "otherwise select another with --model"
-        )
+    return reads[0] if reads and written.isdisjoint(value_key(op.output) for op in reads) else None
 
 
 def _without_keys(operations: Sequence[Operation], partition: str) -> Sequence[Operation]:
     """Remove the keys of a ``partition``, if any. Raise ``HistoryError`` if a reply lacks its key."""
     if not partition:
         return operations
-    keyed = Keyed(Register(), partition)
+    keyed = Keyed(models.find("register"), partition)
     try:
         return [keyed.without_key(op)[1] for op in operations]
     except HistoryError as error:
@@ -130,21 +124,26 @@ def _without_keys(operations: Sequence[Operation], partition: str) -> Sequence[O
         raise HistoryError(error.fault, advice=advice) from None
 
 
-def steps_of(op: Operation) -> list[Sequence[Any]]:
-    """Return the steps of a transaction. Malformed ones are left for the model to reject."""
-    f, steps = op.input
-    if f != "txn" or not isinstance(steps, list | tuple):
-        return []
-    return [step for step in steps if isinstance(step, list | tuple) and step]
+def steps_in(operations: Sequence[Operation]) -> Iterator[Sequence[Any]]:
+    """Yield the steps of the transactions. Malformed ones are left for the model to reject."""
+    for op in operations:
+        f, steps = op.input
+        if f == "txn" and isinstance(steps, SEQUENCES):
+            for step in steps:
+                if isinstance(step, SEQUENCES) and step:
+                    yield step
 
 
 def _sets_or_counters(operations: Sequence[Operation], partition: str) -> Mapping[str, str]:
-    reads = [op for op in operations if op.input[0] != "add"]
-    answered = _without_keys([op for op in reads if op.outcome is OK], partition)
+    reads = [op for op in sample_of(operations) if op.input[0] != "add" and op.outcome is OK]
+    replies = [op.output for op in _without_keys(reads, partition)]
+    candidates = SETS | COUNTERS
+    if any(isinstance(reply, COLLECTIONS) for reply in replies):
+        candidates = SETS
+    elif any(isinstance(reply, int | float) for reply in replies):
+        candidates = COUNTERS
 
-    has_final_reads = any(op.is_final or op.input[0] == FINAL_READ for op in reads)
-    if any(isinstance(op.output, COLLECTIONS) for op in answered):
-        return {"eventual-set": ""} if has_final_reads else SETS
-    if any(isinstance(op.output, int | float) for op in answered):
-        return {"eventual-counter": ""} if has_final_reads else COUNTERS
-    return SETS | COUNTERS
+    # Only the eventual models notice that no final read was answered, so their verdict must not be inferred.
+    if any(op.is_final or op.input[0] == FINAL_READ for op in reversed(operations)):
+        return {name: meaning for name, meaning in candidates.items() if name in EVENTUAL} | candidates
+    return candidates

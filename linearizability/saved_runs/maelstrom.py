@@ -48,6 +48,8 @@ def with_final_reads(history: History) -> History:
         return history
     reads = _last_read_of_each_client(operations) if history.counts_lines else _reads_after_recovery(operations)
     final = {op.index for op in reads}
+    if not final:
+        return history
 
     def marked(recorded: tuple[Operation, ...]) -> tuple[Operation, ...]:
         return tuple(replace(op, is_final=True) if op.index in final else op for op in recorded)

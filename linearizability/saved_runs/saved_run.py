@@ -23,6 +23,8 @@ CHECK_COMMAND = "telegraft check "
 
 ONLY_HISTORY = "only the history was checked; the run's own verdict also covers its faults and nodes"
 
+LAST_READS = "took the last read of each client as final: Maelstrom makes them after the nodes had time to converge"
+
 HAS_ENDED = "the run has ended, so there was nothing to follow"
 
 
@@ -81,7 +83,9 @@ def read_run(
 
     workload = _maelstrom_workload(run)
     if workload and WORKLOADS[workload].has_final_reads and not run.is_truncated:
-        run = replace(run, history=with_final_reads(run.history))
+        marked = with_final_reads(run.history)
+        if marked is not run.history:
+            run = replace(run, history=marked, notes=(*run.notes, LAST_READS))
     return replace(run, workload=workload)
 
 
@@ -190,7 +194,9 @@ def _maelstrom_workload(run: SavedRun) -> str:
     folder = run.folder.resolve()
     used: set[str] = {op.input[0] for op in run.history.operations + run.history.failed}
     only_in_maelstrom = sorted(used & {"echo", "broadcast"})
-    for name in (run.settings.workload, folder.parent.name, folder.name, *only_in_maelstrom):
+    # A folder may have been renamed or moved, so its name counts only if the log names no workload.
+    names = [run.settings.workload] if run.settings.workload else [folder.parent.name, folder.name]
+    for name in (*names, *only_in_maelstrom):
         if name in WORKLOADS and used.issubset(WORKLOADS[name].operations):
             return name
     return ""

@@ -65,6 +65,13 @@ def save(store, name, calls, *, options="", test_map="", end=FINISHED, stamp=STA
     return folder
 
 
+def bare(folder, calls):
+    """Write a history that belongs to no run, and return its path."""
+    path = folder / "history.edn"
+    path.write_text(edn_and_text(calls)[0])
+    return path
+
+
 def keep_only(folder, *names):
     for file in folder.iterdir():
         if file.name not in names:

@@ -11,9 +11,9 @@ from linearizability.saved_runs.tests.stores import (
     RECOVERY,
     WRONG_ECHOES,
     add,
+    bare,
     call,
     checked,
-    edn_and_text,
     keep_only,
     read,
     save,
@@ -56,12 +56,6 @@ RUNS = {
 STALE_READ = RUNS["txn-rw-register"][1]
 
 
-def bare(tmp_path, calls):
-    path = tmp_path / "history.edn"
-    path.write_text(edn_and_text(calls)[0])
-    return path
-
-
 @pytest.mark.parametrize("workload", WORKLOADS)
 @pytest.mark.parametrize("code", [0, 1])
 def test_every_workload_is_checked_without_options(tmp_path, workload, code):
@@ -87,10 +81,14 @@ def test_the_operations_alone_show_the_same_model(tmp_path, workload):
 @pytest.mark.parametrize(
     ("calls", "options"),
     [
-        ([add(1), read("#{1}")], ["set", "eventual-set"]),
-        ([add("[:a 1]"), call("read", "[:a nil]", "[:a 1]")], ["counter", "counter-bounds", "eventual-counter"]),
-        ([call("enqueue", 1), call("dequeue", "nil", 1)], ["queue", "unordered-queue"]),
-        ([call("acquire"), call("release")], ["mutex", "fenced-lock"]),
+        ([add(1), read("#{}"), read("#{1}")], ["set", "eventual-set"]),
+        (
+            [add("[:a 1]"), call("read", "[:a nil]", "[:a 0]"), call("read", "[:a nil]", "[:a 1]")],
+            ["counter", "counter-bounds", "eventual-counter"],
+        ),
+        ([call("enqueue", 1), call("enqueue", 2), call("dequeue", "nil", 2)], ["queue", "unordered-queue"]),
+        ([call("acquire", "nil", 2), call("release", 2), call("acquire", "nil", 1)], ["mutex", "fenced-lock"]),
+        ([call("put", '["a" "1"]'), call("get", '"b"', '""')], ["kv", "map"]),
         ([call("txn", "[[:w 1 1] [:append 2 1]]")], ["list-append", "multi-register"]),
     ],
 )
@@ -150,6 +148,17 @@ def test_a_bank_needs_its_starting_balances(tmp_path):
 def test_a_folders_name_counts_only_if_the_operations_fit(tmp_path):
     folder = keep_only(save(tmp_path, "broadcast", RUNS["lin-kv"][0]), "history.edn")
     assert checked(folder)["chosen"] == {"model": "cas-register", "partition": "0"}
+
+
+def test_a_folders_name_does_not_count_if_the_log_names_another_workload(tmp_path):
+    calls = [add(1), read(0), read(1, final=True)]
+    assert checked(save(tmp_path, "g-counter", calls, options="-w lin-counter"))["code"] == 2
+
+
+def test_what_is_inferred_about_a_maelstrom_run_is_said(tmp_path):
+    text = checked(keep_only(save(tmp_path, "g-set", RUNS["g-set"][0]), "history.txt"))["text"]
+    assert "judging by its folder" in text
+    assert "took the last read of each client as final" in text
 
 
 def test_a_given_model_wins_and_still_gets_its_partition(tmp_path):

@@ -1,0 +1,218 @@
+"""Recognizes histories whose operations seem to name several objects.
+
+    update                       read                        reply
+    ["x", 3]                     ["x", null], "x" or null    ["x", 3] or 3
+    {"id": "x", "value": 3}      {"id": "x"}, "x" or null    the same object, or 3
+    {"x": 3}                     {"x": null}, "x" or null    {"x": 3} or 3
+
+A pair or an object may also be the value of a single register. The reads tell: they need no argument otherwise. Only a
+sample is examined, since ``Keyed`` rejects any other operation that lacks its key.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+from dataclasses import replace
+from enum import Enum, IntEnum, auto
+from itertools import islice
+from typing import Any, NamedTuple
+
+from linearizability.history import UNKNOWN, Operation
+from linearizability.model import INITIAL
+from linearizability.values import Keyword, Tagged, as_key, equal
+
+WITHOUT_ARGUMENT = ("read", "final-read", "dequeue", "pop", "peek", "drain", "acquire", "generate", "size")
+
+KEY_NAMES = ("key", "k", "id", "name", "register", "path")
+
+KEY_TYPES = (int, str, Keyword, Tagged)
+
+SAMPLE_OPERATIONS = 100
+
+
+class Place(Enum):
+    """Where a value has its key, if not in a field of a fixed name."""
+
+    FIRST = auto()  # in the first element of a list
+    ONLY_FIELD = auto()  # in the name of an object's only field
+    WHOLE = auto()  # the value is the key, as with named locks
+
+
+class Evidence(IntEnum):
+    """How strongly the operations suggest keys."""
+
+    REPLIES = 0  # reads have no argument, and return values that could have a key
+    POSSIBLE = 1  # reads have something that could be a key
+    STRONG = 2  # reads ask for keys that updates have
+    CERTAIN = 3  # all requests have one of the standard forms
+
+
+class Keys(NamedTuple):
+    """The keys that a history seems to have. ``partition`` is the value of that option, or "" if none reads them."""
+
+    place: Place | str
+    evidence: Evidence
+    example: Operation
+    partition: str
+
+    @property
+    def advice(self) -> str:
+        if self.partition:
+            return f"Use --partition {shlex.quote(self.partition)} to check each key separately"
+        return "To check each key separately, record it in a field 'key' beside the value, and use --partition key"
+
+
+def sample_of(operations: Sequence[Operation]) -> list[Operation]:
+    """Return the first operations of a history, some from all over it, and its first reads."""
+    if len(operations) <= 3 * SAMPLE_OPERATIONS:
+        return list(operations)
+    reads = (op for op in operations if _is_pair(op.input) and op.input[0] in WITHOUT_ARGUMENT)
+    spread = operations[:: len(operations) // SAMPLE_OPERATIONS]
+    return [*operations[:SAMPLE_OPERATIONS], *spread, *islice(reads, SAMPLE_OPERATIONS)]
+
+
+def find_keys(operations: Sequence[Operation]) -> Keys | None:
+    """Return the keys that the operations seem to have apart from ``Operation.key``, or None."""
+    sample = [op for op in sample_of(operations) if op.process is not INITIAL]
+    if not sample or not all(_is_pair(op.input) for op in sample):
+        return None
+    reads = [op for op in sample if op.input[0] in WITHOUT_ARGUMENT]
+    updates = [op for op in sample if op.input[0] not in WITHOUT_ARGUMENT]
+    if keys := _standard_keys(sample, reads):
+        return keys
+    if not reads:
+        return None
+
+    for place in _places(reads, updates):
+        if keys := _keys_at(place, reads, updates):
+            return keys
+    return _keys_beside_values(reads, updates)
+
+
+def with_keys_moved(operations: Sequence[Operation], place: Place | str) -> list[Operation]:
+    """Move the keys from the values to ``Operation.key``. Operations that show none are left out."""
+    moved = []
+    for op in operations:
+        f, argument = op.input
+        key, value = _split(argument, place)
+        reported, reply = _split(op.output, place)
+        if f in WITHOUT_ARGUMENT:
+            key = reported if argument is None else _requested_key(op, place)
+        if key is not None:
+            moved.append(replace(op, key=key, input=(f, value), output=reply if equal(reported, key) else op.output))
+    return moved
+
+
+def _standard_keys(sample: Sequence[Operation], reads: Sequence[Operation]) -> Keys | None:
+    """Recognize Jepsen's pairs, and objects with the field ``key``."""
+    if reads and all(isinstance(op.input[1], dict) and "key" in op.input[1] for op in sample):
+        return None if _has_other_value_field(sample, "key") else Keys("key", Evidence.CERTAIN, reads[0], "key")
+    if not all(_has_key(op, Place.FIRST) for op in sample):
+        return None
+
+    for op in sample:
+        f, value = op.input
+        if f == "cas" or (f in WITHOUT_ARGUMENT and _split(value, Place.FIRST)[1] is None):
+            return Keys(Place.FIRST, Evidence.CERTAIN, op, "0")
+    return None
+
+
+def _places(reads: Sequence[Operation], updates: Sequence[Operation]) -> list[Place | str]:
+    """Return the places in which every update has something like a key, the most likely first."""
+    is_lock = reads[0].input[0] == "acquire"
+    if not updates and not is_lock:
+        return []
+
+    value = (updates or reads)[0].input[1]
+    places: list[Place | str] = [Place.FIRST, Place.ONLY_FIELD]
+    if isinstance(value, dict) and (len(value) > 1 or is_lock):
+        names = [name for name in value if type(name) is str and name != "value"]
+        places = [*sorted(names, key=lambda name: name not in KEY_NAMES)]
+    elif is_lock:
+        places.append(Place.WHOLE)
+    return [place for place in places if all(_has_key(op, place) for op in updates or reads)]
+
+
+def _keys_at(place: Place | str, reads: Sequence[Operation], updates: Sequence[Operation]) -> Keys | None:
+    written = {as_key(_split(op.input[1], place)[0]) for op in updates}
+    asking = [op for op in reads if _requested_key(op, place) is not None]
+    matching = [op for op in asking if as_key(_requested_key(op, place)) in written]
+    is_usual = isinstance(place, Place) or place in KEY_NAMES
+    partition = _partition(place, [*updates, *reads])
+
+    # Some recorders copy a read's reply into its request.
+    example = next((op for op in matching if not equal(op.input[1], op.output)), None)
+    if example and is_usual:
+        return Keys(place, Evidence.STRONG, example, partition)
+    if matching or (asking and is_usual):
+        return Keys(place, Evidence.POSSIBLE, asking[0], partition)
+
+    example = next((op for op in reads if isinstance(op.output, list | tuple | dict)), None)
+    if example and is_usual and len(written) > 1 and any(op.input[0] == "write" for op in updates):
+        return Keys(place, Evidence.REPLIES, example, "")
+    return None
+
+
+def _keys_beside_values(reads: Sequence[Operation], updates: Sequence[Operation]) -> Keys | None:
+    """Recognize a field of the records that reads share with updates, unlike the number of a request."""
+    for name in KEY_NAMES:
+        if all(op.details and name in op.details for op in (*reads, *updates)):
+            written = {as_key(op.details[name]) for op in updates if op.details}
+            if any(as_key(op.details[name]) in written for op in reads if op.details):
+                return Keys(name, Evidence.POSSIBLE, reads[0], name)
+    return None
+
+
+def _partition(place: Place | str, sample: Sequence[Operation]) -> str:
+    """Return the value of ``--partition`` that reads keys in this place, or ""."""
+    if not all(_has_key(op, place) for op in sample):
+        return ""
+    if isinstance(place, str):
+        return "" if _has_other_value_field(sample, place) else place
+    return "0" if place is Place.FIRST else ""
+
+
+def _has_other_value_field(sample: Sequence[Operation], key: str) -> bool:
+    """Return whether writes have their value in a field such as ``v``, which ``Keyed`` would take for part of it."""
+    names = {name for op in sample if op.input[0] == "write" for name in op.input[1]} - {key}
+    if len(names) != 1 or names == {"value"}:
+        return False
+    (name,) = names
+    replies = [op.output for op in sample if op.input[0] == "read" and op.output not in (None, UNKNOWN)]
+    return any(not isinstance(reply, dict) or reply.get(name, UNKNOWN) is None for reply in replies)
+
+
+def _has_key(op: Operation, place: Place | str) -> bool:
+    f, value = op.input
+    key, rest = _split(value, place)
+    return key is not None and (f != "cas" or place is not Place.FIRST or _is_pair(rest))
+
+
+def _requested_key(read: Operation, place: Place | str) -> Any:
+    argument = read.input[1]
+    return argument if type(argument) in KEY_TYPES else _split(argument, place)[0]
+
+
+def _split(value: Any, place: Place | str) -> tuple[Any, Any]:
+    """Return the key of a value and the rest; None and the value if it has no key."""
+    key = None
+    rest: list[Any] = []
+    if place is Place.WHOLE:
+        key = value
+    elif place is Place.FIRST and isinstance(value, list | tuple) and len(value) in (1, 2):
+        key, *rest = value
+    elif place is Place.ONLY_FIELD and isinstance(value, dict) and len(value) == 1:
+        (key,) = value
+        rest = [value[key]]
+    elif isinstance(value, dict) and place in value:
+        key = value[place]
+        rest = [value[name] for name in sorted(value, key=str) if name != place]
+
+    if type(key) not in KEY_TYPES:
+        return None, value
+    return key, rest[0] if len(rest) == 1 else rest or None
+
+
+def _is_pair(value: Any) -> bool:
+    return isinstance(value, list | tuple) and len(value) == 2

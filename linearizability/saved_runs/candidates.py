@@ -1,0 +1,115 @@
+"""Checks a history in each way that fits its operations, and accepts a verdict only if all agree.
+
+Otherwise the weakest model could pass a system that promised more, and the strongest could fail one that promised less.
+"""
+
+from __future__ import annotations
+
+import shlex
+import time
+from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple
+
+from linearizability.history import CheckError
+from linearizability.key_shapes import Evidence, Keys
+from linearizability.verdict import Result, Verdict
+
+WEAKER = {
+    "set": ("eventual-set",),
+    "counter": ("counter-bounds", "eventual-counter"),
+    "counter-bounds": ("eventual-counter",),
+    "queue": ("unordered-queue", "bounded-queue"),
+    "priority-queue": ("unordered-queue",),
+    "fenced-lock": ("lease",),
+}
+"""By model, those that find no violation if it finds none."""
+
+
+class Candidate(NamedTuple):
+    """A plausible model, with what distinguishes it and the doubtful ``keys`` by which it splits the history."""
+
+    model: str
+    meaning: str = ""
+    keys: Keys | None = None
+
+    @property
+    def is_selectable(self) -> bool:
+        """Return whether options select it for the history as it was recorded."""
+        return self.keys is None or bool(self.keys.partition)
+
+    def implies(self, other: Candidate) -> bool:
+        if self.keys is other.keys:
+            return other.model in WEAKER.get(self.model, ())
+        # The last write of all is also the last write of its key.
+        return self.model == other.model and other.keys is not None and other.keys.evidence is Evidence.REPLIES
+
+    def __str__(self) -> str:
+        if self.keys is None:
+            return f"--model {self.model}"
+        if self.is_selectable:
+            return f"--model {self.model} --partition {shlex.quote(self.keys.partition)}"
+        return f"one {self.model} for each key"
+
+
+class Agreement(NamedTuple):
+    """The candidate that stands for all, its result, and the reason for the choice."""
+
+    candidate: Candidate
+    result: Result
+    reason: str
+
+
+def compare(
+    candidates: Sequence[Candidate],
+    check: Callable[[Candidate, float], Result],
+    deadline_s: float,
+    clock: Callable[[], float] = time.monotonic,
+) -> Agreement:
+    """Call ``check`` with a time limit for each candidate whose verdict does not follow from those before it.
+
+    A candidate that rejects the operations is not plausible. Raise ``CheckError`` unless the others agree.
+    """
+    end_s = clock() + deadline_s
+    results: dict[int, Result] = {}
+    answers: dict[int, Verdict | CheckError] = {}
+    for position, candidate in enumerate(candidates):
+        if position in answers:
+            continue
+        left_s = max(0.0, end_s - clock())
+        is_last = len(answers) == len(candidates) - 1
+        try:
+            results[position] = check(candidate, left_s if is_last else left_s / 2)
+        except CheckError as error:
+            answers[position] = error
+            continue
+
+        verdict = answers[position] = results[position].verdict
+        for number, other in enumerate(candidates):
+            if verdict is Verdict.VALID and candidate.implies(other):
+                answers.setdefault(number, verdict)
+            elif verdict is Verdict.INVALID and other.implies(candidate):
+                answers[number] = verdict  # even if its own check ran out of time
+
+    verdicts = {answer for answer in answers.values() if isinstance(answer, Verdict)}
+    usable = [n for n, result in results.items() if result.verdict in verdicts and candidates[n].is_selectable]
+    if len(verdicts) != 1 or not usable:
+        raise CheckError(_options(candidates, answers))
+
+    if Verdict.INVALID in verdicts:  # a violation of the weakest model is one whatever the system promised
+        usable = [n for n in usable if not any(candidates[n].implies(candidates[other]) for other in usable)]
+    chosen = usable[0]
+    others = [str(other) for n, other in enumerate(candidates) if n != chosen and answers[n] in verdicts]
+    reason = f"the verdict is the same with {' and with '.join(others)}" if others else "nothing else fits the values"
+    return Agreement(candidates[chosen], results[chosen], reason)
+
+
+def _options(candidates: Sequence[Candidate], answers: Mapping[int, Verdict | CheckError]) -> str:
+    """List the candidates with their verdicts or, if none has one, with their errors."""
+    shown = {number: answer for number, answer in answers.items() if isinstance(answer, Verdict)} or answers
+    lines = ["the operations do not show how to check them. Select what the system promises:"]
+    for number in sorted(shown):
+        candidate = candidates[number]
+        meaning = f" ({candidate.meaning})" if candidate.meaning else ""
+        lines.append(f"  {candidate}{meaning}: {shown[number]}")
+    lines += {each.keys.advice for each in candidates if each.keys and not each.is_selectable}
+    return "\n".join(lines)
