@@ -1,7 +1,7 @@
 """Checks Kafka-style logs, like the ``kafka`` workloads of Jepsen and Maelstrom.
 
 Producers send messages to keys and get their offsets. Consumers poll the keys that are assigned to them, and may lag.
-See ``kafka_operations`` for the operations, and ``kafka_anomalies`` for what is checked.
+See ``kafka_operations`` for the operations, and ``kafka_logs``, ``kafka_order`` and ``kafka_delivery`` for the checks.
 """
 
 from __future__ import annotations
@@ -10,17 +10,26 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import Any
 
-from linearizability.history import OK, UNKNOWN, Operation
+from linearizability.history import OK, UNKNOWN, Operation, by_call
 from linearizability.limits import gc_paused, ticking
 from linearizability.model import NO_REPLY, Model, ModelError
-from linearizability.models.kafka_anomalies import CLASSES, NONMONOTONIC_POLL, POLL_SKIP, Analysis
-from linearizability.models.kafka_operations import SUBSCRIBE, WITH_STEPS, parse_call
+from linearizability.models.kafka_anomalies import CLASSES, Anomalies
+from linearizability.models.kafka_delivery import Delivery, check_delivery
+from linearizability.models.kafka_logs import Logs
+from linearizability.models.kafka_operations import (
+    EXPECTED_REPLY,
+    IRRELEVANT_FIELDS,
+    REBALANCE_LOG,
+    SEEK_TO_BEGINNING,
+    WITH_STEPS,
+    Call,
+    parse_call,
+    partial_results,
+)
+from linearizability.models.kafka_order import check_poll_order, check_send_order
 from linearizability.vacuity import require
 from linearizability.values import literal
 from linearizability.verdict import Decision, Verdict
-
-AFTER_REBALANCE = (NONMONOTONIC_POLL, POLL_SKIP)
-"""What a history with subscriptions allows: the system may move a key between consumers at any time."""
 
 
 class Kafka(Model[None]):
@@ -28,6 +37,7 @@ class Kafka(Model[None]):
 
     name = "kafka"
     guarantee = "ordered delivery"
+    reads_fields = (REBALANCE_LOG, SEEK_TO_BEGINNING, *IRRELEVANT_FIELDS)
 
     def init(self) -> None:
         return None
@@ -43,50 +53,58 @@ class Kafka(Model[None]):
         if f not in WITH_STEPS:
             return super().describe_operation(operation)
         if operation.output is UNKNOWN:
-            return f"{literal(request)}, {NO_REPLY[operation.outcome]}"
+            return f"{literal(partial_results(operation) or request)}, {NO_REPLY[operation.outcome]}"
         return literal(operation.output)
 
     @gc_paused()
     def decide(self, operations: Sequence[Operation], tick: Callable[[], None]) -> Decision:
-        analysis = Analysis([parse_call(op) for op in ticking(operations, tick)], tick)
-        is_subscribed = any(op.input[0] == SUBSCRIBE for op in operations)
-        found = [anomaly for anomaly in CLASSES if anomaly in analysis.counts]
-        allowed = tuple(anomaly for anomaly in found if is_subscribed and anomaly in AFTER_REBALANCE)
-        forbidden = [anomaly for anomaly in found if anomaly not in allowed]
+        calls = [parse_call(op) for op in ticking(sorted(operations, key=by_call), tick)]
+        logs = Logs(calls, tick)
+        check_send_order(logs)
+        check_poll_order(logs)
+        delivery = check_delivery(logs)
 
-        decision = self._violation(analysis, forbidden) if forbidden else self._confirm(analysis)
-        examples = [analysis.examples[anomaly] for anomaly in forbidden]
-        examples += [replace(analysis.examples[anomaly], is_allowed=True) for anomaly in allowed]
-        return replace(decision, allowed_anomalies=allowed, examples=tuple(examples))
+        found = logs.anomalies
+        forbidden = [anomaly for anomaly in CLASSES if anomaly in found.forbidden]
+        allowed = tuple(anomaly for anomaly in CLASSES if anomaly in found.allowed and anomaly not in forbidden)
+        examples = [found.forbidden[anomaly] for anomaly in forbidden]
+        examples += [found.allowed[anomaly] for anomaly in allowed]
 
-    def _violation(self, analysis: Analysis, forbidden: Sequence[str]) -> Decision:
-        first = analysis.examples[forbidden[0]]
+        decision = self._violation(found, forbidden) if forbidden else self._confirm(delivery)
+        warnings = (*decision.warnings, *_unread_results(calls))
+        return replace(decision, allowed_anomalies=allowed, examples=tuple(examples), warnings=warnings)
+
+    def _violation(self, found: Anomalies, forbidden: Sequence[str]) -> Decision:
+        first = found.forbidden[forbidden[0]]
         return Decision(
             Verdict.INVALID,
             f"{self.guarantee} is violated: {first.sentence}",
             core=first.core,
             anomaly=first.anomaly,
             offending=max(first.core, key=lambda op: op.ret or 0),
-            counts={anomaly: analysis.counts[anomaly] for anomaly in forbidden},
+            counts={anomaly: found.counts[anomaly] for anomaly in forbidden},
             cycle=first.cycle,
         )
 
-    def _confirm(self, analysis: Analysis) -> Decision:
+    def _confirm(self, delivery: Delivery) -> Decision:
         """Decide a history without forbidden anomalies."""
-        acknowledged = sum(send.op.outcome is OK for send in analysis.sends.values())
-        has_polled = bool(analysis.first_polls)
-        if vacuous := require(has_update=has_polled or acknowledged > 0, has_read=has_polled):
+        acknowledged = sum(send.op.outcome is OK for send in delivery.committed)
+        if vacuous := require(has_update=bool(delivery.committed), has_read=delivery.polled > 0):
             return vacuous
 
         reason = (
             f"{self.guarantee} holds: the polls agree with the sends, and leave out no earlier message. "
-            f"Messages: {acknowledged:,} acknowledged, {len(analysis.first_polls):,} polled"
+            f"Messages: {acknowledged:,} acknowledged, {delivery.polled:,} polled"
         )
-        if not analysis.unconfirmed:
+        if not delivery.unconfirmed:
             return Decision(Verdict.VALID, reason)
 
-        unpolled = f"nobody polled {len(analysis.unconfirmed):,} of {acknowledged:,} acknowledged messages"
-        if analysis.began_final_polls:
+        if all(send.op.outcome is OK for send in delivery.unconfirmed):
+            total = f"{acknowledged:,} acknowledged"
+        else:
+            total = f"{len(delivery.committed):,} committed"
+        unpolled = f"nobody polled {len(delivery.unconfirmed):,} of {total} messages"
+        if delivery.began_final_polls:
             reason = (
                 f"{unpolled}, which may be lost: the final polls were not answered, or ended before they reached them. "
                 "Poll until nothing is left"
@@ -97,3 +115,14 @@ class Kafka(Model[None]):
             "To check them, assign every key after the last send, and poll until nothing is left"
         )
         return Decision(Verdict.VALID, reason, warnings=(warning,))
+
+
+def _unread_results(calls: Sequence[Call]) -> list[str]:
+    unread = [call.op for call in calls if call.has_unread_results]
+    if not unread:
+        return []
+    warning = (
+        f"the value of {len(unread):,} of the info and fail records does not fit its request and was not read, "
+        f"first in operation {unread[0].index}. {EXPECTED_REPLY}"
+    )
+    return [warning]

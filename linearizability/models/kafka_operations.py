@@ -6,12 +6,14 @@
     crash                the client is replaced; like ``debug-topic-partitions``, it has no effect
 
 An offset may be null. Keys are compared as text, because the keys of a JSON object are strings.
+
+An ``info`` or ``fail`` record may have the results of the steps that were answered before the error.
 """
 
 from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeAlias
 
 from linearizability.history import OK, UNKNOWN, HistoryError, Operation
 from linearizability.models.operation_parsing import invalid_value, parse_request
@@ -26,8 +28,16 @@ WITH_STEPS = (SEND, POLL, "txn")
 WITHOUT_EFFECT = ("crash", "debug-topic-partitions")
 OPERATIONS = (*WITH_STEPS, ASSIGN, SUBSCRIBE, *WITHOUT_EFFECT)
 
+REBALANCE_LOG = "rebalance-log"
+SEEK_TO_BEGINNING = "seek-to-beginning?"
+IRRELEVANT_FIELDS = ("poll-ms", "unseen", "keys", "end-process?")
+"""What Jepsen's generator and client note for themselves."""
+
+EXPECTED_REBALANCES = 'Give a list of events, such as [{"keys": ["k"]}]'
 EXPECTED_REQUEST = 'Give a list of steps, such as [["send", "k", 7], ["poll"]]'
 EXPECTED_REPLY = 'Repeat each step with its result, as in [["send", "k", [0, 7]], ["poll", {"k": [[0, 7]]}]]'
+
+MessageId: TypeAlias = tuple[str, Hashable]
 
 
 class Entry(NamedTuple):
@@ -38,42 +48,91 @@ class Entry(NamedTuple):
     message: Hashable
     op: Operation
 
+    @property
+    def id(self) -> MessageId:
+        return self.key, self.message
+
 
 class Call(NamedTuple):
-    """An operation with the messages that it sent and polled, in the order of its steps. ``has_polled`` means that a
-    poll was answered. ``keys`` are those of an assign or a subscribe."""
+    """An operation with the messages that it sent and polled, in the order of its steps."""
 
     op: Operation
     sent: Sequence[Entry] = ()
     polled: Sequence[Entry] = ()
-    has_polled: bool = False
-    keys: frozenset[str] | None = None
+    has_polled: bool = False  # whether a poll was answered
+    keys: frozenset[str] | None = None  # those of an assign or a subscribe
+    rewinds: bool = False  # whether these keys start again from their beginning
+    rebalanced: frozenset[str] = frozenset()  # the keys that the client lost or gained meanwhile
+    has_unread_results: bool = False  # whether its info or fail record has steps that do not fit the request
 
 
 def parse_call(op: Operation) -> Call:
     """Parse an operation. Raise ``HistoryError`` if it is malformed."""
     f, value = parse_request(op.input, OPERATIONS, op.index)
     if f in WITHOUT_EFFECT:
-        return Call(op)
-    if f in WITH_STEPS:
-        return _parse_steps(op, value)
-    if not isinstance(value, list | tuple | set | frozenset):
+        call = Call(op)
+    elif f in WITH_STEPS:
+        call = _parse_steps(op, value)
+    elif _is_collection(value):
+        call = Call(op, keys=frozenset(map(field_name, value)), rewinds=bool(_detail(op, SEEK_TO_BEGINNING)))
+    else:
         raise invalid_value(op, "Give a list of keys")
-    return Call(op, keys=frozenset(map(field_name, value)))
+
+    events = _detail(op, REBALANCE_LOG)
+    return call._replace(rebalanced=_rebalanced_keys(op, events)) if events else call
+
+
+def partial_results(op: Operation) -> Sequence[Any]:
+    """Return the steps in the record of an unsuccessful operation, whose value may also be an error message."""
+    value = _detail(op, "value") if op.output is UNKNOWN else op.output
+    if isinstance(value, list | tuple) and any(_is_send(step) or _is_poll(step) for step in value):
+        return value
+    return ()
+
+
+def _detail(op: Operation, field: str) -> Any:
+    return op.details.get(field) if op.details else None
+
+
+def _is_collection(value: Any) -> bool:
+    return isinstance(value, list | tuple | set | frozenset)
+
+
+def _rebalanced_keys(op: Operation, events: Any) -> frozenset[str]:
+    if _is_collection(events) and all(isinstance(event, dict) for event in events):
+        named = [keys for event in events for field, keys in event.items() if field_name(field) == "keys"]
+        if all(keys is None or _is_collection(keys) for keys in named):
+            return frozenset(field_name(key) for keys in named for key in keys or ())
+
+    fault = f"operation {op.index}: invalid {REBALANCE_LOG} {shorten(literal(events))}"
+    raise HistoryError(fault, advice=EXPECTED_REBALANCES)
 
 
 def _parse_steps(op: Operation, steps: Any) -> Call:
     if not isinstance(steps, list | tuple) or not all(_is_send(step) or _is_poll(step) for step in steps):
         raise invalid_value(op, EXPECTED_REQUEST)
-    if op.outcome is not OK or op.output is UNKNOWN:
-        return Call(op, [Entry(field_name(step[1]), None, as_value(step[2]), op) for step in filter(_is_send, steps)])
-    if not isinstance(op.output, list | tuple) or len(op.output) != len(steps):
-        raise _invalid_reply(op, op.output)
+    if op.outcome is OK and op.output is not UNKNOWN:
+        return _parse_results(op, steps, op.output)
+
+    results = partial_results(op)
+    unanswered = [step if _is_send(step) else [POLL] for step in steps]
+    try:
+        call = _parse_results(op, steps, [*results, *unanswered[len(results) :]])
+    except HistoryError:
+        return _parse_results(op, steps, unanswered)._replace(has_unread_results=True)
+
+    # An empty result may be a placeholder for the answer that never came.
+    return call._replace(has_polled=bool(call.polled))
+
+
+def _parse_results(op: Operation, steps: Sequence[Any], results: Any) -> Call:
+    if not isinstance(results, list | tuple) or len(results) != len(steps):
+        raise _invalid_reply(op, results)
 
     sent = []
     polled: list[Entry] = []
     has_polled = False
-    for step, result in zip(steps, op.output, strict=True):
+    for step, result in zip(steps, results, strict=True):
         if _is_send(step):
             sent.append(_sent_entry(op, step, result))
         elif not _is_poll(result):

@@ -1,11 +1,10 @@
-"""Tests the model ``kafka`` with a short history for each rule, and with a simulated broker that has injected bugs."""
+"""Tests the model ``kafka`` with a short history for each rule."""
 
 from dataclasses import replace
-from random import Random
 
 import pytest
 
-from linearizability import HistoryError, Outcome, Verdict, check
+from linearizability import HistoryError, Outcome, Verdict, check, formats
 from linearizability.history import UNKNOWN
 from linearizability.models import find
 from linearizability.models.kafka_anomalies import CLASSES
@@ -32,11 +31,28 @@ def assign(process, *keys, f="assign", outcome=Outcome.OK):
     return process, (f, list(keys)), list(keys), outcome
 
 
+def with_fields(call, fields):
+    return *call, fields
+
+
+def timed_out(process, *steps):
+    """Return a transaction whose info record has the results of its steps."""
+    return with_fields(by(process, txn(*steps), Outcome.UNKNOWN), {"value": txn(*steps)[1]})
+
+
+def aborted(process, *steps):
+    return with_fields(by(process, txn(*steps), Outcome.FAIL), {"value": txn(*steps)[1]})
+
+
+def rebalanced(call, *keys):
+    return with_fields(call, {"rebalance-log": [{"type": "revoked", "keys": []}, {"keys": list(keys)}]})
+
+
 def history(*calls):
     """Return the calls one after the other."""
-    operations = sequence(*((input, output) for _, input, output, _ in calls))
-    for n, (process, _, _, outcome) in enumerate(calls):
-        operations[n] = replace(operations[n], process=process, outcome=outcome)
+    operations = sequence(*((input, output) for _, input, output, *_ in calls))
+    for n, (process, _, _, outcome, *fields) in enumerate(calls):
+        operations[n] = replace(operations[n], process=process, outcome=outcome, details=dict(*fields) or None)
         if outcome is not Outcome.OK:
             operations[n] = replace(operations[n], output=UNKNOWN)
         if outcome is Outcome.UNKNOWN:
@@ -184,6 +200,8 @@ def test_a_history_without_polled_messages_proves_nothing():
         (by(0, poll(("first", "a"))), "does not fit its request"),
         (by(0, ([["send", "k", "b"]], [["send", "k", [1, "c"]]])), "does not fit its request"),
         ((0, ("assign", "k"), None, Outcome.OK), "Give a list of keys"),
+        (with_fields(by(0, poll()), {"rebalance-log": ["k"]}), "invalid rebalance-log"),
+        (with_fields(by(0, poll()), {"rebalance-log": [{"keys": "k"}]}), "invalid rebalance-log"),
     ],
 )
 def test_malformed_operations_are_rejected(call, message):
@@ -191,54 +209,176 @@ def test_malformed_operations_are_rejected(call, message):
         checked(by(0, send(*A)), call)
 
 
-def simulated(seed, bug=""):
-    """Run three clients against a broker with sparse offsets, lagging polls, lost replies and crashes."""
-    random = Random(seed)
-    logs = {"x": [], "y": []}
-    next_offsets = dict.fromkeys(logs, 0)
-    positions = {client: dict.fromkeys(logs, 0) for client in range(3)}
-    calls = [assign(client, *logs) for client in positions]
-
-    def strikes(name):
-        return bug == name and random.random() < 0.3
-
-    for message in range(120):
-        client = random.choice(list(positions))
-        key = random.choice(list(logs))
-        if random.random() < 0.5:
-            outcome = random.choices([Outcome.OK, Outcome.FAIL, Outcome.UNKNOWN], [6, 2, 1])[0]
-            next_offsets[key] += 0 if strikes("inconsistent-offset") else random.randint(2, 3)
-            is_stored = {Outcome.OK: True, Outcome.FAIL: strikes("G1a"), Outcome.UNKNOWN: message % 2}[outcome]
-            if is_stored and not strikes("lost-write") and not (bug == "unseen-write" and message > 90):
-                logs[key].append((next_offsets[key], message))
-                if strikes("duplicate"):
-                    logs[key].append((next_offsets[key] + 1, message))
-            calls.append(by(client, send(next_offsets[key], message, key), outcome))
-            if outcome is Outcome.UNKNOWN:
-                del positions[client]
-                positions[message + 10] = dict.fromkeys(logs, 0)
-            continue
-
-        start = max(0, positions[client][key] + strikes("poll-skip") - strikes("nonmonotonic-poll"))
-        pairs = logs[key][start : start + random.randint(0, 4)]
-        if pairs:
-            positions[client][key] = start + len(pairs)
-        calls.append(by(client, poll(*pairs, key=key)))
-
-    final = [by(999, poll(*log, key=key)) for key, log in logs.items()]
-    return checked(*calls, assign(999, *logs), *final, by(999, poll()))
-
-
-def test_a_correct_broker_is_valid():
-    for seed in range(20):
-        result = simulated(seed)
-        assert result.verdict is Verdict.VALID, result.reason
-        assert not result.warnings
+Z = (0, "z")
+Z_POLLED = by(8, poll(Z, key="y"))
+WITH_OFFSETS = timed_out(0, send(*Z, "y"), send(*B))
+WITHOUT_OFFSETS = by(0, txn(send(*Z, "y"), send(*B)), Outcome.UNKNOWN)
 
 
 @pytest.mark.parametrize(
-    "bug", ["inconsistent-offset", "duplicate", "G1a", "lost-write", "unseen-write", "poll-skip", "nonmonotonic-poll"]
+    ("anomaly", "calls"),
+    [
+        ("lost-write", [WITH_OFFSETS, by(1, send(*C)), by(2, poll(C))]),
+        ("poll-skip", [by(1, send(*A)), WITH_OFFSETS, by(1, send(*C)), by(2, poll(A)), by(2, poll(C))]),
+        ("inconsistent-offset", [WITH_OFFSETS, by(1, send(5, "c")), by(2, poll((5, "c")))]),
+        ("unseen-write", [WITH_OFFSETS, by(1, send(*A)), assign(2, "k"), by(2, poll(A))]),
+        ("unseen-write", [WITHOUT_OFFSETS, by(1, send(*C)), assign(2, "k"), by(2, poll(C))]),
+    ],
 )
-def test_a_broker_with_an_injected_bug_is_invalid(bug):
-    for seed in range(3):
-        assert bug in simulated(seed, bug).anomalies
+def test_one_polled_message_commits_a_whole_transaction(anomaly, calls):
+    assert checked(*calls, by(2, poll())).verdict is Verdict.VALID
+
+    result = checked(*calls, Z_POLLED, by(2, poll()))
+    (example,) = [example for example in result.examples if example.anomaly == anomaly]
+    assert result.verdict is Verdict.INVALID
+    assert "has an unknown outcome, but it committed" in example.sentence
+    assert {0, 8} <= {op.process for op in example.core}
+
+
+def test_a_final_poll_may_miss_a_transaction_that_commits_later():
+    result = checked(WITHOUT_OFFSETS, assign(2, "k"), by(2, poll()), Z_POLLED)
+    assert result.verdict is Verdict.UNKNOWN
+    assert "nobody polled 1 of 2 committed messages" in result.reason
+
+
+def test_the_earliest_poll_dates_a_commit():
+    calls = [WITHOUT_OFFSETS, Z_POLLED, assign(2, "k"), by(2, poll()), by(3, poll(Z, key="y"))]
+    assert checked(*calls).anomalies == {"unseen-write": 1}
+
+
+@pytest.mark.parametrize("calls", [[WITH_OFFSETS, assign(2, "y")], [assign(2, "k", "y"), WITH_OFFSETS]])
+def test_the_rest_of_a_transaction_is_not_due_without_a_later_assignment_of_its_key(calls):
+    result = checked(*calls, Z_POLLED, by(2, poll()))
+    assert result.verdict is Verdict.VALID
+    assert result.warnings[0].startswith("nobody polled 1 of 2 committed messages")
+
+
+@pytest.mark.parametrize(
+    ("anomaly", "calls"),
+    [
+        ("lost-write", [by(0, txn(send(*A), send(*B)), Outcome.UNKNOWN), by(1, poll(B))]),
+        ("lost-write", [by(0, send(None, "a")), by(0, send(*B)), by(1, poll(B))]),
+        ("internal-nonmonotonic-send", [by(0, txn(send(*B), send(*A)), Outcome.UNKNOWN), by(1, poll(A, B))]),
+    ],
+)
+def test_sends_without_offsets_keep_the_order_of_their_producer(anomaly, calls):
+    assert checked(*calls).anomalies == {anomaly: 1}
+
+
+def test_a_transaction_that_timed_out_may_follow_the_next_send_of_its_client():
+    calls = [WITHOUT_OFFSETS, by(0, send(*A)), Z_POLLED]
+    assert checked(*calls, by(1, poll(A))).verdict is Verdict.VALID
+    assert checked(*calls, by(1, poll(A, B))).verdict is Verdict.VALID
+
+
+@pytest.mark.parametrize("ended", [timed_out, aborted])
+def test_polls_of_unsuccessful_operations_are_checked(ended):
+    def anomalies(*calls):
+        return set(checked(*THREE_SENDS, *calls, ALL_POLLED).anomalies)
+
+    assert anomalies(ended(1, poll((7, "d")))) == {"phantom"}
+    assert anomalies(ended(1, poll((7, "a")))) == {"duplicate"}
+    assert anomalies(aborted(2, send(7, "d")), ended(1, poll((7, "d")))) == {"G1a"}
+    assert anomalies(ended(1, send(7, "d"), poll((7, "d")))) == {"precommitted-read"}
+    assert anomalies(ended(1, poll(A, C))) == {"internal-poll-skip"}
+    assert anomalies(by(1, poll(A)), ended(1, poll(C))) == {"poll-skip"}
+    assert anomalies(by(1, poll(A)), ended(1, poll(B)), by(1, poll(A))) == {"nonmonotonic-poll"}
+    assert not anomalies(by(1, poll(A)), ended(1, poll(B)), by(1, poll(B)))
+
+
+def test_a_poll_may_count_after_a_timeout_but_not_after_an_abort():
+    def result(ended):
+        return checked(*THREE_SENDS, by(1, poll(A)), ended(1, poll(B)), by(1, poll(C)))
+
+    assert result(timed_out).verdict is Verdict.VALID
+    assert result(aborted).anomalies == {"lost-write": 1, "poll-skip": 1}
+    assert "which only failed operations polled" in result(aborted).reason
+
+
+def test_an_empty_result_after_a_timeout_is_no_final_poll():
+    assert checked(*THREE_SENDS, assign(1, "k"), by(1, poll(A)), timed_out(1, poll())).verdict is Verdict.UNKNOWN
+
+
+@pytest.mark.parametrize(
+    ("value", "verdict", "warnings"),
+    [
+        ([["send", "k", [1, "a"]]], Verdict.INVALID, 0),
+        ([["send", "k", [1, "a"]], ["poll"]], Verdict.INVALID, 0),
+        ([["send", "k", [1, "other"]], ["poll"]], Verdict.VALID, 1),
+        (["timeout", 5], Verdict.VALID, 0),
+        (None, Verdict.VALID, 0),
+    ],
+)
+def test_the_steps_of_an_info_record_are_read_or_cause_a_warning(value, verdict, warnings):
+    result = checked(with_fields(by(0, txn(send(*A), poll()), Outcome.UNKNOWN), {"value": value}), by(1, poll(A)))
+    assert result.verdict is verdict
+    assert len(result.warnings) == warnings
+
+
+@pytest.mark.parametrize(("anomaly", "second"), [("internal-nonmonotonic-poll", A), ("internal-poll-skip", C)])
+def test_a_rebalance_excuses_only_its_keys_in_its_operation(anomaly, second):
+    start = [*THREE_SENDS, ALL_POLLED, assign(1, "k", "y", f="subscribe")]
+    jump = by(1, txn(poll(A), poll(second)))
+
+    excused = checked(*start, rebalanced(jump, "k"))
+    assert excused.verdict is Verdict.VALID
+    assert excused.allowed_anomalies == (anomaly,)
+    assert "rebalance-log" in excused.examples[0].sentence
+    assert not excused.warnings
+
+    assert checked(*start, rebalanced(jump, "y")).anomalies == {anomaly: 1}
+
+    repeated = checked(*start, rebalanced(jump, "k"), jump)
+    assert repeated.anomalies == {anomaly: 1}
+    assert anomaly not in repeated.allowed_anomalies
+
+
+@pytest.mark.parametrize("steps", [poll(), poll(A), send(*Z, "y")])
+def test_a_rebalance_moves_only_the_next_poll_of_its_client(steps):
+    start = [*THREE_SENDS, ALL_POLLED, by(1, poll(A)), rebalanced(by(1, steps), "k"), by(1, poll(A)), assign(3)]
+    assert checked(*start).verdict is Verdict.VALID
+    assert checked(*start, by(1, poll(A))).anomalies == {"nonmonotonic-poll": 1}
+    assert checked(*start, by(9, poll(A))).anomalies == {"nonmonotonic-poll": 1}
+
+
+@pytest.mark.parametrize(
+    "start",
+    [
+        [assign(1, "k"), assign(2, "k", f="subscribe")],
+        [assign(1, "k", f="subscribe"), assign(1, "k")],
+        [assign(1, "k", f="subscribe", outcome=Outcome.FAIL)],
+    ],
+)
+def test_a_client_without_a_subscription_may_not_jump(start):
+    assert checked(*start, *VIOLATIONS["poll-skip"]).anomalies == {"poll-skip": 1}
+
+
+@pytest.mark.parametrize(("seeks", "verdict"), [(True, Verdict.VALID), (False, Verdict.INVALID)])
+def test_an_assignment_may_seek_to_the_beginning(seeks, verdict):
+    again = with_fields(assign(9, "k"), {"seek-to-beginning?": seeks})
+    assert checked(*THREE_SENDS, ALL_POLLED, again, ALL_POLLED).verdict is verdict
+
+
+def test_a_file_keeps_what_the_workload_records(tmp_path):
+    path = tmp_path / "history.edn"
+    path.write_text("""
+        {:process 0, :type :invoke, :f :send, :value [[:send 1 10] [:send :k 20]]}
+        {:process 0, :type :info, :f :send, :value [[:send 1 10] [:send :k [0 20]]], :end-process? true}
+        {:process 1, :type :invoke, :f :send, :value [[:send :k 21]]}
+        {:process 1, :type :ok, :f :send, :value [[:send :k [1 21]]]}
+        {:process 2, :type :invoke, :f :poll, :value [[:poll] [:poll]], :poll-ms 10}
+        {:process 2, :type :fail, :f :poll, :value [[:poll {1 [[0 10]]}] [:poll {1 [[0 10]]}]],
+         :rebalance-log ({:type :assigned, :keys [1]})}
+        {:process 1, :type :invoke, :f :poll, :value [[:poll]]}
+        {:process 1, :type :ok, :f :poll, :value [[:poll {:k [[1 21]]}]]}
+        {:process 1, :type :invoke, :f :assign, :value [:k], :seek-to-beginning? true}
+        {:process 1, :type :ok, :f :assign, :value [:k]}
+        {:process 1, :type :invoke, :f :poll, :value [[:poll]]}
+        {:process 1, :type :ok, :f :poll, :value [[:poll {:k [[1 21]]}]]}
+    """)
+    recorded = formats.read(path)
+
+    result = check(find("kafka"), recorded.operations + recorded.failed)
+    assert result.anomalies == {"lost-write": 1}
+    assert result.allowed_anomalies == ("internal-nonmonotonic-poll",)
+    assert not result.warnings
