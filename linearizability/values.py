@@ -66,6 +66,14 @@ MISMATCH = "mismatch"
 """The output of a compare-and-set that found another value."""
 
 
+class _NilString(str):
+    __slots__ = ()
+
+
+NIL_STRING = _NilString()
+"""The nil of Porcupine's histories. That format means the empty string by it, but the model ``map`` reads null."""
+
+
 @dataclass(frozen=True, slots=True)
 class Keyword:
     """The EDN keyword ``:name``, including its namespace. It never equals a string."""

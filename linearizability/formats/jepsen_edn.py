@@ -9,11 +9,10 @@ A record's tag, as in ``#jepsen.history.Op{...}``, is ignored.
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any
 
-from linearizability.formats.edn import CONSTANTS, Scanner, Tagged
 from linearizability.formats.reader import KEYS, SHOWN_CHARACTERS, Notation, RecordReader, read_with
 from linearizability.history import Operation
 from linearizability.values import literal
@@ -28,7 +27,7 @@ FILE_START = re.compile(r"(?:[\s,]|;[^\n]*\n)*(?:[\[(](?:[\s,]|;[^\n]*\n)*)?(?:#
 
 
 def _format_value(value: Any) -> str:
-    return next((name for name, constant in CONSTANTS.items() if value is constant), literal(value))
+    return "nil" if value is None else literal(value)
 
 
 NOTATION = Notation(":{}".format, _format_value, "{:process 0, :type :invoke, :f :read, :value nil}")
@@ -43,19 +42,25 @@ class Reader(RecordReader):
     """Reads EDN records line by line. A record may span several lines."""
 
     def __init__(self, source: str) -> None:
+        from linearizability.formats.edn import Scanner  # not needed to recognize a format
+
         super().__init__(source, NAME, NOTATION)
         self._scanner = Scanner(source, STRICT_KEYS)
 
     def take(self, line: int, text: str) -> Sequence[Operation]:
-        found: list[Operation] = []
-        for began, value in self._scanner.take(line, text):
-            record = value.value if isinstance(value, Tagged) else value
-            if not isinstance(record, dict):
+        return [op for began, record in self._records(line, text) for op in self.add(began, record)]
+
+    def take_lines(self, first_line: int, text: str) -> None:
+        self.add_all(self._records(first_line, text))
+
+    def _records(self, line: int, text: str) -> Iterator[tuple[int, dict[Any, Any]]]:
+        for form in self._scanner.take(line, text):
+            began, record = form
+            if type(record) is not dict:
                 fault = f"a record is a map, and this is {_format_value(record)[:SHOWN_CHARACTERS]}"
                 raise self.error(began, fault, f"Expected {NOTATION.example}")
-            found += self.add(began, record)
+            yield form
         self.is_over |= self._scanner.is_closed
-        return found
 
     def finish(self) -> None:
         self._scanner.finish()

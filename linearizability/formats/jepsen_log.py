@@ -6,7 +6,8 @@
 
 The first operation determines the layout. Line order is event order; timestamps are ignored. The logger may have any
 name. Other log messages are skipped, but a malformed operation is rejected, and so is any other line in
-``history.txt``. Operations are interpreted as in ``reader``. An error after the value is skipped, and may span lines.
+``history.txt``. Operations are interpreted as in ``reader``. Text after the value is the field ``error``,
+and may span lines. Columns before the process, unless they are those of a logger, are the field ``prefix``.
 
 In early logs the line number is both index and instant, and completions differ: the ``:ok`` of a write or cas repeats
 the request, ``:fail :cas`` happened and found a mismatch, and ``:fail :read :timed-out`` happened with an unknown
@@ -16,12 +17,13 @@ value.
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from functools import lru_cache, partial
+from functools import cached_property, lru_cache, partial
 from typing import Any
 
 from linearizability.formats.edn import Scanner
+from linearizability.formats.edn_templates import TemplateParser
 from linearizability.formats.jepsen_edn import NOTATION
 from linearizability.formats.reader import SHOWN_CHARACTERS, RecordReader, read_with
 from linearizability.history import UNKNOWN, History, HistoryError, Operation
@@ -36,20 +38,29 @@ OPERATION = re.compile(
     (?P<prefix>
         INFO\s+jepsen\.util\ -\s             # the early layout
       |                                      # nothing
-      | .*?\s(?=\S+\ *\t:\w+\ *\t)           # anything, if tabs separate the fields
+      | (?:\S*+\s)+?(?=\S++\ *\t:\w+\ *\t)   # anything, if tabs separate the fields
       | .*?\w\.[A-Za-z][\w$-]*\]?[\s:-]*\s   # anything that ends with the name of a logger
     )
-    \s* (\d+|:[\w./-]+) \s+ :(invoke|ok|fail|info) \s+ :([^\s,()\[\]{}";]+) \s+ (\S.*)$
+    \s* (\d+|:[\w./-]+) \s+ :(invoke|ok|fail|info) \s+ :([^\s,()\[\]{}";]+) \s+ (?P<value>\S[^\t]*) (.*)
     """,
     re.VERBOSE,
 )
-LIKE_OPERATION = re.compile(r"\t:(?:invoke|ok|fail|info) *\t|\s\d+ *\t:\S* *\t|jepsen\.(?:util|print)[\s:-]+\d+\s+:")
 
-STARTS_LIKE_OPERATION = re.compile(r"\s*\d+(?: *\t|\s+:|\s*$)")
-"""Tells a damaged line of ``history.txt`` from the continuation of an error."""
+# These are compiled on first use, because a file of only operations needs none.
+TYPE = r":(?:invoke|ok|fail|info)"
+LOGGER = r"\w\.[A-Za-z][\w$-]*\]?[\s:-]*\s"
+LEVEL = r"(?i)\b(?:TRACE|DEBUG|INFO|WARN)"
 
-CACHED_CHARACTERS = 40
-"""Most logs repeat a few short values, which are parsed once. Maps are not, because they are mutable."""
+LIKE_OPERATION = rf"\t{TYPE} *\t|\s\d+ *\t:\S* *\t|jepsen\.(?:util|print)[\s:-]+\d+\s+:|{LOGGER}-?\d+\s+{TYPE}(?!\S)"
+
+STARTS_LIKE_OPERATION = r"\s*(?:\d+(?: *\t|\s+:|\s*$)|(?:\d+\s+:?|[\w\"/-]+\s+:)(?:invoke|ok|fail|info)\s+:)"
+"""Tells a damaged operation from another message of its logger, or from the continuation of an error."""
+
+SECOND_OPERATION = rf"\t{TYPE} *\t:|(?<![\w\[(])\d+ +{TYPE} +:\S+ +\S"
+"""Finds an operation in the rest of another's line, as after a lost newline."""
+
+CACHED_CHARACTERS = 5
+"""Most logs repeat a few keywords and values up to this size, which are parsed once. Longer ones use templates."""
 
 REPLACEMENT = "\N{REPLACEMENT CHARACTER}"
 
@@ -72,53 +83,111 @@ class Reader(RecordReader):
         super().__init__(source, NAME, NOTATION)
         self._is_early = False
         self._is_bare = False  # whether the file holds nothing but operations
+        self._has_more_columns = False  # whether the text before the process is not a logger's
+        self._logger = ""  # the end of that text, from the logger's name on
         self._is_in_error = False  # whether the last operation had an error, whose text may continue
 
+    @cached_property
+    def _templates(self) -> TemplateParser:
+        return TemplateParser()
+
     def take(self, line: int, text: str) -> Sequence[Operation]:
-        if "\x1b" in text:
-            text = COLOR.sub("", text)
-        match = OPERATION.match(text)
-        if match is None or (self._is_bare and match["prefix"]):
-            continues_error = self._is_in_error and not STARTS_LIKE_OPERATION.match(text)
-            if (self._is_bare and text.strip() and not continues_error) or LIKE_OPERATION.search(text):
-                raise self.error(
-                    line,
-                    f"not an operation: {text.strip()[-SHOWN_CHARACTERS:]!r}",
-                    "Expected a process, :invoke, :ok, :fail or :info, a name and a value, with tabs between them",
-                )
-            return ()
-
-        prefix, process, kind, f, message = match.groups()
-        if not self._count:  # the first record decides the layout of the file
-            self._is_early = EARLY.match(prefix) is not None
-            self._is_bare = not prefix
-
-        is_client = not process.startswith(":")
-        message, _, error_text = message.partition("\t")
-        message = message.rstrip()
-        self._is_in_error = kind in ("info", "fail") and bool(error_text.strip())
-        try:
-            parse = _cached_value if len(message) <= CACHED_CHARACTERS and "{" not in message else _value
-            value = parse(message, "\t" in text)
-        except HistoryError as error:
-            if is_client and kind in ("invoke", "ok"):
-                raise self.error(line, error.fault, error.advice) from None
-            value = message  # no verdict depends on it
-
-        record = {"process": int(process) if is_client else process[1:], "type": kind, "f": f, "value": value}
-        if not self._is_early:
-            return self.add(line, record)
-        operations = self.add(line, _from_early(line, record) if is_client else record | {"index": line, "time": line})
-        self.next_instant = line + 1
+        operations: Sequence[Operation] = ()
+        for _, record in self._records(line, text):
+            operations = self.add(line, record)
+            if self._is_early:
+                self.next_instant = line + 1
         return operations
+
+    def take_lines(self, first_line: int, text: str) -> None:
+        self.add_all(self._records(first_line, text))
+
+    def _records(self, first_line: int, text: str) -> Iterator[tuple[int, dict[str, Any]]]:
+        """Yield the record of each line that has an operation. Raise ``HistoryError`` for a damaged one."""
+        lines = COLOR.sub("", text).removesuffix("\n").split("\n")
+        matches = list(map(OPERATION.match, lines))
+        long_values = self._parse_long_values(enumerate(matches, first_line))
+
+        for line, match in enumerate(matches, first_line):
+            if match is None:
+                self._skip(line, lines[line - first_line])
+                continue
+
+            prefix, process, kind, f, value_text, error = match.groups()
+            if not self._count:
+                self._set_layout(prefix)
+            if prefix and (
+                self._is_bare or (("\t:" in prefix or " :" in prefix) and re.search(LIKE_OPERATION, prefix))
+            ):
+                raise self._not_an_operation(line, match.string)
+
+            is_client = process[0] != ":"
+            parse = _value if "{" in value_text else _cached_value  # a map is mutable
+            try:
+                value, unparsed = long_values.get(line) or parse(value_text)
+                if unparsed and "\t" in match.string:
+                    raise self.error(line, f"not one value: {value_text.strip()[:SHOWN_CHARACTERS]!r}", "Fix the line")
+            except HistoryError as malformed:
+                if is_client and kind in ("invoke", "ok"):
+                    raise self.error(line, malformed.fault, malformed.advice) from None
+                value = unparsed = value_text.rstrip()  # programs print arbitrary objects here
+
+            record = {"process": int(process) if is_client else process[1:], "type": kind, "f": f, "value": value}
+            self._is_in_error = False
+            if unparsed or error:
+                if re.search(SECOND_OPERATION, unparsed + error):
+                    raise self.error(line, "the line has a second operation", "Put each operation on its own line")
+                record["error"] = (unparsed + error).strip()
+                self._is_in_error = kind in ("info", "fail") and bool(error.strip())
+            if self._has_more_columns:
+                record["prefix"] = prefix.strip()
+            if self._is_early:
+                _convert_early(line, record)
+            yield line, record
+
+    def _parse_long_values(self, matches: Iterable[tuple[int, re.Match[str] | None]]) -> dict[int, tuple[Any, str]]:
+        """Parse values on the fast path of EDN. Return, by line, the result of ``_value`` where that succeeds."""
+        maps = {
+            line: f"{{:value {text}}}"
+            for line, match in matches
+            if match and len(text := match["value"]) > CACHED_CHARACTERS and text[0] != ":"
+        }
+        if not maps:
+            return {}
+        parse = self._templates.parse_lines
+        parsed = parse("\n".join(maps.values())) or [(parse(text) or [{}])[0] for text in maps.values()]
+        return {line: (fields["value"], "") for line, fields in zip(maps, parsed, strict=True) if len(fields) == 1}
+
+    def _set_layout(self, prefix: str) -> None:
+        self._is_early = EARLY.match(prefix) is not None
+        self._is_bare = not prefix
+        if prefix:
+            name = prefix.rstrip(" \t:-").rpartition(" ")[2].rpartition("\t")[2]
+            self._has_more_columns = (
+                not self._is_early and not re.search(LEVEL, prefix) and not re.search(LOGGER, prefix)
+            )
+            self._logger = "" if self._has_more_columns else prefix[prefix.rindex(name) :]
+
+    def _skip(self, line: int, text: str) -> None:
+        """Raise ``HistoryError`` unless a line without an operation is blank, a message or part of an error."""
+        if not text.strip():
+            return
+        message = text if self._is_bare else self._logger and text.partition(self._logger)[2]
+        is_unexpected = self._is_bare and not self._is_in_error
+        if is_unexpected or re.match(STARTS_LIKE_OPERATION, message) or re.search(LIKE_OPERATION, text):
+            raise self._not_an_operation(line, text)
+
+    def _not_an_operation(self, line: int, text: str) -> HistoryError:
+        advice = "Expected a process, :invoke, :ok, :fail or :info, a name and a value, with tabs between them"
+        return self.error(line, f"not an operation: {text.strip()[-SHOWN_CHARACTERS:]!r}", advice)
 
     def decode_damaged(self, line: int, raw: bytes, position: int) -> str:
         """Allow any bytes outside of operations: messages and errors quote the output of nodes."""
         text = raw.decode("utf-8", errors="replace")
         match = OPERATION.match(COLOR.sub("", text))
         if match is not None:
-            _, _, _, f, message = match.groups()
-            if REPLACEMENT in f + message.partition("\t")[0]:
+            _, _, _, f, value, _ = match.groups()
+            if REPLACEMENT in f + value:
                 return super().decode_damaged(line, raw, position)
         return text
 
@@ -135,25 +204,32 @@ class Reader(RecordReader):
         return replace(super().history(), counts_lines=True)
 
 
-def _value(text: str, is_alone: bool) -> Any:
-    """Parse an operation's value. Without tabs between the fields (``is_alone`` False), an error may follow it."""
-    return Scanner("").value(0, text, is_alone=is_alone)
+def _value(text: str) -> tuple[Any, str]:
+    """Return an operation's value and the text after it, which is an error if no tabs separate the fields."""
+    value, rest = Scanner("").first_value(0, text)
+    return value, rest.strip(" ,\r")
 
 
-_cached_value = lru_cache(maxsize=256)(_value)
+_cached_value = lru_cache(maxsize=1024)(_value)
 
 
-def _from_early(line: int, record: dict[str, Any]) -> dict[str, Any]:
-    """Convert a client's record from the early etcd log layout to the standard form, in place, and return it."""
+def _convert_early(line: int, record: dict[str, Any]) -> None:
+    """Convert a record from the early etcd log layout to the standard form, in place."""
     record["index"] = record["time"] = line
     kind = record["type"]
+    if kind == "invoke" or type(record["process"]) is not int:
+        return
+
     f = record["f"]
+    value = record["value"]
     if kind == "ok" and f in ("write", "cas"):
-        record["value"] = {"request": record["value"], "reply": record["value"]}
-    elif kind == "fail" and f in ("cas", "read"):
-        record["type"] = "ok"
-        record["value"] = MISMATCH if f == "cas" else UNKNOWN
-    return record
+        record["value"] = {"request": value, "reply": value}
+    elif kind == "fail" and f == "read":
+        record.update(type="ok", value=UNKNOWN, error=None)
+    elif kind == "fail" and f == "cas" and type(value) is tuple:
+        record.update(type="ok", value={"request": value, "reply": MISMATCH})
+    elif kind == "fail" and f == "cas":  # with a cause in place of the request, which casts doubt on the mismatch
+        record.update(type="ok", value=MISMATCH, error=record.get("error") or value)
 
 
 read = partial(read_with, Reader)

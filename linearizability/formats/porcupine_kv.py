@@ -13,19 +13,28 @@ from dataclasses import replace
 from functools import partial
 
 from linearizability.formats.jepsen_edn import NOTATION
-from linearizability.formats.reader import SHOWN_CHARACTERS, RecordReader, read_with
+from linearizability.formats.reader import MIXED_UP, SHOWN_CHARACTERS, RecordReader, read_with
 from linearizability.history import History, Operation
+from linearizability.values import NIL_STRING
 
 NAME = "porcupine-kv"
 
+TEXT = r'"([^"\\]*(?:\\.[^"\\]*)*)"'
 LINE = re.compile(
-    r'^\{:process (\d+), :type :(invoke|ok|fail|info), :f :(get|put|append), :key "([^"]*)", :value (nil|"([^"]*)")\}$'
+    rf"\s*\{{:process (\d+), :type :(invoke|ok|fail|info), :f :(get|put|append), "
+    rf":key {TEXT}, :value (?:nil|{TEXT})\}}\s*$"
+)
+
+EXPECTED = (
+    'Expected {:process 0, :type :invoke, :f :get, :key "0", :value nil}. If it is a Jepsen history, use --format edn'
 )
 
 
 def recognises(head: str) -> bool:
-    """Return whether a file that starts with ``head`` is a Porcupine key-value history."""
-    return LINE.match(head.partition("\n")[0].strip()) is not None
+    """Return whether a file that starts with ``head`` is a Porcupine key-value history, and not other EDN."""
+    first, *others = head.split("\n")
+    complete = [text for text in others[:-1] if text.strip()]
+    return all(map(LINE.match, (first, *complete)))
 
 
 class Reader(RecordReader):
@@ -33,32 +42,53 @@ class Reader(RecordReader):
 
     def __init__(self, source: str) -> None:
         super().__init__(source, NAME, NOTATION)
+        self._requests: dict[str, object] = {}  # the open one of each process
 
     def take(self, line: int, text: str) -> Sequence[Operation]:
-        text = text.strip()
-        if not text:
+        if not text.strip():
             return ()
-
-        match = LINE.match(text)
-        if match is None:
-            advice = 'Expected {:process 0, :type :invoke, :f :get, :key "0", :value nil}'
-            raise self.error(line, f"not a record of a key-value history: {text[:SHOWN_CHARACTERS]!r}", advice)
-
-        process = int(match[1])
-        kind = match[2]
-        f = match[3]
-        key = match[4]
-        value = match[6]
-        request = key if f == "get" else (key, value or "")
-        record = {"index": line, "time": line, "process": process, "type": kind, "f": f, "value": request}
-        if kind == "ok":
-            record["value"] = {"request": request, "reply": (value or "") if f == "get" else None}
-        operations = self.add(line, record)
+        operations = self.add(line, self._parse(line, text))
         self.next_instant = line + 1
         return operations
 
+    def take_lines(self, first_line: int, text: str) -> None:
+        lines = enumerate(text.split("\n"), first_line)
+        self.add_all((line, self._parse(line, part)) for line, part in lines if part.strip())
+
+    def _parse(self, line: int, text: str) -> dict[str, object]:
+        """Return a line as a standard record. Raise ``HistoryError`` if it is malformed."""
+        match = LINE.match(text)
+        if match is None:
+            raise self.error(
+                line, f"not a record of a key-value history: {text.strip()[:SHOWN_CHARACTERS]!r}", EXPECTED
+            )
+
+        process, kind, f, key, value = match.groups(NIL_STRING)
+        if "\\" in text:
+            key = _unescaped(key)
+            value = value and _unescaped(value)
+
+        request = key if f == "get" else (key, value)
+        record = {"index": line, "time": line, "process": int(process), "type": kind, "f": f, "value": request}
+        if kind == "invoke":
+            self._requests[process] = request
+        elif self._requests.pop(process, request) != request:
+            raise self.error(line, f"the reply is to a different request than process {process} made", MIXED_UP)
+        elif kind == "ok":
+            record["value"] = {"request": request, "reply": value if f == "get" else None}
+        return record
+
     def history(self) -> History:
         return replace(super().history(), counts_lines=True)
+
+
+def _unescaped(content: str) -> str:
+    from linearizability.formats.edn_values import parse_string
+
+    try:
+        return parse_string(content)
+    except ValueError:  # the recorder does not escape backslashes
+        return content
 
 
 read = partial(read_with, Reader)

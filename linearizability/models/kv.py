@@ -41,7 +41,7 @@ from linearizability.models.operation_parsing import (
 from linearizability.models.register import CasRegister, is_mismatch, parse_cas, require_cas_reply
 from linearizability.monitors.last_writes import Access, StringAppends
 from linearizability.subclass_overrides import built_in, overrides_rules
-from linearizability.values import as_key, literal
+from linearizability.values import NIL_STRING, as_key, literal
 
 KV_OPERATIONS = ("get", "put", "append", "cas")
 
@@ -298,8 +298,10 @@ class Map(CasRegister):
 def _parse_map(op: Operation) -> tuple[Any, Operation]:
     """Return an operation's key, and the operation on that key's register. May raise ``HistoryError``."""
     f, _ = parse_request(op.input, MAP_OPERATIONS, op.index)
-    output = op.output
+    output = None if op.output is NIL_STRING else op.output
     key, written = key_and_value(op)
+    if written is NIL_STRING:
+        written = None
     if f == "get":
         input: tuple[str, Any] = ("read", None)
     elif f == "put":

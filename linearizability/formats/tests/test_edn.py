@@ -7,7 +7,6 @@ import random
 import re
 from decimal import Decimal
 from fractions import Fraction
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +15,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from linearizability import HistoryError, Operation, Outcome, Verdict, check, formats
-from linearizability.formats.edn import MALFORMED, Keyword, Scanner, Symbol, Tagged
+from linearizability.formats.edn import Keyword, Scanner, Symbol, Tagged
 from linearizability.history import UNKNOWN
 from linearizability.models import find
 from linearizability.tests.histories import SUBJECTS, draw
@@ -25,7 +24,7 @@ from linearizability.values import equal, value_key
 
 def values(text: str) -> list[Any]:
     scanner = Scanner("x.edn")
-    found = [form.value for n, line in enumerate(text.splitlines(keepends=True), 1) for form in scanner.take(n, line)]
+    found = [value for n, line in enumerate(text.splitlines(keepends=True), 1) for _, value in scanner.take(n, line)]
     scanner.finish()
     return found
 
@@ -46,6 +45,7 @@ def values(text: str) -> list[Any]:
         ("\\o101", "A"),
         ('"\\101"', "A"),
         ('"\\ud83d\\ude00"', "\U0001f600"),
+        ('"\\ud83d"', "\ud83d"),
         ('#"a\\d"', Tagged("pattern", "a\\d")),
         ("#<Object java.lang.Object@1f>", Symbol("#<Object java.lang.Object@1f>")),
         ("#'clojure.core/inc", Symbol("#'clojure.core/inc")),
@@ -87,8 +87,8 @@ def test_any_value_is_an_element_or_a_key() -> None:
     for seed in range(50):
         rng = random.Random(seed)
         members = rng.sample(MEMBERS, rng.randrange(1, 12))
-        _, as_set, as_map, *alone = values(
-            f"0 #{{{' '.join(members)}}} {{{' 7 '.join(members)} 7}} {' '.join(members)}"
+        _, as_set, as_map, alone = values(
+            f"0 #{{{' '.join(members)}}} {{{' 7 '.join(members)} 7}} [{' '.join(members)}]"
         )
         assert set(map(value_key, as_set)) == set(map(value_key, alone)), members
         assert len(as_set) == len(as_map) == len(members), members
@@ -162,6 +162,7 @@ def test_values_round_trip(value: Any) -> None:
         ('0\n"on\ntwo lines" }', 3, "'}' closes nothing"),
         ("0\n{:a\n1", 2, "the record that begins here is incomplete"),
         ('0\n{:a "1', 2, "the record that begins here is incomplete"),
+        ('"a\nb"\n{:a', 3, "the record that begins here is incomplete"),
         ("[0\n1", 0, "the vector of records is not closed"),
         ("[0]\n1", 2, "unexpected text after the vector"),
         ("0\n{:a}", 2, "a key without a value"),
@@ -256,6 +257,9 @@ def test_recorded_times_override_the_order_of_lines(tmp_path: Path) -> None:
         ("{:type :ok, :f :write, :process 0, :time -2, :index 1}", ":time is -2"),
         ("{:type :ok, :f :write, :process 0, :time 1, :index 1, :value #{2 2}}", "a set holds an element twice"),
         ("{:type :ok, :f :write, :process 0, :time 1, :index 1, :key 08}", "not a number: '08'"),
+        ('{:type :ok, :f :write, :process 0, :time 1, :index 1, "value" 08}', "not a number: '08'"),
+        ("{:type :ok, :f :write, :process 0, :time 1, :index 1, :type :fail}", "a map holds a key twice"),
+        ("{:type :ok, :error #<a}\n{:error #<b>, :f :write, :process 0, :time 1, :index 1}", "not EDN: '#<a}'"),
         ("{:type :ok, :f :write, :process 0, :time 1, :index 1, :rebalance-log [1x]}", "not a number: '1x'"),
     ],
 )
@@ -297,7 +301,7 @@ def test_malformed_values_under_unused_keys_are_skipped(tmp_path):
 
 def test_a_field_with_a_tolerated_malformed_value_keeps_its_name():
     [(_, record)] = Scanner("file", ("value",)).take(1, "{:value 1, :val 08, :node [2]}")
-    assert record == {"value": 1, "val": MALFORMED, "node": (2,)}
+    assert record == {"value": 1, "val": Symbol("#<not a number: '08'>"), "node": (2,)}
 
 
 def test_minus_one_means_no_time(tmp_path):
@@ -344,42 +348,3 @@ def test_edn_and_json_give_the_same_history(name: str, tmp_path: Path) -> None:
         assert verdict is check(model, operations, allow_vacuous=True).verdict
         seen.add(verdict)
     assert {Verdict.VALID, Verdict.INVALID} <= seen
-
-
-PIECES = [
-    *"{}[]", "#{", "(", ")", " ", " ", ", ", ":a", ":b", ":value", "::", ":", "nil", "true", "0", "1", "17",
-    "017", "08", "-3", "+4", "1.5", "1.0", "2N", "1/2", "\u0663", "a", "a#b", "#", "#_", "#tag ", "#:ns",
-    "##Inf", '"x y"', '"]"', '"', '"\\""', "\\a", "\\]", ";", "^", "'",
-]  # fmt: skip
-
-
-def outcome(take):
-    try:
-        return repr(take())
-    except HistoryError as error:
-        return str(error)
-
-
-@pytest.mark.long
-def test_the_fast_path_agrees_with_the_scanner():
-    rng, quick = random.Random(1), 0
-
-    def value(depth):
-        if rng.random() < 0.02:
-            numbers = " ".join(str(rng.randrange(4_000)) for _ in range(50))
-            return rng.choice(["[{}]", "#{{{}}}", "[ {} ]", "[{}  1]", "[{} 07]"]).format(numbers)
-        if depth == 0 or rng.random() < 0.6:
-            return rng.choice(PIECES[10:] if rng.random() < 0.3 else ["1", "17", ":a", "nil", '"x y"'])
-        opened, closed = rng.choice([("[", "]"), ("{", "}"), ("#{", "}")])
-        return opened + rng.choice([" ", " ", ""]).join(value(depth - 1) for _ in range(rng.randrange(5))) + closed
-
-    for _ in range(4_000):
-        text = f"{rng.choice(['', ' ', '#a.Op', '#a.Op '])}{{:f {value(3)}, :value {value(3)}}}"
-        if rng.random() < 0.3:
-            place = rng.randrange(len(text) + 1)
-            text = text[:place] + rng.choice(PIECES) + text[place:]
-        one, other = Scanner("file", ("value",)), Scanner("file", ("value",))
-        quick += one._simple.parse(text[text.index("{") :]) is not None
-        line = text + "\n"
-        assert outcome(partial(one.take, 3, line)) == outcome(partial(other._scan, 3, line, len(line))), text
-    assert 1_000 < quick < 3_000

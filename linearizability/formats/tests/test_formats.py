@@ -319,8 +319,8 @@ def test_a_porcupine_history_is_read_as_operations(tmp_path: Path) -> None:
     assert [(op.call, op.ret) for op in porcupine_kv.read(path).operations] == [(1, 7), (3, 5)]
     assert formats.line_of(path, None, lambda op: op.ret == 7) == 7
     path.write_text(PORCUPINE + "{:process 1}\n")
-    with pytest.raises(HistoryError, match="line 5: not a record"):
-        formats.read(path)
+    with pytest.raises(HistoryError, match=r"line 5: not a record.*--format edn"):
+        formats.read(path, "porcupine-kv")
 
 
 def test_a_file_of_unknown_format_is_rejected(tmp_path: Path) -> None:
