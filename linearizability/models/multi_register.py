@@ -16,7 +16,7 @@ from typing import Any, TypeAlias
 
 from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.history import OK, UNKNOWN, Operation, Order, Process, rewrite
-from linearizability.model import INITIAL, WHOLE, Accessed, Model, outcome_suffix
+from linearizability.model import INITIAL, WHOLE, Accessed, Model, TrustedPartitions, outcome_suffix
 from linearizability.models.initial_value_matching import match_keys, match_values, require_initial
 from linearizability.models.register_steps import normalize, parse_steps
 from linearizability.monitors.last_writes import Access, LastWrites
@@ -55,7 +55,6 @@ class MultiRegister(Model[Values]):
         return [(("txn", [["w", key, value]]), None) for key, value in initial.items()]
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
-        rewritten = [normalize(op) for op in operations]
         group: dict[Hashable, Hashable] = {}
 
         def root(key: Hashable) -> Hashable:
@@ -64,13 +63,23 @@ class MultiRegister(Model[Values]):
                 key = group[key]
             return key
 
+        rewritten = []
+        for op in map(normalize, operations):
+            steps = op.input[1]
+            if not steps:
+                continue
+            first = root(steps[0][1])
+            for _, key, _ in steps:
+                if group.get(key) != first:
+                    group[root(key)] = first
+            rewritten.append(op)
+
+        roots = {key: root(key) for key in group}
+        if len(set(roots.values())) == 1:
+            return TrustedPartitions({first: rewritten})
+        parts = TrustedPartitions()
         for op in rewritten:
-            for _, key, _ in op.input[1]:
-                group[root(key)] = root(op.input[1][0][1])
-        parts: dict[Hashable, list[Operation]] = {}
-        for op in rewritten:
-            if op.input[1]:
-                parts.setdefault(root(op.input[1][0][1]), []).append(op)
+            parts.setdefault(roots[op.input[1][0][1]], []).append(op)
         return parts
 
     def projections(self, operation: Operation) -> Mapping[Hashable, Operation]:

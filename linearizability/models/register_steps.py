@@ -6,55 +6,57 @@ from collections.abc import Hashable, Sequence
 from typing import Any, TypeAlias
 
 from linearizability.history import UNKNOWN, Operation, rewrite
-from linearizability.models.operation_parsing import invalid_value, is_word, parse_request, reject_reply
+from linearizability.models.operation_parsing import invalid_value, parse_request, reject_reply
 from linearizability.values import PLAIN, Keyword, as_key, as_value
 
 Step: TypeAlias = tuple[str, Hashable, Any]
 
-SYNONYMS = {"r": "read", "w": "write"}
+FUNCTIONS = {"r": "r", "read": "r", "w": "w", "write": "w"}
 
 ADVICE = 'Give a list of steps: ["r", key, null] reads a register, ["w", key, value] writes it'
 
 SEQUENCES = (list, tuple)
 
 
-def parse_steps(value: Any) -> list[Step] | None:
-    """Parse the steps of a transaction. Return None if they are invalid."""
+def parse_steps(value: Any, *, is_request: bool = False) -> list[Step] | None:
+    """Parse the steps of a transaction. Return None if they are invalid. The reads of a request have no value."""
     if not isinstance(value, SEQUENCES):
         return None
     steps: list[Step] = []
     for step in value:
-        if not isinstance(step, SEQUENCES):
-            return None
-        if len(step) == 3:
-            function, key, argument = step
-        elif len(step) == 2 and _function(step[0]) == "r":
-            function, key = step
-            argument = None
-        else:
-            return None
+        match step:
+            case [function, key, argument]:
+                pass
+            case [function, key] if _function(function) == "r":
+                argument = None
+            case _:
+                return None
 
         # The common forms need no call, which halves the time for a long history.
         if type(function) is Keyword:
             function = function.name
         if function != "r" and function != "w" and (function := _function(function)) is None:
             return None
-        if type(key) is not int:
+        if type(key) is not int and type(key) is not str:
             key = as_key(key)
-        if type(argument) not in PLAIN:
+        if function == "r" and is_request:
+            argument = None
+        elif type(argument) not in PLAIN:
             argument = as_value(argument)
         steps.append((function, key, argument))
     return steps
 
 
 def _function(name: Any) -> str | None:
-    return next((short for short, long in SYNONYMS.items() if is_word(name, short) or is_word(name, long)), None)
+    """Return "r" or "w" for a step's name, which is a string or a keyword in any case."""
+    word = name.name if isinstance(name, Keyword) else name
+    return FUNCTIONS.get(word.lower()) if isinstance(word, str) else None
 
 
 def normalize(op: Operation) -> Operation:
     """Rewrite the output to the tuple of values read. Raise ``HistoryError`` for an invalid operation."""
     f, value = parse_request(op.input, ("txn",), op.index)
-    steps = parse_steps(value)
+    steps = parse_steps(value, is_request=True)
     if steps is None:
         raise invalid_value(op, ADVICE)
 
@@ -64,8 +66,7 @@ def normalize(op: Operation) -> Operation:
         if output is UNKNOWN:
             reject_reply(op, 'null, and the same steps with the values that were read, as in ["r", key, value]')
 
-    request = tuple([step if step[0] == "w" or step[2] is None else ("r", step[1], None) for step in steps])
-    return rewrite(op, (f, request), output)
+    return rewrite(op, (f, tuple(steps)), output)
 
 
 def _values_read(reply: Any, request: Sequence[Step]) -> Any:
@@ -73,15 +74,29 @@ def _values_read(reply: Any, request: Sequence[Step]) -> Any:
 
     A write repeats its value, or has null.
     """
-    reported = parse_steps(reply)
-    if reported is None or len(reported) != len(request):
+    if not isinstance(reply, SEQUENCES) or len(reply) != len(request):
         return UNKNOWN
     values = []
-    for (function, key, value), sent, recorded in zip(reported, request, reply, strict=True):
-        if function != sent[0] or key != sent[1] or len(recorded) != 3:
+    for position, (sent_function, sent_key, written) in enumerate(request):
+        match reply[position]:
+            case [function, key, value]:
+                pass
+            case _:
+                return UNKNOWN
+
+        if type(function) is Keyword:
+            function = function.name
+        if function != sent_function and _function(function) != sent_function:
             return UNKNOWN
-        if function == "r":
+        if type(key) is not int and type(key) is not str:
+            key = as_key(key)
+        if key != sent_key:
+            return UNKNOWN
+
+        if type(value) not in PLAIN:
+            value = as_value(value)
+        if sent_function == "r":
             values.append(value)
-        elif value is not None and value != sent[2]:
+        elif value is not None and value != written:
             return UNKNOWN
     return tuple(values)

@@ -77,15 +77,18 @@ class Accesses:
             return False
 
         by_start = sorted(self.committed, key=starts.__getitem__)
-        latest_calls = list(accumulate((self.operations[number].call for number in by_start), max))
-        start_positions = [starts[number] for number in by_start]
+        if form == STRONG:
+            latest_calls = list(accumulate([self.operations[number].call for number in by_start], max))
+            start_positions = [starts[number] for number in by_start]
+            for number in by_start:
+                ret = self.operations[number].ret
+                if ret is not None and ret < latest_calls[bisect_right(start_positions, commits[number]) - 1]:
+                    return False
+
+        if starts == commits:  # each transaction runs alone, unless two share a position
+            return len(set(starts.values())) == len(starts)
         released: dict[Hashable, int] = {}
         for number in by_start:
-            ret = self.operations[number].ret
-            if form == STRONG and ret is not None:
-                started = bisect_right(start_positions, commits[number])
-                if ret < latest_calls[started - 1]:
-                    return False
             for key in self.written[number]:
                 if released.get(key, -1) >= starts[number]:
                     return False

@@ -25,6 +25,8 @@ class DependencyGraph:
         self.operations = operations
         self.nodes = len(operations)
         self.edges: Edges = {WW: [], WR: [], RW: []}
+        self.cyclic: Edges = {}
+        """The edges that lie on cycles, once ``findings`` has looked for them."""
 
     def link_misses(self, readers: Iterable[int], writers: set[int]) -> None:
         """Add an rw edge from each reader to each writer other than itself."""

@@ -70,7 +70,7 @@ def analyze(infer: Infer, level: Level, *, finds_weakest: bool = True) -> Analys
         analysis = _confirm(analysis, level, order)
     if finds_weakest and _is_violated(level, findings) and len(inference.committed) <= MAX_TRANSACTIONS_FOR_WEAKER:
         with suppress(Exhausted):  # the verdict stands
-            _search_weaker_levels(inference, level, findings, is_cyclic=order is None)
+            _search_weaker_levels(inference, level, findings)
     return analysis
 
 
@@ -109,18 +109,18 @@ def _cycles(inference: Inference) -> tuple[dict[Anomaly, Finding], list[int] | N
     graph = inference.graph
     operations = inference.operations
     graph.link_order(sorted(inference.committed), inference.form, has_sessions=inference.has_sessions)
-    order, cyclic = peel(graph.nodes, graph.edges, inference.tick)
+    order, graph.cyclic = peel(graph.nodes, graph.edges, inference.tick)
     is_cyclic = len(order) < graph.nodes
 
     findings = {}
     if is_cyclic:
-        cycles = find_cycles(cyclic, len(operations), inference.form, inference.tick)
+        cycles = find_cycles(graph.cyclic, len(operations), inference.form, inference.tick)
         for anomaly, examples in cycles.items():
             cycle = shortest_cycle(examples, anomaly.form, operations)
             findings[anomaly] = cycle_finding(inference, cycle, inference.explain_edge, len(examples), inference.tick)
 
         # Every breach of read atomic puts its reader on a cycle that snapshot isolation forbids.
-        suspects = {source for pairs in cyclic.values() for source, _ in pairs}
+        suspects = {source for pairs in graph.cyclic.values() for source, _ in pairs}
         suspects |= inference.unlinked_readers.difference(order)
         if _is_violated(level_of(SNAPSHOT_ISOLATION, PLAIN), cycles):
             inference.examine_atomicity(suspects)
@@ -148,7 +148,7 @@ def _allowing_rollbacks(findings: dict[Anomaly, Finding], rolled_back: Inference
 def _confirm(analysis: Analysis, level: Level, order: list[int] | None) -> Analysis:
     """Find and replay a witness for a level that no evident anomaly violates, or add the finding that there is none."""
     inference = analysis.inference
-    if inference.needs_search(level.strength, is_cyclic=order is None):
+    if inference.needs_search(level.strength):
         accesses = inference.accesses()
         try:
             outcome = search(accesses, level.strength, level.form, inf, inference.tick)
@@ -168,15 +168,13 @@ def _confirm(analysis: Analysis, level: Level, order: list[int] | None) -> Analy
     return analysis._replace(schedule=serial, is_replayed=order is not None and inference.replays(serial))
 
 
-def _search_weaker_levels(
-    inference: Inference, violated: Level, findings: dict[Anomaly, Finding], *, is_cyclic: bool
-) -> None:
+def _search_weaker_levels(inference: Inference, violated: Level, findings: dict[Anomaly, Finding]) -> None:
     """Add the findings that show weaker levels to be violated too."""
     accesses = cache(inference.accesses)
     satisfied: list[Level] = []
     for level in reversed(searched_levels(violated)):
         is_known = _is_violated(level, findings) or any(other.implies(level) for other in satisfied)
-        if is_known or not inference.needs_search(level.strength, is_cyclic=is_cyclic):
+        if is_known or not inference.needs_search(level.strength):
             continue
         outcome = search(accesses(), level.strength, level.form, MAX_WORK_FOR_WEAKER, inference.tick)
         if isinstance(outcome, Refutation):

@@ -115,7 +115,7 @@ class Inference(ABC):
         """Report those of the ``readers`` that missed a write of their own process, unless the graph shows that."""
 
     @abstractmethod
-    def needs_search(self, strength: int, *, is_cyclic: bool) -> bool:
+    def needs_search(self, strength: int) -> bool:
         """Return whether an unknown order of writes could hide a violation of this strength."""
 
     @abstractmethod

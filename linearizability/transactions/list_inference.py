@@ -24,6 +24,7 @@ from linearizability.history import OK, Operation, Process
 from linearizability.limits import ticking
 from linearizability.transactions.accesses import NOBODY, Accesses, Schedule
 from linearizability.transactions.excerpts import lists_alone
+from linearizability.transactions.graph import on_snapshot_cycles
 from linearizability.transactions.inference import MAX_EXAMPLES, Cited, Example, Inference, MissingWrite, fewest_others
 from linearizability.transactions.labels import list_label
 from linearizability.transactions.levels import FRACTURED_READ, MISSED_OWN_WRITE, OTV, RW, SNAPSHOT_ISOLATION, WR, WW
@@ -50,7 +51,8 @@ class ListInference(Inference):
         self.keys = group_by_key(operations, tick)
         self.has_reads = any(key.reads for key in self.keys.values())
         self.has_observed_writes = any(values for key in self.keys.values() for _, values, _, _ in key.reads)
-        self._has_unordered_appends = False
+        self._unordered_writers: list[list[int]] = []
+        """Each group of writers of one key whose order no read shows, in the order of their calls."""
         self._evidence = cache(partial(_evidence, self.keys, operations))
         self._keys_of = cache(partial(_keys_of, operations))
 
@@ -263,7 +265,7 @@ class ListInference(Inference):
         if last is not None:
             self.graph.edges[WW] += [(last, writer) for writer in sorted(writers - {last})]
         if len(writers - {last}) > 1:
-            self._has_unordered_appends = True
+            self._unordered_writers.append(sorted(writers - {last}))
         self.graph.link_misses(last_readers, writers)
 
     def examine_atomicity(self, readers: Collection[int]) -> None:
@@ -338,9 +340,19 @@ class ListInference(Inference):
                 sentence = f"{self.describe_session(own, reader)}, but {evidence.miss(len(values), own)}"
                 self.report(MISSED_OWN_WRITE, sentence, {key.name: evidence.appends[own][-1:]}, own, reader)
 
-    def needs_search(self, strength: int, *, is_cyclic: bool) -> bool:
+    def needs_search(self, strength: int) -> bool:
         # Unread appends fit into any serial order. Only snapshot isolation also needs their writers not to overlap.
-        return strength == SNAPSHOT_ISOLATION and is_cyclic and self._has_unordered_appends
+        cyclic = self.graph.cyclic
+        if strength != SNAPSHOT_ISOLATION or not cyclic:
+            return False
+
+        # Writers that share no cycle can follow a topological order. For the others, that of their calls often does.
+        on_cycle = {source for pairs in cyclic.values() for source, _ in pairs}
+        groups = ([writer for writer in writers if writer in on_cycle] for writers in self._unordered_writers)
+        guessed = [edge for writers in groups for edge in pairwise(writers)]
+        if not guessed:
+            return False
+        return any(on_snapshot_cycles(cyclic | {WW: cyclic[WW] + guessed}, len(self.operations), self.tick).values())
 
     def accesses(self) -> Accesses:
         sources: list[dict[Hashable, int]] = [{} for _ in self.operations]
@@ -365,8 +377,9 @@ class ListInference(Inference):
                 return False
             times = sorted(turns.values())
             for reader, values, _, _ in key.reads:  # each is a prefix of the longest, and ends with the reader's own
-                is_own = bool(values) and key.writers[values[-1]] == reader
-                if not is_own and bisect_left(times, starts[reader]) != len(values):
+                if bisect_left(times, starts[reader]) == len(values):
+                    continue
+                if not values or key.writers[values[-1]] != reader:
                     return False
         return True
 

@@ -75,7 +75,7 @@ class RegisterInference(Inference):
         super().__init__(operations, form, tick, rolls_back=rolls_back)
         self.has_sessions = has_sessions
         self._rolls_back = rolls_back
-        self._initial = initial
+        self._initial = dict(initial)
         self._writers: defaultdict[Hashable, dict[Hashable, int]] = defaultdict(dict)
         """By key and value."""
         self._written = [self._index_writes(number, op) for number, op in enumerate(ticking(operations, tick))]
@@ -145,19 +145,24 @@ class RegisterInference(Inference):
                 self.report("internal-inconsistency", sentence, {key: (own[key], value)}, *involved)
 
         sources = self._sources[reader] = dict(reads)
-        distinct = sources.items() if len(sources) == len(reads) else self._examine_repeated(reader, reads)
+        distinct = reads if len(sources) == len(reads) else self._examine_repeated(reader, reads)
+        has_rival_sources = len(distinct) > len(sources)  # whether two sources may have written a key that it read
         for read in distinct:
             key, source = read
-            if source != NOBODY:
-                self.graph.edges[WR].append((source, reader))
             if key in own:
                 self._add_update(reader, read)
-        if len(distinct) > 1:
+            if source == NOBODY:
+                continue
+            self.graph.edges[WR].append((source, reader))
+            written = self._written[source]
+            if len(written) > 1 and len(sources) > 1 and not has_rival_sources:
+                has_rival_sources = len(written.keys() & sources.keys()) > 1
+        if has_rival_sources:
             self._link_visible_writers(reader, reads)
 
     def _source(self, reader: int, key: Hashable, value: Hashable) -> int | None:
         """Return the source of a read, or None after reporting that no transaction can be."""
-        writer = self._writers.get(key, NOTHING).get(value)
+        writer = self._writers[key].get(value)
         if value == self._initial.get(key):
             if writer is None or writer == reader or writer in self.failed:
                 return NOBODY
@@ -184,7 +189,7 @@ class RegisterInference(Inference):
                 )
                 self.report("G1b", sentence, {key: (value, last)}, writer, reader)
                 self._intermediate[reader, key, writer] = value
-            return int(writer)
+            return writer
         return None
 
     def _ambiguous(self, reader: int, key: Hashable, value: Hashable, why: str) -> AmbiguousRead:
@@ -279,7 +284,10 @@ class RegisterInference(Inference):
     def _link_misses(self) -> None:
         """Add the rw edges. They lead from the readers of initial values, and of values that another reader updated."""
         readers: defaultdict[Read, list[int]] = defaultdict(list)
-        for reader in ticking(range(len(self.operations)), self.tick):
+        overwritten = {NOBODY} | {source for _, source in self._updaters}
+        for reader, sources in enumerate(ticking(self._sources, self.tick)):
+            if overwritten.isdisjoint(sources.values()) and reader not in self._reads_twice:
+                continue
             for read in self._reads(reader):
                 if read[1] == NOBODY or read in self._updaters:
                     readers[read].append(reader)
@@ -306,35 +314,35 @@ class RegisterInference(Inference):
     def examine_sessions(self, readers: Collection[int]) -> None:
         """Report nothing, for the same reason."""
 
-    def needs_search(self, strength: int, *, is_cyclic: bool) -> bool:
+    def needs_search(self, strength: int) -> bool:
         return strength >= SNAPSHOT_ISOLATION
 
     def accesses(self) -> Accesses:
         return Accesses(self.operations, sorted(self.committed), self._sources, self._written, {}, self.has_sessions)
 
     def replays(self, schedule: Schedule) -> bool:
-        events = [(2 * position, number) for number, position in schedule.starts.items()]
-        events += [(2 * position + 1, number) for number, position in schedule.commits.items() if self._written[number]]
-        events.sort()
-
+        starts, commits = schedule
+        uncommitted = sorted(filter(self._written.__getitem__, commits), key=commits.__getitem__, reverse=True)
         store = dict(self._initial)
-        for position, number in ticking(events, self.tick):
+        for number in ticking(sorted(starts, key=starts.__getitem__), self.tick):
+            while uncommitted and commits[uncommitted[-1]] < starts[number]:
+                store.update(self._written[uncommitted.pop()])
             op = self.operations[number]
-            if position % 2:
-                store.update(self._written[number])
-            elif op.outcome is OK and op.output is not UNKNOWN and op.output != _execute(op.input[1], store):
+            if op.outcome is OK and op.output is not UNKNOWN and op.output != _execute(op.input[1], store):
                 return False
         return True
 
     def missing_writes(self) -> Iterator[MissingWrite]:
         last_readers = {key: reader for reader, sources in enumerate(self._sources) for key in sources}
-        for writer in range(len(self.operations)):
-            for key, value in self._written[writer].items():
-                reader = last_readers.get(key, writer)
-                source = self._sources[reader].get(key, writer)
+        last_sources = {key: self._sources[reader][key] for key, reader in last_readers.items()}
+        for writer, written in enumerate(self._written):
+            for key in written:
+                source = last_sources.get(key, writer)
+                if source >= writer:  # it was called no earlier, so it is not older
+                    continue
                 is_older = source == NOBODY or self.is_acknowledged_before(source, writer)
-                if is_older and self.is_acknowledged_before(writer, reader):
-                    yield MissingWrite(writer, reader, key, value)
+                if is_older and self.is_acknowledged_before(writer, last_readers[key]):
+                    yield MissingWrite(writer, last_readers[key], key, written[key])
 
     def count_acknowledged_writes(self) -> int:
         return sum(len(written) for op, written in zip(self.operations, self._written, strict=True) if op.outcome is OK)

@@ -33,8 +33,8 @@ def excerpt(values: Sequence[Any], *positions: int) -> str:
 class Evidence:
     """The steps on one key by transaction, so that a long cycle is explained in linear time.
 
-    The graph links only
-    neighbors in a list, but a list orders any two of its elements, so an ``edge`` here may skip those in between.
+    The graph links only neighbors in a list, but a list orders any two of its elements, so an ``edge`` here may
+    skip those in between.
     """
 
     def __init__(self, key: Key, operations: Sequence[Operation]) -> None:

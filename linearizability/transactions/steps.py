@@ -93,12 +93,15 @@ def group_by_key(operations: Sequence[Operation], tick: Callable[[], None]) -> d
         request = request_of(op)
         reply = _reply_of(op, request) if is_answered(op) else None
         for position, step in enumerate(request):
-            if not isinstance(step, SEQUENCES) or len(step) != 3:
-                step = _complete_read(op, step)
-            function, name, element = step
+            match step:
+                case [function, name, element]:
+                    pass
+                case _:
+                    step = _complete_read(op, step)
+                    function, name, element = step
             if type(function) is Keyword:
                 function = function.name
-            if type(name) is not int:
+            if type(name) is not int and type(name) is not str:
                 name = as_key(name)
             key = keys.get(name) or keys.setdefault(name, Key(name))
 
@@ -113,16 +116,14 @@ def group_by_key(operations: Sequence[Operation], tick: Callable[[], None]) -> d
             elif function != READ:
                 raise _error(op, f"the step {_shown(step)} is neither append nor r", EXPECTED)
             elif reply is not None:
-                answered = reply[position]
-                if (
-                    not isinstance(answered, SEQUENCES)
-                    or len(answered) != 3
-                    or answered[0] != step[0]
-                    or answered[1] != step[1]
-                ):
-                    raise _mismatch(op, step, answered)
-                values = () if answered[2] is None else answered[2]
-                if not isinstance(values, SEQUENCES):
+                match reply[position]:
+                    case [its_function, its_name, values] if (its_function, its_name) == (step[0], step[1]):
+                        pass
+                    case answered:
+                        raise _mismatch(op, step, answered)
+                if values is None:
+                    values = ()
+                elif not isinstance(values, SEQUENCES):
                     fault = f"the read of key {literal(name)} returned {_shown(values)}, which is not a list"
                     raise _error(op, fault, "Record the whole list in its order, or null if it is empty")
                 key.reads.append((number, values, len(key.writers), position))

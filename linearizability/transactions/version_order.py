@@ -154,11 +154,7 @@ class _Search:
             self.writes.append(writes)
 
             # Other transactions lose nothing by starting just before they commit.
-            if (
-                strength == SNAPSHOT_ISOLATION
-                and writes
-                and any(key not in written for key in accesses.sources[number])
-            ):
+            if strength == SNAPSHOT_ISOLATION and writes and accesses.sources[number].keys() - written:
                 self.commit_of[transaction] = len(self.transaction_of)
                 self.transaction_of.append(transaction)
 
@@ -168,10 +164,11 @@ class _Search:
             for key, source in accesses.sources[number].items():
                 if source in local:
                     predecessors.append(self.commit_of[local[source]])
-                if key not in versions or source not in versions[key]:
+                by_writer = versions.get(key)
+                if by_writer is None or source not in by_writer:
                     continue
-                version = versions[key][source]
-                if number in versions[key] and version not in self.successor_of:
+                version = by_writer[source]
+                if number in by_writer and version not in self.successor_of:
                     self.successor_of[version] = transaction
                 else:
                     self.readers[version].append(transaction)
