@@ -111,7 +111,7 @@ class _Search:
         self.reads: list[list[int]] = []
         self.writes: list[list[int]] = []
         # By event.
-        self.transaction_of = list(range(len(operations)))
+        self.transaction_of = self.commit_of.copy()
         # By version. A reader that also writes the key is the version's successor, and is not among its readers.
         self.key_of: list[int] = []
         self.writer_of: list[int] = []
@@ -130,7 +130,7 @@ class _Search:
         self.position = [UNSCHEDULED] * len(self.transaction_of)
         self.latest = list(range(len(self.key_of)))
         """By key, the version of the writer that started last. A key's number is that of its initial version."""
-        self.overwritten = list(range(len(self.key_of)))
+        self.overwritten = self.latest.copy()
         """By version, the one that it replaced."""
         self.nogoods: list[_Nogood] = []
         self.watches: defaultdict[int, list[int]] = defaultdict(list)
@@ -158,6 +158,7 @@ class _Search:
                 self.commit_of[transaction] = len(self.transaction_of)
                 self.transaction_of.append(transaction)
 
+        self.readers = [[] for _ in self.key_of]
         for transaction, number in enumerate(ticking(self.numbers, self.tick)):
             predecessors = []
             reads = []
@@ -183,7 +184,6 @@ class _Search:
     def _add_version(self, key: int, writer: int) -> int:
         self.key_of.append(key)
         self.writer_of.append(writer)
-        self.readers.append([])
         return len(self.key_of) - 1
 
     def run(self, max_work: float) -> Schedule | Refutation | None:

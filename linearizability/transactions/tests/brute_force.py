@@ -12,7 +12,7 @@ concatenation of its appends in that order. The levels differ in what a read may
     read uncommitted     any prefix of the final list, with elements of transactions that did not commit anywhere
 
 A prefix constrains the commit order at every level, and also the point of a snapshot. Only a level with a prefix has
-sessions. No level is derived from another, so the results can test which level implies which.
+sessions. No base level is derived from another, so the results can test which implies which.
 
 A register is a list of which a read shows only the last element.
 """
@@ -40,14 +40,17 @@ def satisfied_levels(history: Sequence[Operation]) -> set[str]:
     """Return the names of the levels that some execution satisfies."""
     satisfied: set[str] = set()
     for order in _commit_orders(history):
+        unexplained = set()  # each form only adds constraints to the one before
         for form in FORMS:
             if any(must_precede(later, op, form) for op, later in combinations(order, 2)):
-                continue
+                break
             for base in BASES:
-                if form + base in satisfied:
+                if form + base in satisfied or base in unexplained:
                     continue
                 if all(_is_explained(history, order, position, base, form) for position in range(len(order))):
                     satisfied.add(form + base)
+                else:
+                    unexplained.add(base)
         if len(satisfied) == len(FORMS) * len(BASES):
             break
     return satisfied
