@@ -23,7 +23,8 @@ from linearizability.history import Operation, Outcome, by_call
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import WHOLE, Model, name_of
 from linearizability.model_wrappers import HashableState, fast_check_of
-from linearizability.search.minimal_core import Core, irreducible_core, is_contradiction, quick_core
+from linearizability.search.minimal_core import Core, irreducible_core, is_contradiction, quick_core, until
+from linearizability.search.overwrites import recent_past
 from linearizability.search.state_before_violation import StateBefore, locate_violation, state_before
 from linearizability.search.step_cache import UnhashableState
 from linearizability.values import shorten
@@ -59,6 +60,9 @@ MAX_LOCATING_CHECKS = 10
 MIN_STATE_BUDGET = 200
 """Configurations available for finding the state before, however short the history is."""
 
+RECENT_STATE_BUDGET = 5_000
+"""Configurations available for finding it from the recent past of a long register."""
+
 NO_ORDER = "no order of the operations explains all replies"
 
 
@@ -72,6 +76,7 @@ class Finding(NamedTuple):
     clock_error: int | None = None
     before: StateBefore | None = None
     core_is_of_state: bool = False
+    invalid_partition: tuple[Operation, ...] = ()
 
     @classmethod
     def of(cls, found: Contradiction, before: StateBefore | None = None) -> Finding:
@@ -92,6 +97,9 @@ class Finding(NamedTuple):
         if (before := details.pop("before")) is not None:
             details["explained_order"] = before.order
             details["states"] = tuple(state.value if type(state) is HashableState else state for state in before.states)
+            blamed = {op.index for op in self.core}
+            if before.source is not None and before.offending.index in blamed and before.source.index not in blamed:
+                details["sources"] = (before.source,)
         return Result(verdict, name_of(model), operations, seconds, partitions, progress=progress, **details)
 
 
@@ -145,6 +153,8 @@ def _explain(model: Model[Any], violation: Violation, limits: Limits) -> Finding
     before: StateBefore | None = None
     core: Core | None = None
     with suppress(Exhausted):  # the verdict stands; explain it with what was found so far
+        if recent := _recent_state_before(model, violation, limits):
+            return explain_by_state(model, recent, violation)
         if not violation.is_indivisible:
             before = state_before(model, fast_check_of(model), operations, offending, limits, budget)
 
@@ -185,6 +195,24 @@ def _brief_state_before(model: Model[Any], violation: Violation, limits: Limits,
         return state_before(model, fast_check_of(model), violation.operations, last, limits, budget, is_brief=True)
     except Exhausted:
         return None
+
+
+def _recent_state_before(model: Model[Any], violation: Violation, limits: Limits) -> StateBefore | None:
+    """Return the state before the reply at which the search of a long register ended, if its recent past shows it."""
+    offending = violation.offending
+    if offending is None or not violation.configurations or len(violation.operations) <= MAX_OPERATIONS_FOR_STATES:
+        return None
+    past = until(violation.operations, offending)
+    recent = recent_past(model, past, offending)
+    if recent is past:
+        return None
+
+    before = state_before(model, fast_check_of(model), recent, offending, limits, RECENT_STATE_BUDGET)
+    if before is None or before.offending in before.order:  # only older replies rule it out
+        return None
+    causes = {op.index for op in before.causes}
+    recorded = {op.index: op for op in violation.operations if op.index in causes}
+    return before._replace(order=(), causes=tuple(recorded[op.index] for op in before.causes), source=None)
 
 
 def _explain_by_reply(model: Model[Any], violation: Violation, offending: Operation | None) -> Finding:

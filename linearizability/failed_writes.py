@@ -4,9 +4,11 @@ Clients often record a timeout as a failure. The checker drops such a write, and
 write is named only after a trial: the history up to the conflict is invalid without it and valid with it. This needs
 nothing but the model's ``step``, so it works for every model.
 
-The write must normally take effect before its failure was reported. If it could do so at any later time, one of a
-history's many failed writes would explain almost any stale read by chance. A later effect is therefore considered only
-for a reply that the other operations cannot explain, however they are delayed or lost.
+Among many failed writes, some would explain almost any stale read or lost update by chance. A reply is *ambiguous* if
+the other operations explain it when they may be delayed or lost. Only a single write that takes effect before its
+failure was reported may explain such a reply, and the reason then gives both readings.
+
+The trials use only the failing part of the history, and of a long register only its recent past.
 """
 
 from __future__ import annotations
@@ -18,11 +20,15 @@ from functools import partial
 from itertools import islice, takewhile
 from typing import Any, NamedTuple
 
-from linearizability.history import FAIL, OK, UNKNOWN, Operation, Outcome, by_call, validated
+from linearizability.failing_part import COLLECTIONS, conflict_of, failing_part
+from linearizability.history import FAIL, OK, UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import INITIAL, Model
-from linearizability.trials import Trial, Trials, conflict_of, up_to_conflict, without_reply
+from linearizability.model_wrappers import built_in_name
+from linearizability.search.overwrites import recent_past
+from linearizability.trials import Trial, Trials, up_to_conflict, without_reply
 from linearizability.vacuity import is_update
+from linearizability.value_sources import shows_old_value, supplier_test
 from linearizability.values import literal, name_operation, scalars
 from linearizability.verdict import Result, Verdict
 
@@ -32,11 +38,15 @@ MAX_TRIED_SINGLY = 8
 MAX_NAMED_WRITES = 3
 """The most writes that the reason lists."""
 
+MAX_RECHECKED_OPERATIONS = 2_000
+"""A longer partition is not checked again only to learn whether another violation would remain."""
+
 
 class _Explanation(NamedTuple):
     writes: Sequence[Operation]
     is_late: bool  # whether they take effect after their failure was reported
     is_partial: bool = False  # whether they explain only one element of the reply
+    is_ambiguous: bool = False  # whether a stale read or a lost update would give the same reply
 
 
 def name_failed_writes(
@@ -46,15 +56,19 @@ def name_failed_writes(
 
     ``decide`` is ``checker.run_trial``. An error or a limit leaves the result as it is.
     """
-    failed = [op for op in operations if op.outcome is FAIL]
+    if not any(op.outcome is FAIL for op in reversed(operations)):  # callers mostly put them last
+        return result
+    part = list(failing_part(model, operations, result))
+    failed = [op for op in part if op.outcome is FAIL]
     if not failed:
         return result
 
-    conflict = conflict_of(result)
-    trials = Trials(partial(decide, model, focus={op.index for op in conflict}), result, limits)
+    # A write affects all later partitions of a collection, so each of them must stay valid.
+    focus = () if built_in_name(model) in COLLECTIONS else {op.index for op in conflict_of(result)}
+    trials = Trials(partial(decide, model, focus=focus), result, limits)
     try:
-        search = _Search(model, validated(limits.interruptible(operations)), failed, conflict, trials)
-        found = search.run()
+        search = _Search(model, sorted((op for op in part if op.outcome is not FAIL), key=by_call), result, trials)
+        found = search.run(failed)
         if found is None:
             return result
         sentence = _sentence(found, search.leaves_violation(found))
@@ -64,44 +78,43 @@ def name_failed_writes(
 
 
 class _Search:
-    """The search for failed writes in the partition that contains ``conflict``."""
+    """The search for failed writes among the ``operations`` of the failing part."""
 
-    def __init__(
-        self,
-        model: Model[Any],
-        operations: Sequence[Operation],
-        failed: Sequence[Operation],
-        conflict: Sequence[Operation],
-        trials: Trials,
-    ) -> None:
+    def __init__(self, model: Model[Any], operations: Sequence[Operation], result: Result, trials: Trials) -> None:
+        self.model = model
+        self.operations = operations
         self.trials = trials
-        self.conflict = conflict
-        operations = _with_initial_value_before(operations, min(op.call for op in failed))
-        writes = [op for op in trials.limits.interruptible(up_to_conflict(failed, conflict)) if is_update(model, op)]
+        self.conflict = conflict_of(result)
+        self.blamed = {op.index for op in self.conflict}
+        self.is_stale = shows_old_value(model, result)
+        self.is_supplier = supplier_test(model, self.conflict)
+        self.writes: list[Operation] = []
+        self.reads: set[int] = set()  # the indices of those outside the conflict
 
-        # A failed write may connect partitions, so the history is split as if all of them might have happened.
-        blamed = {op.index for op in conflict}
-        pending = [_revived(op, is_late=True) for op in writes]
-        parts = model.partition(trials.limits.interruptible(sorted([*operations, *pending], key=by_call))).values()
-        related = [op for part in parts if not blamed or any(op.index in blamed for op in part) for op in part]
-        indices = {op.index for op in related}
+    def run(self, failed: Sequence[Operation]) -> _Explanation | None:
+        """Return the ``failed`` writes that explain the conflict, or None. May raise ``Exhausted``."""
+        self.operations = _with_initial_value_before(self.operations, min(op.call for op in failed))
+        failed = up_to_conflict(failed, self.conflict)
+        recent = recent_past(self.model, self.operations, max(self.conflict or self.operations[:1], key=by_call))
+        if recent is not self.operations:
+            failed = self._recent_writes(failed, start=min(op.call for op in recent if op.outcome is OK))
+        if not any(map(self._may_help, failed)):
+            return None
 
-        self.reads = {op.index for op in related if model.only_reads(op.input, op.output)} - blamed
-        self.operations = [op for op in operations if op.index in indices]
-        self.writes = [op for op in writes if op.index in indices]
-
-    def run(self) -> _Explanation | None:
-        """Return the writes that explain the conflict, or None. May raise ``Exhausted``."""
+        # The conflict may depend on older replies, or even on later ones.
+        scope = up_to_conflict(recent, self.conflict)
+        if recent is self.operations or self.trials.verdict(scope) is not Verdict.INVALID:
+            scope = up_to_conflict(self.operations, self.conflict)
+            if self.trials.verdict(scope) is not Verdict.INVALID:
+                scope = self.operations
+        self._classify(scope, failed)
         if not self.writes:
             return None
-        scope = up_to_conflict(self.operations, self.conflict)
-        if self.trials.verdict(scope) is not Verdict.INVALID:  # the conflict depends on later replies
-            scope = self.operations
 
         found = self._explain(scope, is_late=False)
-        if found is not None or self._is_possible_by_delays(scope):
-            return found
-        found = self._explain(scope, is_late=True)
+        if self._is_possible_by_delays(scope):
+            return found._replace(is_ambiguous=True) if found and len(found.writes) == 1 else None
+        found = found or self._explain(scope, is_late=True)
         if found is not None:
             return found
 
@@ -109,18 +122,56 @@ class _Search:
         scope = [op for op in scope if op.index not in self.reads]
         if self.trials.verdict(scope) is Verdict.INVALID:
             found = self._explain(scope, is_late=False) or self._explain(scope, is_late=True)
-        return found or self._explain_element()
+        return found or self._explain_element(scope)
 
     def leaves_violation(self, found: _Explanation) -> bool:
         """Return whether the partition is known to be invalid even if the writes took effect."""
-        with suppress(Exhausted):
-            return self._verdict(self.operations, found.writes, found.is_late) is Verdict.INVALID
+        if len(self.operations) <= MAX_RECHECKED_OPERATIONS:
+            with suppress(Exhausted):
+                return self._verdict(self.operations, found.writes, found.is_late) is Verdict.INVALID
         return False
+
+    def _recent_writes(self, failed: Sequence[Operation], start: int) -> list[Operation]:
+        """Return the ``failed`` calls that matter to a register which was overwritten after the instant ``start``."""
+        newer = [op for op in failed if op.ret is None or op.ret >= start]
+        if self.is_stale:
+            return newer
+
+        # An older write can only take effect late, and matters only if the conflict shows its value.
+        older = (op for op in reversed(failed) if op.ret is not None and op.ret < start)
+        shown = {value for op in self.conflict for value in scalars((op.input[1], op.output))}
+        late = (op for op in older if not shown.isdisjoint(scalars(op.input)) and self._may_help(op))
+        return [*islice(late, MAX_TRIED_SINGLY), *newer]
+
+    def _may_help(self, failed: Operation) -> bool:
+        """Return whether a failed call is an update and, in a register, writes a value that the conflict needs."""
+        if not is_update(self.model, failed):
+            return False
+        if self.is_supplier is None:
+            return True
+        parts = self.model.partition([without_reply(failed)]).values()
+        return any(self.is_supplier(op) for part in parts for op in part)
+
+    def _classify(self, scope: Sequence[Operation], failed: Sequence[Operation]) -> None:
+        """Find the reads in ``scope``, and the ``failed`` writes that may affect the conflict."""
+        interruptible = self.trials.limits.interruptible
+        writes = [op for op in interruptible(failed) if is_update(self.model, op)]
+        if not writes:
+            return
+
+        # In a model without keys, only a split shows which failed writes belong to the partition.
+        pending = [_revived(op, is_late=True) for op in writes]
+        parts = self.model.partition(interruptible(sorted([*scope, *pending], key=by_call))).values()
+        blamed = self.blamed
+        related = [op for part in parts if not blamed or any(op.index in blamed for op in part) for op in part]
+        indices = {op.index for op in related}
+        self.reads = {op.index for op in related if self.model.only_reads(op.input, op.output)} - blamed
+        self.writes = [op for op in writes if op.index in indices]
 
     def _is_possible_by_delays(self, scope: Sequence[Operation]) -> bool:
         """Return whether the conflict's last reply is possible if all other operations may be delayed or lost."""
         answered = [op for op in self.conflict if op.outcome is OK]
-        if not answered:
+        if not answered or self.is_stale:
             return True
         last = max(answered, key=lambda op: (op.ret, op.index)).index
         relaxed = [op if op.index == last else without_reply(op) for op in scope if op.index not in self.reads]
@@ -128,8 +179,7 @@ class _Search:
 
     def _explain(self, scope: Sequence[Operation], *, is_late: bool) -> _Explanation | None:
         """Return a few writes that make the invalid operations ``scope`` valid, or None."""
-        blamed = {op.index for op in self.conflict}
-        shown = {value for op in scope if op.index in blamed for value in scalars((op.input, op.output))}
+        shown = {value for op in scope if op.index in self.blamed for value in scalars((op.input, op.output))}
         seen = {value for op in self.trials.limits.interruptible(scope) for value in scalars(op.output)}
         unsourced = seen - {value for op in self.trials.limits.interruptible(scope) for value in scalars(op.input)}
 
@@ -165,11 +215,10 @@ class _Search:
             return _Explanation(self._minimize(scope, used or ranked, is_late, is_optional=True), is_late)
         return None
 
-    def _explain_element(self) -> _Explanation | None:
+    def _explain_element(self, scope: Sequence[Operation]) -> _Explanation | None:
         """Return a write that explains one element of a listing which is also wrong in other ways, or None."""
-        blamed = {op.index for op in self.conflict}
-        reads = [op for op in self.operations if op.index in blamed and op.outcome is OK]
-        written = {value for op in self.trials.limits.interruptible(self.operations) for value in scalars(op.input)}
+        reads = [op for op in scope if op.index in self.blamed and op.outcome is OK]
+        written = {value for op in self.trials.limits.interruptible(scope) for value in scalars(op.input)}
         for read in reads:
             unsourced = set(scalars(read.output)) - written
             pairs = ((op, value) for op in self.writes for value in scalars(op.input) if value in unsourced)
@@ -254,4 +303,6 @@ def _sentence(found: _Explanation, leaves_violation: bool) -> str:
         text += " after the failure was reported"
     if leaves_violation:
         text += "; another violation would remain"
+    if found.is_ambiguous:
+        text += ". A stale read or a lost update would give the same reply"
     return f"{text}. Record a call that may have taken effect, such as one that timed out, as info instead of fail"

@@ -1,6 +1,7 @@
-"""Suggests ``--initial`` for an invalid history of a system that did not start empty.
+"""Suggests ``--initial`` if the impossible reply is an object's first read, before any update was acknowledged.
 
-A value is suggested only after the history has been checked again with it (``trials``). The verdict does not change.
+No lost, late or repeated update is needed to interpret such a read: the suggested value is the one that it returned.
+The object's history is checked again with that value (``trials``). The verdict does not change.
 """
 
 from __future__ import annotations
@@ -8,23 +9,31 @@ from __future__ import annotations
 import json
 import shlex
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from decimal import Decimal
 from functools import partial
-from itertools import islice
 from typing import Any
 
 from linearizability.checker import run_trial
-from linearizability.history import FAIL, OK, CheckError, History, Operation, validated
-from linearizability.initial_guesses import initial_guesses
+from linearizability.failing_part import STORES, conflict_of, failing_part, key_function
+from linearizability.history import FAIL, OK, UNKNOWN, History, Operation
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model, initial_operations
-from linearizability.trials import Trials, conflict_of, up_to_conflict
+from linearizability.models.keyed import Keyed
+from linearizability.models.operation_parsing import key_and_value
+from linearizability.models.register_steps import parse_steps
+from linearizability.trials import Trials, up_to_conflict, without_reply
+from linearizability.vacuity import is_update
+from linearizability.values import ByContent, Keyword, Tagged, field_name, sorted_for_display
 from linearizability.verdict import Result, Verdict
 
 MAX_OPTION_CHARACTERS = 1_000
 """A longer initial value is given only in the JSON output."""
+
+MAX_KEYS = 1_000
+"""The most keys whose first replies are compared with the value."""
 
 
 def suggest_initial(model: Model[Any], history: History, result: Result, deadline_s: float | None = None) -> Result:
@@ -32,80 +41,124 @@ def suggest_initial(model: Model[Any], history: History, result: Result, deadlin
 
     ``deadline_s`` includes the time that the check took.
     """
-    if result.verdict is not Verdict.INVALID or result.evidence:
+    conflict = conflict_of(result)
+    if result.verdict is not Verdict.INVALID or result.evidence or not conflict:
         return result
-    if any(op.outcome is FAIL for op in result.core):  # the value that was read has a likelier source
+    if result.failed_writes or any(op.outcome is FAIL for op in conflict):  # the value has a likelier source
         return result
+
+    blamed = result.offending or max(conflict, key=lambda op: op.ret or 0)
+    earlier = result.invalid_partition or failing_part(model, history.operations, result)
+    if any(op.outcome is OK and op.precedes(blamed) for op in earlier):
+        return result
+
     limits = Limits(time.monotonic, None if deadline_s is None else deadline_s - result.seconds)
     try:
-        return _search(model, history, result, limits)
-    except Exception:  # the verdict stands; a guess assumes a built-in model's operations, which a subclass may change
+        return _try_reply(model, history, result, blamed.index, Trials(partial(run_trial, model), result, limits))
+    except Exception:  # a limit was reached, or the reply is no value that the model can start with
         return result
 
 
-def _search(model: Model[Any], history: History, result: Result, limits: Limits) -> Result:
-    """Suggest a value with which the history is valid, or else one with which it is valid up to the conflict."""
-    operations = [*history.operations, *history.failed] if model.guarantee else history.operations
-    conflict = conflict_of(result)
-    trials = Trials(partial(run_trial, model), result, limits)
-    beginning: Sequence[Operation] = ()
-    partial_answer = result
+def _try_reply(model: Model[Any], history: History, result: Result, index: int, trials: Trials) -> Result:
+    """Suggest the reply of operation ``index`` as the initial value, if trials confirm it."""
+    operations = history.operations + history.failed if model.guarantee else history.operations
+    part = list(failing_part(model, operations, result))
+    read = next(op for op in part if op.index == index)
+    if not _is_impossible_first_read(model, part, read, trials):
+        return result
 
+    key_of = key_function(model)
+    openings = _other_openings(history.operations, key_of, read) if key_of else []
+    value = _value_read(model, read)
+    if model.name in STORES and not isinstance(model, Keyed):  # each key has its own value
+        openings = [calls for calls in openings if all(op.input[0] == "get" for op in calls)]
+        for op in (op for calls in openings for op in calls if op.outcome is OK):
+            value |= _value_read(model, op)
+    value = json.loads(json.dumps(_json_form(value), allow_nan=False))
+
+    def verdict_with_value(some: Sequence[Operation]) -> Verdict:
+        return trials.verdict([*initial_operations(model, value, some), *some])
+
+    # All replies up to the first update show the initial value, and so does the first reply of each other key.
+    first_update = next((op for op in part if op.outcome is OK and is_update(model, op)), None)
+    beginning = up_to_conflict(part, [read, first_update]) if first_update else part
+    at_first = verdict_with_value([*beginning, *(op for calls in openings for op in calls)])
+    if at_first is Verdict.INVALID:
+        return result
+
+    verdict = Verdict.UNKNOWN
     with suppress(Exhausted):
-        for value in _distinct(initial_guesses(model, limits.interruptible(operations), conflict)):
-            try:
-                before = initial_operations(model, value, operations)
-            except CheckError:
-                continue
-            if not before:  # the object starts like this anyway
-                continue
-
-            beginning = beginning or _beginning(model, operations, conflict)
-            verdict_so_far = trials.verdict([*before, *beginning])
-            if verdict_so_far is Verdict.INVALID:
-                continue
-            verdict = trials.verdict([*before, *operations])
-            if verdict is Verdict.VALID:
-                return _with_suggestion(result, value, "With it, the history is valid")
-
-            # A failed write is the likelier cause, unless the initial value explains everything.
-            is_wanted = verdict_so_far is Verdict.VALID and partial_answer is result and not result.failed_writes
-            if is_wanted and trials.verdict(beginning) is Verdict.INVALID:
-                remains = ", but another one would remain" if verdict is Verdict.INVALID else ""
-                partial_answer = _with_suggestion(result, value, f"It would explain this violation{remains}")
-    return partial_answer
+        verdict = verdict_with_value(part)
+    if Verdict.VALID not in (at_first, verdict):
+        return result
+    return _with_suggestion(result, value, _effect(verdict, is_whole=len(part) == len(operations)))
 
 
-def _distinct(guesses: Iterator[Any]) -> Iterator[Any]:
-    """Yield each guess once, as ``--initial`` would parse it. Skip those that JSON cannot express."""
-    seen: set[str] = set()
-    for guess in guesses:
-        try:
-            text = json.dumps(guess, allow_nan=False)
-        except (TypeError, ValueError):
+def _is_impossible_first_read(model: Model[Any], part: Sequence[Operation], read: Operation, trials: Trials) -> bool:
+    """Return whether only concurrent updates returned before ``read``, and no choice among them explains it."""
+    if read.outcome is not OK or read.output is UNKNOWN:
+        return False
+    others = [op for op in up_to_conflict(part, [read]) if op is not read and op.outcome is not FAIL]
+    earlier = [op for op in others if op.outcome is OK and op.ret != read.ret]
+    if any(op.precedes(read) or not is_update(model, op) for op in earlier):
+        return False
+    return trials.verdict([read, *map(without_reply, others)]) is Verdict.INVALID
+
+
+def _other_openings(
+    operations: Sequence[Operation], key_of: Callable[[Operation], Hashable], read: Operation
+) -> list[Sequence[Operation]]:
+    """Return the history of each key but that of ``read``, up to the key's first reply."""
+    calls: dict[Hashable, list[Operation]] = {}
+    first: dict[Hashable, Operation] = {}
+    for op in operations:
+        key = key_of(op)
+        if key in first and first[key].precedes(op):
             continue
-        if text not in seen:
-            seen.add(text)
-            yield json.loads(text)
+        if key in calls or len(calls) < MAX_KEYS:
+            calls.setdefault(key, []).append(op)
+            if op.outcome is OK:
+                first[key] = min(first.get(key, op), op, key=lambda answered: answered.ret or 0)
+    first.pop(key_of(read), None)
+    return [up_to_conflict(calls[key], [op]) for key, op in first.items()]
 
 
-def _beginning(model: Model[Any], operations: Sequence[Operation], conflict: Sequence[Operation]) -> list[Operation]:
-    """Return the history up to the conflict, and each partition up to its first update's reply.
+def _value_read(model: Model[Any], read: Operation) -> Any:
+    """Return what a recorded read shows, in the shape of the model's initial value."""
+    if isinstance(model, Keyed):
+        read = model.without_key(read)[1]
+    if model.name in STORES:
+        empty = None if model.name == "map" else ""
+        return {} if read.output == empty else {field_name(key_and_value(read)[0]): read.output}
+    if model.name == "multi-register":
+        first_steps = {key: (f, value) for f, key, value in reversed(parse_steps(read.output) or ())}
+        return {key: value for key, (f, value) in reversed(first_steps.items()) if f == "r" and value is not None}
+    return read.output
 
-    Those replies show the initial value too, so a value that contradicts them does not help.
-    """
-    kept = {op.index: op for op in up_to_conflict(operations, conflict)}
-    if model.guarantee:
-        return list(kept.values())
 
-    recorded = {op.index: op for op in operations}
-    for part in model.partition(validated(operations)).values():
-        updates = (op for op in part if op.outcome is OK and not model.only_reads(op.input, op.output))
-        first_update = list(islice(updates, 1))
-        for op in up_to_conflict([recorded[op.index] for op in part], first_update):
-            if op.index not in kept or op.outcome is OK:
-                kept[op.index] = op
-    return list(kept.values())
+def _json_form(value: Any) -> Any:
+    if isinstance(value, ByContent | Tagged):
+        return _json_form(value.value)
+    if isinstance(value, Keyword):
+        return value.name
+    if isinstance(value, dict):
+        return {field_name(name): _json_form(field) for name, field in value.items()}
+    if isinstance(value, set | frozenset):
+        value = sorted_for_display(value)
+    if isinstance(value, list | tuple):
+        return [_json_form(part) for part in value]
+    return float(value) if isinstance(value, Decimal) else value
+
+
+def _effect(verdict: Verdict, *, is_whole: bool) -> str:
+    """Describe the ``verdict`` on the failing part with the initial value."""
+    if verdict is Verdict.INVALID:
+        return "It would explain this violation, but another one would remain"
+    if verdict is Verdict.UNKNOWN:
+        return "It would explain this violation"
+    if is_whole:
+        return "With it, the history is valid"
+    return "With it, this partition is valid; the others were not checked in full"
 
 
 def _with_suggestion(result: Result, value: Any, effect: str) -> Result:

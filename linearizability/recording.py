@@ -27,7 +27,7 @@ from dataclasses import replace
 from typing import Any, TypeVar, cast
 
 from linearizability.checker import check
-from linearizability.history import UNKNOWN, Operation, Outcome
+from linearizability.history import UNKNOWN, Operation, Outcome, by_call
 from linearizability.model import Model
 from linearizability.models import find
 from linearizability.verdict import Result, Verdict, describe_check
@@ -87,7 +87,8 @@ class Recording:
         finding = f"violates {result.guarantee}" if result.guarantee else "not linearizable"
         lines = [f"{finding} ({describe_check(result)})", result.reason]
         if result.core:
-            lines += ["", *_draw_timeline(result.core, self.model.describe_operation)]
+            pictured = sorted((*result.sources, *result.core), key=by_call)
+            lines += ["", *_draw_timeline(pictured, self.model.describe_operation)]
         return "\n".join(lines)
 
     def operation_of(self, method: str) -> str | None:

@@ -60,6 +60,8 @@ def json_summary(
 
     if result.guarantee:
         reported["examples"] = [_example_fields(model, example, explain=explain) for example in result.examples]
+    if result.sources:
+        reported["sources"] = [op.index for op in result.sources]
     if result.failed_writes:
         reported["failed_writes"] = [op.index for op in result.failed_writes]
     if result.suggested_initial is not None:

@@ -1,8 +1,8 @@
 """Rechecks variants of an invalid history, to learn what would explain its violation.
 
-All trials of one search for a cause share a budget of work, which is a few times that of the check. It counts
-operations, configurations and steps of the model, not time, so the same history gives the same answer unless the
-deadline is reached.
+All trials of one search for a cause share a budget of work, which is a few times that of checking the invalid
+partition. It counts operations, configurations and steps of the model, not time, so the same history gives the same
+answer unless the deadline is reached.
 """
 
 from __future__ import annotations
@@ -50,13 +50,14 @@ class Trials:
     """Runs ``decide`` on variants of the history of ``result``, within ``limits`` and the budget."""
 
     def __init__(self, decide: Decide, result: Result, limits: Limits) -> None:
-        configurations = sum(part.configurations for part in result.partitions)
+        configurations = sum(part.configurations for part in result.partitions if part.verdict is Verdict.INVALID)
+        operations = len(result.invalid_partition) or result.operations
         checks = MAX_SEARCHES if configurations else MAX_FAST_CHECKS
         self.limits = limits
         self._decide = decide
-        self._work_left = max(MIN_WORK, checks * (result.operations + configurations))
+        self._work_left = max(MIN_WORK, checks * (operations + configurations))
         self._max_configurations = min(
-            MIN_CONFIGURATIONS + MAX_CHECKS_PER_TRIAL * max(result.operations, configurations),
+            MIN_CONFIGURATIONS + MAX_CHECKS_PER_TRIAL * max(operations, configurations),
             limits.max_configurations,
         )
 
@@ -99,13 +100,6 @@ class _CountingClock:
         if self.readings > self._max_readings:
             raise Exhausted("the trial took too many steps")
         return self._clock()
-
-
-def conflict_of(result: Result) -> tuple[Operation, ...]:
-    """Return the operations that an invalid result blames; none if it could not locate the violation."""
-    if result.core or result.offending is None:
-        return result.core
-    return (result.offending,)
 
 
 def up_to_conflict(operations: Sequence[Operation], conflict: Sequence[Operation]) -> Sequence[Operation]:

@@ -162,6 +162,11 @@ class Result:
     """Operations recorded as failed that would explain the violation if they took effect. ``reason`` names them."""
     suggested_initial: Any = field(default=None, hash=False)
     """From the ``check`` command: a value for ``--initial`` that would explain the violation, or None."""
+    sources: tuple[Operation, ...] = ()
+    """Updates outside ``core`` whose results its replies show, such as the write that a stale read saw."""
+    invalid_partition: tuple[Operation, ...] = field(default=(), repr=False, compare=False)
+    """The operations of the invalid partition, as ``Model.partition`` gave them. Empty if the check did not split the
+    whole history."""
 
     @property
     def is_complete(self) -> bool:

@@ -11,6 +11,7 @@ import enum
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +25,7 @@ from linearizability.limits import Limits
 from linearizability.misread_warnings import add_warnings
 from linearizability.model import Model, initial_operations
 from linearizability.online.check_scheduler import Watcher
+from linearizability.value_sources import name_sources
 from linearizability.values import equal
 from linearizability.verdict import Result
 
@@ -83,6 +85,9 @@ def follow(
 
     result = add_warnings(model, recorded.operations, watcher.verdict(recorded))
     operations = [*initial_operations(model, initial, recorded.operations), *recorded.operations, *recorded.failed]
+    if not result.invalid_partition:  # otherwise it comes from ``check``, which has named the sources
+        result = name_sources(model, operations, result)
+    result = replace(result, invalid_partition=())  # that check may have seen only a window of the history
     return recorded, name_failed_writes(model, operations, result, Limits(clock, deadline_s), run_trial), end
 
 

@@ -4,7 +4,7 @@ The operations that the verdict names as contradicting each other (the *core*) a
 possibly a different one: without the first nineteen of twenty appends, a read that missed the last one is primarily a
 read of values that nobody wrote. A violation is the same if it has the same class. If it has no class, its core must
 contain two operations that are each possible alone, and that belong to the original core or are updates that mention
-that core's values.
+that core's values. The writes that its replies saw (``Result.sources``) stay with the core.
 
 The candidates are the core alone, as ``Model.excerpt`` cuts it loose from the rest, and the core plus: the updates that
 mention its values, the last few updates, or all. Each is minimized by delta debugging, and the first that shows the
@@ -29,6 +29,7 @@ from typing import Any
 
 from linearizability.checker import check
 from linearizability.explanation import MAX_CORE_SIZE
+from linearizability.failing_part import failing_part
 from linearizability.formats import jsonl
 from linearizability.history import UNKNOWN, CheckError, History, Operation, Order, Outcome, Process, by_call
 from linearizability.model import INITIAL, Model
@@ -80,12 +81,13 @@ class _NotJson(Exception):
 def reproduction(model: Model[Any], history: History, result: Result) -> Reproduction | None:
     """Return a small history with the violation of ``result``; None if none is found or can be written."""
     core = {op.index for op in result.core}
-    operations = _relevant(model, history)
-    recorded = [op for op in operations if op.index in core]
+    pictured = core | {op.index for op in result.sources}
+    operations = list(failing_part(model, _relevant(model, history), result))
+    recorded = [op for op in operations if op.index in pictured]
     if not recorded or len(recorded) > MAX_OPERATIONS:
         return None
 
-    trials = _Trials(model, core, result.anomaly)
+    trials = _Trials(model, core, pictured, result.anomaly)
     alone: Reproduction | None = None
     with suppress(_NotJson):
         excerpt = model.excerpt(recorded, operations)
@@ -109,7 +111,7 @@ def reproduction(model: Model[Any], history: History, result: Result) -> Reprodu
 
 def _with_updates(trials: _Trials, recorded: list[Operation], past: list[Operation]) -> Reproduction | None:
     """Add ever larger sets of the updates in ``past`` to the contradicting operations, until the violation recurs."""
-    updates = [op for op in past if op.index not in trials.core and not trials.only_reads(op)]
+    updates = [op for op in past if op.index not in trials.pictured and not trials.only_reads(op)]
     recent = (updates[-count:] for count in LAST_TRIED if count < len(updates))
     last, earlier = _sources(recorded, updates)
     trials.sources = {op.index for op in last}
@@ -156,7 +158,7 @@ def _minimize(trials: _Trials, kept: Sequence[Operation]) -> Reproduction | None
     while size:
         at = 0
         while at < len(kept) and len(kept) - size <= trials.left:  # the trial fits in the remaining budget
-            rest = [op for n, op in enumerate(kept) if not at <= n < at + size or op.index in trials.core]
+            rest = [op for n, op in enumerate(kept) if not at <= n < at + size or op.index in trials.pictured]
             candidate = attempt(rest) if len(rest) < len(kept) else None
             if candidate is not None:
                 kept = rest
@@ -174,9 +176,10 @@ LONE_SURROGATE = re.compile("[\ud800-\udfff]")
 class _Trials:
     """Writes, parses and checks candidate histories, within ``MAX_WORK``."""
 
-    def __init__(self, model: Model[Any], core: set[int], anomaly: str | None) -> None:
+    def __init__(self, model: Model[Any], core: set[int], pictured: set[int], anomaly: str | None) -> None:
         self.model = model
         self.core = core
+        self.pictured = pictured  # the core and its ``Result.sources``, which every candidate keeps
         self.anomaly = anomaly
         self.sources: set[int] = set()  # indices of the updates that supply the core's values
         self.left = MAX_WORK
@@ -220,7 +223,7 @@ class _Trials:
         self.left -= EXPLANATION_COST * len(operations)
         if self.core.isdisjoint(named):
             return False
-        known = [op for index, op in named.items() if index in self.core or index in self.sources]
+        known = [op for index, op in named.items() if index in self.pictured or index in self.sources]
         return len(self.core) == 1 or (
             len(known) > 1 and all(self._is_possible(op, operations) for op in known[-MAX_CORE_SIZE:])
         )

@@ -107,10 +107,11 @@ def _logs(model: Model[Any], history: History, result: Result) -> list[log_lengt
 
 
 def rows_of(model: Model[Any], result: Result, origin: int = 0) -> list[Row]:
-    """Return the rows of the result's contradicting operations, and of the failed writes that would explain them."""
+    """Return the rows of the result's core, of its sources, and of the failed writes that would explain it."""
     rows = operation_rows(model, result.core, origin)
-    if not rows or not result.failed_writes:
+    if not rows or not (result.sources or result.failed_writes):
         return rows
+    rows += [replace(row, note="a reply shows its result") for row in operation_rows(model, result.sources, origin)]
     for op in result.failed_writes[:MAX_NAMED_WRITES]:
         rows.append(replace(_row(op, describe_request(op), origin), note="recorded as failed"))
     return sorted(rows, key=lambda row: (row.call, row.index))

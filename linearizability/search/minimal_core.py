@@ -31,6 +31,7 @@ from linearizability.history import UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
 from linearizability.search.just_in_time import UNLIMITED_MOVES, Search
+from linearizability.search.overwrites import is_overwrite
 from linearizability.search.state_before_violation import StateBefore
 from linearizability.search.step_cache import CachingSteps, Steps
 from linearizability.verdict import Verdict
@@ -97,9 +98,13 @@ def quick_core(
         trials.trial_limit = CONFIGURATIONS_PER_QUICK_TRIAL // 2
     if before is not None and before.since is not None:
         trials.record_consistent([*before.order[: before.order.index(before.since)], offending])
-        trials.is_invalid([offending, before.since])  # the most likely core; if even this is too hard, so is the rest
-        if trials.gave_up:
-            return None
+        last_write = [op for op in trials.prefix if op.precedes(offending) and is_overwrite(model, op)][-1:]
+        for guess in (*last_write, before.since):
+            # Each of the two is possible without the other, so the pair is minimal.
+            if trials.is_invalid([guess, offending]) and known and guess.outcome is Outcome.OK:
+                return _finish(trials, Core((guess, offending), is_minimal=True, is_open_world=False))
+            if trials.gave_up:  # if even that is too hard, so is the rest
+                return None
         trials.remaining = budget
     found = _best_of_both_directions(trials, known)
     limits.tick()
@@ -204,7 +209,7 @@ class _Trials:
             return True
         if any(strict <= explained for explained in self._valid):
             return False
-        trial = [op if op.index in strict else self._relaxed[op.index] for op in self.prefix]
+        trial = [op if op.index in strict else self._relaxed[op.index] for op in self._relevant(strict)]
         limits = self.limits.for_subtask(self.trial_limit)
         limits.tick()
         try:
@@ -218,6 +223,15 @@ class _Trials:
             self.remaining -= limits.configurations + self._weight * (len(trial) + limits.configurations)
         (self._invalid if search.verdict is Verdict.INVALID else self._valid).append(strict)
         return search.verdict is Verdict.INVALID
+
+    def _relevant(self, strict: frozenset[int]) -> Sequence[Operation]:
+        """Return the prefix. If ``strict`` begins with a write to a register, omit what that certainly overwrote."""
+        kept = [op for op in self.prefix if op.index in strict]
+        if not kept or not is_overwrite(self.model, kept[0]) or not all(map(kept[0].precedes, kept[1:])):
+            return self.prefix
+        if not self._steps.after(self._steps.class_of(kept[0]), self._steps.initial()):  # it replied with the old value
+            return self.prefix
+        return [op for op in self.prefix if not op.precedes(kept[0])]
 
 
 def _best_of_both_directions(trials: _Trials, known: Sequence[Operation] = ()) -> Core:

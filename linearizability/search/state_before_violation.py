@@ -62,6 +62,7 @@ class StateBefore(NamedTuple):
     is_short: bool  # whether ``causes`` alone leads to that state
     since: Operation | None  # the call after which the reply stays impossible; None if it was never possible
     steps: Steps | None = None  # for reuse by further searches
+    source: Operation | None = None  # if the reply is a read, the last update that led to the state which it shows
 
 
 def state_before(
@@ -99,7 +100,9 @@ def state_before(
     if order is None or offending is None:
         return None
     if is_brief:
-        return StateBefore(offending, tuple(order), states, reached=None, causes=(), is_short=False, since=None)
+        replay = _Replay(frontier.steps)
+        source = _source(replay, order, replay.path(order), offending) if states else None  # its steps are cached
+        return StateBefore(offending, tuple(order), states, None, causes=(), is_short=False, since=None, source=source)
     return explain_order(model, order, states, offending, limits, steps=frontier.steps)
 
 
@@ -154,6 +157,7 @@ def explain_order(
         is_short=is_short,
         since=since,
         steps=replay.steps,
+        source=_source(replay, order, path, offending),
     )
 
 
@@ -338,6 +342,19 @@ def _blocking_calls(replay: _Replay, suffix: Sequence[Operation], offending: Ope
         if is_possible_without(count - length, count):
             return [suffix[count - length - 1], suffix[count - length]]
     return []
+
+
+def _source(
+    replay: _Replay, order: Sequence[Operation], path: Sequence[States], offending: Operation
+) -> Operation | None:
+    """Return the operation in ``order`` that last made the read ``offending`` legal, if there is one."""
+    if not replay.steps.model.is_read_only(offending.input):
+        return None
+    for place in reversed(range(len(order))):
+        before, after = path[place : place + 2]
+        if before != after and replay.after(after, offending) and not replay.after(before, offending):
+            return order[place]
+    return None
 
 
 def _last_blocking_call(

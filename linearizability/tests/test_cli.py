@@ -73,14 +73,19 @@ def test_text_output_has_the_verdict_and_reason(run: Run, tmp_path: Path) -> Non
     assert outcome.stdout.splitlines()[2:] == [
         "conflicting operations:",
         "",
-        "              0.000000001 s                                  0.000000008 s",
-        "#2 process 0          |========|",
-        "#6 process 0                                            |========|",
+        "              0.000000000 s                                  0.000000008 s",
+        "#0 process 0  |======|",
+        "#2 process 0                 |======|",
+        "#6 process 0                                               |======|",
         "",
+        "#0 process 0, 0.000000000 s to 0.000000001 s (1 ns)",
+        "    write 1",
+        "    a reply shows its result",
         "#2 process 0, 0.000000002 s to 0.000000003 s (1 ns)",
         "    write 2",
         "#6 process 0, 0.000000006 s to 0.000000007 s (1 ns)",
         "    read 1",
+        "#0 returned 1 ns before #2 was called.",
         "#2 returned 3 ns before #6 was called.",
     ]
 

@@ -110,6 +110,14 @@ def test_a_late_effect_explains_an_unwritten_value_but_no_stale_read():
     assert named("register", calls(("write", 7, FAILED), ("write", 7), ("write", 1), ("read", None, 7))) == []
 
 
+def test_a_reply_that_a_lost_update_explains_too_gets_both_readings_and_no_combination_of_writes():
+    lost = [("add", 10), ("add", -5)]
+    result = check(find("counter"), calls(*lost, ("add", 5, FAILED), ("read", None, 10)))
+    assert "A stale read or a lost update would give the same reply" in result.reason
+    assert "same reply" not in check(find("counter"), calls(*EXPLAINED["counter"])).reason
+    assert named("counter", calls(*lost, ("add", 2, FAILED), ("add", 3, FAILED), ("read", None, 10))) == []
+
+
 def test_other_violations_do_not_hide_the_write():
     stale = [("write", 1), ("write", 2), ("read", None, 1)]
     result = check(find("register"), calls(("write", 7, FAILED), ("read", None, 7), *stale))

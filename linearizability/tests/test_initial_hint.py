@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import json
-import random
 import shlex
 from dataclasses import replace
 
 import pytest
 
-from linearizability import UNKNOWN, History, Model, Operation, Outcome, Verdict, check
+from linearizability import UNKNOWN, History, Model, Operation, Outcome, Verdict, check, initial_hint
 from linearizability.initial_hint import suggest_initial
-from linearizability.models import BUILT_IN, find
+from linearizability.models import find
 from linearizability.models.keyed import Keyed
 from linearizability.tests.support import sequential
 from linearizability.values import Keyword
@@ -28,34 +27,22 @@ def move(source, target, amount):
     return "transfer", {"from": source, "to": target, "amount": amount}, None
 
 
-DEQUEUES = [("enqueue", 9, None), ("dequeue", None, 1), ("dequeue", None, 2), ("dequeue", None, 9)]
-STRINGS = [("append", ("k", "c"), None), ("get", "k", "abc"), ("get", "j", "z")], {"k": "ab", "j": "z"}
-LOCK = [("release", 4, True), ("acquire", None, 5)], 4
-LOGS = [("append", ["x", "b"], 2), ("read", ["x", None], ["a", "b"])], {"x": ["a"]}
+STRINGS = [("get", "k", "ab"), ("append", ("k", "c"), None), ("get", "j", "z"), ("get", "i", "")], {"k": "ab", "j": "z"}
 
 STARTED_FULL = {
     "register": ([("read", None, Keyword("a")), ("write", 1, None)], "a"),
-    "cas-register": ([("cas", (0, 1), None), ("read", None, 1)], 0),
+    "cas-register": ([("read", None, 0), ("cas", (0, 1), None)], 0),
     "kv": STRINGS,
     "kv-whole": STRINGS,
-    "map": ([("get", 1, [5]), ("put", (2, 3), None), ("get", 2, 3), ("cas", (3, (7, 8)), None)], {"1": [5], "3": 7}),
+    "map": ([("put", (2, 3), None), ("get", 1, [5]), ("get", 2, 3), ("get", 3, 7)], {"1": [5], "3": 7}),
     "multi-register": ([("txn", [["r", "x", None], ["w", "x", 2]], [["r", "x", 1], ["w", "x", 2]])], {"x": 1}),
-    "counter": ([("add", 2, None), ("read", None, 12)], 10),
-    "bank": ([move("a", "b", 5), ("read", None, {"a": 25, "b": 45})], {"a": 30, "b": 40}),
-    "set": ([("add", 1, None), ("remove", 4, True), ("contains", 3, True), ("read", None, [1, 2, 3])], [2, 3, 4]),
-    "queue": (DEQUEUES, [1, 2]),
-    "bounded-queue": (DEQUEUES, [1, 2]),
-    "priority-queue": (DEQUEUES, [1, 2]),
-    "unordered-queue": (DEQUEUES, [1, 2]),
-    "stack": ([("pop", None, 2), ("pop", None, 1)], [1, 2]),
-    "mutex": ([("release", None, None), ("acquire", None, None)], True),
-    "fenced-lock": LOCK,
-    "lease": LOCK,
-    "log": ([("append", "c", 3), ("read", 2, ["b", "c"])], ["unseen 1", "b"]),
-    "logs": LOGS,
-    "joined-logs": LOGS,
-    "sparse-log": ([("append", "b", 9), ("read", None, [[4, "a"], [9, "b"]])], [[4, "a"]]),
-    "group-log": ([("append", ["ann", "m"], 3)], [["join", "ann", "unseen 1"], ["append", "ann", "unseen 2"]]),
+    "counter": ([("read", None, 10), ("add", 2, None), ("read", None, 12)], 10),
+    "eventual-counter": ([("read", None, 10), ("add", 2, None), ("read", None, 12)], 10),
+    "bank": ([("read", None, {"a": 30, "b": 40}), move("a", "b", 5)], {"a": 30, "b": 40}),
+    "set": ([("read", None, [2, 3]), ("add", 1, None), ("contains", 3, True)], [2, 3]),
+    "eventual-set": ([("read", None, [2]), ("add", 1, None), ("read", None, [1, 2])], [2]),
+    "log": ([("read", None, ["a"]), ("append", "c", 2)], ["a"]),
+    "sparse-log": ([("read", None, [[4, "a"]]), ("append", "b", 9)], [[4, "a"]]),
 }
 
 
@@ -67,20 +54,9 @@ def test_the_suggested_value_makes_the_history_valid(name):
     assert check(find(name), sequential(steps), initial=expected).verdict is Verdict.VALID
 
 
-@pytest.mark.parametrize(
-    ("name", "replies", "step", "expected"),
-    [
-        ("register", "", ("read", None, []), []),
-        ("register", "", ("read", None, False), False),
-        ("counter", "new-value", ("add", 1, 8), 7),
-        ("map", "old-value", ("put", ("k", 1), 8), {"k": 8}),
-        ("map", "", ("delete", "k", True), {"k": "unseen"}),
-        ("log", "", ("contains", "q", True), ["q"]),
-        ("joined-logs", "", ("sizes", ["x"], {"x": 1}), {"x": ["unseen 1"]}),
-    ],
-)
-def test_any_reply_may_reveal_the_value(name, replies, step, expected):
-    assert hinted(find(name, replies=replies), sequential([step])).suggested_initial == expected
+@pytest.mark.parametrize("value", [[], False, 0])
+def test_a_falsy_value_is_suggested_too(value):
+    assert hinted("register", sequential([("read", None, value)])).suggested_initial == value
 
 
 def test_register_transactions_get_the_value_at_a_weaker_level_too():
@@ -88,9 +64,29 @@ def test_register_transactions_get_the_value_at_a_weaker_level_too():
     assert hinted(find("multi-register", level="read-committed"), sequential(steps)).suggested_initial == expected
 
 
-def test_every_model_that_an_initial_value_can_help_has_a_case():
-    takes_initial = {name for name in BUILT_IN if type(find(name)).beginning is not Model.beginning}
-    assert takes_initial - STARTED_FULL.keys() == {"unique-ids"}  # identifiers in use only add conflicts
+@pytest.mark.parametrize(
+    ("name", "steps"),
+    [
+        ("counter", [("add", -1, None), ("read", None, 0)]),
+        ("counter", [("add", 5, None), ("add", -5, None), ("read", None, 5)]),
+        ("eventual-counter", [("add", 5, None), ("add", -1, None), ("read", None, 5)]),
+        ("counter-bounds", [("add", 5, None), ("read", None, 10)]),
+        ("kv", [("append", ("k", "a"), None), ("get", "k", "aa")]),
+        ("mutex", [("acquire", None, None), ("release", None, None), ("release", None, None)]),
+        ("bank", [("deposit", {"account": "a", "amount": 5}, None), ("read", None, {"a": 10})]),
+    ],
+)
+def test_a_lost_or_repeated_update_gets_no_hint_and_costs_no_trial(monkeypatch, name, steps):
+    trials = []
+    monkeypatch.setattr(initial_hint, "run_trial", lambda *given: trials.append(given))
+    assert hinted(name, sequential(steps)).suggested_initial is None
+    assert not trials
+
+
+def test_the_hint_does_not_call_a_history_valid_whose_other_keys_it_did_not_check():
+    steps = [("read", ["x", None], ["x", 3]), ("write", ["y", 1], None), ("read", ["y", None], ["y", 2])]
+    (warning,) = hinted(Keyed(find("register"), "0"), sequential(steps)).warnings
+    assert warning.endswith("this partition is valid; the others were not checked in full")
 
 
 @pytest.mark.parametrize(
@@ -124,7 +120,7 @@ def test_with_partitions_the_value_must_suit_every_key(other, expected):
 
 
 def test_a_value_that_another_key_refutes_with_its_first_update_is_not_suggested():
-    operations = sequential([("cas", ["x", [3, 1]], None), ("cas", ["y", [4, 1]], None)])
+    operations = sequential([("read", ["x", None], ["x", 3]), ("cas", ["y", [4, 1]], None)])
     assert hinted(Keyed(find("cas-register"), "0"), operations).suggested_initial is None
 
 
@@ -144,28 +140,9 @@ def test_a_model_of_the_user_is_offered_the_impossible_reply():
     assert hinted(Dial(), sequential([("look", None, 6)])).suggested_initial == 6
 
 
-@pytest.mark.parametrize("start", [[100, 0, 0, 0], [25, 25, 25, 25], [10, 40, 20, 30]])
-def test_a_bank_whose_first_read_follows_concurrent_and_unknown_transfers(start):
-    generator = random.Random(3)
-    balances = dict(enumerate(start))
-    operations = []
-    for n in range(30):
-        source, target = generator.sample(range(4), 2)
-        amount = min(balances[source], 3)
-        f, value, _ = move(source, target, amount)
-        op = Operation(n, n, 10 * n, 10 * n + 25, (f, value), None)
-        operations.append(replace(op, ret=None, output=UNKNOWN, outcome=Outcome.UNKNOWN) if n in (5, 9) else op)
-        if n != 5:
-            balances[source] -= amount
-            balances[target] += amount
-    operations.append(Operation(30, 30, 295, 400, ("read", None), balances))
-
-    suggested = hinted("bank", operations).suggested_initial
-    assert check(find("bank"), operations, initial=suggested).verdict is Verdict.VALID
-
-
-def test_a_bank_without_reads_gets_the_least_balances():
-    assert hinted("bank", sequential([move("a", "b", 5), move("b", "c", 7)])).suggested_initial == {"a": 5, "b": 2}
+def test_an_update_concurrent_with_the_first_read_is_no_obstacle():
+    operations = [Operation(0, 0, 0, 5, ("write", 1), None), Operation(1, 1, 2, 9, ("read", None), 7)]
+    assert hinted("register", operations).suggested_initial == 7
 
 
 def test_the_command_gives_an_option_that_can_be_pasted(run, tmp_path):
@@ -180,11 +157,6 @@ def test_the_command_gives_an_option_that_can_be_pasted(run, tmp_path):
 
     option = done.stderr.partition(" add ")[2].partition(" to the command")[0]
     assert run(path, "--model", "bank", *shlex.split(option)).exit_code == 0
-
-
-@pytest.mark.parametrize(("name", "expected"), [("queue", [7, 8]), ("stack", [8, 7])])
-def test_a_drain_shows_initial_values(name, expected):
-    assert hinted(name, sequential([("drain", None, [7, 8])])).suggested_initial == expected
 
 
 @pytest.mark.parametrize(

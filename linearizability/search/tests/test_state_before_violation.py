@@ -192,7 +192,9 @@ def test_each_model_has_its_sentence(name: str) -> None:
     result = check(find(name), sequence(*calls))
     where = " in key 'k'" if name == "kv" else ""
     general = f"these 2 operations cannot all be true{where}, whether or not the others took effect: "
-    assert result.reason == (general if message.startswith("operation") and name != "log" else "") + message
+    conflict, *sources = result.reason.split(". Operation ")
+    assert len(sources) == len(result.sources)
+    assert conflict == (general if message.startswith("operation") and name != "log" else "") + message
     assert len(result.core) == 2
 
 
