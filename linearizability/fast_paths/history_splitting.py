@@ -18,7 +18,7 @@ from bisect import bisect_left
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass
 
-from linearizability.fast_paths.intervals import NEVER, end
+from linearizability.fast_paths.intervals import NEVER
 from linearizability.history import UNKNOWN, Operation, Outcome
 
 
@@ -55,8 +55,8 @@ def split(operations: Sequence[Operation], puts: str, takes: str) -> list[list[O
 
         span = spans.setdefault(value, Span())
         span.last_call = max(span.last_call, op.call)
-        if op.outcome is Outcome.OK:
-            span.first_return = min(span.first_return, end(op))
+        if op.ret is not None:  # an uncertain call cannot take effect after its return either
+            span.first_return = min(span.first_return, op.ret)
         if f == puts:
             span.balance += 1
         elif f == takes and op.outcome is Outcome.OK:

@@ -77,6 +77,12 @@ def test_the_distant_past_of_a_register_is_split_only_once(monkeypatch, read, na
     assert ("write", -10) not in requests
 
 
+def test_an_uncertain_enqueue_with_a_return_cannot_move_to_a_later_period():
+    period = [("enqueue", 1, None), ("dequeue", None, 1)]
+    first, *others = sequential([("enqueue", 7, UNKNOWN), *period * 2, ("dequeue", None, 7)])
+    assert check(find("queue"), [replace(first, outcome=Outcome.UNKNOWN), *others]).verdict == "invalid"
+
+
 def test_a_failed_write_in_an_earlier_period_of_a_queue_is_named():
     period = [("enqueue", 1, None), ("dequeue", None, 1)]
     history = history_of([("enqueue", 7, FAILED), *period * 3, ("dequeue", None, 7)])
