@@ -11,6 +11,7 @@ update that led to the state which the read shows (``StateBefore.source``).
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from itertools import takewhile
 from typing import Any, TypeAlias
@@ -35,9 +36,13 @@ IsSource: TypeAlias = Callable[[Operation], bool]
 
 def name_sources(model: Model[Any], operations: Sequence[Operation], result: Result) -> Result:
     """Return the invalid ``result`` of the recorded ``operations`` with its sources, which the reason then names."""
-    if not result.core or len(result.core) > MAX_REPLIES or result.anomaly is not None:
-        return replace(result, sources=())
+    if 0 < len(result.core) <= MAX_REPLIES and result.anomaly is None:  # a model that classifies has its own reason
+        with suppress(Exception):  # the verdict stands, also if the model cannot describe an operation
+            return _with_sources(model, operations, result)
+    return replace(result, sources=())
 
+
+def _with_sources(model: Model[Any], operations: Sequence[Operation], result: Result) -> Result:
     rule = RULES.get(built_in_name(model))
     replies = [op for op in result.core if op.outcome is OK and op.output is not UNKNOWN]
     replies.sort(key=lambda op: op.ret or 0)
