@@ -28,7 +28,7 @@ from linearizability.search.overwrites import recent_past
 from linearizability.search.state_before_violation import StateBefore, locate_violation, state_before
 from linearizability.search.step_cache import UnhashableState
 from linearizability.values import shorten
-from linearizability.verdict import PartitionResult, Result, Verdict
+from linearizability.verdict import AnomalyExample, Dependency, PartitionResult, Result, Verdict
 
 MAX_CORE_SIZE = 4
 """The most operations in an explanation; more are hard to read."""
@@ -77,11 +77,16 @@ class Finding(NamedTuple):
     before: StateBefore | None = None
     core_is_of_state: bool = False
     invalid_partition: tuple[Operation, ...] = ()
+    cycle: tuple[Dependency, ...] = ()
+    examples: tuple[AnomalyExample, ...] = ()
 
     @classmethod
     def of(cls, found: Contradiction, before: StateBefore | None = None) -> Finding:
         """Return the finding for a contradiction that a fast check or a monitor found."""
-        return cls(found.words, found.operations, found.is_minimal, found.anomaly, found.clock_error, before)
+        finding = cls(found.words, found.operations, found.is_minimal, found.anomaly, found.clock_error, before)
+        if found.example is None:
+            return finding
+        return finding._replace(cycle=found.example.cycle, examples=(found.example,))
 
     def result(
         self,

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 from linearizability.history import Operation
-from linearizability.verdict import Verdict
+from linearizability.verdict import AnomalyExample, Verdict
 
 OPERATIONS_PER_TICK = 4_096
 """Operations between two calls of ``tick``: a few milliseconds of work."""
@@ -26,7 +26,8 @@ class Contradiction:
     ``operations`` are in their partition's form, and ``words`` is the reason in one sentence. ``anomaly`` names the
     class of violation, such as "stale-read". ``offending``, if known, is the first operation whose return no order
     explains. ``is_minimal`` means that no operation can be removed. ``clock_error``, if known, is the smallest error in
-    the recorded instants, in clock units and in each direction, that would excuse the violation.
+    the recorded instants, in clock units and in each direction, that would excuse the violation. ``example`` has the
+    cycle and the labels of a violation by transactions.
     """
 
     operations: tuple[Operation, ...]
@@ -35,6 +36,7 @@ class Contradiction:
     offending: Operation | None = None
     is_minimal: bool = True
     clock_error: int | None = None
+    example: AnomalyExample | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from linearizability.explanation import format_state
@@ -76,7 +76,7 @@ def json_summary(
         reported["followed_to"] = str(end)
 
     if explain:
-        reported["contradiction"] = [_format_operation(model, op) for op in result.core]
+        reported["contradiction"] = [_format_operation(model, op, result.labels) for op in result.core]
         reported["explained_order"] = [op.index for op in result.explained_order]
         reported["states"] = [format_state(model, state) for state in result.states]
     return reported
@@ -92,7 +92,17 @@ def _guarantee_fields(model: Model[Any], result: Result) -> dict[str, Any]:
     if level := isolation_level(model):
         reported["level"] = level
         reported["weakest_violated"] = result.weakest_violated
-        reported["cycle"] = [edge._asdict() for edge in result.cycle]
+    if level or result.cycle:
+        reported |= _cycle_fields(result)
+    return reported
+
+
+def _cycle_fields(shown: Result | AnomalyExample) -> dict[str, Any]:
+    reported: dict[str, Any] = {"cycle": [edge._asdict() for edge in shown.cycle]}
+    if shown.cases:
+        reported["cases"] = [
+            {"assumption": case.assumption, "cycle": [edge._asdict() for edge in case.cycle]} for case in shown.cases
+        ]
     return reported
 
 
@@ -111,10 +121,10 @@ def _example_fields(model: Model[Any], example: AnomalyExample, *, explain: bool
         "allowed": example.is_allowed,
         "reason": example.sentence,
         "core": [op.index for op in example.core],
-        "cycle": [edge._asdict() for edge in example.cycle],
+        **_cycle_fields(example),
     }
     if explain:
-        reported["contradiction"] = [_format_operation(model, op) for op in example.core]
+        reported["contradiction"] = [_format_operation(model, op, example.labels) for op in example.core]
     return reported
 
 
@@ -149,7 +159,7 @@ def text_summary(
         from linearizability.report.cycle import cycle_lines
 
         reason = split_reason(reason, None)[0]
-        more = ["", *cycle_lines(result.cycle), ""]
+        more = ["", *cycle_lines(result.cycle, result.cases), ""]
     where = _invalid_partition(model, result)
     is_named = where is None or where in reason
     text = [
@@ -189,16 +199,18 @@ def _example_lines(model: Model[Any], recorded: History, example: AnomalyExample
     from linearizability.report.cycle import cycle_lines
 
     heading = f"example of {example_title(example)}:"
-    lines = [heading, *cycle_lines(example.cycle)] if example.cycle else [f"{heading} {visible(example.sentence)}"]
+    drawing = cycle_lines(example.cycle, example.cases)
+    lines = [heading, *drawing] if drawing else [f"{heading} {visible(example.sentence)}"]
     if explain and example.core:
         from linearizability.report.contradiction import contradiction_lines
         from linearizability.report.page import operation_rows
 
-        lines += ["", *contradiction_lines(operation_rows(model, example.core), clock_of(recorded))]
+        rows = operation_rows(model, example.core, labels=example.labels)
+        lines += ["", *contradiction_lines(rows, clock_of(recorded))]
     return lines
 
 
-def _format_operation(model: Model[Any], op: Operation) -> str:
+def _format_operation(model: Model[Any], op: Operation, labels: Mapping[int, str]) -> str:
     call_s = op.call / NS_PER_S
     span = f"from {call_s:.9f} s on" if op.ret is None else f"{call_s:.9f} to {op.ret / NS_PER_S:.9f} s"
-    return f"operation {op.index}, process {op.process}, {span}: {model.describe_operation(op)}"
+    return f"operation {op.index}, process {op.process}, {span}: {labels.get(op.index) or model.describe_operation(op)}"

@@ -52,6 +52,14 @@ class Dependency(NamedTuple):
     sentence: str
 
 
+class Case(NamedTuple):
+    """The ``cycle`` that follows from an ``assumption`` about the order of some writes. A last case without a cycle
+    says that the others were too many to list."""
+
+    assumption: str
+    cycle: tuple[Dependency, ...]
+
+
 @dataclass(frozen=True, slots=True)
 class AnomalyExample:
     """One occurrence of a class of anomaly."""
@@ -66,6 +74,10 @@ class AnomalyExample:
     """The dependencies among them, if the anomaly is a cycle."""
     is_allowed: bool = False
     """Whether the guarantee allows this class."""
+    cases: tuple[Case, ...] = ()
+    """If the history leaves the order of some writes open, cases that cover every order. ``cycle`` is one of theirs."""
+    labels: Mapping[int, str] = field(default_factory=dict, hash=False)
+    """By index, a description of each transaction of ``core`` with only the steps that are involved."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,7 +154,7 @@ class Result:
     warnings: tuple[str, ...] = ()
     """What the model ignored or may have misread."""
     guarantee: str = ""
-    """The model's ``guarantee``. The next four attributes are set only if it has one."""
+    """The model's ``guarantee``. The next three attributes are set only if it has one."""
     anomalies: Mapping[str, int] = field(default_factory=dict, hash=False)
     """A lower bound on the count of each class of violation found, starting with ``anomaly``."""
     allowed_anomalies: tuple[str, ...] = ()
@@ -172,6 +184,16 @@ class Result:
     def is_complete(self) -> bool:
         """Whether the check decided the history. A check that could have missed a violation is never valid."""
         return self.verdict is not Verdict.UNKNOWN
+
+    @property
+    def cases(self) -> tuple[Case, ...]:
+        """If ``cycle`` assumes an order of some writes, an ``assumption`` and a ``cycle`` for each possible order."""
+        return self.examples[0].cases if self.core and self.examples else ()
+
+    @property
+    def labels(self) -> Mapping[int, str]:
+        """By index, a description of each transaction of ``core`` with only the steps that are involved."""
+        return self.examples[0].labels if self.core and self.examples else {}
 
     @property
     def offending(self) -> Operation | None:

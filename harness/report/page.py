@@ -13,7 +13,7 @@ from harness.report.recorded_run import RecordedRun, as_text
 from linearizability.history import Operation
 from linearizability.report import outcome_symbols, sections
 from linearizability.report.chart_data import pack
-from linearizability.report.contradiction import Row, contradiction_lines
+from linearizability.report.contradiction import Row, contradiction_lines, labeled
 from linearizability.report.cycle import cycle_lines
 from linearizability.report.formatting import count, duration, escaped, plural
 from linearizability.report.headline import faults_at
@@ -128,7 +128,9 @@ def contradictions(run: RecordedRun) -> str:
     if not run.core:
         return ""
     details = violation_headline.details(_verdict_record(run))
-    return sections.contradiction(run, contradiction_rows(run), run.with_names(details), cycle=run.verdict.cycle)
+    return sections.contradiction(
+        run, contradiction_rows(run), run.with_names(details), cycle=run.verdict.cycle, cases=run.verdict.cases
+    )
 
 
 def examples(run: RecordedRun) -> str:
@@ -137,8 +139,10 @@ def examples(run: RecordedRun) -> str:
     for found in run.verdict.examples:
         indices = set(found.core)
         core = tuple(op for op in run.operations if op.index in indices)
-        example = AnomalyExample(found.anomaly, found.sentence, core, tuple(found.cycle), found.is_allowed)
-        drawn.append((example, [_row(run, op, "") for op in core]))
+        example = AnomalyExample(
+            found.anomaly, found.sentence, core, tuple(found.cycle), found.is_allowed, tuple(found.cases)
+        )
+        drawn.append((example, labeled([_row(run, op, "") for op in core], found.labels)))
     return sections.examples(run, drawn, "Other anomalies" if run.core else "Anomalies")
 
 
@@ -173,7 +177,7 @@ def checked_commands(run: RecordedRun) -> str:
 def contradiction_rows(run: RecordedRun) -> list[Row]:
     """Return a display row for each of the operations that prove the violation."""
     notes = run.core_notes()
-    return [_row(run, op, notes.get(op.index, "")) for op in run.core]
+    return labeled([_row(run, op, notes.get(op.index, "")) for op in run.core], run.verdict.labels)
 
 
 def _row(run: RecordedRun, op: Operation, remark: str) -> Row:
@@ -204,7 +208,7 @@ def contradiction_as_text(run: RecordedRun) -> str:
         return ""
     lines = contradiction_lines(contradiction_rows(run))
     if run.verdict.cycle:
-        lines = [*cycle_lines(run.verdict.cycle), "", *lines]
+        lines = [*cycle_lines(run.verdict.cycle, run.verdict.cases), "", *lines]
     elif run.verdict.reason:
         lines += ["", run.with_names(run.verdict.reason)]
     return "\n".join(lines) + "\n"

@@ -25,7 +25,7 @@ from linearizability.report.formatting import shortened, visible
 from linearizability.report.history_view import HistoryView
 from linearizability.report.log_length_plot import LogPlot
 from linearizability.report.outcome_symbols import DisplayOutcome
-from linearizability.verdict import Dependency
+from linearizability.verdict import Case, Dependency
 
 RUN_CLASSES = {"chat": "harness.chat.report:ChatRecording"}
 """The subclass of ``RecordedRun`` for each model that has its own presentation, imported on demand."""
@@ -132,6 +132,8 @@ class Example(BaseModel):
     sentence: str = ""
     core: list[int] = Field(default_factory=list)
     cycle: list[Dependency] = Field(default_factory=list)
+    cases: list[Case] = Field(default_factory=list)
+    labels: dict[int, str] = Field(default_factory=dict)
     is_allowed: bool = False
 
 
@@ -155,6 +157,8 @@ class Verdict(BaseModel):
     fault_notes: list[str] = Field(default_factory=list)
     guarantee: str = ""  # what was checked, if not linearizability
     cycle: list[Dependency] = Field(default_factory=list)  # among the transactions of ``core``
+    cases: list[Case] = Field(default_factory=list)  # if ``cycle`` assumes an order of some writes
+    labels: dict[int, str] = Field(default_factory=dict)  # by index, the steps of ``core`` that are involved
     examples: list[Example] = Field(default_factory=list)  # of the classes that ``core`` does not show
     warnings: list[str] = Field(default_factory=list)  # from the check of the history
     leader_changes: int | None = None

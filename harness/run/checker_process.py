@@ -38,8 +38,9 @@ class HistoryCheck(msgspec.Struct):
 
     ``violations`` maps each type of violation to a lower bound on its count, starting with the type that ``core``
     proves. ``active_faults`` lists the faults during those operations, and ``fault_context`` says so in a sentence.
-    ``guarantee``, ``cycle``, ``evidence``, ``coverage`` and ``warnings`` are those of ``linearizability.Result``.
-    ``examples`` are its examples of the classes that ``core`` does not show, with operations by index.
+    ``guarantee``, ``cycle``, ``cases``, ``labels``, ``evidence``, ``coverage`` and ``warnings`` are those of
+    ``linearizability.Result``. ``examples`` are its examples of the classes that ``core`` does not show, with
+    operations by index.
     """
 
     verdict: Literal["valid", "invalid", "unknown"]
@@ -58,6 +59,8 @@ class HistoryCheck(msgspec.Struct):
     coverage: dict[str, dict[str, int]] = {}
     warnings: list[str] = []
     examples: list[dict[str, object]] = []
+    cases: list[tuple[str, tuple[tuple[int, int, str, str], ...]]] = []
+    labels: dict[int, str] = {}
 
 
 async def check_in_subprocess(
@@ -139,6 +142,8 @@ def check_history(
         progress=result.progress,
         guarantee=result.guarantee,
         cycle=list(result.cycle),
+        cases=list(result.cases),
+        labels=dict(result.labels),
         evidence=[call.input for call in result.evidence],
         coverage={name: dict(counts) for name, counts in result.coverage.items()},
         warnings=list(result.warnings),
@@ -148,6 +153,8 @@ def check_history(
                 "sentence": example.sentence,
                 "core": [operation.index for operation in example.core],
                 "cycle": list(example.cycle),
+                "cases": list(example.cases),
+                "labels": dict(example.labels),
                 "is_allowed": example.is_allowed,
             }
             for example in further_examples(result)

@@ -40,6 +40,7 @@ from harness.systems.shared_proxies import SharedProxies
 from harness.systems.system import Site, System
 from harness.systems.violation_text import can_lose_writes, contradiction_lines, lost_writes
 from linearizability.explanation import MAX_CORE_SIZE
+from linearizability.report.contradiction import MAX_ROWS
 
 HEALTH_CHECK_TIMEOUT_S = 5.0
 """Timeout for one health check, which may be slow while the system is unhealthy."""
@@ -281,13 +282,16 @@ class SystemRun(Run[SystemCluster]):
                 findings.history_check = msgspec.structs.replace(
                     history_check, reason=f"{history_check.reason} ({note})"
                 )
-            lines = contradiction_lines(self.folder.history, history_check.core[:MAX_CORE_SIZE])
+            shown = history_check.core[: MAX_ROWS if history_check.labels else MAX_CORE_SIZE]
+            lines = contradiction_lines(self.folder.history, shown, history_check.labels)
             self._check_details = {"lost": findings.lost, "contradiction": lines}
-        if history_check.guarantee:
+        if history_check.guarantee or history_check.labels:
             self._check_details = {
                 **self._check_details,
                 "guarantee": history_check.guarantee,
                 "cycle": history_check.cycle,
+                "cases": history_check.cases,
+                "labels": {str(index): label for index, label in history_check.labels.items()},
                 "examples": history_check.examples,
             }
         if history_check.warnings:

@@ -183,8 +183,11 @@ def _episodes(lost: Iterable[Operation], nodes: Mapping[int, int | None]) -> lis
     return found
 
 
-def contradiction_lines(history: Path, core: Collection[int]) -> list[str]:
-    """Return one line per operation that proves the violation, in order of completion. Pending ones come last."""
+def contradiction_lines(history: Path, core: Collection[int], labels: Mapping[int, str]) -> list[str]:
+    """Return one line per operation that proves the violation, in order of completion. Pending ones come last.
+
+    A transaction that has one of the ``labels`` is shown by that, which includes what it read.
+    """
     calls: dict[Any, Mapping[str, Any]] = {}
     found: list[str] = []
     with history.open("rb") as lines:
@@ -194,17 +197,19 @@ def contradiction_lines(history: Path, core: Collection[int]) -> list[str]:
             elif record["process"] in calls:
                 call = calls.pop(record["process"])
                 details = record["value"]
-                ending = ENDINGS.get(record["type"]) or f"answered {_short(call['f'], details['reply'])}"
+                ending = ENDINGS.get(record["type"], "answered")
+                if record["type"] == "ok" and call["index"] not in labels:
+                    ending += f" {_short(call['f'], details['reply'])}"
                 found.append(
-                    f"{_describe_call(call)} to {record['time'] / 1e9:.3f} s, node {details['node']}: {ending}"
+                    f"{_describe_call(call, labels)} to {record['time'] / 1e9:.3f} s, node {details['node']}: {ending}"
                 )
-    return found + [f"{_describe_call(call)} s on: no answer" for call in calls.values()]
+    return found + [f"{_describe_call(call, labels)} s on: no answer" for call in calls.values()]
 
 
-def _describe_call(call: Mapping[str, Any]) -> str:
+def _describe_call(call: Mapping[str, Any], labels: Mapping[int, str]) -> str:
     f, key, value = Request.from_record(call["f"], call["value"])
     request = f + ("" if value is None else f" {_short(f, value)}") + ("" if key is None else f" of key {key}")
-    return f"#{call['index']} {request}, from {call['time'] / 1e9:.3f}"
+    return f"#{call['index']} {labels.get(call['index'], request)}, from {call['time'] / 1e9:.3f}"
 
 
 def _short(f: str, value: Any) -> str:

@@ -22,7 +22,7 @@ from linearizability.models.register_steps import normalize, parse_steps
 from linearizability.monitors.last_writes import Access, LastWrites
 from linearizability.subclass_overrides import built_in
 from linearizability.transactions.findings import analyze
-from linearizability.transactions.isolation import decide, level_advice
+from linearizability.transactions.isolation import decide, level_advice, violation_headline
 from linearizability.transactions.levels import DEFAULT_LEVEL, LEVELS, SERIALIZABLE, STRONG
 from linearizability.transactions.register_inference import AmbiguousRead, RegisterInference
 from linearizability.values import literal, sorted_for_display
@@ -32,10 +32,6 @@ Values: TypeAlias = frozenset[tuple[Hashable, Hashable]]
 """The registers that are not null, with their values."""
 
 METHOD = "dependency graph"
-
-MAX_OPERATIONS_FOR_SEARCH = 30
-"""A violation in a partition this short is left to the search, which finds a minimal core and the states before it.
-With more transactions, it can take seconds and still blame none."""
 
 
 @built_in
@@ -116,11 +112,10 @@ class MultiRegister(Model[Values]):
 
         if decision.verdict is not Verdict.INVALID:
             return FastResult(decision.verdict, METHOD, decision.order or (), is_replayed=True)
-        if len(operations) <= MAX_OPERATIONS_FOR_SEARCH:
-            return None
         first = decision.examples[0]
-        words = f"strict serializability is violated by {first.anomaly}. {first.sentence.rstrip('.')}"
-        return FastResult(Verdict.INVALID, METHOD, contradiction=Contradiction(first.core, words, is_minimal=False))
+        words = f"{violation_headline(level, first)}. {first.sentence.rstrip('.')}"
+        contradiction = Contradiction(first.core, words, first.anomaly, is_minimal=False, example=first)
+        return FastResult(Verdict.INVALID, METHOD, contradiction=contradiction)
 
     def order_advice(self, known: Order) -> str:
         return level_advice(SERIALIZABLE, known)

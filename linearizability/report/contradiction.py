@@ -10,8 +10,8 @@ wrapped by character count, so they cannot collide with the bars in any font.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 from itertools import repeat
 from math import ceil, floor, log10
 from typing import NamedTuple
@@ -46,6 +46,15 @@ class Row:
     timeout_at: int | None = None  # if the client timed out and the time was recorded
     note: str = ""  # a detail such as its transaction
     has_call: bool = True  # if not, only its end was recorded, which orders nothing in real time
+    is_essential: bool = False  # whether ``request`` has only what the contradiction rests on, and so is never cut
+
+
+def labeled(rows: Sequence[Row], labels: Mapping[int, str]) -> list[Row]:
+    """Return the rows with their ``labels``, where they have one, in place of the request and the response."""
+    return [
+        replace(row, request=labels[row.index], response="", is_essential=True) if row.index in labels else row
+        for row in rows
+    ]
 
 
 class Precedence(NamedTuple):
@@ -141,7 +150,7 @@ class Contradiction:
             items.append(
                 f'<li class="{row.outcome.value}">'
                 + _paragraphs("label", row.heading)
-                + _paragraphs("request", _abridged(row.request))
+                + _paragraphs("request", _abridged(row, row.request))
                 + _paragraphs("response", row.response and f"→ {row.response}", row.note)
                 + _paragraphs("gap", *gaps)
                 + self._narrow_bars([(row.call, row.end)], 'class="bar open"' if row.end is None else 'class="bar"')
@@ -190,7 +199,7 @@ class Contradiction:
             bars.append(name.ljust(margin) + " " * left + bar)
             details += [f"{name}, {self.instant(row.call)}{self._until(row)}"]
             texts = (row.request, row.response and f"→ {row.response}", row.note)
-            details += [f"    {visible(_abridged(text))}" for text in texts if text]
+            details += [f"    {visible(_abridged(row, text))}" for text in texts if text]
 
         for step in self.order[:MAX_ORDER_LINES]:
             before = self.rows[step.before].index
@@ -210,8 +219,8 @@ def contradiction_lines(rows: Sequence[Row], clock: Clock = NANOSECONDS) -> list
     return Contradiction(rows, clock).text_lines() if rows else []
 
 
-def _abridged(text: str) -> str:
-    if len(text) <= MAX_TEXT_CHARACTERS:
+def _abridged(row: Row, text: str) -> str:
+    if row.is_essential or len(text) <= MAX_TEXT_CHARACTERS:
         return text
     half = MAX_TEXT_CHARACTERS // 2
     return f"{text[:half]} … {text[-half:]}"
@@ -325,7 +334,8 @@ class _Drawing:
 
     def label(self, row: Row) -> list[tuple[str, str]]:
         """Return the lines of text to the left of an operation's bar, each with its CSS class."""
-        request = wrapped(row.request, LABEL_COLUMNS, LABEL_LINES if row.response else 2 * LABEL_LINES)
+        lines = LABEL_LINES if row.response else 2 * LABEL_LINES
+        request = wrapped(row.request, LABEL_COLUMNS, len(row.request) if row.is_essential else lines)
         response = wrapped(row.response and f"→ {row.response}", LABEL_COLUMNS, LABEL_LINES)
         response += wrapped(row.note, LABEL_COLUMNS, 1)
         return [(row.heading, "label"), *zip(request, repeat("request")), *zip(response, repeat("response"))]

@@ -7,12 +7,19 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from linearizability.report.formatting import escaped, visible
+from linearizability.report.formatting import escaped, plural, visible
 from linearizability.report.html_document import note
-from linearizability.verdict import Dependency
+from linearizability.verdict import Case, Dependency
 
 MAX_EDGES = 40
 """Of a longer cycle, the middle is left out."""
+
+MAX_CASES = 6
+"""The cases drawn in a terminal, and expanded at first on a page."""
+
+ABOUT_CASES = (
+    "No read shows the order of some writes. Every order falls under one of these cases, and each has a cycle."
+)
 
 LEGEND = (
     "Each transaction must come before the next, so no order fits them all. ww: the next one wrote after it. "
@@ -28,8 +35,23 @@ def _shown(cycle: Sequence[Dependency]) -> Sequence[Dependency]:
     return [*cycle[: MAX_EDGES - 2], gap, cycle[-1]]
 
 
-def cycle_lines(cycle: Sequence[Dependency]) -> list[str]:
-    """Return the lines that draw a cycle in a terminal; [] if it is empty."""
+def _heading(number: int, case: Case) -> str:
+    return f"Case {number}: if {case.assumption}" if case.cycle else f"Other cases: {case.assumption}."
+
+
+def cycle_lines(cycle: Sequence[Dependency], cases: Sequence[Case] = ()) -> list[str]:
+    """Return the lines that draw the ``cases`` in a terminal, or else the cycle; [] if it is empty."""
+    if not cases:
+        return _lines(cycle)
+    lines = [ABOUT_CASES]
+    for number, case in enumerate(cases[:MAX_CASES], 1):
+        lines += ["", visible(_heading(number, case)), *_lines(case.cycle)]
+    if len(cases) > MAX_CASES:
+        lines += ["", f"The HTML report and the JSON have all {len(cases)} cases."]
+    return lines
+
+
+def _lines(cycle: Sequence[Dependency]) -> list[str]:
     lines: list[str] = []
     for edge in _shown(cycle):
         lines += [f"{'|  ' if lines else '+->'} T{edge.source}", f"|    | {edge.kind}: {visible(edge.sentence)}"]
@@ -37,7 +59,18 @@ def cycle_lines(cycle: Sequence[Dependency]) -> list[str]:
     return [*lines[:-1], "+----+"] if lines else []
 
 
-def cycle_html(cycle: Sequence[Dependency]) -> str:
+def cycle_html(cycle: Sequence[Dependency], cases: Sequence[Case] = ()) -> str:
+    """Return the drawing of the ``cases``, or else of the cycle, with a legend; "" if it is empty."""
+    if not cases:
+        return _html(cycle) + note(LEGEND) if cycle else ""
+    drawn = [f"<p><b>{escaped(_heading(at, case))}</b></p>{_html(case.cycle)}" for at, case in enumerate(cases, 1)]
+    html = f"<p>{ABOUT_CASES}</p>{''.join(drawn[:MAX_CASES])}"
+    if rest := drawn[MAX_CASES:]:
+        html += f"<details><summary>{plural(len(rest), 'more case')}</summary>{''.join(rest)}</details>"
+    return html + note(LEGEND)
+
+
+def _html(cycle: Sequence[Dependency]) -> str:
     """Return a cycle as a list with one row for each edge: a piece of the drawing, and its sentence beside it."""
     edges = _shown(cycle)
     items = []
@@ -57,4 +90,4 @@ def cycle_html(cycle: Sequence[Dependency]) -> str:
             f'<text x="68" y="20">T{edge.source}</text></svg>'
             f"<p><b>{escaped(edge.kind)}</b> {escaped(edge.sentence)}</p></li>"
         )
-    return f'<ol class="cycle">{"".join(items)}</ol>{note(LEGEND)}' if cycle else ""
+    return f'<ol class="cycle">{"".join(items)}</ol>' if cycle else ""

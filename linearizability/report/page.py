@@ -18,7 +18,7 @@ from linearizability.model import Model
 from linearizability.model_wrappers import CopyingModel
 from linearizability.report import html_document, log_length_plot, sections
 from linearizability.report.chart_data import pack
-from linearizability.report.contradiction import MAX_ROWS, Row
+from linearizability.report.contradiction import MAX_ROWS, Row, labeled
 from linearizability.report.formatting import count, escaped, plural
 from linearizability.report.headline import (
     allowed_sentence,
@@ -108,7 +108,7 @@ def _logs(model: Model[Any], history: History, result: Result) -> list[log_lengt
 
 def rows_of(model: Model[Any], result: Result, origin: int = 0) -> list[Row]:
     """Return the rows of the result's core, of its sources, and of the failed writes that would explain it."""
-    rows = operation_rows(model, result.core, origin)
+    rows = operation_rows(model, result.core, origin, result.labels)
     if not rows or not (result.sources or result.failed_writes):
         return rows
     rows += [replace(row, note="a reply shows its result") for row in operation_rows(model, result.sources, origin)]
@@ -117,9 +117,11 @@ def rows_of(model: Model[Any], result: Result, origin: int = 0) -> list[Row]:
     return sorted(rows, key=lambda row: (row.call, row.index))
 
 
-def operation_rows(model: Model[Any], operations: Sequence[Operation], origin: int = 0) -> list[Row]:
+def operation_rows(
+    model: Model[Any], operations: Sequence[Operation], origin: int = 0, labels: Mapping[int, str] | None = None
+) -> list[Row]:
     """Return a ``Row`` for each of these operations of a result, with times relative to ``origin``."""
-    return [_row(op, model.describe_operation(op), origin) for op in operations]
+    return labeled([_row(op, model.describe_operation(op), origin) for op in operations], labels or {})
 
 
 def _row(op: Operation, request: str, origin: int) -> Row:
@@ -200,7 +202,9 @@ def contradiction(model: Model[Any], view: HistoryView, result: Result, command:
         )
     rest += valid_prefix(model, result)
     minimal = reproduction(model, view.history, result)
-    drawn = sections.contradiction(view, rows, split_reason(result.reason, result.anomaly)[1], rest, result.cycle)
+    drawn = sections.contradiction(
+        view, rows, split_reason(result.reason, result.anomaly)[1], rest, result.cycle, result.cases
+    )
     if result.guarantee and minimal is not None and not minimal.is_same:
         minimal = None  # it shows only that the operations lack the writes that they read
     return drawn + (_reproduction(minimal, result, command) if minimal is not None else NO_REPRODUCTION)
@@ -212,7 +216,7 @@ def examples(model: Model[Any], view: HistoryView, result: Result, violations: M
     if not result.guarantee:
         found = examples_by_class(model, view.history.operations, list(violations)[1:])
     heading = "Other anomalies" if result.verdict is Verdict.INVALID else "Anomalies"
-    drawn = [(example, operation_rows(model, example.core, view.origin)) for example in found]
+    drawn = [(example, operation_rows(model, example.core, view.origin, example.labels)) for example in found]
     return sections.examples(view, drawn, heading)
 
 

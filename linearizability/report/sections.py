@@ -23,7 +23,7 @@ from linearizability.report.html_document import Column, Html, asset, block, not
 from linearizability.report.log_length_plot import LogPlot
 from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.report.strips import Strip
-from linearizability.verdict import AnomalyExample, Dependency
+from linearizability.verdict import AnomalyExample, Case, Dependency
 
 SCRIPTS = ("copy.js", "tables.js", "model.js", "draw.js", "lanes.js", "plots.js", "log_length.js", "report.js")
 """The script's parts, in dependency order."""
@@ -144,20 +144,25 @@ def statement(text: str) -> str:
 
 
 def contradiction(
-    view: HistoryView, rows: Sequence[Row], details: str, rest: str = "", cycle: Sequence[Dependency] = ()
+    view: HistoryView,
+    rows: Sequence[Row],
+    details: str,
+    rest: str = "",
+    cycle: Sequence[Dependency] = (),
+    cases: Sequence[Case] = (),
 ) -> str:
     """Return the section that draws the contradiction, followed by the text ``details`` and the HTML ``rest``.
 
-    A ``cycle`` is drawn first, and its sentences replace ``details``.
+    A ``cycle`` or its ``cases`` are drawn first, and their sentences replace ``details``.
     """
     drawing = Contradiction(rows, view.clock)
     bands = _strips(view, drawing.start, drawing.until)
-    plain = "\n".join([*cycle_lines(cycle), "", *drawing.text_lines()] if cycle else drawing.text_lines())
+    plain = "\n".join([*cycle_lines(cycle, cases), "", *drawing.text_lines()] if cycle else drawing.text_lines())
     reason = f'<p class="reason">{escaped(sentence(details))}</p>' if details and not cycle else ""
     return section(
         "contradiction",
         "Contradiction",
-        f'{cycle_html(cycle)}<div class="core-scroll">{drawing.svg(bands)}{drawing.html_list(bands)}</div>'
+        f'{cycle_html(cycle, cases)}<div class="core-scroll">{drawing.svg(bands)}{drawing.html_list(bands)}</div>'
         f"{reason}{rest}<details><summary>Plain text version</summary><pre>{block(plain)}</pre></details>",
     )
 
@@ -168,7 +173,7 @@ def examples(view: HistoryView, found: Sequence[tuple[AnomalyExample, Sequence[R
     for number, (example, rows) in enumerate(found, 1):
         html += f"<h3>{escaped(example_title(example))}</h3>"
         if example.cycle:
-            html += cycle_html(example.cycle)
+            html += cycle_html(example.cycle, example.cases)
         else:
             html += f'<p class="reason">{escaped(sentence(example.sentence))}</p>'
         if rows:

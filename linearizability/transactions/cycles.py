@@ -150,6 +150,12 @@ def _on_cycles_without(cyclic: Edges, kinds: Sequence[str], tick: Callable[[], N
     return on_cycles(rest, tick) if any(map(cyclic.get, kinds)) else rest
 
 
+def from_lowest(cycle: Sequence[tuple[int, str]]) -> Cycle:
+    """Rotate a cycle so that it starts at its lowest transaction."""
+    lowest = cycle.index(min(cycle))
+    return (*cycle[lowest:], *cycle[:lowest])
+
+
 def _simple_cycles(walk: Cycle) -> Iterator[Cycle]:
     """Cut a closed walk where it passes a transaction twice. If it has no two rw edges in a row, nor has some piece."""
     path: dict[int, str] = {}
@@ -158,9 +164,7 @@ def _simple_cycles(walk: Cycle) -> Iterator[Cycle]:
             piece = [path.popitem()]
             while piece[-1][0] != node:
                 piece.append(path.popitem())
-            piece.reverse()
-            lowest = piece.index(min(piece))
-            yield (*piece[lowest:], *piece[:lowest])
+            yield from_lowest(piece[::-1])
         path[node] = kind
 
 

@@ -1,4 +1,4 @@
-"""Finds the anomalies of a history of transactions, with one example of each.
+"""Finds the anomalies of a history of transactions, with a few small examples of each.
 
 Most need no order of writes beyond what the reads show: they are in single reads, or are cycles of the dependency
 graph. If none of those violates a level, and the unknown order still could, ``version_order`` decides.
@@ -6,17 +6,17 @@ graph. If none of those violates a level, and the unknown order still could, ``v
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from functools import cache
+from functools import cache, partial
 from math import inf
 from typing import NamedTuple, Protocol
 
 from linearizability.history import OK
 from linearizability.limits import Exhausted
 from linearizability.transactions.accesses import Schedule
-from linearizability.transactions.cycles import find_cycles
-from linearizability.transactions.examples import Finding, cycle_finding, shortest_cycle
+from linearizability.transactions.cycles import Cycle, classify, find_cycles
+from linearizability.transactions.examples import Argument, Finding, evident_argument
 from linearizability.transactions.graph import peel
 from linearizability.transactions.inference import Inference
 from linearizability.transactions.levels import (
@@ -33,6 +33,7 @@ from linearizability.transactions.levels import (
     weakest_form,
 )
 from linearizability.transactions.refutation import explain_refutation
+from linearizability.transactions.shortcuts import short_cycles
 from linearizability.transactions.version_order import Refutation, search
 
 MAX_TRANSACTIONS_FOR_WEAKER = 10_000
@@ -40,6 +41,9 @@ MAX_TRANSACTIONS_FOR_WEAKER = 10_000
 
 MAX_WORK_FOR_WEAKER = 150_000
 """The limit of each such search: under a second."""
+
+MAX_TRANSACTIONS_FOR_ALLOWED = 40
+"""In an invalid history, a larger example of an allowed class is not worth the check that it is really allowed."""
 
 
 class Infer(Protocol):
@@ -74,6 +78,29 @@ def analyze(infer: Infer, level: Level, *, finds_weakest: bool = True) -> Analys
     return analysis
 
 
+def allowed_argument(
+    inference: Inference, finding: Finding, level: Level, violations: Iterable[Argument]
+) -> Argument | None:
+    """Return the smallest argument for an allowed class whose transactions are no violation under another name.
+
+    Every lost update is also a G2-item, for example. Snapshot isolation allows that class, but not these transactions.
+    """
+    shown = [violation.transactions for violation in violations]
+    if not shown:
+        return finding.smallest
+
+    with suppress(Exhausted):
+        for argument in sorted(finding.arguments, key=Argument.size):
+            involved = argument.transactions
+            is_shown = any(involved <= other or other <= involved for other in shown)
+            if is_shown or len(involved) > MAX_TRANSACTIONS_FOR_ALLOWED:
+                continue
+            alone = analyze(partial(inference.only, sorted(involved)), level, finds_weakest=False)
+            if not _is_violated(level, alone.findings):
+                return argument
+    return None
+
+
 def _is_violated(level: Level, anomalies: Iterable[Anomaly]) -> bool:
     return any(level.implies(anomaly.level) for anomaly in anomalies)
 
@@ -90,34 +117,61 @@ def _evident_anomalies(
     If single reads violate ``level``, the deadline only ends the work on cycles.
     """
     try:
-        findings, order = _cycles(inference)
+        cycles, order = _cycles(inference)
+        findings = {anomaly: _cycle_finding(inference, anomaly, of_class) for anomaly, of_class in cycles.items()}
     except Exhausted:
         if level is None or not _is_violated(level, map(weakest_form, inference.examples)):
             raise
+        cycles = {}
         findings = {}
         order = None
 
-    for name, ((transactions, sentence, _), *_) in inference.examples.items():
+    for name, examples in inference.examples.items():
         anomaly = weakest_form(name)
-        cycles_found = findings[anomaly].occurrences if anomaly in findings else 0
-        findings[anomaly] = Finding(inference.counts[name] + cycles_found, transactions, sentence)
+        occurrences, arguments = findings.get(anomaly, Finding(0, ()))
+        direct = [Argument((example,), example.sentence) for example in examples]
+        findings[anomaly] = Finding(inference.counts[name] + occurrences, [*direct, *arguments])
+
+    if level is not None and _is_violated(level, cycles):
+        with suppress(Exhausted):
+            findings |= _smaller_in_stronger_form(inference, level, cycles, findings)
     return findings, order
 
 
-def _cycles(inference: Inference) -> tuple[dict[Anomaly, Finding], list[int] | None]:
-    """Return an example of each kind of cycle in the graph, and a topological order if there is none."""
+def _cycle_finding(inference: Inference, anomaly: Anomaly, cycles: set[Cycle]) -> Finding:
+    shortened = short_cycles(inference, cycles, anomaly.form)
+    return Finding(len(cycles), [evident_argument(inference, cycle) for cycle in shortened])
+
+
+def _smaller_in_stronger_form(
+    inference: Inference, level: Level, cycles: Mapping[Anomaly, set[Cycle]], findings: Mapping[Anomaly, Finding]
+) -> dict[Anomaly, Finding]:
+    """Return a violation smaller than all ``findings``, if a process or real-time edge shortens a cycle that much."""
+    size = min(len(each.smallest.transactions) for anomaly, each in findings.items() if level.implies(anomaly.level))
+    smaller = {}
+    for anomaly, of_class in cycles.items():
+        # The level of a G0 depends on rollbacks, which only the class that the graph gives is checked for.
+        if size <= 2 or anomaly.form == level.form or not level.implies(anomaly.level) or _is_read_uncommitted(anomaly):
+            continue
+        for cycle in short_cycles(inference, of_class, level.form):
+            argument = evident_argument(inference, cycle)
+            if len(argument.transactions) < size and classify(cycle) not in findings:
+                size = len(argument.transactions)
+                smaller = {classify(cycle): Finding(1, [argument])}
+    return smaller
+
+
+def _cycles(inference: Inference) -> tuple[dict[Anomaly, set[Cycle]], list[int] | None]:
+    """Return cycles of each kind in the graph, and a topological order if there is none."""
     graph = inference.graph
     operations = inference.operations
     graph.link_order(sorted(inference.committed), inference.form, has_sessions=inference.has_sessions)
     order, graph.cyclic = peel(graph.nodes, graph.edges, inference.tick)
     is_cyclic = len(order) < graph.nodes
 
-    findings = {}
+    cycles = {}
     if is_cyclic:
         cycles = find_cycles(graph.cyclic, len(operations), inference.form, inference.tick)
-        for anomaly, examples in cycles.items():
-            cycle = shortest_cycle(examples, anomaly.form, operations)
-            findings[anomaly] = cycle_finding(inference, cycle, inference.explain_edge, len(examples), inference.tick)
 
         # Every breach of read atomic puts its reader on a cycle that snapshot isolation forbids.
         suspects = {source for pairs in graph.cyclic.values() for source, _ in pairs}
@@ -126,7 +180,7 @@ def _cycles(inference: Inference) -> tuple[dict[Anomaly, Finding], list[int] | N
             inference.examine_atomicity(suspects)
         if inference.form >= SESSION and _is_violated(level_of(SNAPSHOT_ISOLATION, SESSION), cycles):
             inference.examine_sessions(suspects)
-    return findings, None if is_cyclic else order
+    return cycles, None if is_cyclic else order
 
 
 def _allowing_rollbacks(findings: dict[Anomaly, Finding], rolled_back: Inference) -> dict[Anomaly, Finding]:
@@ -140,8 +194,9 @@ def _allowing_rollbacks(findings: dict[Anomaly, Finding], rolled_back: Inference
         if not _is_read_uncommitted(anomaly):
             merged[anomaly] = finding
         elif anomaly not in merged:
-            sentence = f"{finding.sentence.rstrip('.')}. Only a read of a write that was then rolled back explains this"
-            merged[anomaly._replace(min_strength=READ_COMMITTED)] = finding._replace(sentence=sentence)
+            remark = "Only a read of a write that was then rolled back explains this"
+            arguments = [each._replace(sentence=f"{each.sentence.rstrip('.')}. {remark}") for each in finding.arguments]
+            merged[anomaly._replace(min_strength=READ_COMMITTED)] = Finding(finding.occurrences, arguments)
     return merged
 
 
@@ -156,7 +211,7 @@ def _confirm(analysis: Analysis, level: Level, order: list[int] | None) -> Analy
             raise Exhausted(f"{limit} in the search for an order of the {inference.writes_noun}") from None
         assert outcome is not None, "the work is not limited"
         if isinstance(outcome, Refutation):
-            analysis.findings.update(explain_refutation(inference, accesses.only(outcome.transactions), level))
+            analysis.findings.update(explain_refutation(inference, accesses, outcome, level))
             return analysis
         is_replayed = accesses.is_ordered_by(outcome, level.form) and inference.replays(outcome)
         return analysis._replace(schedule=outcome, is_replayed=is_replayed)
@@ -178,6 +233,6 @@ def _search_weaker_levels(inference: Inference, violated: Level, findings: dict[
             continue
         outcome = search(accesses(), level.strength, level.form, MAX_WORK_FOR_WEAKER, inference.tick)
         if isinstance(outcome, Refutation):
-            findings.update(explain_refutation(inference, accesses().only(outcome.transactions), level))
+            findings.update(explain_refutation(inference, accesses(), outcome, level))
         elif outcome is not None:
             satisfied.append(level)

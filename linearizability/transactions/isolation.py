@@ -8,8 +8,8 @@ from dataclasses import replace
 from linearizability.history import Operation, Order
 from linearizability.limits import gc_paused
 from linearizability.model import Model, ModelError, State
-from linearizability.transactions.examples import Finding
-from linearizability.transactions.findings import Analysis, Infer, analyze
+from linearizability.transactions.examples import Argument, Finding
+from linearizability.transactions.findings import Analysis, Infer, allowed_argument, analyze
 from linearizability.transactions.inference import Inference
 from linearizability.transactions.levels import (
     DEFAULT_LEVEL,
@@ -20,6 +20,7 @@ from linearizability.transactions.levels import (
     SESSION,
     SNAPSHOT_ISOLATION,
     STRONG,
+    VISIBILITY_EDGES,
     Anomaly,
     Level,
     level_of,
@@ -77,31 +78,78 @@ def level_advice(strength: int, known: Order) -> str:
 
 
 def decide(analysis: Analysis, level: Level, operations: Sequence[Operation]) -> Decision:
-    """Return the decision for an analysis, with an example of each class of anomaly."""
-    findings = {anomaly: analysis.findings[anomaly] for anomaly in sorted(analysis.findings, key=Anomaly.rank)}
-    forbidden = {anomaly: finding for anomaly, finding in findings.items() if level.implies(anomaly.level)}
-    allowed = {anomaly: finding for anomaly, finding in findings.items() if anomaly not in forbidden}
+    """Return the decision for an analysis, with an example of each class of anomaly, the smallest first."""
+    inference = analysis.inference
+    forbidden = {anomaly: finding for anomaly, finding in analysis.findings.items() if level.implies(anomaly.level)}
+    violations = _simplest_first({anomaly: finding.smallest for anomaly, finding in forbidden.items()})
 
-    examples = []
-    for anomaly, (_, transactions, sentence, cycle) in (forbidden | allowed).items():
-        core = tuple(operations[number] for number in sorted(set(transactions)))
-        examples.append(AnomalyExample(anomaly.name, sentence, core, cycle, is_allowed=anomaly in allowed))
+    harmless = {}
+    for anomaly, finding in analysis.findings.items():
+        if anomaly.name in violations:
+            continue
+        if argument := allowed_argument(inference, finding, level, violations.values()):
+            harmless[anomaly] = argument
+    allowed = _simplest_first(harmless)
 
-    decision = _violation(level, forbidden, examples[0]) if forbidden else _no_violation(analysis, level, operations)
-    return replace(decision, allowed_anomalies=tuple(anomaly.name for anomaly in allowed), examples=tuple(examples))
+    examples = [
+        AnomalyExample(
+            name,
+            argument.sentence,
+            tuple(operations[number] for number in sorted(argument.transactions)),
+            argument.cycle,
+            is_allowed=name in allowed,
+            cases=argument.cases,
+            labels=argument.labels(inference),
+        )
+        for name, argument in (violations | allowed).items()
+    ]
+    decision = _violation(level, forbidden, examples) if forbidden else _no_violation(analysis, level, operations)
+    return replace(decision, allowed_anomalies=tuple(allowed), examples=tuple(examples))
 
 
-def _violation(level: Level, forbidden: Mapping[Anomaly, Finding], first: AnomalyExample) -> Decision:
+def _simplest_first(arguments: Mapping[Anomaly, Argument]) -> dict[str, Argument]:
+    """Return the arguments by the names of their classes."""
+
+    def complexity(anomaly: Anomaly) -> tuple[object, ...]:
+        # A non-repeatable read may also be a breach of atomic visibility, but is the more familiar name.
+        return arguments[anomaly].size(), anomaly.base in VISIBILITY_EDGES, anomaly.rank()
+
+    by_name: dict[str, Argument] = {}
+    for anomaly in sorted(arguments, key=complexity):
+        by_name.setdefault(anomaly.name, arguments[anomaly])
+    return by_name
+
+
+def violation_headline(level: Level, example: AnomalyExample) -> str:
+    """Name a violation. The size of a cycle counts every transaction that its edges rest on."""
+    headline = f"{level.noun} is violated by {example.anomaly}"
+    if not example.cycle:
+        return headline
+    size = f"{len(example.core):,} transactions"
+    if example.cases:
+        number = len(example.cases) if all(case.cycle for case in example.cases) else "many"
+        return f"{headline} among {size}, in each of {number} cases"
+    return f"{headline}, a cycle of {size}" if len(example.cycle) == len(example.core) else f"{headline} among {size}"
+
+
+def _violation(level: Level, forbidden: Mapping[Anomaly, Finding], examples: Sequence[AnomalyExample]) -> Decision:
+    first = examples[0]
+    counts = {example.anomaly: 0 for example in examples if not example.is_allowed}
+    for anomaly, finding in forbidden.items():
+        counts[anomaly.name] = max(counts[anomaly.name], finding.occurrences)
+
     weakest = weakest_violated(forbidden)
-    names = " and ".join(each.name for each in weakest)
-    size = f", a cycle of {len(first.cycle):,} transactions" if first.cycle else ""
+    names = []
+    for each in weakest:
+        cause = min((anomaly.name for anomaly in forbidden if anomaly.level == each), key=list(counts).index)
+        names.append(each.name if cause == first.anomaly else f"{each.name} (by {cause})")
+    levels = f"{'level violated is' if len(weakest) == 1 else 'levels violated are'} {' and '.join(names)}"
     return Decision(
         Verdict.INVALID,
-        f"{level.noun} is violated by {first.anomaly}{size}; the weakest "
-        f"{'level violated is' if len(weakest) == 1 else 'levels violated are'} {names}. {first.sentence.rstrip('.')}",
+        f"{violation_headline(level, first)}; the weakest {levels}. {first.sentence.rstrip('.')}",
         core=first.core,
         anomaly=first.anomaly,
-        counts={anomaly.name: finding.occurrences for anomaly, finding in forbidden.items()},
+        counts=counts,
         weakest_violated=weakest[0].name,
         cycle=first.cycle,
     )

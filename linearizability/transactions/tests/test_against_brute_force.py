@@ -30,7 +30,7 @@ def compare(name: str, histories: Iterable[list[Operation]]) -> Counter[str]:
             result = check(model, history, witness=True, max_bytes=None)
             seen[f"{level} {result.verdict}"] += 1
             seen.update(list(result.anomalies))
-            seen["by search"] += "every other order" in result.reason
+            seen["by search"] += bool(result.cases)
             assert (result.verdict is Verdict.INVALID) == (level not in satisfied), where
             if level in satisfied:
                 assert {other for other in NAMES if LEVELS[level].implies(LEVELS[other])} <= satisfied, where
@@ -55,7 +55,8 @@ def is_vacuous(history) -> bool:
 def assert_is_cycle(result, history) -> None:
     if result.cycle and result.anomaly.startswith("G"):
         base, form, _ = cycles.classify(tuple((edge.source, edge.kind) for edge in result.cycle))
-        forms = SUFFIXES[form:] if "after that (" in result.reason else [SUFFIXES[form]]  # a form may order two writes
+        may_rest_on_form = result.cases or "later, since" in result.reason  # a form may order two writes
+        forms = SUFFIXES[form:] if may_rest_on_form else [SUFFIXES[form]]
         assert result.anomaly in [base + suffix for suffix in forms]
     for edge in result.cycle:
         if form := {"process": "strong-session-", "realtime": "strong-"}.get(edge.kind):

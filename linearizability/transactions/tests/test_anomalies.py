@@ -49,11 +49,8 @@ def test_an_anomaly_is_forbidden_from_its_level_on(name: str) -> None:
         result = checked(text, level)
         assert (result.verdict, result.weakest_violated) == (Verdict.INVALID, weakest)
         assert name in result.anomalies
-        if weakest in (MAV, RA) and level not in (MAV, RA, f"strong-session-{weakest}"):
-            assert result.anomaly == "G-single"  # each of these is such a cycle
-        else:
-            assert result.anomaly == name
-            assert sentence in result.reason
+        assert result.anomaly == name
+        assert sentence in result.reason
         assert [example.anomaly for example in result.examples if sentence in example.sentence].count(name) == 1
 
 
@@ -63,8 +60,8 @@ def test_a_stale_read_needs_the_order_that_shows_it() -> None:
         ("realtime", "G-single-realtime", f"strong-{SI}", f"strong-session-{SER}", "T0 returned before T1 was called."),
     ):
         result = checked("x+1 | x=", order=order)
-        assert (result.anomaly, result.weakest_violated) == (anomaly, weakest)
-        assert result.cycle[0] == (0, 1, order, sentence)
+        assert (result.examples[-1].anomaly, result.weakest_violated) == (anomaly, weakest)
+        assert result.examples[-1].cycle[0] == (0, 1, order, sentence)
         assert checked("x+1 | x=", passes, order).verdict is Verdict.VALID
 
 
@@ -77,7 +74,7 @@ def test_equal_instants_are_concurrent() -> None:
 def test_a_transaction_without_a_reply_commits_late_or_never_but_as_a_whole() -> None:
     assert checked("x+1 ? | x= | x=1", order="realtime").verdict is Verdict.VALID
     assert checked("x+1 y+2 ? | x= y= z+3").verdict is Verdict.VALID
-    assert checked("x+1 y+2 ? | x=1 y=").anomaly == "G-single"
+    assert checked("x+1 y+2 ? | x=1 y=").anomaly == "OTV"
 
 
 def test_an_aborted_read_hides_no_write_cycle() -> None:
@@ -109,15 +106,15 @@ def test_the_shortest_cycle_is_shown() -> None:
     ],
 )
 def test_a_cycle_skips_the_rest_of_a_session(text: str, anomaly: str, edges: list[object]) -> None:
-    result = checked(text, order="process")
-    assert (result.anomaly, [edge[:3] for edge in result.cycle]) == (anomaly, edges)
+    example = checked(text, order="process").examples[-1]
+    assert (example.anomaly, [edge[:3] for edge in example.cycle]) == (anomaly, edges)
 
 
 def test_snapshot_isolation_tries_each_order_of_unread_appends() -> None:
     hidden = "x+1 y= z+1 | x+2 z= y+1"  # write skew, but whichever appended to x first was not concurrent
     result = checked(hidden, SI)
     assert (result.verdict, result.anomaly, result.is_complete) == (Verdict.INVALID, "G-single", True)
-    assert "to key 'x' after that (if T0 wrote it before T1; every other order has a forbidden" in result.reason
+    assert [case.assumption for case in result.cases] == ["T0 committed before T1", "T1 committed before T0"]
     assert checked(hidden, SER).weakest_violated == SI
     assert {checked(f"{hidden} | x={order}", SI).anomaly for order in ("12", "21")} == {"G-single"}
     assert checked("x+1 | x+2 | x=12", SI).reason.startswith("snapshot isolation holds")
@@ -146,7 +143,7 @@ def test_a_wrong_serial_order_is_not_valid(text: str, monkeypatch: pytest.Monkey
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("store", "anomaly"), [(SER, None), (SI, "G2-item"), (RC, "G-single")])
+@pytest.mark.parametrize(("store", "anomaly"), [(SER, None), (SI, "G2-item"), (RC, "lost-update")])
 def test_a_simulated_database_keeps_its_level_and_no_more(store: str, anomaly: str | None) -> None:
     operations = run_store(1, 1_000, store, clients=5)
     assert check(ListAppend(f"strong-{store}"), operations).verdict is Verdict.VALID
@@ -159,7 +156,7 @@ def test_a_store_that_loses_every_append_takes_bounded_work(monkeypatch: pytest.
     monkeypatch.setattr(cycles, "MAX_WORK", 5_000)
     steps = [["r", "x", []] if n % 2 else ["append", "x", n] for n in range(1_000)]
     operations = [transaction(n, [step], 2 * n, 2 * n + 1, n % 5) for n, step in enumerate(steps)]
-    assert check(ListAppend(), operations).anomaly == "G-single-process"
+    assert "G-single-process" in check(ListAppend(), operations).anomalies
     assert max(search.work for search in searches) < 64 * len(operations)
 
 

@@ -131,7 +131,7 @@ def test_the_output_does_not_depend_on_the_hash_seed(tmp_path: Path) -> None:
         command = [sys.executable, "-P", "-m", "linearizability", str(path), "--model=list-append", "--json"]
         environment = os.environ | {"PYTHONHASHSEED": seed}
         done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
-        assert json.loads(done.stdout)["cycle"]
+        assert any(example["cycle"] for example in json.loads(done.stdout)["examples"])
         outputs.add(re.sub(r'seconds": [^,]+', "", done.stdout))
     assert len(outputs) == 1
 

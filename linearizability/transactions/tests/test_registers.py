@@ -33,11 +33,11 @@ ANOMALIES = [
     ("fractured-read", "x+1 y+1 | x+2 y+2 | x=1 y=2", RA, "T2 saw the 2 of T1 in key 'y' and had read key 'x' as 1"),
     ("non-repeatable-read", "x+1 | x= x=1", RA, "T1 read key 'x' as null and then as 1"),
     ("G-single", "x+1 | x=1 y+2 | y=2 x=", SI, "T2 read key 'x' as null, without the 1 that T0 wrote"),
-    ("G-single", "x+1 y= z+1 | x+2 z= y+1", SI, "(if T0 wrote it before T1; every other order has a forbidden cycle"),
+    ("G-single", "x+1 y= z+1 | x+2 z= y+1", SI, "T1 wrote 2 to key 'x' later (assumed: T0 before T1)"),
     ("G-nonadjacent", "x+1 | y+2 | x=1 y= | x= y=2", SI, "T3 read key 'x' as null, without the 1 that T0 wrote"),
     ("lost-update", "x+1 | x=1 x+2 | x=1 x+3", SI, "T1 and T2 read key 'x' as 1, and both then wrote to it"),
     ("G2-item", "x= y+1 | y= x+2", SER, "T0 read key 'x' as null, without the 2 that T1 wrote"),
-    ("G2-item", "x+1 y+1 | x=1 y+2 | y=1 x+3", SER, "T1 read key 'x' as 1, and T2 wrote 3 to key 'x' after that (T2 r"),
+    ("G2-item", "x+1 y+1 | x=1 y+2 | y=1 x+3", SER, "T1 read key 'x' as 1 from T0, and T2 wrote 3 to key 'x' later"),
 ]
 
 
@@ -59,7 +59,7 @@ def test_a_stale_read_says_why_the_writes_are_in_that_order() -> None:
     assert [op.index for op in result.core] == [0, 2, 4]
     assert [edge.sentence for edge in result.cycle] == [
         "T2 returned before T4 was called.",
-        "T4 read key 'x' as 1, and T2 wrote 2 to key 'x' after that (T0 returned before T2 was called).",
+        "T4 read key 'x' as 1 from T0, and T2 wrote 2 to key 'x' later, since T0 returned before T2 was called.",
     ]
 
 
