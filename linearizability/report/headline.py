@@ -67,7 +67,7 @@ MAX_FAULTS_LISTED = 4
 MAX_WARNINGS = 5
 """The most warnings shown beside a verdict. A history with many keys may have one for each."""
 
-_ADYA_NAME = re.compile(r"G[-012]")
+_ADYA_NAME = re.compile(r"G[-012]|OTV")
 """Matches the standard names of isolation anomalies, such as G1a and G-single, which are shown as they are."""
 
 _QUOTED_OR_PERIOD = re.compile(r"""(?<!\w)'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|(?<!\.)(\. )(?=[A-Z])""")
@@ -77,6 +77,9 @@ def term(anomaly: str, number: int = 1) -> str:
     """Return the display name of an anomaly class, in the plural unless ``number`` is 1: ``stale reads``."""
     if _ADYA_NAME.match(anomaly):
         return anomaly
+    base, _, form = anomaly.rpartition("-")
+    if base and form in ("process", "realtime"):
+        return f"{term(base, number)} ({form})"
     name = anomaly.replace("-", " ").replace("_", " ")
     return TERMS.get(anomaly, (name, f"{name}s"))[number != 1]
 

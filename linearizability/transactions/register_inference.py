@@ -212,7 +212,8 @@ class RegisterInference(Inference):
         values = (self._value_read(reader, key, first), self._value_read(reader, key, second))
 
         def sentence() -> str:
-            return f"{self._read_from(reader, key, first)} and then as {show(values[1])}"
+            origins = ["" if source == NOBODY else f" from {self.name(source)}" for source in (first, second)]
+            return f"{self._read_from(reader, key, first)}{origins[0]} and then as {show(values[1])}{origins[1]}"
 
         self.report("non-repeatable-read", sentence, {key: values}, reader, *{first, second} - {NOBODY})
 
