@@ -116,8 +116,9 @@ class _Search:
         self.key_of: list[int] = []
         self.writer_of: list[int] = []
         self.readers: list[list[int]] = []
-        self.successor_of: dict[int, int] = {}
-        self._describe(accesses, strength, form)
+        self.successor_of: list[int] = []
+        versions = self._add_writes(accesses, strength)
+        self._add_reads(accesses, versions, form)
 
         self.by_return = sorted(range(len(operations)), key=self.returns.__getitem__)
         self.returned = 0
@@ -128,7 +129,7 @@ class _Search:
 
         self.schedule: list[int] = []
         self.position = [UNSCHEDULED] * len(self.transaction_of)
-        self.latest = list(range(len(self.key_of)))
+        self.latest = list(self.key_of)
         """By key, the version of the writer that started last. A key's number is that of its initial version."""
         self.overwritten = self.latest.copy()
         """By version, the one that it replaced."""
@@ -138,53 +139,60 @@ class _Search:
         self.impossible: dict[Condition, int] = {}
         """The nogoods that have a single condition."""
 
-    def _describe(self, accesses: Accesses, strength: int, form: int) -> None:
-        """Fill the tables of transactions, events and versions."""
-        local = {number: transaction for transaction, number in enumerate(self.numbers)}
-        versions: dict[Hashable, dict[int, int]] = {}  # by key and writer
+    def _add_writes(self, accesses: Accesses, strength: int) -> dict[Hashable, dict[int, int]]:
+        """Number the events and the versions. Return the versions by key, and by the original number of the writer."""
+        key_of = self.key_of
+        writer_of = self.writer_of
+        versions: dict[Hashable, dict[int, int]] = {}
         for transaction, number in enumerate(ticking(self.numbers, self.tick)):
             written = accesses.written[number] if strength >= SNAPSHOT_ISOLATION else ()
             writes = []
             for key in written:
-                if key not in versions:
-                    versions[key] = {NOBODY: self._add_version(len(self.key_of), NOBODY)}
-                version = self._add_version(versions[key][NOBODY], transaction)
-                versions[key][number] = version
+                of_key = versions.get(key)
+                if of_key is None:
+                    of_key = versions[key] = {NOBODY: len(key_of)}
+                    key_of.append(len(key_of))
+                    writer_of.append(NOBODY)
+                version = of_key[number] = len(key_of)
+                key_of.append(of_key[NOBODY])
+                writer_of.append(transaction)
                 writes.append(version)
             self.writes.append(writes)
 
-            # Other transactions lose nothing by starting just before they commit.
-            if strength == SNAPSHOT_ISOLATION and writes and accesses.sources[number].keys() - written:
-                self.commit_of[transaction] = len(self.transaction_of)
-                self.transaction_of.append(transaction)
+            # A transaction that reads only keys that it writes loses nothing by starting just before it commits.
+            if strength == SNAPSHOT_ISOLATION and writes:
+                for key in accesses.sources[number]:
+                    if key not in written:
+                        self.commit_of[transaction] = len(self.transaction_of)
+                        self.transaction_of.append(transaction)
+                        break
+        return versions
 
-        self.readers = [[] for _ in self.key_of]
+    def _add_reads(self, accesses: Accesses, versions: dict[Hashable, dict[int, int]], form: int) -> None:
+        """Note the readers of each version, and the commits that each start waits for."""
+        commits = dict(zip(self.numbers, self.commit_of, strict=True))
+        readers = self.readers = [[] for _ in self.key_of]
+        successor_of = self.successor_of = [NO_EVENT] * len(self.key_of)
         for transaction, number in enumerate(ticking(self.numbers, self.tick)):
             predecessors = []
             reads = []
             for key, source in accesses.sources[number].items():
-                if source in local:
-                    predecessors.append(self.commit_of[local[source]])
-                by_writer = versions.get(key)
-                if by_writer is None or source not in by_writer:
+                if source in commits:
+                    predecessors.append(commits[source])
+                of_key = versions.get(key)
+                if of_key is None or (version := of_key.get(source)) is None:
                     continue
-                version = by_writer[source]
-                if number in by_writer and version not in self.successor_of:
-                    self.successor_of[version] = transaction
+                if number in of_key and successor_of[version] == NO_EVENT:
+                    successor_of[version] = transaction
                 else:
-                    self.readers[version].append(transaction)
+                    readers[version].append(transaction)
                     reads.append(version)
             self.predecessors.append(predecessors)
             self.reads.append(reads)
 
         sessions = accesses.session_order() if form >= SESSION else []
         for earlier, later in (*sessions, *accesses.shown_overwrites()):
-            self.predecessors[local[later]].append(self.commit_of[local[earlier]])
-
-    def _add_version(self, key: int, writer: int) -> int:
-        self.key_of.append(key)
-        self.writer_of.append(writer)
-        return len(self.key_of) - 1
+            self.predecessors[self.transaction_of[commits[later]]].append(commits[earlier])
 
     def run(self, max_work: float) -> Schedule | Refutation | None:
         farthest = 0
@@ -225,26 +233,29 @@ class _Search:
 
     def _schedule_with_blockers(self, goal: int) -> dict[int, _Wait] | None:
         """Schedule events, depth first, until ``goal`` is among them. Return the waits of a deadlock, if one occurs."""
-        path = [(goal, self._waits(goal))]
-        waiting: dict[int, _Wait] = {}
-        while path:
+        event = goal
+        waits = self._waits(goal)
+        suspended: list[Iterator[_Wait]] = []
+        waiting: dict[int, _Wait] = {}  # the path to ``event``
+        while True:
             self.work += 1
             if self.work % ITEMS_PER_TICK == 0:
                 self.tick()
-            event, waits = path[-1]
             wait = next(waits, None)
             if wait is None:
                 self._append(event)
-                waiting.pop(event, None)
-                path.pop()
+                if not waiting:
+                    return None
+                event, _ = waiting.popitem()
+                waits = suspended.pop()
                 continue
 
             waiting[event] = wait
-            blocker = wait[0][0]
-            if blocker in waiting:
-                return self._deadlock(blocker, waiting)
-            path.append((blocker, self._waits(blocker)))
-        return None
+            event = wait[0][0]
+            if event in waiting:
+                return self._deadlock(event, waiting)
+            suspended.append(waits)
+            waits = self._waits(event)
 
     def _deadlock(self, first: int, waiting: dict[int, _Wait]) -> dict[int, _Wait] | None:
         """Follow all waits from the event ``first``. Return them, or schedule an event that is free and return None.
@@ -307,8 +318,8 @@ class _Search:
             writer = self.writer_of[previous]
             if writer != NOBODY and position[self.commit_of[writer]] == UNSCHEDULED:
                 return self.commit_of[writer]
-            successor = self.successor_of.get(previous, transaction)
-            if successor != transaction:
+            successor = self.successor_of[previous]
+            if successor != NO_EVENT and successor != transaction:
                 return self.commit_of[successor]
         if is_commit:
             readers = self.readers[previous]
