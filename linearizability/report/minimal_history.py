@@ -210,10 +210,10 @@ class _Trials:
         given = sorted((op for op in operations if self.model.guarantee or op.outcome is not Outcome.FAIL), key=by_call)
         blamed = {op.index for op in result.core}
         named = {old.index: new for new, old in zip(parsed, given, strict=True) if new.index in blamed}
-        is_same = result.anomaly == self.anomaly and (
-            self.anomaly is not None or self._is_conflict_in_core(named, parsed)
-        )
-        return Reproduction(lines, len(operations), result.anomaly, is_renumbered, result.reason, is_same)
+        # Transactions with repeated values have no class, but a few of them may have unique values, and so get one.
+        anomaly = None if self.anomaly is None and result.labels else result.anomaly
+        is_same = anomaly == self.anomaly and (anomaly is not None or self._is_conflict_in_core(named, parsed))
+        return Reproduction(lines, len(operations), anomaly, is_renumbered, result.reason, is_same)
 
     def _is_conflict_in_core(self, named: dict[int, Operation], operations: Sequence[Operation]) -> bool:
         """Return whether the originally blamed operations still conflict, rather than one being impossible alone.

@@ -53,6 +53,18 @@ def test_the_warnings_and_further_anomalies_of_the_check_are_shown(tmp_path):
     assert f'id="example-1-core-{index}"' in text
 
 
+def test_the_cases_and_labels_of_a_transaction_anomaly_are_shown(tmp_path):
+    folder = everything(tmp_path, "invalid")
+    found = json.loads((folder / "verdict.json").read_text())
+    cycle = [[1, 2, "ww", "One."], [2, 1, "rw", "Two."]]
+    shown = {"core": found["core"], "cycle": cycle, "cases": [["T1 <won>", cycle]], "labels": {found["core"][0]: "<x>"}}
+    found |= shown | {"examples": [{"anomaly": "G2-item", **shown}]}
+    (folder / "verdict.json").write_text(json.dumps(found))
+
+    text = write_report(folder).read_text()
+    assert text.count("<b>Case 1: if T1 &lt;won&gt;</b>") == text.count('<p class="request">&lt;x&gt;</p>') == 2
+
+
 def test_a_linearizable_history_is_not_blamed_for_another_violation(tmp_path):
     folder = everything(tmp_path, "invalid")
     found = json.loads((folder / "verdict.json").read_text())

@@ -11,6 +11,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 import trio
 from typer.testing import CliRunner
@@ -29,7 +30,7 @@ from harness.systems.adapters.postgresql import PostgreSQL
 from harness.systems.registry import BUILT_IN, SystemUnusable, load, misspellings, params_for, with_seed
 from harness.systems.tests.scripted_system import PATIENCE_S, SITES
 from harness.systems.tests.table_system import Table, system_run
-from harness.systems.violation_text import lost_writes
+from harness.systems.violation_text import contradiction_lines, lost_writes
 
 OWN = Path(__file__).with_name("small_workload.py")
 
@@ -360,6 +361,10 @@ async def test_transactions_are_checked_and_every_list_is_read_at_the_end(is_ato
     assert (found.verdict, found.guarantee) == ("valid" if is_atomic else "invalid", "serializability"), found
     last = {step[1]: step[2] for one in records if one["type"] == "ok" for step in one["value"]["reply"]}
     assert last == system.rows
+
+    sent = msgspec.json.decode(msgspec.json.encode(found), type=type(found))
+    lines = "\n".join(contradiction_lines(tmp_path / "history.jsonl", sent.core, sent.labels))
+    assert all(f"#{index} {found.labels[index]}, from" in lines for index in found.core)
 
 
 @pytest.mark.long

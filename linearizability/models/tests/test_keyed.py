@@ -134,3 +134,17 @@ def test_partitions_are_named_by_their_keys() -> None:
         f = "contains" if model.name == "set" else "read"
         (label,) = model.partition([operation(f, sent, UNKNOWN)])
         assert model.describe_partition(label) == named
+
+
+@pytest.mark.parametrize("functions", [("broadcast", "add"), ("add", "broadcast")])
+def test_a_class_that_one_key_forbids_is_not_listed_as_allowed(functions: tuple[str, str]) -> None:
+    calls = [("lost", "add", 1, None), ("lost", "final-read", None, [])]
+    for f in functions:
+        calls += [(f, f, 1, None), (f, "final-read", None, [1, 1])]
+    operations = [
+        Operation(n, 0, 2 * n, 2 * n + 1, (f, with_field(key, value)), reply)
+        for n, (key, f, value, reply) in enumerate(calls)
+    ]
+    result = check(Keyed(find("eventual-set"), "key"), operations)
+    assert result.allowed_anomalies == ()
+    assert [example.anomaly for example in result.examples if not example.is_allowed] == list(result.anomalies)

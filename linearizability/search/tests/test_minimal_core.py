@@ -38,6 +38,8 @@ def test_core_is_a_contradiction_and_irreducible(name: str) -> None:
         if result.verdict is not Verdict.INVALID:
             assert result.core == ()
             continue
+        if result.labels:  # an anomaly of transactions also names the writers of what was read
+            result = check(model, operations, fast=False)
         seen += 1
         (label,) = [p.label for p in result.partitions if p.verdict is Verdict.INVALID]
         part = model.partition(sorted(operations, key=lambda op: (op.call, op.index)))[label]

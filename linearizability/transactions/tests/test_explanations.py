@@ -15,6 +15,7 @@ import pytest
 from linearizability import Operation, Verdict, check
 from linearizability.command import Arguments, run
 from linearizability.models import find
+from linearizability.tests.register_transactions import misread, simulate
 from linearizability.transactions import case_analysis
 from linearizability.transactions.levels import LEVELS
 from linearizability.transactions.tests.brute_force import BASES, must_precede
@@ -85,6 +86,15 @@ def test_lost_updates_are_not_also_allowed_but_a_write_skew_beside_them_is(check
     assert checker(lost, SI).allowed_anomalies == ()
     allowed = checker(f"{lost} | x= y+1 | y= x+2", SI).examples[-1]
     assert (allowed.anomaly, allowed.is_allowed, [op.index for op in allowed.core]) == ("G2-item", True, [4, 5])
+
+
+def test_cases_cover_every_order_if_no_single_assumption_gives_a_cycle() -> None:
+    # Each reader of x follows both writers of y, and each reader of y both writers of x.
+    text = "x+1 a+1 | x+2 b+1 | y+1 c+1 | y+2 d+1 | x=1 c=1 d=1 | x=2 c=1 d=1 | y=1 a=1 b=1 | y=2 a=1 b=1"
+    result = checked_registers(text, SER)
+    assert "G-nonadjacent among 8 transactions, in each of 4 cases" in result.reason
+    assumed = [assumed_pairs(case) for case in result.cases]
+    assert assumed == [[x, y] for x in ((0, 1), (1, 0)) for y in ((2, 3), (3, 2))]
 
 
 def test_an_argument_with_too_many_cases_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -240,6 +250,18 @@ def verify(name: str, seeds: range) -> Counter[str]:
 @pytest.mark.parametrize("name", KINDS)
 def test_explanations_of_seeded_histories_can_be_verified_from_what_they_show(name: str) -> None:
     assert all(verify(name, range(150)).values())
+
+
+@pytest.mark.long
+def test_arguments_about_one_wrong_read_among_blind_writes_can_be_verified() -> None:
+    most_cases = 0
+    for seed in range(12):
+        operations = misread(simulate(seed, 120, clients=12, keys=6), seed, 40)
+        level = (SI, SER, f"strong-session-{SER}")[seed % 3]
+        for example in check(find("multi-register", level=level), operations).examples:
+            assert_is_verifiable(example, False, level)
+            most_cases = max(most_cases, len(example.cases))
+    assert most_cases > 2
 
 
 @pytest.mark.slow
