@@ -8,19 +8,22 @@ from __future__ import annotations
 
 from collections.abc import Container, Sequence
 from dataclasses import replace
-from typing import Any
+from typing import TYPE_CHECKING, Any, cast
 
+from linearizability.failing_part import COLLECTIONS
 from linearizability.history import FAIL, OK, UNKNOWN, HistoryError, Operation
 from linearizability.key_shapes import WITHOUT_ARGUMENT, Evidence, find_keys
 from linearizability.model import Model
 from linearizability.models import BUILT_IN, OTHER_GUARANTEES, kv
 from linearizability.models.keyed import Keyed
 from linearizability.models.operation_parsing import SUCCESS_WORDS, is_word, key_and_value, reject_misread_keys
-from linearizability.models.queue import Collection
 from linearizability.models.reply_modes import ACK, UPDATES, WithReplies
 from linearizability.unread_fields import field_warnings
 from linearizability.values import Keyword, equal, literal, value_key
 from linearizability.verdict import Result, Verdict
+
+if TYPE_CHECKING:
+    from linearizability.models.queue import Collection
 
 KEY_VALUE_MODELS = {"kv": kv.KV_OPERATIONS, "kv-whole": kv.KV_OPERATIONS, "map": kv.MAP_OPERATIONS}
 
@@ -59,8 +62,8 @@ def _warnings(model: Model[Any], operations: Sequence[Operation], verdict: Verdi
             raise missing
         warnings.append(str(missing))
     if verdict is Verdict.INVALID:
-        if isinstance(base, Collection):
-            _reject_empty_markers(base, operations)
+        if base.name in COLLECTIONS:
+            _reject_empty_markers(cast("Collection[Any]", base), operations)
         warnings += _likely_causes(base, operations)
     return warnings
 

@@ -9,7 +9,6 @@ from linearizability.explanation import format_state
 from linearizability.history import History, Operation
 from linearizability.model import Model
 from linearizability.report import contradiction_text
-from linearizability.report.formatting import NS_PER_S, clock_of, visible
 from linearizability.report.headline import (
     MAX_WARNINGS,
     allowed_sentence,
@@ -174,6 +173,8 @@ def text_summary(
     if result.allowed_anomalies:
         text.append(allowed_sentence(result))
     if result.clock_error is not None:
+        from linearizability.report.formatting import clock_of
+
         skew = clock_of(recorded).duration(result.clock_error)
         text.append(f"a clock error of {skew} in each direction would explain the violation")
     if end is not None:
@@ -197,6 +198,7 @@ def warning_lines(warnings: Sequence[str]) -> list[str]:
 
 def _example_lines(model: Model[Any], recorded: History, example: AnomalyExample, *, explain: bool) -> list[str]:
     from linearizability.report.cycle import cycle_lines
+    from linearizability.report.formatting import clock_of, visible
 
     heading = f"example of {example_title(example)}:"
     drawing = cycle_lines(example.cycle, example.cases)
@@ -211,6 +213,8 @@ def _example_lines(model: Model[Any], recorded: History, example: AnomalyExample
 
 
 def _format_operation(model: Model[Any], op: Operation, labels: Mapping[int, str]) -> str:
+    from linearizability.report.formatting import NS_PER_S
+
     call_s = op.call / NS_PER_S
     span = f"from {call_s:.9f} s on" if op.ret is None else f"{call_s:.9f} to {op.ret / NS_PER_S:.9f} s"
     return f"operation {op.index}, process {op.process}, {span}: {labels.get(op.index) or model.describe_operation(op)}"

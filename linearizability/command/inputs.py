@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from linearizability import formats
 from linearizability.command.arguments import DEADLINE_S, Arguments, format_options
@@ -13,8 +13,10 @@ from linearizability.history import CheckError, History, HistoryError
 from linearizability.saved_runs.choices import CHOOSABLE, Choices, choose_options
 from linearizability.saved_runs.evident_model import NO_MODEL
 from linearizability.saved_runs.folders import history_files, locate, run_of
-from linearizability.saved_runs.saved_run import SavedRun, read_run
 from linearizability.verdict import Result
+
+if TYPE_CHECKING:
+    from linearizability.saved_runs.saved_run import SavedRun
 
 
 class Input(NamedTuple):
@@ -77,6 +79,8 @@ def resolve_input(arguments: Arguments) -> Input:
 
     run = None
     if location is not None:
+        from linearizability.saved_runs.saved_run import read_run
+
         run = read_run(location, arguments.format or None, file, follow=arguments.follow)
         arguments = replace(arguments, follow=run.is_growing)
 

@@ -33,7 +33,7 @@ from linearizability.report.history_view import DISPLAY_OUTCOMES, HistoryView, d
 from linearizability.report.html_document import Column, Html, note, section, table
 from linearizability.report.minimal_history import Reproduction, reproduction
 from linearizability.report.sections import copyable
-from linearizability.report.violation_counts import count_by_class, examples_by_class
+from linearizability.report.violation_counts import Parts, count_by_class, examples_by_class
 from linearizability.verdict import PartitionResult, Result, Verdict, reason_lines
 
 MAX_PARTITION_ROWS = 40
@@ -57,15 +57,16 @@ def render(
     model: Model[Any], history: History, result: Result, command: str = "telegraft check", *, notes: Sequence[str] = ()
 ) -> str:
     """Return the report as an HTML document. The arguments are those of ``write_report``."""
-    view = _view(model, history, result)
+    parts = model.partition(validated(history.operations)) if len(result.partitions) > 1 else None
+    view = _view(model, history, parts)
     logs = _logs(model, history, result)
     has_core = bool(result.core)
     is_invalid = result.verdict is Verdict.INVALID
-    violations = count_by_class(model, history.operations, result) if is_invalid else {}
+    violations = count_by_class(model, history.operations, result, parts=parts) if is_invalid else {}
     main = [
         banner(view, result, violations, notes),
         contradiction(model, view, result, command),
-        examples(model, view, result, violations),
+        examples(model, view, result, violations, parts),
         partitions(model, result),
         section("operations", "Operations", sections.operations_table(view)),
         section("timeline", "Timeline", sections.timeline(view, logs, has_core)),
@@ -80,11 +81,10 @@ def render(
     return sections.page(page_title, brand, f"format {history.format}", main, footer, data)
 
 
-def _view(model: Model[Any], history: History, result: Result) -> HistoryView:
+def _view(model: Model[Any], history: History, parts: Parts | None) -> HistoryView:
     """Prepare the history for display, grouped by partition if there are several."""
-    if len(result.partitions) < 2:
+    if parts is None:
         return HistoryView(history)
-    parts = model.partition(validated(history.operations))
     group_of: dict[int, int] = {}
     for number, projected in enumerate(parts.values()):
         for op in projected:
@@ -210,11 +210,13 @@ def contradiction(model: Model[Any], view: HistoryView, result: Result, command:
     return drawn + (_reproduction(minimal, result, command) if minimal is not None else NO_REPRODUCTION)
 
 
-def examples(model: Model[Any], view: HistoryView, result: Result, violations: Mapping[str, int]) -> str:
+def examples(
+    model: Model[Any], view: HistoryView, result: Result, violations: Mapping[str, int], parts: Parts | None = None
+) -> str:
     """Return the section with an example of each class of anomaly that the contradiction does not show."""
     found = further_examples(result)
     if not result.guarantee:
-        found = examples_by_class(model, view.history.operations, list(violations)[1:])
+        found = examples_by_class(model, view.history.operations, list(violations)[1:], parts)
     heading = "Other anomalies" if result.verdict is Verdict.INVALID else "Anomalies"
     drawn = [(example, operation_rows(model, example.core, view.origin, example.labels)) for example in found]
     return sections.examples(view, drawn, heading)

@@ -34,6 +34,9 @@ from linearizability.verdict import AnomalyExample, Result
 Violations: TypeAlias = Iterator[tuple[str, Operation]]
 """Pairs of an anomaly class and the operation that it is counted for."""
 
+Parts: TypeAlias = Mapping[Hashable, Sequence[Operation]]
+"""The result of ``Model.partition``, from a caller that has already split the history."""
+
 SAME_LOSS = "same-loss"
 """A pseudo-class for further reads that show a lost write that is already counted."""
 
@@ -54,7 +57,11 @@ class CountsViolations(Protocol):
 
 
 def count_by_class(
-    model: Model[Any], operations: Sequence[Operation], result: Result, deadline_s: float | None = None
+    model: Model[Any],
+    operations: Sequence[Operation],
+    result: Result,
+    deadline_s: float | None = None,
+    parts: Parts | None = None,
 ) -> dict[str, int]:
     """Count violations by class: first the class of the invalid ``result``, then the most frequent.
 
@@ -69,7 +76,7 @@ def count_by_class(
         operations = Limits(monotonic, deadline_s).interruptible(validated(operations))
         if isinstance(model, CountsViolations):
             counts.update(model.count_violations(operations))
-        for anomaly, op in violations(model, operations):
+        for anomaly, op in violations(model, operations, parts):
             if anomaly == SAME_LOSS:
                 anomaly = "lost-write"
             else:
@@ -81,13 +88,13 @@ def count_by_class(
 
 
 def examples_by_class(
-    model: Model[Any], operations: Sequence[Operation], classes: Sequence[str]
+    model: Model[Any], operations: Sequence[Operation], classes: Sequence[str], parts: Parts | None = None
 ) -> list[AnomalyExample]:
     """Return the first operation that the rules count for each of ``classes``, as an example."""
     if not classes:
         return []
     first: dict[str, Operation] = {}
-    for anomaly, op in violations(model, validated(operations)):
+    for anomaly, op in violations(model, validated(operations), parts):
         first.setdefault(anomaly, op)
 
     recorded = {op.index: op for op in operations}
@@ -99,13 +106,13 @@ def examples_by_class(
     return examples
 
 
-def violations(model: Model[Any], operations: Sequence[Operation]) -> Violations:
+def violations(model: Model[Any], operations: Sequence[Operation], parts: Parts | None = None) -> Violations:
     """Yield the violations that simple rules find without a search; none if the model has no such rules."""
     inner = model
     while isinstance(inner, Keyed | WithReplies):  # both accept no order that their model rejects
         inner = inner.model
     if rule := RULES.get(type(inner)):
-        for part in model.partition(operations).values():
+        for part in (parts or model.partition(operations)).values():
             yield from rule(part)
 
 

@@ -6,6 +6,7 @@ import os
 import shlex
 from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
 from linearizability.history import OK, CheckError, History, Operation
 from linearizability.key_shapes import Evidence, Keys, find_keys
@@ -16,10 +17,11 @@ from linearizability.saved_runs.candidates import Candidate
 from linearizability.saved_runs.evident_model import NO_MODEL, listed, plausible_models, require_register, steps_in
 from linearizability.saved_runs.folders import LOG, REPLAY
 from linearizability.saved_runs.maelstrom import WORKLOADS
-from linearizability.saved_runs.saved_run import SavedRun
-from linearizability.transactions.levels import DEFAULT_LEVEL, KNOWN_LEVELS, LEVELS
 from linearizability.unread_fields import SPANNING_KEYS
 from linearizability.values import as_value, field_name
+
+if TYPE_CHECKING:
+    from linearizability.saved_runs.saved_run import SavedRun
 
 MODEL_OPTIONS = ("model", "level", "partition", "replies", "initial")
 
@@ -148,6 +150,8 @@ def _find_partition(operations: Sequence[Operation], used: set[str]) -> tuple[st
 
 
 def _choose_level(choices: Choices, names: Sequence[str], operations: Sequence[Operation]) -> None:
+    from linearizability.transactions.levels import DEFAULT_LEVEL, KNOWN_LEVELS, LEVELS
+
     if not names:
         if choices.value("model") == "multi-register" and (choices.value("partition") or _repeats_write(operations)):
             choices.notes.append("chose no --level, since levels need unique values; linearizability was checked")

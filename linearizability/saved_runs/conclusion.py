@@ -8,13 +8,16 @@ from __future__ import annotations
 
 from dataclasses import replace
 from fractions import Fraction
+from typing import TYPE_CHECKING
 
 from linearizability.history import History
 from linearizability.models.operation_parsing import FINAL_READ
 from linearizability.saved_runs.availability import AVAILABILITY, UNSUCCESSFUL, shortfall
 from linearizability.saved_runs.evident_model import EVENTUAL
-from linearizability.saved_runs.saved_run import SavedRun
 from linearizability.verdict import NO_VERDICT, Result, Verdict
+
+if TYPE_CHECKING:
+    from linearizability.saved_runs.saved_run import SavedRun
 
 
 def conclude(result: Result, history: History, run: SavedRun | None, share: Fraction | None) -> Result:

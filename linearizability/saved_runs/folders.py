@@ -12,11 +12,13 @@ from __future__ import annotations
 
 import os
 import re
-from datetime import datetime
 from pathlib import Path, PureWindowsPath
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from linearizability.history import HistoryError
+
+if TYPE_CHECKING:
+    from datetime import datetime
 
 LATEST = "latest"
 LINKS = (LATEST, "current")
@@ -120,6 +122,8 @@ def _newest_run(store: Path) -> Path | None:
 
 
 def _start_time(folder: Path) -> datetime | None:
+    from datetime import datetime
+
     stamp = STAMP.match(folder.name)
     try:
         return datetime.fromisoformat(stamp[0]) if stamp else None

@@ -11,12 +11,13 @@ import pytest
 
 from linearizability import formats
 from linearizability.__main__ import main
+from linearizability.models.keyed import Keyed
 from linearizability.tests.command_line import history
 
-MAX_OWN_MODULES = 160
+MAX_OWN_MODULES = 80
 
 UNUSED_LIBRARIES = "typer importlib.metadata importlib.resources xml hashlib shutil"
-UNUSED_MODULES = "online report.page report.html_document"
+UNUSED_MODULES = "online log transactions report.page report.html_document formats.edn models.queue models.kafka"
 
 
 def after_check(words, expression, setup=""):
@@ -80,6 +81,20 @@ def test_a_call_from_a_program_leaves_its_garbage_collector_alone(monkeypatch):
     was_enabled = gc.isenabled()
     assert main(["valid", "valid"]) == 0
     assert gc.isenabled() == was_enabled
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("options", "splits"), [(["--explain", "--json"], 1), (["--html", "r.html"], 2)])
+def test_only_the_page_splits_the_history_again(options, splits, monkeypatch):
+    calls = [("write", [key, 1]) for key in range(50)] + [("read", [0, 2]), ("write", [1, 2]), ("read", [1, 1])]
+    records = [{"process": 0, "type": kind, "f": f, "value": value} for f, value in calls for kind in ("invoke", "ok")]
+    Path("keyed").write_text("".join(json.dumps(record) + "\n" for record in records))
+    sizes = []
+    by_key = Keyed._by_key
+    monkeypatch.setattr(Keyed, "_by_key", lambda model, ops: sizes.append(len(ops)) or by_key(model, ops))
+
+    assert main(["keyed", "--model", "register", "--partition", "0", *options]) == 1
+    assert sizes.count(len(calls)) == splits
 
 
 def test_the_printed_time_includes_reading(monkeypatch, capsys):
