@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, cast
 
 from linearizability.failing_part import COLLECTIONS
+from linearizability.formats.fields import ANNOTATIONS
 from linearizability.history import FAIL, OK, UNKNOWN, HistoryError, Operation
 from linearizability.key_shapes import WITHOUT_ARGUMENT, Evidence, find_keys
 from linearizability.model import Model
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
     from linearizability.models.queue import Collection
 
 KEY_VALUE_MODELS = {"kv": kv.KV_OPERATIONS, "kv-whole": kv.KV_OPERATIONS, "map": kv.MAP_OPERATIONS}
+
+KEY_VALUE_FIELDS = frozenset(("key", "value", *ANNOTATIONS))
 
 KEYED_MODELS = (*KEY_VALUE_MODELS, "logs", "joined-logs")
 """The models whose requests already contain a key."""
@@ -55,6 +58,7 @@ def _warnings(model: Model[Any], operations: Sequence[Operation], verdict: Verdi
         return warnings
     if base.name in KEY_VALUE_MODELS:
         reject_misread_keys(operations, KEY_VALUE_MODELS[base.name])
+        warnings += _ignored_in_requests(operations)
     if base.name in ELEMENT_OPERATIONS:
         _reject_wrapped_elements(operations, *ELEMENT_OPERATIONS[base.name])
     if (missing := missing_partition(model, operations)) is not None:
@@ -111,6 +115,18 @@ def _ignored_replies(model: Model[Any], keyed: Keyed | None, operations: Sequenc
         f"{count} not checked, such as {literal(ignored[0].output)} to the {ignored[0].input[0]} of operation "
         f"{ignored[0].index}. Use {options} to check replies, or --replies {ACK} if they only acknowledge"
     ]
+
+
+def _ignored_in_requests(operations: Sequence[Operation]) -> list[str]:
+    """Warn about a request to a key-value store that has more than a key and a value, such as a table."""
+    for op in operations:
+        value = op.input[1]
+        if op.key is None and type(value) is dict and "key" in value and not KEY_VALUE_FIELDS.issuperset(value):
+            names = ", ".join(literal(name) for name in value if name not in KEY_VALUE_FIELDS)
+            return [
+                f"{_request(op)}, of which {names} was not read. If it names one of several stores, use --partition"
+            ]
+    return []
 
 
 def _is_informative(name: str, op: Operation) -> bool:

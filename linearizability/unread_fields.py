@@ -23,6 +23,12 @@ DEFAULTS = {
 SPANNING_KEYS = frozenset(("txn", "send", "poll", "transfer", "generate"))
 """Operations that name their own keys or concern all. Splitting them by another key could hide a violation."""
 
+SPLIT_UNASKED = "each 'key' of the records was checked as a separate object. To confirm that, give --partition key"
+
+
+class _KeyedUnasked(Keyed):
+    """A model that is applied to each key although nobody asked for that."""
+
 
 def with_recorded_keys(model: Model[Any], operations: Sequence[Operation]) -> Model[Any]:
     """Return a built-in model of one object as ``Keyed`` if the operations have several keys; else ``model``."""
@@ -36,7 +42,7 @@ def with_recorded_keys(model: Model[Any], operations: Sequence[Operation]) -> Mo
     keyed = [op for op in operations if op.key is not None]
     if not _have_several_keys(keyed) or any(op.input[0] in SPANNING_KEYS for op in keyed):
         return model
-    return Keyed(model, "key")
+    return _KeyedUnasked(model, "key")
 
 
 def _have_several_keys(operations: Iterable[Operation]) -> bool:
@@ -50,7 +56,7 @@ def field_warnings(model: Model[Any], operations: Sequence[Operation]) -> tuple[
     detailed = [op for op in operations if op.details is not None]
     examples = _unread(model, operations, detailed)
 
-    warnings = []
+    warnings = [SPLIT_UNASKED] if isinstance(model, _KeyedUnasked) else []
     if examples:
         warnings.append(_unread_sentence(examples, detailed))
     if misplaced := next(filter(_has_misplaced_value, detailed), None):

@@ -26,6 +26,7 @@ from linearizability.saved_runs.candidates import Candidate, compare
 from linearizability.saved_runs.conclusion import conclude
 from linearizability.saved_runs.evident_model import NO_MODEL
 from linearizability.summary import brief_summary, isolation_level, json_summary, text_summary, verdict_line
+from linearizability.unread_fields import with_recorded_keys
 from linearizability.verdict import EXIT_CODES, NO_VERDICT, Result, Verdict
 
 if TYPE_CHECKING:
@@ -118,6 +119,7 @@ def _check_input(given: Input, heap: Heap, started_s: float, *, is_brief: bool) 
                 model, operations, deadline_s=arguments.deadline_s, initial=initial, explain=not is_brief
             )
             result = model.check_recording(recorded, result, arguments.deadline_s)
+        model = with_recorded_keys(model, recorded.operations + recorded.failed)
         if initial is None and result.verdict is Verdict.INVALID and not is_brief:
             from linearizability.initial_hint import suggest_initial
 

@@ -167,10 +167,17 @@ def are_object_keys(operations: Sequence[Operation]) -> bool:
 
     seen = set()
     for op in keyed:
-        if (key := as_key(op.key)) in seen:
+        key = as_key(op.key)
+        if key in seen or _needs_key(op):
             return True
         seen.add(key)
     return len(seen) < MIN_REQUEST_IDS
+
+
+def _needs_key(op: Operation) -> bool:
+    """Return whether a request is for a key-value store, and its value cannot contain the key."""
+    f, value = op.input
+    return (f == "get" and value is None) or (f == "put" and not isinstance(value, list | tuple | dict))
 
 
 def _value_has_key(op: Operation) -> bool:

@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import replace
+from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -19,12 +20,14 @@ from linearizability import formats
 from linearizability.checker import check, run_trial
 from linearizability.failed_writes import name_failed_writes
 from linearizability.formats import FORMATS, HEAD_BYTES, FormatName, recognised, unknown_format
+from linearizability.formats.fields import key_as_detail
 from linearizability.formats.reader import GZIP_MAGIC, UTF_8_BOM, UTF_16_BOMS, RecordReader
 from linearizability.history import History, HistoryError, Operation
 from linearizability.limits import Limits
 from linearizability.misread_warnings import add_warnings
 from linearizability.model import Model, initial_operations
 from linearizability.online.check_scheduler import Watcher
+from linearizability.unread_fields import with_recorded_keys
 from linearizability.value_sources import name_sources
 from linearizability.values import equal
 from linearizability.verdict import Result
@@ -34,6 +37,8 @@ POLL_S = 0.1
 
 IDLE_POLLS = 6
 """Polls without growth until the recorder counts as idle: half a second, longer than ``watcher.PAUSE_S``."""
+
+MAX_RESTARTS_FOR_KEYS = 5
 
 
 class StopReason(enum.StrEnum):
@@ -63,25 +68,40 @@ def follow(
     propagates. ``on_wait`` gets a message whenever a verdict must wait for more records. Errors are those of
     ``formats.read`` and ``check``.
     """
-    with closing(Tail(path, format)) as tail:
-        watcher = Watcher(model, deadline_s, clock, initial)
-        try:
-            on_start()
-            end = _poll(tail, watcher, sleep, on_wait)
-        except KeyboardInterrupt:
-            end = StopReason.INTERRUPT
-        recorded = tail.history() if end is not StopReason.INTERRUPT else _reread(path, format, tail.offset)
+    ignores_keys = False
+    for attempt in count():
+        with closing(Tail(path, format, ignores_keys=ignores_keys)) as tail:
+            watcher = Watcher(model, deadline_s, clock, initial)
+            try:
+                if attempt == 0:
+                    on_start()
+                end = _poll(tail, watcher, sleep, on_wait)
+            except KeyboardInterrupt:
+                end = StopReason.INTERRUPT
+            except HistoryError:
+                if not tail.has_misread_keys():
+                    raise
+                end = StopReason.VIOLATION
+
+        recorded = tail.final_history() if end is not StopReason.INTERRUPT else _reread(path, format, tail.offset)
         if recorded is None:  # no format was recognized so far: read the whole file, or raise its error
             recorded = formats.read(path, format)
+        operations = [*recorded.operations, *recorded.failed]
         if end is not StopReason.VIOLATION:
-            operations = [*recorded.operations, *recorded.failed]
             return recorded, check(model, operations, deadline_s=deadline_s, initial=initial), end
-    # The recorded form of an initial key or value may appear late, and the violation may be due to that alone.
-    matched = None if initial is None else model.match_initial(initial, recorded.operations)
-    if not equal(matched, initial):
-        return follow(
-            model, path, format, deadline_s=deadline_s, clock=clock, sleep=sleep, initial=matched, on_wait=on_wait
-        )
+
+        # What the keys mean, and the recorded form of an initial value, may show late. The violation may be due to
+        # that alone, so following then starts again.
+        if tail.has_misread_keys() and attempt < MAX_RESTARTS_FOR_KEYS:
+            ignores_keys = not ignores_keys
+        elif tail.has_misread_keys():
+            raise HistoryError("it is unclear what 'key' means", source=str(path), advice="Check it without --follow")
+        elif (keyed := with_recorded_keys(model, operations)) is not model:
+            model = keyed
+        elif initial is not None and not equal(matched := model.match_initial(initial, recorded.operations), initial):
+            initial = matched
+        else:
+            break
 
     result = add_warnings(model, recorded.operations, watcher.verdict(recorded))
     operations = [*initial_operations(model, initial, recorded.operations), *recorded.operations, *recorded.failed]
@@ -156,7 +176,7 @@ def _reread(path: Path, format: FormatName | None, size_bytes: int) -> History |
         while tail.offset < size_bytes and tail.read():
             for _ in tail.lines():
                 pass
-        return tail.history()
+        return tail.final_history()
 
 
 READ_BYTES = 1 << 20
@@ -166,7 +186,7 @@ READ_BYTES = 1 << 20
 class Tail:
     """Reads the complete lines of a growing file, and detects its format. May raise ``OSError``."""
 
-    def __init__(self, path: Path, format: FormatName | None = None) -> None:
+    def __init__(self, path: Path, format: FormatName | None = None, *, ignores_keys: bool = False) -> None:
         if format is not None and format not in FORMATS:
             raise unknown_format(format)
         self.source = str(path)
@@ -175,6 +195,7 @@ class Tail:
         self._buffer = b""
         self.offset = 0  # bytes
         self._line = 0
+        self._ignores_keys = ignores_keys
 
     def close(self) -> None:
         self._file.close()
@@ -243,7 +264,17 @@ class Tail:
             operations = self._reader.take(self._line, text)
             if self._reader.first_uninvoked is not None:  # following needs real time
                 raise self._reader.first_uninvoked
-            yield self._line, operations
+            yield self._line, list(map(key_as_detail, operations)) if self._ignores_keys else operations
+
+    def has_misread_keys(self) -> bool:
+        """Return whether the records so far show that their keys were wrongly ignored, or wrongly used."""
+        return self._reader is not None and self._reader.ignores_keys() != self._ignores_keys
+
+    def final_history(self) -> History | None:
+        """Return the ``history`` for a verdict. Raise ``HistoryError`` if it was evidently misread."""
+        if self._reader is not None:
+            self._reader.reject_renamed_fields()
+        return self.history()
 
     def history(self) -> History | None:
         """Return the history up to the last newline, or None until the format is detected."""

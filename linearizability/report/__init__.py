@@ -18,6 +18,7 @@ from typing import Any
 
 from linearizability.history import History
 from linearizability.model import Model
+from linearizability.unread_fields import with_recorded_keys
 from linearizability.verdict import Result
 
 __all__ = ["contradiction_text", "write_report"]
@@ -40,6 +41,7 @@ def write_report(
     from linearizability.report import page
     from linearizability.report.html_document import write_atomically
 
+    model = with_recorded_keys(model, (*history.operations, *history.failed))
     write_atomically(target, page.render(model, history, result, command, notes=notes))
 
 

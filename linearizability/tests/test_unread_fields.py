@@ -1,0 +1,246 @@
+"""Every field of a record is read, or a message names it."""
+
+import json
+import random
+import re
+
+import pytest
+
+from linearizability import Model, Verdict, check, formats, models
+from linearizability.command import Arguments, run
+from linearizability.report import write_report
+
+END_OF_RUN = {"process": "cluster", "type": "info", "f": "end-of-run"}
+
+
+def calls(*rows):
+    """Return the records of sequential calls, each by its own process, from (f, argument, reply[, other fields])."""
+    records = []
+    for process, (f, argument, reply, *fields) in enumerate(rows):
+        common = {"process": process, "f": f, **dict(*fields)}
+        records += [common | {"type": "invoke", "value": argument}, common | {"type": "ok", "value": reply}]
+    return records
+
+
+def last_call_first(records):
+    """Add times, and reorder the lines so that only the times show the order of the calls."""
+    timed = [record | {"time": 100 + 7 * number} for number, record in enumerate(records)]
+    return timed[-2:] + timed[:-2]
+
+
+def renamed(records, old, new):
+    return [{new if name == old else name: content for name, content in record.items()} for record in records]
+
+
+def edn(value):
+    if isinstance(value, dict):
+        return "{" + ", ".join(f":{name} {edn(content)}" for name, content in value.items()) + "}"
+    if isinstance(value, list):
+        return f"[{' '.join(map(edn, value))}]"
+    return "nil" if value is None else json.dumps(value)
+
+
+@pytest.fixture
+def checked(tmp_path, capsys):
+    """Run the command on records. Return the verdict or "refused", and the error, warnings and notes."""
+
+    def checked(records, encode=json.dumps, **options):
+        path = tmp_path / "history"
+        path.write_text("".join(encode(record) + "\n" for record in records))
+        run(Arguments(path, as_json=True, **options))
+        result = json.loads(capsys.readouterr().out)
+        messages = [result.get("error", ""), *result.get("warnings", ()), *result.get("notes", ())]
+        return result.get("verdict", "refused"), " ".join(messages).replace(str(path), "").strip()
+
+    return checked
+
+
+X = {"key": "x"}
+Y = {"key": "y"}
+
+
+def two_keys(seen, write="write", read="read"):
+    """Reading "new" is right, and reading "old" is stale. Without the keys it is the other way round."""
+    return calls((write, "old", None, X), (write, "new", None, X), (write, "old", None, Y), (read, None, seen, X))
+
+
+@pytest.mark.parametrize(("seen", "verdict"), [("new", "valid"), ("old", "invalid")])
+@pytest.mark.parametrize("encode", [json.dumps, edn])
+@pytest.mark.parametrize(
+    "options",
+    [{}, {"model": "register"}, {"model": "cas-register", "partition": "key"}, {"model": "register", "initial": "0"}],
+)
+def test_key_beside_the_value_names_the_object(checked, seen, verdict, encode, options):
+    assert checked(two_keys(seen), encode, **options)[0] == verdict
+
+
+@pytest.mark.parametrize(("seen", "verdict"), [("new", "valid"), ("old", "invalid")])
+@pytest.mark.parametrize("model", ["kv", "kv-whole", "map"])
+def test_key_value_stores_use_the_key_without_a_warning(checked, seen, verdict, model):
+    assert checked(two_keys(seen, "put", "get"), model=model) == (verdict, "")
+
+
+@pytest.mark.parametrize(("seen", "verdict"), [("new", "valid"), ("old", "invalid")])
+def test_following_uses_the_key(checked, seen, verdict):
+    assert checked([*two_keys(seen), END_OF_RUN], model="register", follow=True)[0] == verdict
+
+
+def test_python_api_and_its_report_use_the_key(checked, tmp_path):
+    checked(two_keys("old"))
+    history = formats.read(tmp_path / "history")
+    model = models.find("register")
+    result = check(model, history.operations)
+    assert result.verdict is Verdict.INVALID
+
+    write_report(tmp_path / "report.html", model, history, result)
+    assert re.search(r"key(&quot;|\"): (&quot;|\")x", (tmp_path / "report.html").read_text())
+
+
+def test_partition_takes_any_field_of_the_record(checked):
+    records = renamed(two_keys("old"), "key", "row")
+    assert "'row' was not read" in checked(records, model="register")[1]
+    assert checked(records, model="register", partition="row") == ("invalid", "")
+
+
+@pytest.mark.parametrize("follow", [False, True])
+def test_key_that_repeats_the_value_changes_nothing(checked, follow):
+    records = calls(("put", ["x", "1"], None, X), ("put", ["y", "2"], None, Y), ("get", "x", "1", X))
+    assert checked([*records, END_OF_RUN], model="kv", follow=follow) == ("valid", "")
+
+    records = calls(("write", ["x", 1], None, X), ("write", ["y", 2], None, Y), ("read", ["x", None], ["x", 1], X))
+    assert checked([*records, END_OF_RUN], model="register", partition="0", follow=follow) == ("valid", "")
+
+
+def test_request_ids_do_not_split_the_history(checked):
+    records = calls(*[("write", n, n, {"key": f"id-{n}"}) for n in range(10)], ("read", None, None, {"key": "id"}))
+    verdict, messages = checked(records, model="register")
+    assert verdict == "invalid"
+    assert "'key' was not read" in messages
+
+
+@pytest.mark.parametrize("changed", [{"key": "z"}, None])
+def test_inconsistent_keys_are_refused(checked, changed):
+    records = two_keys("new")
+    records[-2:] = [records[-2], records[-1] | changed] if changed else calls(("read", None, "new"))
+    verdict, messages = checked(records, model="register")
+    assert verdict == "refused"
+    assert "'key'" in messages
+
+
+def test_own_model_gets_the_input_as_recorded_and_a_warning(checked, tmp_path):
+    class Last(Model):
+        def init(self):
+            return None
+
+        def step(self, state, input, output):
+            return [input[1]] if input[0] == "write" else [state] * (state == output)
+
+    checked(two_keys("old"))
+    operations = formats.read(tmp_path / "history").operations
+    result = check(Last(), operations)
+    assert result.verdict is Verdict.VALID
+    assert "'key' was not read" in result.warnings[0]
+
+    Last.reads_fields = ("key",)
+    assert not check(Last(), operations).warnings
+
+
+MISSED_WRITE = last_call_first(calls(("write", 1, 1), ("read", None, None)))
+
+
+@pytest.mark.parametrize("options", [{}, {"model": "register", "follow": True}])
+@pytest.mark.parametrize(
+    ("old", "new"), [("value", "val"), ("time", "timestamp"), ("f", "op"), ("type", "kind"), ("process", "client")]
+)
+def test_renamed_field_is_refused_with_both_names(checked, old, new, options):
+    verdict, messages = checked([*renamed(MISSED_WRITE, old, new), END_OF_RUN], **options)
+    assert verdict == "refused"
+    assert f"no '{old}', but the unknown field '{new}'" in messages
+
+
+def test_clock_that_agrees_with_the_lines_only_warns(checked):
+    records = [record | {"at": n} for n, record in enumerate(calls(("write", 1, 1), ("read", None, 1)))]
+    verdict, messages = checked(records, model="register")
+    assert verdict == "valid"
+    assert "'at'" in messages
+    assert "'time'" in messages
+
+
+def test_omitted_nulls_beside_an_unknown_field_keep_the_verdict(checked):
+    records = [{name: field for name, field in record.items() if field is not None} for record in MISSED_WRITE]
+    assert checked([record | {"thread": record["process"]} for record in records], model="register")[0] == "invalid"
+
+
+def test_annotations_need_no_warning_but_an_error_in_an_ok_record_does(checked):
+    records = last_call_first(calls(("write", 1, 1, {"node": "n1", "utc": "noon"}), ("write", 2, 2), ("read", None, 1)))
+    records[-1] |= {"type": "fail", "error": "busy"}
+    assert checked(records, model="register") == ("valid", "")
+
+    records[-3] |= {"error": "busy"}
+    assert "'error' was not read" in checked(records, model="register")[1]
+
+
+def test_other_field_inside_a_key_value_request_is_named(checked):
+    records = calls(("put", X | {"value": 1, "table": "a"}, None), ("get", X | {"table": "b"}, 1))
+    assert "'table' was not read" in checked(records, model="map")[1]
+
+
+FINAL = {"final?": True}
+APPEND = [["append", "x", 1]]
+
+INVALID = [
+    ("register", MISSED_WRITE),
+    ("register", calls(("write", 1, 1), ("write", 2, 2), ("read", None, 1))),
+    ("register", calls(("read", None, 5), ("write", 1, None))),
+    ("cas-register", two_keys("old")),
+    ("map", last_call_first(two_keys(None, "put", "get"))),
+    ("set", calls(("add", 1, 1, X), ("read", None, [1], Y))),
+    ("counter", last_call_first(calls(("add", 2, 2), ("read", None, 0)))),
+    ("queue", calls(("enqueue", 1, 1), ("enqueue", 2, 2), ("dequeue", None, 2))),
+    ("mutex", calls(("acquire", None, None, X), ("release", None, None, Y))),
+    ("eventual-counter", calls(("add", 1, 1), ("read", None, 0, FINAL), ("read", None, 1))),
+    ("list-append", calls(("txn", APPEND, APPEND), ("txn", [["r", "x", None]], [["r", "x", [1, 1]]]))),
+]
+
+
+def mutate(records, rng):
+    """Rename, move or add a field, in all records or in some. Return the field's name afterwards."""
+    field = rng.choice(sorted({name for record in records for name in record}))
+    new = rng.choice([field.upper(), field + "_", ":" + field, "data", "result", "ts", "id", "meta"])
+    chosen = rng.choice([records, records, records[::2], records[1::2], records[-2:], [rng.choice(records)]])
+    having = [record for record in chosen if field in record]
+    match rng.choice(["rename", "nest", "leave null", "to other record", "add"]):
+        case "rename":
+            for record in having:
+                record[new] = record.pop(field)
+        case "nest":
+            for record in having:
+                record[new] = {field: record.pop(field)}
+        case "leave null":
+            for record in having:
+                record |= {new: record[field], field: None}
+        case "to other record":
+            first = rng.randrange(2)
+            for source, target in zip(records[first::2], records[1 - first :: 2], strict=True):
+                if source.get(field) is not None:
+                    target[field] = source.pop(field)
+            return field
+        case "add":
+            new = rng.choice([new, "key"])
+            for record in chosen:
+                record.setdefault(new, record["process"] % 3)
+    return new
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("number", range(len(INVALID)))
+def test_no_change_of_fields_makes_a_history_valid_without_naming_the_field(checked, number):
+    model, original = INVALID[number]
+    assert checked(original, model=model)[0] == "invalid"
+
+    rng = random.Random(number)
+    for _ in range(150):
+        records = [dict(record) for record in original]
+        field = mutate(records, rng)
+        verdict, messages = checked(records, rng.choice([json.dumps, edn]), model=rng.choice([model, ""]))
+        assert verdict != "valid" or f"'{field}'" in messages or f"--partition {field}" in messages, records
