@@ -37,10 +37,12 @@ class Input(NamedTuple):
 
     @property
     def brief_notes(self) -> str:
-        """Return the end of a one-line result: the options that were chosen, except the model, which it names."""
+        """Return the end of a one-line result: what was chosen, except the model, which the line names."""
+        notes = list(self.run.notes) if self.run else []
         chosen = [name for name in self.choices.chosen if name != "model"] if self.choices else []
-        options = format_options(self.arguments, *chosen)
-        return f"; chose{options}" if options else ""
+        if options := format_options(self.arguments, *chosen):
+            notes.append(f"chose{options}")
+        return "".join(f"; {note}" for note in notes)
 
     @property
     def warnings(self) -> list[str]:

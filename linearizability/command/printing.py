@@ -36,11 +36,12 @@ def print_line(history: Path, outcome: Outcome, arguments: Arguments) -> None:
     """Print one of several outcomes, with its warnings or its explanation below it. May raise ``OutputLost``."""
     name = str(history)
     result = outcome.brief or outcome.reason.removeprefix(f"{name}: ").removeprefix(f"{name}, ")
+    result, *continued = result.split("\n")  # an error may list options
     below = warning_lines(outcome.warnings)
     if arguments.explain and outcome.code is not ExitCode.VALID:
         below = "\n".join(outcome.text[1:] or [outcome.details]).splitlines()
 
-    lines = [f"{LABELS[outcome.code]:{len(INDENT)}}{name}: {result}", *(INDENT + line for line in below)]
+    lines = [f"{LABELS[outcome.code]:{len(INDENT)}}{name}: {result}", *(INDENT + line for line in continued + below)]
     _print([_escaped(line).rstrip() for line in lines], outcome.fields, arguments)
 
 
