@@ -23,6 +23,7 @@ from linearizability.model import INITIAL
 from linearizability.values import Keyword, Tagged, as_key, equal
 
 WITHOUT_ARGUMENT = ("read", "final-read", "dequeue", "pop", "peek", "drain", "acquire", "generate", "size")
+WITH_VALUE = ("write", "cas", "add", "broadcast", "enqueue", "push")
 
 KEY_NAMES = ("key", "k", "id", "name", "register", "path")
 
@@ -64,12 +65,18 @@ class Keys(NamedTuple):
 
 
 def sample_of(operations: Sequence[Operation]) -> list[Operation]:
-    """Return the first operations of a history, some from all over it, and its first reads."""
+    """Return operations from both ends of a history and from all over it."""
     if len(operations) <= 3 * SAMPLE_OPERATIONS:
         return list(operations)
-    reads = (op for op in operations if _is_pair(op.input) and op.input[0] in WITHOUT_ARGUMENT)
     spread = operations[:: len(operations) // SAMPLE_OPERATIONS]
-    return [*operations[:SAMPLE_OPERATIONS], *spread, *islice(reads, SAMPLE_OPERATIONS)]
+    sample = [*operations[:SAMPLE_OPERATIONS], *spread, *operations[-SAMPLE_OPERATIONS:]]
+
+    # If the updates could have keys, even a rare read matters.
+    requests = [op.input for op in sample if _is_pair(op.input) and op.process is not INITIAL]
+    if all(f in WITH_VALUE and isinstance(value, list | tuple | dict) for f, value in requests):
+        reads = (op for op in operations if _is_pair(op.input) and op.input[0] in WITHOUT_ARGUMENT)
+        sample += islice(reads, SAMPLE_OPERATIONS)
+    return sample
 
 
 def find_keys(operations: Sequence[Operation]) -> Keys | None:

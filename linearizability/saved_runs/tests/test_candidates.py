@@ -84,6 +84,12 @@ def test_a_correct_store_is_not_blamed_as_one_register(tmp_path, shape):
         assert "to check each key separately" in checked(path, "--model", "register")["text"].lower(), (request, reply)
 
 
+def test_a_single_read_among_many_writes_shows_their_keys(tmp_path):
+    calls = [call("write", f"[{n} 1]") for n in range(400)]
+    calls[201] = call("read", "[7 nil]", "[7 1]")
+    assert checked(bare(tmp_path, calls))["partition"] == "0"
+
+
 def test_a_read_of_another_keys_value_is_not_valid_as_one_register(tmp_path):
     calls = [call("write", "[:a 1]"), call("write", "[:b 2]"), call("read", ":a", "[:b 2]")]
     assert "one register for each key: invalid" in checked(bare(tmp_path, calls))["error"]
