@@ -137,6 +137,13 @@ def steps_in(operations: Sequence[Operation]) -> Iterator[Sequence[Any]]:
 def _sets_or_counters(operations: Sequence[Operation], partition: str) -> Mapping[str, str]:
     reads = [op for op in sample_of(operations) if op.input[0] != "add" and op.outcome is OK]
     replies = [op.output for op in _without_keys(reads, partition)]
+    for op in reads:
+        if partition == "0" and isinstance(op.output, SEQUENCES) and len(op.output) > 2:
+            raise CheckError(
+                f"{NO_MODEL}, and the reply of operation {op.index} may begin with its key or with an element. "
+                "Record it as [key, elements], or give --model and --partition 0 if it begins with the key"
+            )
+
     candidates = SETS | COUNTERS
     if any(isinstance(reply, COLLECTIONS) for reply in replies):
         candidates = SETS

@@ -90,6 +90,11 @@ def test_a_single_read_among_many_writes_shows_their_keys(tmp_path):
     assert checked(bare(tmp_path, calls))["partition"] == "0"
 
 
+def test_the_first_element_of_a_set_is_not_taken_for_its_key(tmp_path):
+    calls = [*(add(f"[0 {n}]") for n in range(3)), call("read", "[0 nil]", "[0 1 2]")]
+    assert "may begin with its key or with an element" in checked(bare(tmp_path, calls))["error"]
+
+
 def test_a_read_of_another_keys_value_is_not_valid_as_one_register(tmp_path):
     calls = [call("write", "[:a 1]"), call("write", "[:b 2]"), call("read", ":a", "[:b 2]")]
     assert "one register for each key: invalid" in checked(bare(tmp_path, calls))["error"]

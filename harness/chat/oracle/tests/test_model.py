@@ -142,7 +142,9 @@ def test_repeated_check_gives_the_same_result() -> None:
 
 def disagreements(histories: Iterator[list[Operation]]) -> Counter[tuple[bool, str]]:
     """Count the pairs of verdicts (brute force, model) on the operations whose replies report a length."""
-    return Counter((is_linearizable(h), judged(h, explain=False).verdict.value) for h in map(logged, histories))
+    return Counter(
+        (is_linearizable(h), judged(h, explain=False, allow_vacuous=True).verdict.value) for h in map(logged, histories)
+    )
 
 
 def ambiguous_histories(start: int, stop: int, chats: int) -> Iterator[list[Operation]]:
