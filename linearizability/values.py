@@ -23,6 +23,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from linearizability.history import UNKNOWN, Operation, Unknown
+from linearizability.packed_sets import PackedSet
 
 Item = TypeVar("Item")
 
@@ -224,6 +225,8 @@ def class_key(value: Any) -> Hashable:
         return (kind, *map(class_key, value))
     if isinstance(value, dict):
         return (kind, frozenset((class_key(k), class_key(v)) for k, v in value.items()))
+    if kind is PackedSet:
+        return (kind, value.encoding)
     if isinstance(value, set | frozenset):
         return (kind, frozenset(class_key(v) for v in value))
     try:

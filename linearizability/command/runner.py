@@ -21,6 +21,7 @@ from linearizability.command.printing import print_count, print_in_full, print_l
 from linearizability.command.usage import require_consistent
 from linearizability.history import CheckError
 from linearizability.output import OutputLost
+from linearizability.packed_sets import packing_sets
 from linearizability.verdict import ExitCode
 
 WORST_FIRST = (ExitCode.INVALID, ExitCode.USAGE, ExitCode.UNKNOWN, ExitCode.VALID)
@@ -37,8 +38,7 @@ def run(arguments: Arguments, *, owns_process: bool = False) -> ExitCode:
     except CheckError as error:
         return print_in_full(input_error(error, arguments.histories[0]), arguments).code
 
-    has_user_model = arguments.model not in ("", *models.BUILT_IN, *models.OTHER_GUARANTEES)
-    heap = OwnedHeap(has_user_model=has_user_model) if owns_process else Heap()
+    heap = OwnedHeap(has_user_model=_has_user_model(arguments)) if owns_process else Heap()
     try:
         return _Runner(arguments, heap).run()
     except BaseException as error:  # Python's own exit code, 1, would mean invalid
@@ -46,6 +46,10 @@ def run(arguments: Arguments, *, owns_process: bool = False) -> ExitCode:
         return ExitCode.UNKNOWN
     finally:
         heap.abandon()
+
+
+def _has_user_model(arguments: Arguments) -> bool:
+    return arguments.model not in ("", *models.BUILT_IN, *models.OTHER_GUARANTEES)
 
 
 class _Runner:
@@ -99,7 +103,8 @@ class _Runner:
         arguments = self._arguments
         needs_reason = not arguments.more_histories or arguments.explain or arguments.as_json or arguments.has_ci_report
         try:
-            return check_history(replace(arguments, history=history), self._heap, is_brief=not needs_reason)
+            with nullcontext() if _has_user_model(arguments) else packing_sets():
+                return check_history(replace(arguments, history=history), self._heap, is_brief=not needs_reason)
         except BaseException as error:  # also a model that calls sys.exit
             return no_verdict(history, crash_reason(error))
 

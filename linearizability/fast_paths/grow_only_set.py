@@ -32,7 +32,7 @@ from linearizability.fast_paths.intervals import (
 )
 from linearizability.history import Operation, Outcome, by_call
 from linearizability.limits import ticking
-from linearizability.values import literal
+from linearizability.values import literal, sorted_for_display
 
 METHOD = "grow-only-set"
 
@@ -83,11 +83,10 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
                 assert last_read is not None
                 reason = "two reads each contain an element that the other lacks, but nothing was removed"
                 return Refutation(_incomparable_reads(adds, last_read, op), reason)
-            added: list[Operation] = []
-            for element in op.output - content:
-                if element not in adds:
-                    return Refutation([op], f"{literal(element)} was read but never added")
-                added.append(adds[element])
+            gained = op.output - content
+            if phantoms := gained.difference(adds):
+                return Refutation([op], f"{literal(sorted_for_display(phantoms)[0])} was read but never added")
+            added = [adds[element] for element in gained]
             levels.append((sorted(added, key=by_call), []))
             content = op.output
         levels[-1][1].append(op)

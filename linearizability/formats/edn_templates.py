@@ -190,7 +190,9 @@ class TemplateParser:
         if CLOSED_BY.get(opening) != shape[-1]:
             return self._compile_word(shape)
 
-        elements = self._elements(shape, len(opening), len(shape) - 1)
+        content = shape[len(opening) : -1]
+        is_flat = not any(map(content.__contains__, "#()[]{}"))  # as a long read of strings is
+        elements = content.replace(",", " ").split() if is_flat else self._elements(content)
         if opening == "{":
             return self._compile_map(elements)
         items = _tuples(*map(self._template, elements))

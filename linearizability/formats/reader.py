@@ -45,6 +45,7 @@ from linearizability.formats.fields import (
     unknown_suffix,
 )
 from linearizability.formats.fields import KEYS as KEYS
+from linearizability.formats.shared_elements import SharedElements, may_have_long_lists
 from linearizability.history import (
     FAIL,
     PENDING,
@@ -137,6 +138,8 @@ class RecordReader(ABC):
         self.is_over = False
         self.next_instant = 0
         self.first_uninvoked: HistoryError | None = None
+        self.expects_long_lists = False  # whether the next records are searched for elements to share
+        self._shared = SharedElements()
         self._format = format
         self._notation = notation
         self._operations: list[Any] = []  # in the order of their first records; a ``Draft`` while the call is open
@@ -216,6 +219,9 @@ class RecordReader(ABC):
 
         Reading is mostly this loop. It handles the records that continue as the file began, and delegates all else.
         """
+        if self.expects_long_lists:
+            records = ((line, self._shared.in_record(record)) for line, record in records)
+
         indices = self._index
         times = self._time
         found = None
@@ -492,6 +498,7 @@ def read_stream(new_reader: Callable[[str], RecordReader], file: IO[bytes], sour
     reader = new_reader(source)
     first_line = 1
     while batch := file.read(BATCH_BYTES) + file.readline():
+        reader.expects_long_lists = may_have_long_lists(batch)
         try:
             text = batch.decode("utf-8")
         except UnicodeDecodeError:

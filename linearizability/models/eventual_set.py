@@ -32,7 +32,7 @@ from linearizability.models.final_reads import (
     as_plain_read,
     returned_at,
 )
-from linearizability.models.set import BROADCAST, Repeated, Set, normalize
+from linearizability.models.set import BROADCAST, Elements, Repeated, Set, normalize
 from linearizability.vacuity import require
 from linearizability.values import literal, shorten, sorted_for_display
 from linearizability.verdict import AnomalyExample, Decision, Verdict
@@ -68,7 +68,8 @@ class EventualSet(Set):
         history = adds_and_reads(operations, _normalize, tick)
         missed = _absences(history, history.reads, tick)
         lost = _absences(history, history.final_reads(), tick)
-        anomalies = [*_impossible_elements(history, tick), *lost.values()]
+        first_reads = _first_reads(history.reads, tick)
+        anomalies = [*_impossible_elements(history, first_reads), *lost.values()]
 
         # Maelstrom requires only that each message reaches every node.
         is_broadcast = any(op.input[0] == BROADCAST for op in operations)
@@ -76,7 +77,7 @@ class EventualSet(Set):
         violations = [each for each in anomalies if not is_broadcast or each.anomaly != DUPLICATE]
 
         added = {op.input[1] for op in history.adds if op.outcome is not FAIL}
-        stable = added.intersection(set().union(*(op.output for op in history.reads))) - lost.keys()
+        stable = added.intersection(first_reads) - lost.keys()
         stale = [missed[element]._replace(anomaly=STALE) for element in stable & missed.keys()]
         summary = (
             f"Elements: {len(stable):,} stable ({len(stale):,} of them stale at times), {len(lost):,} lost, "
@@ -156,25 +157,32 @@ def _are_all_read(history: AddsAndReads, tick: Callable[[], None]) -> bool:
 
     # The last read may lack an element that was not yet known at its call, if a concurrent read has it.
     reads = closing if history.marked else history.reads
-    seen = set().union(*(read.output for read in reads))
+    seen = _first_reads(reads, tick)
     return all(op.input[1] in seen for op in history.adds if op.outcome is OK)
 
 
-def _impossible_elements(history: AddsAndReads, tick: Callable[[], None]) -> Iterator[_Violation]:
+def _first_reads(reads: Sequence[Operation], tick: Callable[[], None]) -> dict[Hashable, Operation]:
+    """Map each element that was read to the read that returned it first."""
+    first: dict[Hashable, Operation] = {}
+    previous: Elements = frozenset()
+    for read in sorted(reads, key=returned_at):
+        tick()
+        first |= dict.fromkeys((read.output - previous).difference(first), read)
+        previous = read.output
+    return first
+
+
+def _impossible_elements(history: AddsAndReads, first_reads: Mapping[Hashable, Operation]) -> Iterator[_Violation]:
     """Yield each unexpected or duplicate element once, with the first read that returned it."""
     first_add: dict[Hashable, Operation] = {}
     for op in sorted(history.adds, key=lambda op: op.outcome is FAIL):
         first_add.setdefault(op.input[1], op)
-    seen: set[Hashable] = set()
-    for read in sorted(history.reads, key=returned_at):
-        tick()
-        for element in read.output - seen:
-            seen.add(element)
-            add = first_add.get(element)
-            if isinstance(element, Repeated):
-                yield _Violation(DUPLICATE, element.element, read)
-            elif add is None or add.outcome is FAIL or read.precedes(add):
-                yield _Violation(UNEXPECTED, element, read, add)
+    for element, read in first_reads.items():
+        add = first_add.get(element)
+        if isinstance(element, Repeated):
+            yield _Violation(DUPLICATE, element.element, read)
+        elif add is None or add.outcome is FAIL or read.precedes(add):
+            yield _Violation(UNEXPECTED, element, read, add)
 
 
 def _absences(
@@ -186,16 +194,28 @@ def _absences(
     expected: dict[Hashable, Operation] = {}  # known and never missed, each with the operation that made it known
     absent: dict[Hashable, _Violation] = {}
     position = 0
+    # Each read is compared with the one before, from which it differs little.
+    last_returned: Elements = frozenset()
+    last_checked: Elements = frozenset()  # it has all that was expected of it
     for read in reads:
+        suspects = set(last_checked - read.output)
         while (op := returns[position]).precedes(read):  # ends at the read's own return, if not before
-            elements = unknown & ({op.input[1]} if op.input[0] == "add" else op.output)
+            if op.input[0] == "add":
+                elements = unknown & {op.input[1]}
+            else:
+                elements = unknown & (op.output - last_returned)
+                last_returned = op.output
             unknown -= elements
+            suspects |= elements
             expected |= dict.fromkeys(elements, op)
             position += 1
+
         tick()
-        if missing := expected.keys() - read.output:
-            absent |= {each: _Violation(LOST, each, read, expected[each]) for each in missing}
-            expected = {each: op for each, op in expected.items() if each not in missing}
+        for element in suspects:
+            if element in expected and element not in read.output:
+                evidence = expected.pop(element)
+                absent[element] = _Violation(LOST, element, read, evidence)
+        last_checked = read.output
     return absent
 
 

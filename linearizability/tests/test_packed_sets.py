@@ -1,0 +1,142 @@
+"""Long reads take little memory, and neither a verdict nor a user's model can tell."""
+
+from __future__ import annotations
+
+import json
+import operator
+import random
+import tracemalloc
+
+import pytest
+
+from linearizability import Operation, check, formats, packed_sets
+from linearizability.__main__ import main
+from linearizability.models import find
+from linearizability.models.set import Set
+from linearizability.packed_sets import MIN_ELEMENTS, ElementTable, packing_sets, with_element, without_element
+from linearizability.values import class_key, literal, value_key
+
+RECORDS = {
+    "json": '{{"process": 0, "type": "{}", "f": "{}", "value": {}}}\n',
+    "edn": "{{:process 0, :type :{}, :f :{}, :value {}}}\n",
+    "log": "0\t:{}\t:{}\t{}\n",
+}
+
+
+def saved(tmp_path, notation, calls):
+    """Write sequential calls, each a name and the text of its value."""
+    record = RECORDS[notation].format
+    file = tmp_path / "history"
+    file.write_text("".join(record("invoke", f, 0 if f == "read" else v) + record("ok", f, v) for f, v in calls))
+    return file
+
+
+def as_set(elements):
+    return f"#{{{json.dumps(elements)[1:-1]}}}"
+
+
+def test_packed_sets_compare_and_combine_like_frozen_sets():
+    rng = random.Random(1)
+    tables = [ElementTable(), ElementTable()]
+    lists = [[*range(MIN_ELEMENTS), *rng.sample(["a", None, 99], rng.randrange(4))] for _ in range(10)]
+    pairs = [(rng.choice(tables).packed(rng.sample(each, len(each))), frozenset(each)) for each in lists]
+    for packed, plain in pairs:
+        for function in (len, hash, set, literal, value_key, lambda elements: "a" in elements):
+            assert function(packed) == function(plain)
+        for other_packed, other in pairs:
+            assert plain == other or class_key(packed) != class_key(other_packed)
+            for apply in (operator.eq, operator.le, operator.ge, operator.lt, operator.sub, operator.or_):
+                expected = apply(plain, other)
+                assert apply(packed, other_packed) == apply(packed, other) == apply(plain, other_packed) == expected
+
+
+def test_sets_keep_their_elements_when_the_table_starts_anew():
+    table = ElementTable()
+    ranges = [range(start, start + 40) for start in range(0, 6_000, 30)]
+    assert list(map(table.packed, ranges)) == list(map(frozenset, ranges))
+
+
+def test_equal_states_have_equal_hashes_however_they_were_reached():
+    rng = random.Random(2)
+    expected = set(range(10, MIN_ELEMENTS + 7))
+    state = frozenset(expected)
+    hashes = {}
+    with packing_sets():
+        for _ in range(400):
+            element = rng.randrange(6)
+            step, update = rng.choice([(with_element, expected.add), (without_element, expected.discard)])
+            state = step(state, element)
+            update(element)
+            assert state == expected
+            assert hashes.setdefault(frozenset(expected), hash(state)) == hash(state)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("model", ["set", "eventual-set"])
+def test_packing_changes_no_result(model, monkeypatch):
+    monkeypatch.setattr(packed_sets, "MIN_ELEMENTS", 2)
+    monkeypatch.setattr("linearizability.models.set.MIN_ELEMENTS", 2)
+    verdicts = set()
+    for seed in range(60):
+        rng = random.Random(seed)
+        present = []
+        calls = []
+        for element in rng.sample([0, 1, 2, True, "a", [1], None], 6):
+            present.append(element)
+            calls.append((("add", element), None))
+            if model == "set" and rng.random() < 0.1:
+                calls.append((("remove", present.pop(0)), None))
+            read = rng.choices([present, present[1:], [*present, element], [*present, 7]], [20, 2, 1, 1])[0]
+            calls.append((("read", None), rng.sample(read, len(read))))
+        operations = [Operation(n, n, n, n + rng.randrange(3), *call) for n, call in enumerate(calls)]
+
+        plain = check(find(model), operations)
+        with packing_sets():
+            packed = check(find(model), operations)
+        assert (packed.verdict, packed.reason) == (plain.verdict, plain.reason)
+        verdicts.add(plain.verdict)
+    assert {"valid", "invalid"} <= verdicts
+
+
+@pytest.mark.parametrize("notation", RECORDS)
+def test_long_lists_in_transactions_share_elements_of_the_same_type_only(notation, tmp_path):
+    elements = [1, *range(1_000, 1_500), "text"]
+    reads = [elements, elements[::-1], [True, *elements[1:]], [1.0, *elements[1:]]]
+    file = saved(tmp_path, notation, [("read", json.dumps([["r", 5, read]])) for read in reads])
+    parsed = [op.output[0][2] for op in formats.read(file).operations]
+    assert json.dumps(parsed) == json.dumps(reads)
+    assert type(parsed[0]) is (list if notation == "json" else tuple)
+    assert all(map(operator.is_, parsed[0], reversed(parsed[1])))
+
+
+class FrozenSetsOnly(Set):
+    def step(self, state, input, output):
+        assert type(state) is frozenset
+        assert input[0] == "add" or type(output) is frozenset
+        return super().step(state, input, output)
+
+
+def test_a_users_model_gets_real_frozen_sets_from_the_command(tmp_path):
+    elements = [f"{number:080}" for number in range(40)]
+    file = saved(tmp_path, "edn", [*(("add", json.dumps(each)) for each in elements), ("read", as_set(elements))])
+    assert main([str(file), "--model", f"{__name__}:FrozenSetsOnly"]) == 0
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("notation", "write", "model"), [("json", json.dumps, "eventual-set"), ("edn", as_set, "set")])
+def test_the_command_needs_few_bytes_for_each_element_read(notation, write, model, tmp_path):
+    def with_lost_element(size):
+        elements = list(range(10_000, 10_000 + size))
+        calls = [call for n in range(size) for call in (("add", elements[n]), ("read", write(elements[: n + 1])))]
+        file = saved(tmp_path, notation, [*calls, ("read", write(elements[1:]))])
+        return [str(file), "--model", model]
+
+    main(with_lost_element(3))  # imports the modules
+    arguments = with_lost_element(450)
+    tracemalloc.start()
+    try:
+        assert main(arguments) == 1
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak_bytes / (450 * 450 / 2) < 35
