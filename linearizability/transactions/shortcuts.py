@@ -83,10 +83,12 @@ def _smaller(inference: Inference, cycle: Cycle, form: int) -> Cycle | None:
 
 def _with_one_chord(cycle: Cycle, form: int) -> Iterator[Cycle]:
     """Yield each path along a cycle, shortest first, closed by each kind of edge, whether or not that edge exists."""
+    has_rw = any(kind == RW for _, kind in cycle)
+    kinds = [kind for kind in KINDS[form] if kind != RW or has_rw]  # the weaker levels allow any cycle with an rw edge
     twice = cycle + cycle
     for length in range(2, len(cycle) + 1):
         for start in range(len(cycle)):
             *path, (last, old_kind) = twice[start : start + length]
-            for kind in KINDS[form]:
+            for kind in kinds:
                 if length < len(cycle) or kind != old_kind:
                     yield (*path, (last, kind))

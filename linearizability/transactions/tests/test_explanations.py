@@ -75,6 +75,11 @@ def test_real_time_replaces_a_long_path_of_reads(checker) -> None:
     assert (result.anomaly, len(result.core), result.weakest_violated) == ("G-single-realtime", 2, SI)
 
 
+def test_a_shortcut_adds_no_edge_that_the_level_allows() -> None:
+    result = checked_registers("x+1 a+1 y= | a=1 b+1 | b=1 x+2 y+2 | y=2 x=1", MAV)
+    assert (result.anomaly, [edge.kind for edge in result.cycle]) == ("OTV", ["wr", "wr", "ww"])
+
+
 def test_a_later_refutation_is_preferred_if_it_is_smaller() -> None:
     text = "a+1 | a=1 b+1 | b=1 a+2 c+1 | c=1 d+1 | d=1 a=1 | " + TWO_CASES
     assert [op.index for op in checked_registers(text, SI).core] == [5, 6]
