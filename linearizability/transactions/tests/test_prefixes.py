@@ -25,6 +25,7 @@ CASES = {
     "own write missed after a failed one": ("x+1 | x+2 ! | x=", "aaa", "strong-session-read-atomic"),
     "own write overwritten": ("x+1 | x+2 | x=12", "aba", None),
     "own failed write missed": ("x+1 | x+2 ! | x=1", "aaa", None),
+    "own failed write missed on a cycle": ("x+1 ! | y+1 | y=1 | x= y=", "abaa", "strong-session-snapshot-isolation"),
     "own write without a reply applied late": ("x+1 ? | x= | x=1", "aaa", None),
     "another's write missed": ("x+1 | x=", "ab", "strong-snapshot-isolation"),
     "another's write seen and then missed": ("x+1 | x=1 | x=", "baa", "strong-session-snapshot-isolation"),
