@@ -62,6 +62,11 @@ SECOND_OPERATION = rf"\t{TYPE} *\t:|(?<![\w\[(])\d+ +{TYPE} +:\S+ +\S"
 CACHED_CHARACTERS = 5
 """Most logs repeat a few keywords and values up to this size, which are parsed once. Longer ones use templates."""
 
+MAX_EARLY_RECORDS = 5_000
+
+_EARLY_RECORDS: dict[str, dict[str, Any]] = {}
+"""Records by the text of their line. Early logs have no timestamps, so most lines recur, also between files."""
+
 REPLACEMENT = "\N{REPLACEMENT CHARACTER}"
 
 COLOR = re.compile(r"\x1b\[[\d;]*m")
@@ -105,45 +110,52 @@ class Reader(RecordReader):
     def _records(self, first_line: int, text: str) -> Iterator[tuple[int, dict[str, Any]]]:
         """Yield the record of each line that has an operation. Raise ``HistoryError`` for a damaged one."""
         lines = COLOR.sub("", text).removesuffix("\n").split("\n")
-        matches = list(map(OPERATION.match, lines))
-        long_values = self._parse_long_values(enumerate(matches, first_line))
+        matches = {
+            line: OPERATION.match(part) for line, part in enumerate(lines, first_line) if part not in _EARLY_RECORDS
+        }
+        long_values = self._parse_long_values(matches.items())
 
-        for line, match in enumerate(matches, first_line):
-            if match is None:
-                self._skip(line, lines[line - first_line])
-                continue
+        for line, part in enumerate(lines, first_line):
+            if self._is_early and (known := _EARLY_RECORDS.get(part)):
+                yield line, {**known, "index": line, "time": line}
+            elif match := matches[line] if line in matches else OPERATION.match(part):
+                yield line, self._record(line, match, long_values.get(line))
+            else:
+                self._skip(line, part)
 
-            prefix, process, kind, f, value_text, error = match.groups()
-            if not self._count:
-                self._set_layout(prefix)
-            if prefix and (
-                self._is_bare or (("\t:" in prefix or " :" in prefix) and re.search(LIKE_OPERATION, prefix))
-            ):
-                raise self._not_an_operation(line, match.string)
+    def _record(self, line: int, match: re.Match[str], parsed: tuple[Any, str] | None) -> dict[str, Any]:
+        """Return the record of an ``OPERATION``, whose value may be ``parsed`` already. May raise ``HistoryError``."""
+        prefix, process, kind, f, value_text, error = match.groups()
+        if not self._count:
+            self._set_layout(prefix)
+        if prefix and (self._is_bare or (("\t:" in prefix or " :" in prefix) and re.search(LIKE_OPERATION, prefix))):
+            raise self._not_an_operation(line, match.string)
 
-            is_client = process[0] != ":"
-            parse = _value if "{" in value_text else _cached_value  # a map is mutable
-            try:
-                value, unparsed = long_values.get(line) or parse(value_text)
-                if unparsed and "\t" in match.string:
-                    raise self.error(line, f"not one value: {value_text.strip()[:SHOWN_CHARACTERS]!r}", "Fix the line")
-            except HistoryError as malformed:
-                if is_client and kind in ("invoke", "ok"):
-                    raise self.error(line, malformed.fault, malformed.advice) from None
-                value = unparsed = value_text.rstrip()  # programs print arbitrary objects here
+        is_client = process[0] != ":"
+        parse = _value if "{" in value_text else _cached_value  # a map is mutable
+        try:
+            value, unparsed = parsed or parse(value_text)
+            if unparsed and "\t" in match.string:
+                raise self.error(line, f"not one value: {value_text.strip()[:SHOWN_CHARACTERS]!r}", "Fix the line")
+        except HistoryError as malformed:
+            if is_client and kind in ("invoke", "ok"):
+                raise self.error(line, malformed.fault, malformed.advice) from None
+            value = unparsed = value_text.rstrip()  # programs print arbitrary objects here
 
-            record = {"process": int(process) if is_client else process[1:], "type": kind, "f": f, "value": value}
-            self._is_in_error = False
-            if unparsed or error:
-                if re.search(SECOND_OPERATION, unparsed + error):
-                    raise self.error(line, "the line has a second operation", "Put each operation on its own line")
-                record["error"] = (unparsed + error).strip()
-                self._is_in_error = kind in ("info", "fail") and bool(error.strip())
-            if self._has_more_columns:
-                record["prefix"] = prefix.strip()
-            if self._is_early:
-                _convert_early(line, record)
-            yield line, record
+        record = {"process": int(process) if is_client else process[1:], "type": kind, "f": f, "value": value}
+        self._is_in_error = False
+        if unparsed or error:
+            if re.search(SECOND_OPERATION, unparsed + error):
+                raise self.error(line, "the line has a second operation", "Put each operation on its own line")
+            record["error"] = (unparsed + error).strip()
+            self._is_in_error = kind in ("info", "fail") and bool(error.strip())
+        if self._has_more_columns:
+            record["prefix"] = prefix.strip()
+        if self._is_early:
+            _convert_early(line, record)
+            if parsed is None and parse is _cached_value and len(_EARLY_RECORDS) < MAX_EARLY_RECORDS:
+                _EARLY_RECORDS[match.string] = record
+        return record
 
     def _parse_long_values(self, matches: Iterable[tuple[int, re.Match[str] | None]]) -> dict[int, tuple[Any, str]]:
         """Parse values on the fast path of EDN. Return, by line, the result of ``_value`` where that succeeds."""

@@ -103,3 +103,9 @@ def test_a_jepsen_history_that_only_begins_like_porcupines_is_read_as_edn(read):
     history = read(*call("put", '"a"', '"a"', "fail", ", :error :full"), *call("get", "nil", '"a"'))
     assert history.format == "edn"
     assert check(find("kv"), history.operations).verdict == "invalid"
+
+
+def test_a_recurring_line_of_an_early_log_has_its_own_instant_and_the_meaning_of_its_file(read):
+    lines = [f"{EARLY}0\t:{kind}\t:cas\t[1 2]" for kind in ("invoke", "fail")]
+    assert [(op.call, op.ret) for op in read(*lines, *lines).operations] == [(1, 2), (3, 4)]
+    assert len(read(f"{OWN_LOGGER}1 :invoke :read nil", *lines).failed) == 1
