@@ -222,6 +222,8 @@ def summary(figures: Sequence[Figure]) -> str:
     """Return one line that says that all targets are met, or lists those that are not."""
     targets = sum(figure.met is not None for figure in figures)
     missed = [figure.name for figure in figures if figure.met is False]
+    if not targets:
+        return "no figure has a target"
     if not missed:
         return "the target is met" if targets == 1 else f"all {targets} targets are met"
     return f"{len(missed)} of {targets} targets are NOT MET: {'; '.join(missed)}"

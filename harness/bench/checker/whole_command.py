@@ -68,6 +68,8 @@ def figures(
     if logs := [corpus for corpus in corpora if corpus.task.model == "cas-register"]:
         verdicts = {str(corpus.task.path): _verdict_of(corpus) for corpus in logs}
         cases.insert(0, Case(f"{len(logs)} etcd logs", verdicts, {PORCUPINE: 1.0}))
+    if quick:  # the targets apply only to the full sizes
+        cases = [case._replace(targets=dict.fromkeys(case.targets), target_rss_mb=None) for case in cases]
 
     with tempfile.TemporaryDirectory(prefix="telegraft-commands-") as name:
         folder = Path(name)
