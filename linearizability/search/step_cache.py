@@ -77,8 +77,9 @@ class Steps:
         output = op.output
         request = class_key(input)
         key = (request, output if type(output) in PLAIN else class_key(output))
-        number = self._number_of_class.setdefault(key, len(self.table))
-        if number == len(self.table):
+        number = self._number_of_class.get(key)
+        if number is None:
+            number = self._number_of_class[key] = len(self.table)
             self.table.append({})
             self.read_only.append(self.model.only_reads(input, output))
             self._requests.append(request)
