@@ -59,3 +59,14 @@ def test_an_uncertain_take_may_get_a_value_that_is_put_in_again(name: str) -> No
     ]
     assert check(find(name), operations).verdict is Verdict.VALID
     assert check(find(name), operations[:2] + operations[3:]).verdict is Verdict.INVALID
+
+
+@pytest.mark.parametrize("engine", ENGINES)
+def test_the_first_called_of_two_equal_updates_may_take_effect_last(engine: str) -> None:
+    operations = [
+        Operation(0, 0, 0, 9, ("write", 1), None),
+        Operation(1, 1, 1, 2, ("write", 1), None),
+        Operation(2, 1, 3, 4, ("write", 2), None),
+        Operation(3, 1, 5, 6, ("read", None), 1),
+    ]
+    assert check(find("register"), operations, fast=False, engine=engine).verdict is Verdict.VALID
