@@ -74,13 +74,16 @@ def sample_of(operations: Sequence[Operation]) -> list[Operation]:
     # If the updates could have keys, even a rare read matters.
     requests = [op.input for op in sample if _is_pair(op.input) and op.process is not INITIAL]
     if all(f in WITH_VALUE and isinstance(value, list | tuple | dict) for f, value in requests):
-        reads = (op for op in operations if _is_pair(op.input) and op.input[0] in WITHOUT_ARGUMENT)
+        reads = (op for op in operations if type(op.input) is tuple and op.input and op.input[0] in WITHOUT_ARGUMENT)
         sample += islice(reads, SAMPLE_OPERATIONS)
     return sample
 
 
 def find_keys(operations: Sequence[Operation]) -> Keys | None:
     """Return the keys that the operations seem to have apart from ``Operation.key``, or None."""
+    if operations and _is_pair(operations[0].input) and _lists_steps(*operations[0].input):
+        return None  # spares transactions the search for a read
+
     sample = [op for op in sample_of(operations) if op.process is not INITIAL]
     if not sample or not all(_is_pair(op.input) for op in sample):
         return None
@@ -219,6 +222,10 @@ def _split(value: Any, place: Place | str) -> tuple[Any, Any]:
     if type(key) not in KEY_TYPES:
         return None, value
     return key, rest[0] if len(rest) == 1 else rest or None
+
+
+def _lists_steps(f: Any, value: Any) -> bool:
+    return f == "txn" and isinstance(value, list | tuple) and all(isinstance(step, list | tuple) for step in value)
 
 
 def _is_pair(value: Any) -> bool:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, cast
 from linearizability.failing_part import COLLECTIONS
 from linearizability.formats.fields import ANNOTATIONS
 from linearizability.history import FAIL, OK, UNKNOWN, HistoryError, Operation
-from linearizability.key_shapes import WITHOUT_ARGUMENT, Evidence, find_keys
+from linearizability.key_shapes import WITHOUT_ARGUMENT, Evidence, find_keys, sample_of
 from linearizability.model import Model
 from linearizability.models import BUILT_IN, OTHER_GUARANTEES, kv
 from linearizability.models.keyed import Keyed
@@ -42,6 +42,8 @@ REGISTERS = ("register", "cas-register")
 def add_warnings(model: Model[Any], operations: Sequence[Operation], result: Result) -> Result:
     """Return ``result`` with its warnings. Raise ``HistoryError`` if its verdict cannot be trusted."""
     warnings = [*field_warnings(model, operations), *result.warnings]
+    if result.verdict is Verdict.INVALID and isinstance(model, Keyed):
+        warnings += _replies_without_key(model, operations)
     if result.verdict is not Verdict.UNKNOWN and not model.guarantee:
         warnings += _warnings(model, [op for op in operations if op.outcome is not FAIL], result.verdict)
     return replace(result, warnings=tuple(dict.fromkeys(warnings))) if warnings else result
@@ -88,9 +90,19 @@ def missing_partition(model: Model[Any], operations: Sequence[Operation]) -> His
     )
 
 
+def _replies_without_key(model: Keyed, operations: Sequence[Operation]) -> list[str]:
+    """Warn if a request is a pair of a key and null, but its reply is a longer list, which may lack the key."""
+    for op in sample_of(operations) if model.key == 0 else ():
+        is_longer = op.outcome is OK and isinstance(op.output, list | tuple) and len(op.output) > 2
+        if is_longer and isinstance(op.input[1], list | tuple) and equal(op.input[1][1:], [None]):
+            return [f"{_request(op)}, so the first element of its reply was taken for the key. Record [key, reply]"]
+    return []
+
+
 def _answered_updates(operations: Sequence[Operation], names: Container[str]) -> list[Operation]:
     """Return the successful updates whose reply is more than an echo of the request."""
-    differing = [op for op in operations if op.input[0] in names and op.output != op.input[1]]  # faster than ``equal``
+    updates = (op for op in operations if op.input[0] in names)
+    differing = [op for op in updates if op.output != op.input[1] or op.output is True]  # faster than ``equal``
     answered = [op for op in differing if op.outcome is OK and op.output is not None and op.output is not UNKNOWN]
     return [op for op in answered if not equal(op.output, op.input[1])]
 

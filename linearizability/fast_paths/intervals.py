@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from bisect import bisect_right
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeAlias
 
@@ -54,12 +54,17 @@ Decide: TypeAlias = Callable[[Sequence[Operation]], "list[Operation] | Refutatio
 
 
 def run_check(
-    method: str, operations: Sequence[Operation], decide: Decide, is_read: Callable[[Operation], bool] | None
+    method: str,
+    operations: Sequence[Operation],
+    decide: Decide,
+    is_read: Callable[[Operation], bool] | None,
+    value_of: Callable[[Operation], Hashable] | None = None,
 ) -> FastResult | None:
     """Run ``decide`` and build the verdict.
 
     An invalid verdict names the earliest return that cannot be linearized (unless a prefix is undecided) and the
-    contradiction up to that return. If ``is_read`` is given, the contradiction is minimized.
+    contradiction up to that return. If ``is_read`` is given, the contradiction is minimized. Give ``value_of`` if only
+    operations with the same values as those of the contradiction could resolve it.
     """
     decision = decide(operations)
     if decision is None:
@@ -74,6 +79,9 @@ def run_check(
     core = refutation.suspects
     reason = refutation.reason
     is_minimal = False
+    if value_of is not None:
+        values = set(map(value_of, core))
+        past = [op for op in past if value_of(op) in values]
     if is_read is not None:
         core, reason, is_minimal = minimize_refutation(past, refutation, is_read, decide)
 

@@ -57,7 +57,11 @@ class Zone:
 
 def check(operations: Sequence[Operation], initial: Hashable, tick: Callable[[], None]) -> FastResult | None:
     """Return the verdict, or None if a value is written twice or the initial value is written."""
-    return run_check(METHOD, operations, lambda some: decide(some, initial, tick), is_read)
+    return run_check(METHOD, operations, lambda some: decide(some, initial, tick), is_read, _value_of)
+
+
+def _value_of(op: Operation) -> Hashable:
+    return as_value(op.output if is_read(op) else op.input[1])
 
 
 def decide(

@@ -30,6 +30,7 @@ from contextlib import contextmanager
 from io import BytesIO, StringIO
 from operator import attrgetter
 from pathlib import Path
+from sys import intern
 from typing import IO, Any, NamedTuple, cast
 
 from linearizability.formats.fields import (
@@ -146,6 +147,7 @@ class RecordReader(ABC):
         self._clients: dict[Process, _Client] = defaultdict(_Client)
         self._other_fields = OtherFields(source, notation.key)
         self._has_keys = False
+        self._plain_size = len((*REQUIRED_KEYS, "value"))  # of a record with these fields, and index and time if used
         self._faults: list[Record] = []
         self._observations: list[Record] = []
         self._count = 0
@@ -284,7 +286,7 @@ class RecordReader(ABC):
             op.process = process
             op.call = time
             op.ret = None
-            op.input = (f, value)
+            op.input = (intern(f), value)
             op.output = UNKNOWN
             op.outcome = PENDING
             op.is_final = False
@@ -298,12 +300,8 @@ class RecordReader(ABC):
             self._operations.append(op)
             client.operation = op
 
-        if "key" in found:
-            self._add_key(line, op, found["key"])
-        usual = USUAL_TIMED_KEYS[kind] if self._time.is_given else USUAL_KEYS[kind]
-        if not usual.issuperset(found) or (value is None and "value" not in found and f in NEEDS_VALUE[kind]):
-            op.is_final |= FINAL in found and self._parse_final(line, found)
-            self._other_fields.collect(line, found, kind, op, has_times=bool(self._time.is_given))
+        if len(found) != self._plain_size or (value is None and "value" not in found) or self._has_transactions:
+            self._add_other_fields(line, found, kind, op)
 
         client.line = line
         client.time = time
@@ -336,6 +334,14 @@ class RecordReader(ABC):
         op.known_order = Order.PROCESS if has_process else Order.NONE
         if kind == "ok" and isinstance(value, dict) and "request" in value and "reply" in value:
             op.input = (f, value["request"])
+
+    def _add_other_fields(self, line: int, found: Mapping[Any, Any], kind: str, op: Any) -> None:
+        if "key" in found:
+            self._add_key(line, op, found["key"])
+        usual = USUAL_TIMED_KEYS[kind] if self._time.is_given else USUAL_KEYS[kind]
+        if not usual.issuperset(found) or ("value" not in found and op.input[0] in NEEDS_VALUE[kind]):
+            op.is_final |= FINAL in found and self._parse_final(line, found)
+            self._other_fields.collect(line, found, kind, op, has_times=bool(self._time.is_given))
 
     def _add_key(self, line: int, op: Any, key: Any) -> None:
         if op.key is None:
@@ -444,6 +450,8 @@ class RecordReader(ABC):
                 fault = f"the record has {name}, unlike those before" if is_given else self._missing(record, [key])
                 raise self.error(line, fault, f"Give {name} in all records of clients, or in none")
             is_used = sequence.is_given = is_given
+            if is_given:
+                self._plain_size += 1
 
         if is_used is False:
             return self._count

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
+from collections import defaultdict
 from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
@@ -173,15 +174,19 @@ def _choose_level(choices: Choices, names: Sequence[str], operations: Sequence[O
 
 
 def _repeats_write(operations: Sequence[Operation]) -> bool:
-    written: set[Hashable] = set()
+    written: defaultdict[Hashable, set[Hashable]] = defaultdict(set)  # by key
     for step in steps_in(operations):
-        if field_name(step[0]) != "w":
+        if len(step) != 3:
             continue
-        is_plain = len(step) == 3 and type(step[1]) in (int, str) and type(step[2]) in (int, str)
-        write = (step[1], step[2]) if is_plain else tuple(map(as_value, step[1:]))
-        if write in written:
+        function, key, value = step
+        if function == "r" or (function != "w" and field_name(function) != "w"):
+            continue
+
+        values = written[key if type(key) is int else as_value(key)]
+        value = value if type(value) is int else as_value(value)
+        if value in values:
             return True
-        written.add(write)
+        values.add(value)
     return False
 
 

@@ -244,3 +244,8 @@ def test_no_change_of_fields_makes_a_history_valid_without_naming_the_field(chec
         field = mutate(records, rng)
         verdict, messages = checked(records, rng.choice([json.dumps, edn]), model=rng.choice([model, ""]))
         assert verdict != "valid" or f"'{field}'" in messages or f"--partition {field}" in messages, records
+
+
+def test_reply_that_may_lack_its_key_gets_a_warning(checked):
+    records = calls(*[("add", [0, n], None) for n in range(3)], ("read", [0, None], [0, 1, 2]))
+    assert "taken for the key" in checked(records, model="set", partition="0")[1]
