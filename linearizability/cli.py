@@ -25,7 +25,9 @@ def register(app: typer.Typer) -> None:
         raise typer.Exit(run(Arguments(history[0], more_histories=tuple(history[1:]), **options)))
 
     # An unreadable file must not keep the others from being checked.
-    history = Annotated[list[Path], typer.Argument(help=HISTORY_HELP, show_default=False, readable=False)]
+    history = Annotated[
+        list[Path], typer.Argument(metavar="HISTORY...", help=HISTORY_HELP, show_default=False, readable=False)
+    ]
     parameters = [Parameter("history", Parameter.KEYWORD_ONLY, annotation=history)]
     defaults = Arguments(Path())
     for each in OPTIONS:

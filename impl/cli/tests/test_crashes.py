@@ -44,14 +44,25 @@ def test_a_crash_of_a_command_is_unknown(monkeypatch, capsys, error, message):
 
 
 def test_a_crash_of_a_node_is_unknown(monkeypatch):
-    monkeypatch.setattr(entry, "run_node", lambda config: node_process.report_errors(KeyError(), (), ()))
+    monkeypatch.setattr("impl.cli.startup.run_node", lambda config: node_process.report_errors(KeyError(), (), ()))
     assert exit_code(monkeypatch, entry.main, "node", "--config", "node.toml") == 3
 
 
 def test_a_failed_import_is_unknown(monkeypatch):
     monkeypatch.setitem(sys.modules, "impl.cli.app", None)
     monkeypatch.delattr("impl.cli.app")
+    assert exit_code(monkeypatch, entry.main, "verify") == 3
+
+
+def test_a_failed_import_of_the_checker_is_unknown(monkeypatch):
+    monkeypatch.setitem(sys.modules, "linearizability.__main__", None)
     assert exit_code(monkeypatch, entry.main, "check", "history.jsonl") == 3
+
+
+def test_an_older_checker_is_run_through_typer(monkeypatch):
+    monkeypatch.delattr("linearizability.__main__.run_subcommand")
+    monkeypatch.setattr("impl.cli.app.main", lambda: sys.exit(7))
+    assert exit_code(monkeypatch, entry.main, "check", "history.jsonl") == 7
 
 
 @pytest.mark.long
