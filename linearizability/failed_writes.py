@@ -24,8 +24,8 @@ from linearizability.failing_part import COLLECTIONS, conflict_of, failing_part
 from linearizability.history import FAIL, OK, UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import INITIAL, Model
-from linearizability.model_wrappers import built_in_name
 from linearizability.search.overwrites import recent_past
+from linearizability.subclass_overrides import built_in_name
 from linearizability.trials import Trial, Trials, up_to_conflict, without_reply
 from linearizability.vacuity import is_update
 from linearizability.value_sources import shows_old_value, supplier_test

@@ -7,9 +7,9 @@ from typing import Any
 
 from linearizability.history import FAIL, HistoryError, Operation
 from linearizability.model import Model
-from linearizability.model_wrappers import built_in_name
 from linearizability.models.keyed import ABSENT, Keyed
 from linearizability.models.operation_parsing import key_and_value
+from linearizability.subclass_overrides import built_in_name
 from linearizability.values import as_key
 from linearizability.verdict import Result
 

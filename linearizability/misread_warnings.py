@@ -101,9 +101,8 @@ def _replies_without_key(model: Keyed, operations: Sequence[Operation]) -> list[
 
 def _answered_updates(operations: Sequence[Operation], names: Container[str]) -> list[Operation]:
     """Return the successful updates whose reply is more than an echo of the request."""
-    updates = (op for op in operations if op.input[0] in names)
-    differing = [op for op in updates if op.output != op.input[1] or op.output is True]  # faster than ``equal``
-    answered = [op for op in differing if op.outcome is OK and op.output is not None and op.output is not UNKNOWN]
+    updates = (op for op in operations if op.input[0] in names and op.outcome is OK)
+    answered = (op for op in updates if op.output is not None and op.output is not UNKNOWN)
     return [op for op in answered if not equal(op.output, op.input[1])]
 
 

@@ -17,12 +17,10 @@ from linearizability.subclass_overrides import (
     accesses_of,
     built_in_wrapper,
     fast_whole_of,
-    has_built_in_partition,
     is_invalidated,
     is_valid_for_step,
     monitor_of,
     online_of,
-    overrides_rules,
 )
 from linearizability.values import ByContent
 from linearizability.verdict import Decision, Verdict
@@ -192,15 +190,6 @@ def _hashable(state: Any) -> Hashable:
 
 def _copy(state: Any) -> Any:
     return deepcopy(state.value) if type(state) is HashableState else state
-
-
-def built_in_name(model: Model[Any]) -> str:
-    """Return the name of the built-in model inside any wrappers, or "" if a user's class has changed its rules."""
-    if overrides_rules(model):
-        return ""
-    if isinstance(model, ModelWrapper):
-        return built_in_name(model.model)
-    return model.name if has_built_in_partition(model) else ""
 
 
 def fast_check_of(model: Model[Any]) -> FastCheck:

@@ -9,14 +9,11 @@ on the state of one partition.
 from __future__ import annotations
 
 from collections.abc import Hashable
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import Any, TypeVar
 
 from linearizability.fast_check import FastCheck, Monitor, decided
 from linearizability.history import Operation
 from linearizability.model import Accessed, Model
-
-if TYPE_CHECKING:
-    from linearizability.model_wrappers import ModelWrapper
 
 Method = TypeVar("Method")
 
@@ -74,7 +71,12 @@ def looks_ahead(model: Model[Any]) -> bool:
     method = type(model).leads_to
     if method is Model.leads_to or not is_valid_for_step(model, method):
         return False
-    return method not in _WRAPPER_METHODS or looks_ahead(cast("ModelWrapper", model).model)
+    return method not in _WRAPPER_METHODS or looks_ahead(_wrapped(model))
+
+
+def _wrapped(wrapper: Any) -> Model[Any]:
+    inner: Model[Any] = wrapper.model
+    return inner
 
 
 def has_built_in_step(model: Model[Any]) -> bool:
@@ -86,6 +88,15 @@ def has_built_in_step(model: Model[Any]) -> bool:
 def has_built_in_partition(model: Model[Any]) -> bool:
     """Return whether the model's ``partition`` is a built-in one."""
     return type(model).partition in _BUILT_IN_METHODS
+
+
+def built_in_name(model: Model[Any]) -> str:
+    """Return the name of the built-in model inside any wrappers, or "" if a user's class has changed its rules."""
+    if overrides_rules(model):
+        return ""
+    if type(model).init in _WRAPPER_METHODS:
+        return built_in_name(_wrapped(model))
+    return model.name if has_built_in_partition(model) else ""
 
 
 def fast_whole_of(model: Model[Any]) -> FastCheck:

@@ -19,8 +19,8 @@ from typing import Any, TypeAlias
 from linearizability.failing_part import COLLECTIONS, STORES, failing_part
 from linearizability.history import OK, UNKNOWN, Operation, by_call, validated
 from linearizability.model import INITIAL, Model
-from linearizability.model_wrappers import built_in_name
 from linearizability.models.register import is_mismatch
+from linearizability.subclass_overrides import built_in_name
 from linearizability.values import equal, name_operation
 from linearizability.verdict import Result
 

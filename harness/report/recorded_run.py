@@ -19,7 +19,7 @@ import msgspec
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from linearizability.formats import jsonl
-from linearizability.formats.reader import numbered_lines, open_history
+from linearizability.formats.files import numbered_lines, open_history
 from linearizability.history import History, HistoryError, Operation, Outcome, Record
 from linearizability.report.formatting import shortened, visible
 from linearizability.report.history_view import HistoryView

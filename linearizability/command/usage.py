@@ -8,7 +8,7 @@ from pathlib import Path
 
 from linearizability import formats
 from linearizability.command.arguments import STANDARD_INPUT, Arguments
-from linearizability.formats.reader import open_history
+from linearizability.formats.files import open_history
 from linearizability.history import CheckError, HistoryError
 from linearizability.saved_runs.folders import locate, run_files, run_of
 

@@ -9,8 +9,9 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING, Literal, NamedTuple, TypeAlias
 
 from linearizability.formats import jsonl as jsonl
-from linearizability.formats.reader import HEAD_BYTES as HEAD_BYTES
-from linearizability.formats.reader import RecordReader, numbered_lines, open_history, read_stream
+from linearizability.formats.files import HEAD_BYTES as HEAD_BYTES
+from linearizability.formats.files import numbered_lines, open_history
+from linearizability.formats.reader import RecordReader, read_stream
 from linearizability.history import History, HistoryError, Operation
 from linearizability.lazy_imports import load, submodule
 

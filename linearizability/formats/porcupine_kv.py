@@ -69,6 +69,7 @@ class Reader(RecordReader):
             value = value and _unescaped(value)
 
         request = key if f == "get" else (key, value)
+        record: dict[str, object]
         record = {"index": line, "time": line, "process": int(process), "type": kind, "f": f, "value": request}
         if kind == "invoke":
             self._requests[process] = request

@@ -92,8 +92,9 @@ def find(name: str, *, replies: ReplyMeaning | Literal[""] = "", level: LevelNam
                 f"--level applies only to the models {' and '.join(WITH_LEVELS)}, not to {name!r}. Omit it"
             )
         return WITH_LEVELS[name](level)
-    if built_in := BUILT_IN.get(name) or OTHER_GUARANTEES.get(name):
-        return built_in()
+    for table in (BUILT_IN, OTHER_GUARANTEES):
+        if name in table:
+            return table[name]()
     external = None if ".py:" in name else _external().get(name)
     if external is None and ":" not in name:
         raise ModelError(f"unknown model {name!r}. Known models: {', '.join(names())}")

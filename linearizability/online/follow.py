@@ -12,7 +12,6 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import replace
-from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -21,7 +20,8 @@ from linearizability.checker import check, run_trial
 from linearizability.failed_writes import name_failed_writes
 from linearizability.formats import FORMATS, HEAD_BYTES, FormatName, recognised, unknown_format
 from linearizability.formats.fields import key_as_detail
-from linearizability.formats.reader import GZIP_MAGIC, UTF_8_BOM, UTF_16_BOMS, RecordReader
+from linearizability.formats.files import GZIP_MAGIC, UTF_8_BOM, UTF_16_BOMS
+from linearizability.formats.reader import RecordReader
 from linearizability.history import History, HistoryError, Operation
 from linearizability.limits import Limits
 from linearizability.misread_warnings import add_warnings
@@ -69,7 +69,8 @@ def follow(
     ``formats.read`` and ``check``.
     """
     ignores_keys = False
-    for attempt in count():
+    attempt = 0
+    while True:
         with closing(Tail(path, format, ignores_keys=ignores_keys)) as tail:
             watcher = Watcher(model, deadline_s, clock, initial)
             try:
@@ -101,14 +102,18 @@ def follow(
         elif initial is not None and not equal(matched := model.match_initial(initial, recorded.operations), initial):
             initial = matched
         else:
-            break
+            return recorded, _explained(model, recorded, watcher, initial, Limits(clock, deadline_s)), end
+        attempt += 1
 
+
+def _explained(model: Model[Any], recorded: History, watcher: Watcher, initial: Any, limits: Limits) -> Result:
+    """Return the result for the violation that ``watcher`` has found."""
     result = add_warnings(model, recorded.operations, watcher.verdict(recorded))
     operations = [*initial_operations(model, initial, recorded.operations), *recorded.operations, *recorded.failed]
     if not result.invalid_partition:  # otherwise it comes from ``check``, which has named the sources
         result = name_sources(model, operations, result)
     result = replace(result, invalid_partition=())  # that check may have seen only a window of the history
-    return recorded, name_failed_writes(model, operations, result, Limits(clock, deadline_s), run_trial), end
+    return name_failed_writes(model, operations, result, limits, run_trial)
 
 
 class _Stop(BaseException):

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
-from linearizability.formats.reader import open_history
+from linearizability.formats.files import open_history
 from linearizability.values import shorten
 
 MAX_HEADER_LINES = 20_000

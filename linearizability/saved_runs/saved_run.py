@@ -11,7 +11,8 @@ from io import BytesIO
 from pathlib import Path
 
 from linearizability import formats
-from linearizability.formats.reader import END_OF_RUN, HEAD_BYTES, open_history, read_stream
+from linearizability.formats.files import HEAD_BYTES, open_history
+from linearizability.formats.reader import END_OF_RUN, read_stream
 from linearizability.history import PENDING, History, HistoryError, Outcome
 from linearizability.saved_runs.folders import LOG, REPLAY, RESULTS, VERDICT, Location, history_files, saved_file
 from linearizability.saved_runs.jepsen_settings import Settings, read_settings

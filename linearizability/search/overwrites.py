@@ -8,7 +8,7 @@ from typing import Any
 
 from linearizability.history import OK, UNKNOWN, Operation, Outcome
 from linearizability.model import Model
-from linearizability.model_wrappers import built_in_name
+from linearizability.subclass_overrides import built_in_name
 
 REGISTERS = ("register", "cas-register", "kv", "map")
 """The models in which each partition is one register."""

@@ -1,0 +1,82 @@
+"""Opens history files in any of the encodings in which people save them."""
+
+from __future__ import annotations
+
+import codecs
+import gzip
+import zlib
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from io import BytesIO
+from pathlib import Path
+from typing import IO, cast
+
+from linearizability.history import HistoryError
+
+HEAD_BYTES = 64 * 1024
+"""Bytes used to detect the format. A log may start with many lines that are not operations."""
+
+GZIP_MAGIC = b"\x1f\x8b"
+UTF_8_BOM = codecs.BOM_UTF8
+UTF_16_BOMS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
+
+
+@contextmanager
+def open_history(path: Path) -> Iterator[IO[bytes]]:
+    """Open a file or pipe as seekable UTF-8, handling gzip, byte-order marks, UTF-16 and CR line endings.
+
+    Raise ``HistoryError`` for corrupt gzip or UTF-16, and ``OSError`` if the file cannot be read.
+    """
+    try:
+        with path.open("rb") as raw:
+            file: IO[bytes] = raw if raw.seekable() else BytesIO(raw.read())
+            if _magic_bytes(file) == GZIP_MAGIC:
+                file = cast("IO[bytes]", gzip.GzipFile(fileobj=file))
+            if _magic_bytes(file) in UTF_16_BOMS:
+                file = BytesIO(file.read().decode("utf-16").encode())
+            start = len(UTF_8_BOM) if file.read(len(UTF_8_BOM)) == UTF_8_BOM else 0
+            file.seek(start)
+            head = file.read(HEAD_BYTES)
+            file.seek(start)
+            if b"\r" in head and b"\n" not in head:  # CR line endings
+                file = BytesIO(file.read().replace(b"\r", b"\n"))
+            yield file
+    except (EOFError, zlib.error, gzip.BadGzipFile) as error:
+        advice = "It may have been truncated: copy or record it again"
+        raise HistoryError(f"the compressed file is corrupt: {error}", source=str(path), advice=advice) from None
+    except UnicodeError as error:
+        fault = f"the file has a UTF-16 byte-order mark but is not valid UTF-16: {error}"
+        raise HistoryError(fault, source=str(path), advice="Write it as UTF-8") from None
+
+
+def numbered_lines(
+    file: IO[bytes], source: str, decode_damaged: Callable[[int, bytes, int], str] | None = None, first: int = 1
+) -> Iterator[tuple[int, str]]:
+    """Yield the remaining lines with their newlines, numbered from ``first``.
+
+    Invalid UTF-8 raises ``HistoryError``, unless ``decode_damaged`` accepts it (see ``RecordReader``).
+    """
+    for number, raw in enumerate(file, start=first):
+        try:
+            yield number, raw.decode("utf-8")
+        except UnicodeDecodeError as error:
+            if decode_damaged is None:
+                raise encoding_error(source, number, error.start) from None
+            yield number, decode_damaged(number, raw, error.start)
+
+
+def encoding_error(source: str, line: int, position: int) -> HistoryError:
+    """Return the error for invalid UTF-8 at a zero-based byte position in a line."""
+    return HistoryError(
+        f"byte {position + 1} of the line is not UTF-8 text",
+        source=source,
+        line=line,
+        advice="If the file is in another encoding, save it as UTF-8; else it is damaged: record it again",
+    )
+
+
+def _magic_bytes(file: IO[bytes]) -> bytes:
+    """Return the first two bytes of a file, and rewind it."""
+    first = file.read(2)
+    file.seek(0)
+    return first
