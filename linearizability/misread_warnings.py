@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, cast
 
 from linearizability.failing_part import COLLECTIONS
-from linearizability.formats.fields import ANNOTATIONS
+from linearizability.formats.fields import NODE
 from linearizability.history import FAIL, OK, UNKNOWN, HistoryError, Operation
 from linearizability.key_shapes import WITHOUT_ARGUMENT, Evidence, find_keys, sample_of
 from linearizability.model import Model
@@ -19,6 +19,7 @@ from linearizability.models import BUILT_IN, OTHER_GUARANTEES, kv
 from linearizability.models.keyed import Keyed
 from linearizability.models.operation_parsing import SUCCESS_WORDS, is_word, key_and_value, reject_misread_keys
 from linearizability.models.reply_modes import ACK, UPDATES, WithReplies
+from linearizability.recorded_keys import KeyedUnasked
 from linearizability.unread_fields import field_warnings
 from linearizability.values import Keyword, equal, literal, value_key
 from linearizability.verdict import Result, Verdict
@@ -28,7 +29,7 @@ if TYPE_CHECKING:
 
 KEY_VALUE_MODELS = {"kv": kv.KV_OPERATIONS, "kv-whole": kv.KV_OPERATIONS, "map": kv.MAP_OPERATIONS}
 
-KEY_VALUE_FIELDS = frozenset(("key", "value", *ANNOTATIONS))
+KEY_VALUE_FIELDS = frozenset(("key", "value", NODE))
 
 KEYED_MODELS = (*KEY_VALUE_MODELS, "logs", "joined-logs")
 """The models whose requests already contain a key."""
@@ -42,6 +43,8 @@ REGISTERS = ("register", "cas-register")
 def add_warnings(model: Model[Any], operations: Sequence[Operation], result: Result) -> Result:
     """Return ``result`` with its warnings. Raise ``HistoryError`` if its verdict cannot be trusted."""
     warnings = [*field_warnings(model, operations), *result.warnings]
+    if isinstance(model, KeyedUnasked):
+        warnings.append("each 'key' was checked as a separate object. Give --partition key to confirm that")
     if result.verdict is Verdict.INVALID and isinstance(model, Keyed):
         warnings += _replies_without_key(model, operations)
     if result.verdict is not Verdict.UNKNOWN and not model.guarantee:

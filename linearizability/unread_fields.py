@@ -1,17 +1,16 @@
-"""Makes a check use the fields beside an operation's value, or say that it did not (see ``formats.fields``)."""
+"""Warns about the fields beside an operation's value that a check did not use (see ``formats.fields``)."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import Any
 
+from linearizability.failing_part import key_function
+from linearizability.formats.fields import MAX_NAMED_FIELDS, NODE
 from linearizability.history import OK, Operation
-from linearizability.model import INITIAL, Model
-from linearizability.model_wrappers import ModelWrapper
-from linearizability.models.keyed import Keyed
+from linearizability.model import Model
+from linearizability.recorded_keys import have_several_keys
 from linearizability.values import as_key, literal, shorten
-
-MAX_NAMED_FIELDS = 20
 
 DEFAULTS = {
     "value": "which counts as null",
@@ -20,43 +19,13 @@ DEFAULTS = {
 }
 """What follows from the absence of a standard field."""
 
-SPANNING_KEYS = frozenset(("txn", "send", "poll", "transfer", "generate"))
-"""Operations that name their own keys or concern all. Splitting them by another key could hide a violation."""
-
-SPLIT_UNASKED = "each 'key' of the records was checked as a separate object. To confirm that, give --partition key"
-
-
-class _KeyedUnasked(Keyed):
-    """A model that is applied to each key although nobody asked for that."""
-
-
-def with_recorded_keys(model: Model[Any], operations: Sequence[Operation]) -> Model[Any]:
-    """Return a built-in model of one object as ``Keyed`` if the operations have several keys; else ``model``."""
-    inner = model
-    while isinstance(inner, ModelWrapper) and not isinstance(inner, Keyed):
-        inner = inner.model
-    is_built_in = type(inner).__module__.rpartition(".")[0] == Keyed.__module__.rpartition(".")[0]
-    if not is_built_in or isinstance(inner, Keyed) or "key" in model.reads_fields:
-        return model
-
-    keyed = [op for op in operations if op.key is not None]
-    if not _have_several_keys(keyed) or any(op.input[0] in SPANNING_KEYS for op in keyed):
-        return model
-    return _KeyedUnasked(model, "key")
-
-
-def _have_several_keys(operations: Iterable[Operation]) -> bool:
-    keys = (as_key(op.key) for op in operations if op.process is not INITIAL)
-    first = next(keys, None)
-    return any(key != first for key in keys)
-
 
 def field_warnings(model: Model[Any], operations: Sequence[Operation]) -> tuple[str, ...]:
     """Return the warnings about fields that the model does not read, or that are in the wrong record."""
     detailed = [op for op in operations if op.details is not None]
     examples = _unread(model, operations, detailed)
 
-    warnings = [SPLIT_UNASKED] if isinstance(model, _KeyedUnasked) else []
+    warnings = []
     if examples:
         warnings.append(_unread_sentence(examples, detailed))
     if misplaced := next(filter(_has_misplaced_value, detailed), None):
@@ -70,21 +39,31 @@ def field_warnings(model: Model[Any], operations: Sequence[Operation]) -> tuple[
 def _unread(model: Model[Any], operations: Sequence[Operation], detailed: Sequence[Operation]) -> dict[Any, Operation]:
     """Map each field that the model does not read to the first operation that has it."""
     examples: dict[Any, Operation] = {}
-    known = {"value", *model.reads_fields}  # the value of a fail or info record is no reply
+    known = {"value", "key", *model.reads_fields}  # the value of a fail or info record is no reply
     for op in detailed:
-        for name, content in (op.details or {}).items():
-            if name in known:
-                continue
-            if isinstance(model, Keyed) and name == "key" and model.key_of(op) == as_key(content):
-                continue
-            examples[name] = op
-            known.add(name)
+        for name in op.details or ():
+            if name not in known:
+                examples.setdefault(name, op)
+    if NODE in examples and _keeps_one_node(detailed):
+        del examples[NODE]
 
-    if "key" not in known:
-        keyed = [op for op in operations if op.key is not None]
-        if keyed and _have_several_keys(operations):
-            examples["key"] = keyed[0]
+    # A key does not matter if all operations have the same, or if the model finds it in the value.
+    keys = [(op, op.details["key"]) for op in detailed if op.details and "key" in op.details]
+    if "key" not in model.reads_fields:
+        keyed = [(op, op.key) for op in operations if op.key is not None]
+        keys += keyed if keyed and have_several_keys(operations) else []
+    key_of = key_function(model)
+    if key_of is None and "key" in model.reads_fields:
+        return examples
+    for op, key in keys:
+        if key_of is None or key_of(op) != as_key(key):
+            return examples | {"key": op}
     return examples
+
+
+def _keeps_one_node(operations: Sequence[Operation]) -> bool:
+    pairs = {(op.process, as_key(op.details[NODE])) for op in operations if op.details and NODE in op.details}
+    return len(dict(pairs)) == len(pairs)
 
 
 def _unread_sentence(examples: dict[Any, Operation], detailed: Sequence[Operation]) -> str:

@@ -20,13 +20,13 @@ from linearizability.key_shapes import with_keys_moved
 from linearizability.model import Model, initial_operations, name_of
 from linearizability.models.keyed import Keyed
 from linearizability.progress import report_phase
+from linearizability.recorded_keys import with_recorded_keys
 from linearizability.report import write_report
 from linearizability.saved_runs.availability import required_share
 from linearizability.saved_runs.candidates import Candidate, compare
 from linearizability.saved_runs.conclusion import conclude
 from linearizability.saved_runs.evident_model import NO_MODEL
 from linearizability.summary import brief_summary, isolation_level, json_summary, text_summary, verdict_line
-from linearizability.unread_fields import with_recorded_keys
 from linearizability.verdict import EXIT_CODES, NO_VERDICT, Result, Verdict
 
 if TYPE_CHECKING:
@@ -119,7 +119,9 @@ def _check_input(given: Input, heap: Heap, started_s: float, *, is_brief: bool) 
                 model, operations, deadline_s=arguments.deadline_s, initial=initial, explain=not is_brief
             )
             result = model.check_recording(recorded, result, arguments.deadline_s)
-        model = with_recorded_keys(model, recorded.operations + recorded.failed)
+        if (keyed := with_recorded_keys(model, recorded.operations + recorded.failed)) is not model:
+            model = keyed
+            given = given._replace(arguments=replace(arguments, partition="key"))
         if initial is None and result.verdict is Verdict.INVALID and not is_brief:
             from linearizability.initial_hint import suggest_initial
 

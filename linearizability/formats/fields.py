@@ -8,17 +8,20 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from typing import Any
+from itertools import islice, product
+from typing import Any, NamedTuple
 
-from linearizability.history import OK, Details, HistoryError, Operation
-from linearizability.values import as_key, equal
+from linearizability.history import OK, Details, HistoryError, Operation, Order
 
 FINAL = "final?"
 
 KEYS = ("index", "time", "process", "type", "f", "value", "key", FINAL)
 
-ANNOTATIONS = ("node", "op-index", "was")
-"""Fields that no verdict depends on: the node that was called, and numbers that Jepsen and our reports add."""
+ANNOTATIONS = ("op-index", "was")
+"""Fields that no verdict depends on: numbers that Jepsen and our reports add."""
+
+NODE = "node"
+"""The server that was called, if each process keeps to one. Otherwise it may be an object, as in ZooKeeper."""
 
 CAUSES = ("error", "exception")
 """These are annotations only in ``fail`` and ``info`` records. In others, they cast doubt on the type."""
@@ -43,8 +46,10 @@ NEEDS_VALUE: Mapping[str, frozenset[str]] = {
 }
 """By type of record, the operations whose value matters."""
 
-MIN_REQUEST_IDS = 10
-"""If this many operations have a key and no two have the same, it identifies the request and not an object."""
+MAX_NAMED_FIELDS = 20
+
+MAX_CLOCK_FIELDS = 20
+"""The most fields that are tried as a clock."""
 
 
 def details_of(draft: Any) -> Details:
@@ -55,6 +60,15 @@ def details_of(draft: Any) -> Details:
     return details
 
 
+class _Untimed(NamedTuple):
+    """A record that has other fields, but no time."""
+
+    line: int
+    is_call: bool
+    fields: Mapping[Any, Any]
+    operation: Any
+
+
 class OtherFields:
     """Collects the details of one file's operations, and the evidence that a field replaces a standard one."""
 
@@ -62,14 +76,14 @@ class OtherFields:
         self._source = source
         self._name_key = name_key
         self._without_value: dict[tuple[Any, str, str], int] = {}  # the first line, by field, type and operation
-        self._beside_value: set[Any] = set()
-        self._clocks: dict[Any, _Clock] = {}
+        self._beside_value: set[Any] = {NODE}
+        self._untimed: list[_Untimed] = []
 
     def collect(self, line: int, record: Mapping[Any, Any], kind: str, draft: Any, *, has_times: bool) -> None:
         """Add the other fields of a record of the type ``kind`` to its operation."""
         f = draft.input[0]
-        lacks_value = "value" not in record and f in NEEDS_VALUE[kind]
-        if lacks_value:
+        has_value = record.get("value") is not None
+        if "value" not in record and f in NEEDS_VALUE[kind]:
             details_of(draft).add_missing("value")
 
         usual = USUAL_TIMED_KEYS[kind] if has_times else USUAL_KEYS[kind]
@@ -78,19 +92,18 @@ class OtherFields:
                 continue
 
             details = details_of(draft)
+            if has_value:
+                self._beside_value.add(name)
+            elif f in NEEDS_VALUE[kind] and content != details.get(name):  # what a call already had is no reply
+                self._without_value.setdefault((name, kind, f), line)
             if content is not None or name not in details:
                 details[name] = content
             if "process" not in record:
                 details.add_missing("process")
-            if lacks_value:
-                self._without_value.setdefault((name, kind, f), line)
-            elif record.get("value") is not None:
-                self._beside_value.add(name)
-            if not has_times:
-                details.add_missing("time")
-                if name not in self._clocks:
-                    self._clocks[name] = _Clock()
-                self._clocks[name].add(line, draft.process, kind, content)
+
+        if not has_times and draft.details:
+            draft.details.add_missing("time")
+            self._untimed.append(_Untimed(line, kind == "invoke", record, draft))
 
     def reject_replacements(self, operations: Sequence[Operation], records: int) -> None:
         """Raise ``HistoryError`` if a field evidently has the values or the times of the clients' ``records``."""
@@ -104,20 +117,22 @@ class OtherFields:
                     advice = f"Record the {'reply' if kind == 'ok' else 'argument'} of {f} as {self._name_key('value')}"
                     raise self._error(self._without_value[name, kind, f], "value", names, advice)
 
-        for name, clock in self._clocks.items():
-            if clock.contradicts_lines(records):
+        if len(self._untimed) < records:
+            return
+        first_call = next((each.fields for each in self._untimed if each.is_call), {})
+        first_end = next((each.fields for each in self._untimed if not each.is_call), {})
+        fields = list(islice((name for name in {**first_call, **first_end} if name not in KEYS), MAX_CLOCK_FIELDS))
+        for start, end in product(fields, repeat=2):
+            if line := _line_out_of_order(self._untimed, start, end):
                 advice = (
-                    "It shows that the lines are not in the order of events. "
-                    f"Record the instants as {self._name_key('time')}, in whole nanoseconds"
+                    "By this clock, the lines are not in the order of events. "
+                    f"Record the instant of each line as {self._name_key('time')}, in whole nanoseconds"
                 )
-                raise self._error(clock.backward_line, "time", [name], advice)
+                raise self._error(line, "time", list(dict.fromkeys((start, end))), advice)
 
     def _error(self, line: int, missing: str, names: Sequence[Any], advice: str) -> HistoryError:
         fault = f"the record has no {self._name_key(missing)}{unknown_suffix(names, self._name_key)}"
         return HistoryError(fault, source=self._source, line=line, advice=advice)
-
-
-MAX_NAMED_FIELDS = 20
 
 
 def unknown_suffix(names: Sequence[Any], name_key: Callable[[str], str]) -> str:
@@ -128,63 +143,43 @@ def unknown_suffix(names: Sequence[Any], name_key: Callable[[str], str]) -> str:
     return f", but the unknown field{'s' * (len(names) > 1)} {listed}"
 
 
-class _Clock:
-    """Finds out whether a field behaves like a clock: it advances during calls, and never goes back in a process."""
+def _line_out_of_order(records: Sequence[_Untimed], start: Any, end: Any) -> int:
+    """Return the first line that is earlier than the one before, if ``start`` and ``end`` behave like a clock; else 0.
 
-    def __init__(self) -> None:
-        self.backward_line = 0  # the first at which it is behind the line before
-        self._readings = 0  # those that fit a clock
-        self._advances = False
-        self._previous: Any = None
-        self._by_process: dict[Any, Any] = {}
-        self._calls: dict[Any, Any] = {}
-
-    def add(self, line: int, process: Any, kind: str, reading: Any) -> None:
-        try:
-            if reading < self._by_process.get(process, reading):
-                return
-            if self._readings and not self.backward_line and reading < self._previous:
-                self.backward_line = line
-        except TypeError:
-            return
-
-        if kind == "invoke":
-            self._calls[process] = reading
-        elif self._calls.pop(process, reading) != reading:
-            self._advances = True
-        self._readings += 1
-        self._previous = self._by_process[process] = reading
-
-    def contradicts_lines(self, records: int) -> bool:
-        return self._readings == records and self._advances and self.backward_line > 0
+    A clock advances during some call, and never goes back within a process.
+    """
+    by_process: dict[Any, Any] = {}
+    previous = None
+    advances = False
+    backward_line = 0
+    try:
+        for line, is_call, fields, op in records:
+            reading = fields[start if is_call else end]
+            last = by_process.get(op.process, reading)
+            if reading < last:
+                return 0
+            advances |= reading > last and not is_call and op.known_order is Order.REAL_TIME
+            if previous is not None and reading < previous:
+                backward_line = backward_line or line
+            previous = by_process[op.process] = reading
+    except (KeyError, TypeError):
+        return 0
+    return backward_line if advances else 0
 
 
-def are_object_keys(operations: Sequence[Operation]) -> bool:
-    """Return False if the operations' keys only repeat their values, or identify requests."""
-    keyed = [op for op in operations if op.key is not None]
-    if all(map(_value_has_key, keyed)):
-        return False
-
-    seen = set()
-    for op in keyed:
-        key = as_key(op.key)
-        if key in seen or _needs_key(op):
-            return True
-        seen.add(key)
-    return len(seen) < MIN_REQUEST_IDS
+def values_have_keys(operations: Sequence[Operation]) -> bool:
+    """Return whether the values have keys of their own, which then take precedence over those beside them."""
+    return all(_has_own_key(*op.input) for op in operations) and any(_is_keyed_request(*op.input) for op in operations)
 
 
-def _needs_key(op: Operation) -> bool:
-    """Return whether a request is for a key-value store, and its value cannot contain the key."""
-    f, value = op.input
-    return (f == "get" and value is None) or (f == "put" and not isinstance(value, list | tuple | dict))
+def _is_keyed_request(f: str, value: Any) -> bool:
+    return f in ("get", "put", "delete", "put_if_absent") or isinstance(value, dict)
 
 
-def _value_has_key(op: Operation) -> bool:
-    value = op.input[1]
-    if isinstance(value, dict) and equal(value.get("key"), op.key):
-        return True
-    return equal(value, op.key) or (isinstance(value, list | tuple) and equal(value[:1], [op.key]))
+def _has_own_key(f: str, value: Any) -> bool:
+    if f in ("get", "delete"):
+        return value is not None
+    return "key" in value if isinstance(value, dict) else isinstance(value, list | tuple) and len(value) == 2
 
 
 def key_as_detail(op: Operation) -> Operation:

@@ -36,10 +36,10 @@ from linearizability.formats.fields import (
     USUAL_TIMED_KEYS,
     WALL_CLOCK,
     OtherFields,
-    are_object_keys,
     details_of,
     key_as_detail,
     unknown_suffix,
+    values_have_keys,
 )
 from linearizability.formats.fields import KEYS as KEYS
 from linearizability.formats.files import encoding_error, numbered_lines, open_history
@@ -181,7 +181,7 @@ class RecordReader(ABC):
         """Return the history so far. Open calls are pending."""
         operations = [op if type(op) is Operation else _pending(op) for op in self._operations]
         operations.sort(key=attrgetter("call"))  # stable, and the indices increase
-        if self.ignores_keys():
+        if self._has_keys and values_have_keys(operations):
             operations = list(map(key_as_detail, operations))
         return History(
             source=self.source,
@@ -193,10 +193,6 @@ class RecordReader(ABC):
             format=self._format,
             counts_lines=self._time.is_given is False,
         )
-
-    def ignores_keys(self) -> bool:
-        """Return whether the records so far have keys, but not for the purpose of naming an object."""
-        return self._has_keys and not are_object_keys(self._operations)
 
     def reject_renamed_fields(self) -> None:
         """Raise ``HistoryError`` if an unknown field of the records so far evidently has their values or times."""
@@ -334,17 +330,21 @@ class RecordReader(ABC):
 
     def _add_other_fields(self, line: int, found: Mapping[Any, Any], kind: str, op: Any) -> None:
         if "key" in found:
-            self._add_key(line, op, found["key"])
+            self._add_key(line, kind, op, found["key"])
         usual = USUAL_TIMED_KEYS[kind] if self._time.is_given else USUAL_KEYS[kind]
         if not usual.issuperset(found) or ("value" not in found and op.input[0] in NEEDS_VALUE[kind]):
             op.is_final |= FINAL in found and self._parse_final(line, found)
             self._other_fields.collect(line, found, kind, op, has_times=bool(self._time.is_given))
 
-    def _add_key(self, line: int, op: Any, key: Any) -> None:
-        if op.key is None:
+    def _add_key(self, line: int, kind: str, op: Any, key: Any) -> None:
+        if key is None:
+            return
+        if kind == "invoke" or self.first_uninvoked is not None:
             op.key = key
-            self._has_keys |= key is not None
-        elif key != op.key and key is not None and not equal(key, op.key):  # == is faster
+            self._has_keys = True
+        elif op.key is None:  # it may be part of the reply, like the key of a message
+            details_of(op)["key"] = key
+        elif key != op.key and not equal(key, op.key):  # == is faster
             fault = f"{self._notation.key('key')} differs from that of the call of process {op.process}"
             raise self.error(line, f"{fault} (record {op.index})", MIXED_UP)
 

@@ -101,7 +101,7 @@ def _is_collection(value: Any) -> bool:
 def _rebalanced_keys(op: Operation, events: Any) -> frozenset[str]:
     if _is_collection(events) and all(isinstance(event, dict) for event in events):
         named = [keys for event in events for field, keys in event.items() if field_name(field) == "keys"]
-        if all(keys is None or _is_collection(keys) for keys in named):
+        if len(named) == len(events) and all(keys is None or _is_collection(keys) for keys in named):
             return frozenset(field_name(key) for keys in named for key in keys or ())
 
     fault = f"operation {op.index}: invalid {REBALANCE_LOG} {shorten(literal(events))}"

@@ -10,10 +10,11 @@ from __future__ import annotations
 import enum
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeAlias
 
 from linearizability import formats
 from linearizability.checker import check, run_trial
@@ -26,11 +27,12 @@ from linearizability.history import History, HistoryError, Operation
 from linearizability.limits import Limits
 from linearizability.misread_warnings import add_warnings
 from linearizability.model import Model, initial_operations
+from linearizability.models.keyed import Keyed
 from linearizability.online.check_scheduler import Watcher
-from linearizability.unread_fields import with_recorded_keys
+from linearizability.recorded_keys import is_one_object
 from linearizability.value_sources import name_sources
 from linearizability.values import equal
-from linearizability.verdict import Result
+from linearizability.verdict import Result, Verdict
 
 POLL_S = 0.1
 """The polling interval while the file does not grow."""
@@ -38,7 +40,7 @@ POLL_S = 0.1
 IDLE_POLLS = 6
 """Polls without growth until the recorder counts as idle: half a second, longer than ``watcher.PAUSE_S``."""
 
-MAX_RESTARTS_FOR_KEYS = 5
+_Prepare: TypeAlias = Callable[[Operation], Operation]
 
 
 class StopReason(enum.StrEnum):
@@ -68,42 +70,68 @@ def follow(
     propagates. ``on_wait`` gets a message whenever a verdict must wait for more records. Errors are those of
     ``formats.read`` and ``check``.
     """
-    ignores_keys = False
-    attempt = 0
-    while True:
-        with closing(Tail(path, format, ignores_keys=ignores_keys)) as tail:
+
+    def watch(
+        model: Model[Any], prepare: _Prepare, initial: Any = initial
+    ) -> tuple[History, Result | None, StopReason]:
+        with closing(Tail(path, format, prepare)) as tail:
             watcher = Watcher(model, deadline_s, clock, initial)
             try:
-                if attempt == 0:
-                    on_start()
+                start_once()
                 end = _poll(tail, watcher, sleep, on_wait)
             except KeyboardInterrupt:
                 end = StopReason.INTERRUPT
-            except HistoryError:
-                if not tail.has_misread_keys():
-                    raise
-                end = StopReason.VIOLATION
 
         recorded = tail.final_history() if end is not StopReason.INTERRUPT else _reread(path, format, tail.offset)
         if recorded is None:  # no format was recognized so far: read the whole file, or raise its error
             recorded = formats.read(path, format)
-        operations = [*recorded.operations, *recorded.failed]
         if end is not StopReason.VIOLATION:
-            return recorded, check(model, operations, deadline_s=deadline_s, initial=initial), end
+            return recorded, None, end
 
-        # What the keys mean, and the recorded form of an initial value, may show late. The violation may be due to
-        # that alone, so following then starts again.
-        if tail.has_misread_keys() and attempt < MAX_RESTARTS_FOR_KEYS:
-            ignores_keys = not ignores_keys
-        elif tail.has_misread_keys():
-            raise HistoryError("it is unclear what 'key' means", source=str(path), advice="Check it without --follow")
-        elif (keyed := with_recorded_keys(model, operations)) is not model:
-            model = keyed
-        elif initial is not None and not equal(matched := model.match_initial(initial, recorded.operations), initial):
-            initial = matched
-        else:
-            return recorded, _explained(model, recorded, watcher, initial, Limits(clock, deadline_s)), end
-        attempt += 1
+        # The recorded form of an initial key or value may appear late, and the violation may be due to that alone.
+        matched = None if initial is None else model.match_initial(initial, recorded.operations)
+        if not equal(matched, initial):
+            return watch(model, prepare, matched)
+        if prepare is not _stop_at_key:
+            return recorded, None, end
+        return recorded, _explained(model, recorded, watcher, initial, Limits(clock, deadline_s)), end
+
+    def check_all(recorded: History) -> Result:
+        return check(model, [*recorded.operations, *recorded.failed], deadline_s=deadline_s, initial=initial)
+
+    start_once = cache(on_start)
+    with suppress(_KeyFound):
+        recorded, result, end = watch(model, _stop_at_key)
+        return recorded, result or check_all(recorded), end
+
+    # Only the whole history shows what its keys mean, so a check of it must confirm a violation. If it does not,
+    # following starts again without the keys.
+    errors = []
+    by_key = Keyed(model, "key") if is_one_object(model) else model
+    for watched, prepare in ((by_key, _with_key), (model, key_as_detail)):
+        try:
+            recorded, _, end = watch(watched, prepare)
+        except HistoryError as error:
+            errors.append(error)
+            continue
+        result = check_all(recorded)
+        if end is not StopReason.VIOLATION or result.verdict is not Verdict.VALID:
+            return recorded, result, end
+    raise errors[0] if errors else HistoryError("it is unclear what 'key' means", advice="Omit --follow")
+
+
+class _KeyFound(Exception):
+    """A record has a key beside its value."""
+
+
+def _stop_at_key(op: Operation) -> Operation:
+    if op.key is not None:
+        raise _KeyFound
+    return op
+
+
+def _with_key(op: Operation) -> Operation:
+    return op
 
 
 def _explained(model: Model[Any], recorded: History, watcher: Watcher, initial: Any, limits: Limits) -> Result:
@@ -191,7 +219,7 @@ READ_BYTES = 1 << 20
 class Tail:
     """Reads the complete lines of a growing file, and detects its format. May raise ``OSError``."""
 
-    def __init__(self, path: Path, format: FormatName | None = None, *, ignores_keys: bool = False) -> None:
+    def __init__(self, path: Path, format: FormatName | None = None, prepare: _Prepare = _with_key) -> None:
         if format is not None and format not in FORMATS:
             raise unknown_format(format)
         self.source = str(path)
@@ -200,7 +228,7 @@ class Tail:
         self._buffer = b""
         self.offset = 0  # bytes
         self._line = 0
-        self._ignores_keys = ignores_keys
+        self._prepare = prepare
 
     def close(self) -> None:
         self._file.close()
@@ -269,11 +297,7 @@ class Tail:
             operations = self._reader.take(self._line, text)
             if self._reader.first_uninvoked is not None:  # following needs real time
                 raise self._reader.first_uninvoked
-            yield self._line, list(map(key_as_detail, operations)) if self._ignores_keys else operations
-
-    def has_misread_keys(self) -> bool:
-        """Return whether the records so far show that their keys were wrongly ignored, or wrongly used."""
-        return self._reader is not None and self._reader.ignores_keys() != self._ignores_keys
+            yield self._line, list(map(self._prepare, operations))
 
     def final_history(self) -> History | None:
         """Return the ``history`` for a verdict. Raise ``HistoryError`` if it was evidently misread."""

@@ -4,7 +4,7 @@
     from linearizability.report import write_report
 
     model, history = models.find("log"), formats.read("history.jsonl")
-    write_report(Path("report.html"), model, history, check(model, history.operations))
+    write_report(Path("report.html"), model, history, check(model, history.operations + history.failed))
 
 ``html_document``, ``line_plot`` and ``formatting`` are also used to build the project's other HTML pages. Every
 check imports ``headline``, so this file imports the other modules only on use.
@@ -18,7 +18,7 @@ from typing import Any
 
 from linearizability.history import History
 from linearizability.model import Model
-from linearizability.unread_fields import with_recorded_keys
+from linearizability.recorded_keys import with_recorded_keys
 from linearizability.verdict import Result
 
 __all__ = ["contradiction_text", "write_report"]

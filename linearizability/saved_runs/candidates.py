@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from linearizability.history import CheckError
 from linearizability.key_shapes import Evidence, Keys
+from linearizability.recorded_keys import DoubtfulKeys
 from linearizability.verdict import Result, Verdict
 
 WEAKER = {
@@ -79,11 +80,13 @@ def compare(
         is_last = len(answers) == len(candidates) - 1
         try:
             results[position] = check(candidate, left_s if is_last else left_s / 2)
+        except DoubtfulKeys:
+            raise
         except CheckError as error:
             answers[position] = error
             continue
 
-        verdict = answers[position] = results[position].verdict
+        verdict = answers[position] = _certain_verdict(results[position])
         for number, other in enumerate(candidates):
             if verdict is Verdict.VALID and candidate.implies(other):
                 answers.setdefault(number, verdict)
@@ -101,6 +104,14 @@ def compare(
     others = [str(other) for n, other in enumerate(candidates) if n != chosen and answers[n] in verdicts]
     reason = f"the verdict is the same with {' and with '.join(others)}" if others else "nothing else fits the values"
     return Agreement(candidates[chosen], results[chosen], reason)
+
+
+def _certain_verdict(result: Result) -> Verdict:
+    """Return the verdict, unless a violation rests on the guess that the system had converged at the last read."""
+    from linearizability.models.final_reads import ASSUMED_FINAL
+
+    is_guess = result.verdict is Verdict.INVALID and ASSUMED_FINAL in result.warnings
+    return Verdict.UNKNOWN if is_guess else result.verdict
 
 
 def _options(candidates: Sequence[Candidate], answers: Mapping[int, Verdict | CheckError]) -> str:

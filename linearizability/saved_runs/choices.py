@@ -13,12 +13,12 @@ from linearizability.history import OK, CheckError, History, Operation
 from linearizability.key_shapes import Evidence, Keys, find_keys
 from linearizability.misread_warnings import KEYED_MODELS, REGISTERS
 from linearizability.models import BUILT_IN, OTHER_GUARANTEES, WITH_LEVELS
+from linearizability.recorded_keys import keys_name_objects
 from linearizability.saved_runs.availability import SOME, TOTAL
 from linearizability.saved_runs.candidates import Candidate
 from linearizability.saved_runs.evident_model import NO_MODEL, listed, plausible_models, require_register, steps_in
 from linearizability.saved_runs.folders import LOG, REPLAY
 from linearizability.saved_runs.maelstrom import WORKLOADS
-from linearizability.unread_fields import SPANNING_KEYS
 from linearizability.values import as_value, field_name
 
 if TYPE_CHECKING:
@@ -119,7 +119,7 @@ def _choose_by_shape(choices: Choices, operations: Sequence[Operation]) -> None:
     partition = choices.value("partition")
     doubtful = None
     if not partition:
-        partition, doubtful = _find_partition(operations, used)
+        partition, doubtful = _find_partition(operations)
 
     plausible = {model: ""} if model else plausible_models(operations, used, partition)
     first = next(iter(plausible))
@@ -140,9 +140,9 @@ def _is_single_object(model: str) -> bool:
     return (model in BUILT_IN or model in OTHER_GUARANTEES) and model not in KEYED_MODELS
 
 
-def _find_partition(operations: Sequence[Operation], used: set[str]) -> tuple[str, Keys | None]:
+def _find_partition(operations: Sequence[Operation]) -> tuple[str, Keys | None]:
     """Return the evident value of ``--partition`` or "", and the keys that the operations only may have."""
-    if operations and used.isdisjoint(SPANNING_KEYS) and all(op.key is not None for op in operations):
+    if all(op.key is not None for op in operations) and keys_name_objects(operations):
         return "key", None
     keys = find_keys(operations)
     if keys is not None and keys.evidence is Evidence.CERTAIN:

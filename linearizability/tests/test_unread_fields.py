@@ -8,6 +8,7 @@ import pytest
 
 from linearizability import Model, Verdict, check, formats, models
 from linearizability.command import Arguments, run
+from linearizability.online.follow import StopReason, follow
 from linearizability.report import write_report
 
 END_OF_RUN = {"process": "cluster", "type": "info", "f": "end-of-run"}
@@ -111,17 +112,52 @@ def test_key_that_repeats_the_value_changes_nothing(checked, follow):
     assert checked([*records, END_OF_RUN], model="register", partition="0", follow=follow) == ("valid", "")
 
 
-def test_request_ids_do_not_split_the_history(checked):
-    records = calls(*[("write", n, n, {"key": f"id-{n}"}) for n in range(10)], ("read", None, None, {"key": "id"}))
-    verdict, messages = checked(records, model="register")
-    assert verdict == "invalid"
+@pytest.mark.parametrize("options", [{}, {"model": "register"}])
+@pytest.mark.parametrize("seen", [None, 1])
+def test_keys_that_may_be_request_ids_give_no_verdict_that_depends_on_them(checked, seen, options):
+    verdict, messages = checked(calls(("write", 1, 1, X), ("write", 1, 1, X), ("read", None, seen, Y)), **options)
+    assert verdict == "refused"
+    assert "--partition key" in messages
+
+
+@pytest.mark.parametrize(
+    ("model", "records", "verdict"),
+    [
+        ("counter", calls(("add", 1, 1, X), ("add", 1, 1, Y), ("read", None, 2)), "valid"),
+        ("map", calls(("put", ["a", 1], None, X), ("get", "a", None, Y)), "invalid"),
+        ("register", calls(("write", 1, 1, X), ("read", None, 2, Y)), "invalid"),
+        ("", calls(("write", [1, 1], None, X), ("write", [2, 2], None, Y), ("read", [1, None], [1, 1], Y)), "valid"),
+    ],
+)
+def test_keys_that_name_no_object_are_ignored_with_a_warning(checked, model, records, verdict):
+    actual, messages = checked(records, model=model)
+    assert actual == verdict
     assert "'key' was not read" in messages
+
+
+@pytest.mark.parametrize(
+    ("records", "end"),
+    [
+        (two_keys("old"), StopReason.VIOLATION),
+        (two_keys("new"), StopReason.INTERRUPT),
+        (calls(("write", 1, 1, X), ("write", 2, 2, Y), ("read", None, 1)), StopReason.VIOLATION),
+        (calls(("write", 1, 1, X), ("write", 2, 2, Y), ("read", None, 2)), StopReason.INTERRUPT),
+    ],
+)
+def test_following_stops_exactly_at_a_violation_among_keys(checked, tmp_path, records, end):
+    def interrupt(seconds):
+        raise KeyboardInterrupt
+
+    checked(records)
+    _, result, actual = follow(models.find("register"), tmp_path / "history", sleep=interrupt)
+    assert actual is end
+    assert (result.verdict is Verdict.INVALID) == (end is StopReason.VIOLATION)
 
 
 @pytest.mark.parametrize("changed", [{"key": "z"}, None])
 def test_inconsistent_keys_are_refused(checked, changed):
     records = two_keys("new")
-    records[-2:] = [records[-2], records[-1] | changed] if changed else calls(("read", None, "new"))
+    records += [records[-2], records[-1] | changed] if changed else calls(("read", None, "new"))
     verdict, messages = checked(records, model="register")
     assert verdict == "refused"
     assert "'key'" in messages
@@ -156,6 +192,35 @@ def test_renamed_field_is_refused_with_both_names(checked, old, new, options):
     verdict, messages = checked([*renamed(MISSED_WRITE, old, new), END_OF_RUN], **options)
     assert verdict == "refused"
     assert f"no '{old}', but the unknown field '{new}'" in messages
+
+
+def test_clock_in_two_fields_is_refused(checked):
+    records = [renamed([each], "time", "start" if each["type"] == "invoke" else "end")[0] for each in MISSED_WRITE]
+    assert "no 'time', but the unknown fields 'start', 'end'" in checked(records)[1]
+
+
+def test_reply_beside_a_null_value_is_refused(checked):
+    records = calls(("read", None, None), ("write", 1, 1))
+    records[1]["result"] = 5
+    assert "no 'value', but the unknown field 'result'" in checked(records)[1]
+
+
+def test_node_gets_a_warning_if_a_client_has_several(checked):
+    records = [record | {"process": 0} for record in renamed(two_keys("old"), "key", "node")]
+    assert "'node' was not read" in checked(records)[1]
+    assert checked(records, partition="node")[0] == "invalid"
+
+
+def test_error_of_a_model_names_the_unread_fields(checked):
+    verdict, messages = checked(calls(("cas", 2, 2, {"expected": 1})))
+    assert verdict == "refused"
+    assert "'expected' was not read" in messages
+
+
+def test_doubtful_keys_do_not_rule_out_a_candidate(checked):
+    verdict, messages = checked(calls(("acquire", None, None, X), ("acquire", None, None, Y)))
+    assert verdict == "refused"
+    assert "--model" not in messages
 
 
 def test_clock_that_agrees_with_the_lines_only_warns(checked):
@@ -194,10 +259,12 @@ INVALID = [
     ("register", calls(("read", None, 5), ("write", 1, None))),
     ("cas-register", two_keys("old")),
     ("map", last_call_first(two_keys(None, "put", "get"))),
-    ("set", calls(("add", 1, 1, X), ("read", None, [1], Y))),
+    ("map", calls(("put", X | {"value": 1}, None), ("get", X, None))),
+    ("kv", calls(("put", ["x", "1"], None), ("get", "x", ""))),
+    ("set", calls(("add", 1, 1, X), ("read", None, [1], X), ("read", None, [1], Y))),
     ("counter", last_call_first(calls(("add", 2, 2), ("read", None, 0)))),
     ("queue", calls(("enqueue", 1, 1), ("enqueue", 2, 2), ("dequeue", None, 2))),
-    ("mutex", calls(("acquire", None, None, X), ("release", None, None, Y))),
+    ("mutex", calls(("acquire", None, None, X), ("release", None, None, Y), ("acquire", None, None, Y))),
     ("eventual-counter", calls(("add", 1, 1), ("read", None, 0, FINAL), ("read", None, 1))),
     ("list-append", calls(("txn", APPEND, APPEND), ("txn", [["r", "x", None]], [["r", "x", [1, 1]]]))),
 ]
@@ -219,10 +286,10 @@ def mutate(records, rng):
         case "leave null":
             for record in having:
                 record |= {new: record[field], field: None}
-        case "to other record":
+        case "to other record":  # without overwriting a value, which would give another history
             first = rng.randrange(2)
             for source, target in zip(records[first::2], records[1 - first :: 2], strict=True):
-                if source.get(field) is not None:
+                if source.get(field) is not None and (field != "value" or target[field] in (None, source[field])):
                     target[field] = source.pop(field)
             return field
         case "add":

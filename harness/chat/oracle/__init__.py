@@ -1,6 +1,7 @@
 """The chat oracle: a linearizability model that checks histories against ``spec.chat``.
 
-    result = check(chat_model(), jsonl.read("history.jsonl").operations)
+    history = jsonl.read("history.jsonl")
+    result = check(chat_model(), history.operations + history.failed)
 
 Theory of operation
 -------------------

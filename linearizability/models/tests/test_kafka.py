@@ -202,6 +202,7 @@ def test_a_history_without_polled_messages_proves_nothing():
         ((0, ("assign", "k"), None, Outcome.OK), "Give a list of keys"),
         (with_fields(by(0, poll()), {"rebalance-log": ["k"]}), "invalid rebalance-log"),
         (with_fields(by(0, poll()), {"rebalance-log": [{"keys": "k"}]}), "invalid rebalance-log"),
+        (with_fields(by(0, poll()), {"rebalance-log": [{"partitions": ["k"]}]}), "invalid rebalance-log.*partitions"),
     ],
 )
 def test_malformed_operations_are_rejected(call, message):

@@ -36,11 +36,15 @@ def test_candidates_that_disagree_give_no_verdict(tmp_path, calls):
     assert ": valid" in checked(bare(tmp_path, calls))["error"]
 
 
+def test_a_stale_last_read_that_is_not_marked_final_gives_no_verdict(tmp_path):
+    assert "eventual-set (only the final reads are): unknown" in checked(bare(tmp_path, [add(1), read("[]")]))["error"]
+
+
 @pytest.mark.parametrize(
     ("calls", "code", "model"),
     [
         ([add(1), read("[1]")], 0, "set"),
-        ([add(1), read("[]")], 1, "eventual-set"),
+        ([add(1), read("[]", final=True)], 1, "eventual-set"),
         ([add(1), read(1, final=True)], 0, "eventual-counter"),
         ([add(1), read(0, final=True)], 1, "eventual-counter"),
         ([add(1), call("read", outcome="fail")], 3, "set"),

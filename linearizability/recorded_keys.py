@@ -1,0 +1,77 @@
+"""Decides whether a built-in model of one object applies to each ``Operation.key``, if nobody has asked for that.
+
+A key names an object if different operations share it, such as a write and a read. Otherwise it may also identify a
+request or a message. If every kind of operation has such keys, the verdict must not depend on what it means.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterable, Sequence
+from typing import Any
+
+from linearizability.history import HistoryError, Operation
+from linearizability.key_shapes import Evidence, find_keys
+from linearizability.model import INITIAL, Model
+from linearizability.model_wrappers import ModelWrapper
+from linearizability.models.keyed import Keyed
+from linearizability.values import as_key
+from linearizability.verdict import Verdict
+
+SPANNING_KEYS = frozenset(("txn", "send", "poll", "transfer", "generate"))
+"""Operations that name their own keys or concern all. Splitting them by another key could hide a violation."""
+
+MODELS_PACKAGE = Keyed.__module__.rpartition(".")[0]
+
+
+class KeyedUnasked(Keyed):
+    """A model that is applied to each key although nobody asked for that. Its results have a warning."""
+
+
+def is_one_object(model: Model[Any]) -> bool:
+    """Return whether a model is built in, and does not read the keys by itself."""
+    while isinstance(model, ModelWrapper) and not isinstance(model, Keyed):
+        model = model.model
+    is_built_in = type(model).__module__.rpartition(".")[0] == MODELS_PACKAGE
+    return is_built_in and not isinstance(model, Keyed) and "key" not in model.reads_fields
+
+
+def with_recorded_keys(model: Model[Any], operations: Sequence[Operation]) -> Model[Any]:
+    """Return the model for each key if the keys name several objects; else ``model``."""
+    return KeyedUnasked(model, "key") if is_one_object(model) and keys_name_objects(operations) else model
+
+
+def keys_name_objects(operations: Sequence[Operation]) -> bool:
+    first_names: dict[Hashable, str] = {}
+    return any(first_names.setdefault(as_key(op.key), op.input[0]) != op.input[0] for op in _keyed(operations))
+
+
+def has_doubtful_keys(model: Model[Any], operations: Sequence[Operation]) -> bool:
+    """Return whether the result of ``with_recorded_keys`` ignores keys that every kind of operation has."""
+    with_key = {op.input[0] for op in _keyed(operations)} if is_one_object(model) else ()
+    return bool(with_key) and all(op.input[0] in with_key for op in operations)
+
+
+class DoubtfulKeys(HistoryError):
+    """The verdict depends on what the keys mean."""
+
+
+def doubtful_keys_error(as_one: Verdict, by_key: Verdict) -> DoubtfulKeys:
+    return DoubtfulKeys(
+        f"the history is {by_key} if 'key' names an object and {as_one} if not, and the operations do not show which",
+        advice="Give --partition key if it does. Otherwise rename the field",
+    )
+
+
+def have_several_keys(operations: Iterable[Operation]) -> bool:
+    keys = (as_key(op.key) for op in operations if op.process is not INITIAL)
+    first = next(keys, None)
+    return any(key != first for key in keys)
+
+
+def _keyed(operations: Sequence[Operation]) -> list[Operation]:
+    """Return the operations that have a key, or none if splitting by these keys is out of the question."""
+    keyed = [op for op in operations if op.key is not None]
+    if not keyed or not have_several_keys(operations) or not SPANNING_KEYS.isdisjoint([op.input[0] for op in keyed]):
+        return []
+    in_values = find_keys(operations)
+    return [] if in_values is not None and in_values.evidence is Evidence.CERTAIN else keyed
