@@ -33,6 +33,11 @@ class CheckResult:
     command: str
     reason: str = ""
     details: str = ""
+    is_unusable: bool = False  # whether the verdict is unknown because the input was rejected
+
+    @property
+    def label(self) -> str:
+        return "unusable" if self.is_unusable else str(self.verdict)
 
 
 def overall_verdict(results: Sequence[CheckResult]) -> Verdict:
@@ -78,7 +83,7 @@ def markdown_report(title: str, results: Sequence[CheckResult], notes: Sequence[
     lines = [f"## {_text(title)}: {overall_verdict(results)}", "", "| check | result | time | command |"]
     lines.append("|---|---|--:|---|")
     for result in results:
-        verdict = result.verdict if result.verdict is Verdict.VALID else f"**{result.verdict}**"
+        verdict = result.verdict if result.verdict is Verdict.VALID else f"**{result.label}**"
         command = _one_line(result.command).replace("|", "\\|")
         ticks = _fence(command, 1)
         lines.append(f"| {_text(result.name)} | {verdict} | {result.seconds:.1f} s | {ticks} {command} {ticks} |")
@@ -87,7 +92,7 @@ def markdown_report(title: str, results: Sequence[CheckResult], notes: Sequence[
         if result.verdict is not Verdict.VALID or len(results) == 1:
             body = _printable("\n\n".join(part for part in (result.reason, result.details) if part))
             fence = _fence(body, 3)
-            lines += ["", f"### {_text(result.name)}: {result.verdict}", "", f"{fence}text", body, fence]
+            lines += ["", f"### {_text(result.name)}: {result.label}", "", f"{fence}text", body, fence]
     return "\n".join(lines) + "\n"
 
 

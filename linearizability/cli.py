@@ -21,8 +21,10 @@ EXAMPLES = """Examples:
 def register(app: typer.Typer) -> None:
     """Add the ``check`` command to ``app``."""
 
-    def check(history: list[Path], **options: Any) -> None:
-        raise typer.Exit(run(Arguments(history[0], more_histories=tuple(history[1:]), **options)))
+    # No parameter is named here: newer versions of typer would prefer its annotation to the signature below.
+    def check(**options: Any) -> None:
+        first, *others = options.pop("history")
+        raise typer.Exit(run(Arguments(first, more_histories=tuple(others), **options)))
 
     # An unreadable file must not keep the others from being checked.
     history = Annotated[

@@ -11,16 +11,20 @@ from linearizability.model import Model
 from linearizability.report import contradiction_text
 from linearizability.report.headline import (
     MAX_WARNINGS,
-    allowed_sentence,
-    counts_sentence,
+    UNCLASSIFIED,
+    distinct_examples,
     example_title,
-    further_examples,
+    found_sentences,
+    invalid_partition,
     split_reason,
 )
 from linearizability.verdict import AnomalyExample, Result, Verdict, describe_check, reason_lines
 
 if TYPE_CHECKING:
     from linearizability.online.follow import StopReason
+
+MAX_COUNTED_OPERATIONS = 5_000
+"""In a longer partition, only the HTML report counts the violations: that may take longer than the check."""
 
 STOP_MESSAGES = {
     "violation": "followed up to the first violation",
@@ -44,7 +48,7 @@ def json_summary(
         "partition": partition or None,
         "operations": result.operations,
         "partitions": len(result.partitions),
-        "where": _invalid_partition(model, result),
+        "where": invalid_partition(model, result),
         "seconds": round(result.seconds, 6),
         "class": result.anomaly,
         "clock_error_ns": result.clock_error,
@@ -127,12 +131,6 @@ def _example_fields(model: Model[Any], example: AnomalyExample, *, explain: bool
     return reported
 
 
-def _invalid_partition(model: Model[Any], result: Result) -> str | None:
-    """Describe the partition that is invalid. Return None if none is, or if the history has a single partition."""
-    bad = [part.label for part in result.partitions if part.verdict is Verdict.INVALID]
-    return model.describe_partition(bad[0]) if bad and len(result.partitions) > 1 else None
-
-
 def verdict_line(result: Result, seconds: float) -> str:
     return f"{result.verdict} ({describe_check(result)}, {seconds:.2f} s)"
 
@@ -144,7 +142,7 @@ def brief_summary(model: Model[Any], result: Result, seconds: float) -> str:
         parts.append(result.reason)
     elif result.anomalies:
         parts.append(", ".join(result.anomalies))
-    elif where := _invalid_partition(model, result):
+    elif where := invalid_partition(model, result):
         parts.append(f"in {where}")
     return "; ".join(parts)
 
@@ -159,7 +157,7 @@ def text_summary(
 
         reason = split_reason(reason, None)[0]
         more = ["", *cycle_lines(result.cycle, result.cases), ""]
-    where = _invalid_partition(model, result)
+    where = invalid_partition(model, result)
     is_named = where is None or where in reason
     text = [
         verdict_line(result, result.seconds),
@@ -168,10 +166,7 @@ def text_summary(
         *more,
     ]
 
-    if result.anomalies:
-        text.append(counts_sentence(result.anomalies))
-    if result.allowed_anomalies:
-        text.append(allowed_sentence(result))
+    text += found_sentences(result, result.anomalies or _counts_in_partition(model, result))
     if result.clock_error is not None:
         from linearizability.report.formatting import clock_of
 
@@ -184,9 +179,22 @@ def text_summary(
         heading = "conflicting operations" + ("" if result.core_is_minimal else " (may not be minimal)")
         text.append("the reply, and the calls that produced the state:" if result.core_is_of_state else f"{heading}:")
         text += ["", *contradiction_text(model, recorded, result)]
-    for example in further_examples(result):
+    for example in distinct_examples(result):
         text += ["", *_example_lines(model, recorded, example, explain=explain)]
     return text
+
+
+def _counts_in_partition(model: Model[Any], result: Result) -> Mapping[str, int]:
+    """Count the violations of the invalid partition by class, as the HTML report does for the whole history."""
+    part = result.invalid_partition
+    if result.anomaly or not 0 < len(part) <= MAX_COUNTED_OPERATIONS:
+        return {}
+    from linearizability.report.violation_counts import CountsViolations, count_by_class
+
+    if isinstance(model, CountsViolations):  # it needs the whole history
+        return {}
+    counts = count_by_class(model, (), result, parts={None: part})
+    return {} if UNCLASSIFIED in counts else counts
 
 
 def warning_lines(warnings: Sequence[str]) -> list[str]:

@@ -62,7 +62,7 @@ def _with_sources(model: Model[Any], operations: Sequence[Operation], result: Re
         sources = [result.sources[0]]
         readers[sources[0].index] = result.offending
 
-    sentences = [_sentence(model, readers[source.index], source) for source in sources]
+    sentences = [_sentence(model, readers[source.index], source, result.core) for source in sources]
     return replace(result, sources=tuple(sorted(sources, key=by_call)), reason=". ".join([result.reason, *sentences]))
 
 
@@ -128,10 +128,20 @@ def _source(
     return max(_candidates(partition, reply, is_source), key=rank, default=None)
 
 
-def _sentence(model: Model[Any], reply: Operation, source: Operation) -> str:
-    if source.process is INITIAL:
-        return f"Operation {reply.index} shows the initial value"
-    return f"Operation {reply.index} shows the result of {name_operation(source, model.describe_operation)}"
+def _sentence(model: Model[Any], reply: Operation, source: Operation, core: Sequence[Operation]) -> str:
+    name = name_operation(source, model.describe_operation)
+    is_initial = source.process is INITIAL
+    if RULES.get(built_in_name(model)) is not _register or source.input[0] == "append":
+        return f"Operation {reply.index} saw " + ("the initial value" if is_initial else f"the effect of {name}")
+
+    verb = "found" if reply.input[0] == "cas" else "returned"
+    text = f"Operation {reply.index} {verb} " + ("the initial value" if is_initial else f"the value of {name}")
+    for op in core:
+        is_swap = op.input[0] == "cas" and op.output is not UNKNOWN and not is_mismatch(op.output)
+        is_write = op.outcome is OK and (is_swap or op.input[0] in ("write", "put", "delete"))
+        if is_write and op.input[1:-1] == reply.input[1:-1] and source.precedes(op) and op.precedes(reply):
+            return f"{text}, which operation {op.index} had overwritten"
+    return text
 
 
 def _register(model: Model[Any], reply: Operation) -> Iterator[IsSource]:

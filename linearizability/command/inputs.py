@@ -89,7 +89,7 @@ def resolve_input(arguments: Arguments) -> Input:
     has_model = bool(arguments.model or (run and (run.workload or run.options)))
     if arguments.follow and not has_model:
         raise CheckError(f"{NO_MODEL}, and --follow needs one before the first record. Select one with --model")
-    recorded = run.history if run else _read_without_model(arguments)
+    recorded = run.history if run else formats.read(arguments.history, arguments.format or None)
     if run and not has_model and not recorded.operations and not recorded.failed:
         raise NothingRecorded(f"{run.folder} has no operations" + (f": {run.doubt}" if run.doubt else ""))
 
@@ -102,11 +102,3 @@ def resolve_input(arguments: Arguments) -> Input:
     chosen: dict[str, Any] = choices.chosen
     completed = replace(arguments, history=Path(recorded.source), **chosen)
     return Input(completed, None if arguments.follow else recorded, run, choices, is_file=file is not None)
-
-
-def _read_without_model(arguments: Arguments) -> History:
-    try:
-        return formats.read(arguments.history, arguments.format or None)
-    except HistoryError as error:
-        advice = f"{error.advice}. Also, {NO_MODEL}, and only a readable history can show one".removeprefix(". ")
-        raise HistoryError(error.fault, source=error.source, line=error.line, advice=advice) from None

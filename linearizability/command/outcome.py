@@ -50,7 +50,7 @@ def input_error(error: CheckError | OSError, history: Path, notes: Sequence[str]
     if isinstance(error, HistoryError) and not source:
         message = f"{history}: {message}"
 
-    fields = {"error": message, "file": source or str(history), "line": line or None}
+    fields = {"error": message, "history": str(history), "file": source or str(history), "line": line or None}
     return Outcome(ExitCode.USAGE, message, fields, messages=[*notes, f"error: {message}"], details="\n".join(notes))
 
 

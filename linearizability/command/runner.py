@@ -120,7 +120,10 @@ class _Runner:
         result = None
         if arguments.has_ci_report:
             command = f"{outcome.command or Input(replace(arguments, history=history)).command} --explain"
-            result = CheckResult(str(history), outcome.verdict, seconds, command, outcome.reason, outcome.details)
+            is_unusable = "error" in outcome.fields
+            result = CheckResult(
+                str(history), outcome.verdict, seconds, command, outcome.reason, outcome.details, is_unusable
+            )
         self._finished.append((outcome.code, result))
 
     def _showing_progress(self) -> AbstractContextManager[None]:

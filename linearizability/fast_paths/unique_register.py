@@ -132,7 +132,7 @@ def _place_zones(zones: Sequence[Zone]) -> list[tuple[float, float, Zone]] | Ref
     for earlier, later in pairwise(forward):
         if later.first_end < earlier.last_call:
             a, b = literal(earlier.value), literal(later.value)
-            reason = f"the register held {a} after {b} and {b} after {a}, but each was written only once"
+            reason = f"the value was {a} after {b} and {b} after {a}, but each was written only once"
             return Refutation([*earlier.evidence(), *later.evidence()], reason)
 
     # Every other zone needs one instant outside all forward zones.
@@ -147,7 +147,7 @@ def _place_zones(zones: Sequence[Zone]) -> list[tuple[float, float, Zone]] | Ref
             instant = around.last_call
             if zone.first_end < instant:
                 a, b = literal(around.value), literal(zone.value)
-                reason = f"the register held {a} again after {b}, but it was written only once"
+                reason = f"the value was {a} again after {b}, but it was written only once"
                 if around.write is None:
                     reason = f"the initial value {a} was read after {b} had been written"
                 return Refutation([*around.evidence(), *zone.evidence()], reason)

@@ -289,7 +289,16 @@ class Map(CasRegister):
         return Access(wrote=None) if op.input == DELETE_EXISTING else super()._access(op)
 
     def describe_operation(self, operation: Operation) -> str:
-        return "delete, key existed" if operation.input == DELETE_EXISTING else super().describe_operation(operation)
+        if operation.input == DELETE_EXISTING:
+            return "delete, key existed"
+        if operation.input == ("write", None):  # a delete, or a put of null
+            return "remove the value" + outcome_suffix(operation)
+
+        f = operation.input[0]
+        if f == "read" and operation.output is None:  # a get, or a delete of an absent key
+            return "found no value"
+        text = super().describe_operation(operation)
+        return text if f == "cas" else text.replace(f, "get" if f == "read" else "put", 1)
 
     def describe_partition(self, label: Hashable) -> str:
         return f"key {literal(label)}"

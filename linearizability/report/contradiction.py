@@ -118,7 +118,7 @@ class Contradiction:
         self.overlap_note = ""
         is_order_known = not self.omitted and all(row.has_call for row in rows)
         if not self.order and len(rows) > 1 and is_order_known:
-            self.overlap_note = "concurrent, but no order is valid"
+            self.overlap_note = "all concurrent"
 
     def instant(self, at: int) -> str:
         return self.clock.instant(at, self.decimals)

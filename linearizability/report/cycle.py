@@ -22,8 +22,8 @@ ABOUT_CASES = (
 )
 
 LEGEND = (
-    "Each transaction must come before the next, so no order fits them all. ww: the next one wrote after it. "
-    "wr: the next one saw its write. rw: it did not see the next one’s write. T12 is operation #12."
+    "Each transaction must come before the next, so no serial order fits them all. ww: the next one wrote after it. "
+    "wr: the next one saw its write. rw: it did not see the next one’s write. T{0} is operation #{0}."
 )
 
 
@@ -61,13 +61,16 @@ def _lines(cycle: Sequence[Dependency]) -> list[str]:
 
 def cycle_html(cycle: Sequence[Dependency], cases: Sequence[Case] = ()) -> str:
     """Return the drawing of the ``cases``, or else of the cycle, with a legend; "" if it is empty."""
+    if not cycle:
+        return ""
+    legend = note(LEGEND.format(cycle[0].source))
     if not cases:
-        return _html(cycle) + note(LEGEND) if cycle else ""
+        return _html(cycle) + legend
     drawn = [f"<p><b>{escaped(_heading(at, case))}</b></p>{_html(case.cycle)}" for at, case in enumerate(cases, 1)]
     html = f"<p>{ABOUT_CASES}</p>{''.join(drawn[:MAX_CASES])}"
     if rest := drawn[MAX_CASES:]:
         html += f"<details><summary>{plural(len(rest), 'more case')}</summary>{''.join(rest)}</details>"
-    return html + note(LEGEND)
+    return html + legend
 
 
 def _html(cycle: Sequence[Dependency]) -> str:

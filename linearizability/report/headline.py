@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from itertools import combinations
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from linearizability.history import Operation
+from linearizability.model import Model
 from linearizability.values import shorten
-from linearizability.verdict import AnomalyExample, Result
+from linearizability.verdict import AnomalyExample, Result, Verdict
 
 if TYPE_CHECKING:
     from linearizability.report.fault_intervals import Fault
@@ -100,14 +102,41 @@ def split_reason(reason: str, anomaly: str | None) -> tuple[str, str]:
 def counts_sentence(violations: Mapping[str, int]) -> str:
     """Return a sentence with the violation counts by class, which are lower bounds; empty if there are none."""
     kinds = [f"{number:,} {term(anomaly, number)}" for anomaly, number in violations.items()]
-    if len(kinds) > 1:
-        return f"Found at least {sum(violations.values()):,} violations: {', '.join(kinds)}."
-    return f"Found at least {kinds[0]}." if kinds else ""
+    return f"Found at least {', '.join(kinds)}." if kinds else ""  # no total: a violation may be in several classes
 
 
-def allowed_sentence(result: Result) -> str:
-    """Return a sentence that lists the anomalies which were found but do not violate the guarantee."""
-    return f"Found, but allowed by {result.guarantee}: {', '.join(map(term, result.allowed_anomalies))}."
+def found_sentences(result: Result, violations: Mapping[str, int]) -> list[str]:
+    """Return the counts of ``violations``, the allowed anomalies, and the other names of the examples."""
+    shown_as = _shown_as(result)
+    counts = {name: number for name, number in violations.items() if number > 1 or name not in shown_as}
+    sentences = [counts_sentence(counts)] if counts else []
+    if result.allowed_anomalies:
+        sentences.append(f"Found, but allowed by {result.guarantee}: {', '.join(map(term, result.allowed_anomalies))}.")
+    for shown in dict.fromkeys(shown_as.values()):
+        names = ", ".join(term(name) for name in shown_as if shown_as[name] == shown)
+        sentences.append(f"The {term(shown)} shown also counts as {names}.")
+    return sentences
+
+
+def _shown_as(result: Result) -> dict[str, str]:
+    """Map each class whose example has the transactions and steps of an earlier one to the class of that one."""
+    shown_as: dict[str, str] = {}
+    for earlier, later in combinations(result.examples, 2):
+        if later.labels and later.labels == earlier.labels and later.is_allowed == earlier.is_allowed:
+            shown_as.setdefault(later.anomaly, earlier.anomaly)
+    return shown_as
+
+
+def distinct_examples(result: Result) -> Sequence[AnomalyExample]:
+    """Return the ``further_examples``, except those that repeat another under a different name."""
+    repeated = _shown_as(result)
+    return [example for example in further_examples(result) if example.anomaly not in repeated]
+
+
+def invalid_partition(model: Model[Any], result: Result) -> str | None:
+    """Describe the partition that is invalid. Return None if none is, or if the history has a single partition."""
+    bad = [part.label for part in result.partitions if part.verdict is Verdict.INVALID]
+    return model.describe_partition(bad[0]) if bad and len(result.partitions) > 1 else None
 
 
 def further_examples(result: Result) -> Sequence[AnomalyExample]:

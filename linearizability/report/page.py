@@ -21,10 +21,10 @@ from linearizability.report.chart_data import pack
 from linearizability.report.contradiction import MAX_ROWS, Row, labeled
 from linearizability.report.formatting import count, escaped, plural
 from linearizability.report.headline import (
-    allowed_sentence,
-    counts_sentence,
+    distinct_examples,
     faults_at,
-    further_examples,
+    found_sentences,
+    invalid_partition,
     split_reason,
     term,
     title,
@@ -34,6 +34,7 @@ from linearizability.report.html_document import Column, Html, note, section, ta
 from linearizability.report.minimal_history import Reproduction, reproduction
 from linearizability.report.sections import copyable
 from linearizability.report.violation_counts import Parts, count_by_class, examples_by_class
+from linearizability.values import shorten
 from linearizability.verdict import PartitionResult, Result, Verdict, reason_lines
 
 MAX_PARTITION_ROWS = 40
@@ -64,7 +65,7 @@ def render(
     is_invalid = result.verdict is Verdict.INVALID
     violations = count_by_class(model, history.operations, result, parts=parts) if is_invalid else {}
     main = [
-        banner(view, result, violations, notes),
+        banner(view, result, violations, notes, _where(model, result)),
         contradiction(model, view, result, command),
         examples(model, view, result, violations, parts),
         partitions(model, result),
@@ -96,6 +97,12 @@ def _partition_name(model: Model[Any], label: Hashable) -> str:
     return display_text(model.describe_partition(label))
 
 
+def _where(model: Model[Any], result: Result) -> str:
+    """Return a phrase such as " in key 'x'", or "" unless one of several partitions is invalid."""
+    name = invalid_partition(model, result)
+    return f" in {shorten(display_text(name))}" if name else ""
+
+
 def _logs(model: Model[Any], history: History, result: Result) -> list[log_length_plot.LogPlot]:
     if not result.partitions:
         return []
@@ -111,7 +118,9 @@ def rows_of(model: Model[Any], result: Result, origin: int = 0) -> list[Row]:
     rows = operation_rows(model, result.core, origin, result.labels)
     if not rows or not (result.sources or result.failed_writes):
         return rows
-    rows += [replace(row, note="a reply shows its result") for row in operation_rows(model, result.sources, origin)]
+    rows += [
+        replace(row, note="a later operation saw this update") for row in operation_rows(model, result.sources, origin)
+    ]
     for op in result.failed_writes[:MAX_NAMED_WRITES]:
         rows.append(replace(_row(op, describe_request(op), origin), note="recorded as failed"))
     return sorted(rows, key=lambda row: (row.call, row.index))
@@ -138,7 +147,7 @@ def _row(op: Operation, request: str, origin: int) -> Row:
     )
 
 
-def headline(result: Result, anomaly: str) -> str:
+def headline(result: Result, anomaly: str, where: str = "") -> str:
     """Return the verdict in one sentence. ``anomaly`` is the class of the violation."""
     match result.verdict:
         case Verdict.VALID if result.guarantee:
@@ -148,12 +157,14 @@ def headline(result: Result, anomaly: str) -> str:
         case Verdict.VALID:
             return f"Valid: {'every partition' if len(result.partitions) > 1 else 'the history'} is linearizable."
         case Verdict.INVALID:
-            return f"Violation: {title(anomaly)}."
+            return f"Violation: {title(anomaly)}{where}."
         case _:
             return "Unknown: the check was inconclusive."
 
 
-def banner(view: HistoryView, result: Result, violations: Mapping[str, int], notes: Sequence[str] = ()) -> str:
+def banner(
+    view: HistoryView, result: Result, violations: Mapping[str, int], notes: Sequence[str] = (), where: str = ""
+) -> str:
     history = view.history
     facts = [("operations", count(len(view.operations)))]
     for outcome in (Outcome.OK, Outcome.UNKNOWN, Outcome.PENDING):
@@ -175,15 +186,12 @@ def banner(view: HistoryView, result: Result, violations: Mapping[str, int], not
     if result.core and result.failed_writes:  # the reason's details name them
         writes = plural(len(result.failed_writes), "write")
         sentences.append(f"{writes} recorded as failed would explain it")
-    if violations:
-        sentences.append(counts_sentence(violations))
-    if result.allowed_anomalies:
-        sentences.append(allowed_sentence(result))
+    sentences += found_sentences(result, violations)
     if result.core and view.faults:
         sentences.append(faults_at(view.faults, result.core, view.origin).sentence)
     if view.origin:
         sentences.append(f"times on this page are relative to the first record, at {view.origin:,} ns")
-    heading = headline(result, next(iter(violations), ""))
+    heading = headline(result, next(iter(violations), ""), where)
     return sections.banner(str(result.verdict), heading, [*sentences, *notes], facts, "", result.warnings)
 
 
@@ -193,6 +201,8 @@ def contradiction(model: Model[Any], view: HistoryView, result: Result, command:
         return ""
     rows = rows_of(model, result, view.origin)
     rest = "" if result.core_is_minimal else note("This set of operations may not be minimal.")
+    if where := _where(model, result):
+        rest += note(f"The contradiction is{where}.")
     if len(rows) > MAX_ROWS:
         rest += note(f"Showing the first {MAX_ROWS} of {plural(len(rows), 'operation')}.")
     if result.clock_error is not None:
@@ -214,7 +224,7 @@ def examples(
     model: Model[Any], view: HistoryView, result: Result, violations: Mapping[str, int], parts: Parts | None = None
 ) -> str:
     """Return the section with an example of each class of anomaly that the contradiction does not show."""
-    found = further_examples(result)
+    found = distinct_examples(result)
     if not result.guarantee:
         found = examples_by_class(model, view.history.operations, list(violations)[1:], parts)
     heading = "Other anomalies" if result.verdict is Verdict.INVALID else "Anomalies"

@@ -22,12 +22,10 @@ from linearizability.history import OK, UNKNOWN, Operation, by_call, validated
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
 from linearizability.models.keyed import Keyed
-from linearizability.models.kv import KeyValue
-from linearizability.models.queue import Queue, UnorderedQueue
-from linearizability.models.register import CasRegister, Register, is_mismatch
+from linearizability.models.register import is_mismatch
 from linearizability.models.reply_modes import WithReplies
-from linearizability.models.set import Set
 from linearizability.report.headline import UNCLASSIFIED
+from linearizability.subclass_overrides import built_in_name
 from linearizability.values import as_value, name_operation
 from linearizability.verdict import AnomalyExample, Result
 
@@ -111,7 +109,7 @@ def violations(model: Model[Any], operations: Sequence[Operation], parts: Parts 
     inner = model
     while isinstance(inner, Keyed | WithReplies):  # both accept no order that their model rejects
         inner = inner.model
-    if rule := RULES.get(type(inner)):
+    if rule := RULES.get(built_in_name(inner)):
         for part in (parts or model.partition(operations)).values():
             yield from rule(part)
 
@@ -262,10 +260,10 @@ def _lost_values(operations: Sequence[Operation], dequeued: Counter[Hashable]) -
             yield "lost-write", op
 
 
-RULES: Mapping[type, Callable[[Sequence[Operation]], Violations]] = {
-    **dict.fromkeys((Register, CasRegister), partial(_register, None)),
-    KeyValue: partial(_register, ""),
-    **dict.fromkeys((Queue, UnorderedQueue), _queue),
-    Set: _set,
+RULES: Mapping[str, Callable[[Sequence[Operation]], Violations]] = {
+    **dict.fromkeys(("register", "cas-register", "map"), partial(_register, None)),
+    "kv": partial(_register, ""),
+    **dict.fromkeys(("queue", "unordered-queue"), _queue),
+    "set": _set,
 }
-"""By the exact type of the model: a subclass may have other semantics."""
+"""By ``built_in_name``, which a subclass with other rules lacks."""

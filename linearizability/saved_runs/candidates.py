@@ -8,6 +8,7 @@ from __future__ import annotations
 import shlex
 import time
 from collections.abc import Callable, Mapping, Sequence
+from functools import cache
 from typing import NamedTuple
 
 from linearizability.history import CheckError
@@ -72,38 +73,49 @@ def compare(
     """
     end_s = clock() + deadline_s
     results: dict[int, Result] = {}
-    answers: dict[int, Verdict | CheckError] = {}
-    for position, candidate in enumerate(candidates):
-        if position in answers:
-            continue
+    answers: dict[int, Verdict | CheckError] = {}  # also those that follow from another
+
+    @cache
+    def own_answer(position: int) -> Verdict | CheckError:
         left_s = max(0.0, end_s - clock())
         is_last = len(answers) == len(candidates) - 1
         try:
-            results[position] = check(candidate, left_s if is_last else left_s / 2)
+            results[position] = check(candidates[position], left_s if is_last else left_s / 2)
         except DoubtfulKeys:
             raise
         except CheckError as error:
-            answers[position] = error
-            continue
+            return error
+        return _certain_verdict(results[position])
 
-        verdict = answers[position] = _certain_verdict(results[position])
+    for position, candidate in enumerate(candidates):
+        if position in answers:
+            continue
+        verdict = answers[position] = own_answer(position)
         for number, other in enumerate(candidates):
+            is_rejected = isinstance(answers.get(number), CheckError)
             if verdict is Verdict.VALID and candidate.implies(other):
                 answers.setdefault(number, verdict)
-            elif verdict is Verdict.INVALID and other.implies(candidate):
+            elif verdict is Verdict.INVALID and other.implies(candidate) and not is_rejected:
                 answers[number] = verdict  # even if its own check ran out of time
 
     verdicts = {answer for answer in answers.values() if isinstance(answer, Verdict)}
     usable = [n for n, result in results.items() if result.verdict in verdicts and candidates[n].is_selectable]
     if len(verdicts) != 1 or not usable:
-        raise CheckError(_options(candidates, answers))
+        # A weaker model that can find no violation may still be unable to decide, so the list infers nothing.
+        raise CheckError(_options(candidates, {number: own_answer(number) for number in answers}, results))
 
     if Verdict.INVALID in verdicts:  # a violation of the weakest model is one whatever the system promised
         usable = [n for n in usable if not any(candidates[n].implies(candidates[other]) for other in usable)]
     chosen = usable[0]
     others = [str(other) for n, other in enumerate(candidates) if n != chosen and answers[n] in verdicts]
-    reason = f"the verdict is the same with {' and with '.join(others)}" if others else "nothing else fits the values"
-    return Agreement(candidates[chosen], results[chosen], reason)
+    return Agreement(candidates[chosen], results[chosen], _reason(results[chosen].verdict, others))
+
+
+def _reason(verdict: Verdict, others: Sequence[str]) -> str:
+    if not others:
+        return "nothing else fits the values"
+    claim = "there is also no violation" if verdict is Verdict.VALID else "the verdict is the same"
+    return f"{claim} with {', '.join(others)}"
 
 
 def _certain_verdict(result: Result) -> Verdict:
@@ -114,13 +126,17 @@ def _certain_verdict(result: Result) -> Verdict:
     return Verdict.UNKNOWN if is_guess else result.verdict
 
 
-def _options(candidates: Sequence[Candidate], answers: Mapping[int, Verdict | CheckError]) -> str:
+def _options(
+    candidates: Sequence[Candidate], answers: Mapping[int, Verdict | CheckError], results: Mapping[int, Result]
+) -> str:
     """List the candidates with their verdicts or, if none has one, with their errors."""
     shown = {number: answer for number, answer in answers.items() if isinstance(answer, Verdict)} or answers
     lines = ["the operations do not show how to check them. Select what the system promises:"]
     for number in sorted(shown):
         candidate = candidates[number]
         meaning = f" ({candidate.meaning})" if candidate.meaning else ""
-        lines.append(f"  {candidate}{meaning}: {shown[number]}")
+        is_guess = number in results and results[number].verdict is not shown[number]
+        answer = "invalid, if the system had converged by the last read" if is_guess else shown[number]
+        lines.append(f"  {candidate}{meaning}: {answer}")
     lines += {each.keys.advice for each in candidates if each.keys and not each.is_selectable}
     return "\n".join(lines)

@@ -71,6 +71,7 @@ def test_text_output_has_the_verdict_and_reason(run: Run, tmp_path: Path) -> Non
     assert outcome.stderr == ""
     assert outcome.stdout.splitlines()[0].startswith("invalid (4 operations, model register")
     assert outcome.stdout.splitlines()[2:] == [
+        "Found at least 1 stale read.",
         "conflicting operations:",
         "",
         "              0.000000000 s                                  0.000000008 s",
@@ -80,7 +81,7 @@ def test_text_output_has_the_verdict_and_reason(run: Run, tmp_path: Path) -> Non
         "",
         "#0 process 0, 0.000000000 s to 0.000000001 s (1 ns)",
         "    write 1",
-        "    a reply shows its result",
+        "    a later operation saw this update",
         "#2 process 0, 0.000000002 s to 0.000000003 s (1 ns)",
         "    write 2",
         "#6 process 0, 0.000000006 s to 0.000000007 s (1 ns)",
@@ -139,7 +140,7 @@ def test_a_history_with_nothing_to_check_is_unknown_with_one_reason(run: Run, tm
         ("?\n", ["--model", "register"], "not recognised as any of the formats"),
         ("?\n", ["--model", "register", "--format", "xml"], "unknown format 'xml'"),
         ("{}\n", ["--model", "nonesuch"], "Known models: "),
-        ("{}\n", [], "no model was given"),
+        ("[]\n", [], "no model was given"),
     ],
 )
 def test_unusable_input_is_a_usage_error(

@@ -67,13 +67,13 @@ def test_the_source_is_of_the_same_key_and_stays_out_of_the_minimal_core():
     result = check(Keyed(find("register"), "0"), sequential(steps))
     assert [op.index for op in result.core] == [2, 3]
     assert result.core_is_minimal
-    assert "Operation 3 shows the result of operation 0 " in result.reason
+    assert "Operation 3 returned the value of operation 0 " in result.reason
 
 
 def test_an_initial_value_is_a_source():
     result = check(find("register"), sequential([("write", 1, None), ("read", None, 7)]), initial=7)
     assert [op.input for op in result.sources] == [("write", 7)]
-    assert result.reason.endswith("Operation 1 shows the initial value")
+    assert result.reason.endswith("Operation 1 returned the initial value, which operation 0 had overwritten")
 
 
 def test_a_value_that_is_written_only_later_has_no_source():
@@ -102,4 +102,4 @@ def test_following_names_the_source_once(run, tmp_path, monkeypatch, max_recheck
     path.write_text(to_json_lines(sequential([*PUTS, *PUTS]))[0])
     reported = json.loads(run(path, "--model", "kv", "--follow", "--json").stdout)
     assert reported["sources"] == [2]
-    assert reported["reason"].count("shows the result of") == 1
+    assert reported["reason"].count("returned the value of") == 1

@@ -128,7 +128,7 @@ def test_headline_states_the_verdict_and_its_cause() -> None:
     assert headline(RECORD | more) == [
         "INVALID  Duplicate message.",
         "in chat 7: 'Hi. There' was applied twice",
-        "Found at least 1,251 violations: 1,250 duplicate messages, 1 non-monotonic read.",
+        "Found at least 1,250 duplicate messages, 1 non-monotonic read.",
         "No fault had started yet.",
     ]
     assert headline(RECORD) == headline(RECORD | more)[:2], "an earlier release stored neither"

@@ -41,8 +41,9 @@ def test_each_history_gets_a_line_a_test_case_and_a_row(run):
     assert count.startswith("4 histories: 1 valid, 1 invalid, 1 unknown, 1 unusable")
 
     assert junit_cases() == list(zip(ALL, ["error", "failure", "error", "system-out"], strict=True))
-    assert "held 1 again" in Path("r.xml").read_text()
+    assert "was 1 again" in Path("r.xml").read_text()
     assert re.findall(r"` telegraft check (\w+) ", Path("r.md").read_text()) == ALL
+    assert re.findall(r"(\w+)\W+[\d.]+ s \|", Path("r.md").read_text()) == ALL
 
 
 @pytest.mark.parametrize(
@@ -60,6 +61,7 @@ def test_json_has_the_object_of_each_history_alone(capsys):
         return [json.loads(line) | {"seconds": 0, "total_seconds": 0} for line in lines]
 
     assert objects(*ALL) == [alone for name in ALL for alone in objects(name)]
+    assert [each["history"] for each in objects(*ALL)] == ALL
 
 
 def test_a_violation_is_explained_only_on_request(capsys, monkeypatch):
@@ -125,3 +127,7 @@ def test_a_report_option_before_a_pattern_does_not_overwrite_its_first_match(opt
 
     for _ in range(2):  # an earlier report is replaced
         assert main([option, "report", "valid"]) == 0
+
+
+def test_a_parse_error_is_the_same_without_a_model(run):
+    assert run("unusable").stderr == run("unusable", *REGISTER).stderr

@@ -1,8 +1,10 @@
 """``telegraft check`` skips typer only for command lines that typer would read in the same way."""
 
+import inspect
 import shlex
 
 import pytest
+import typer
 
 from linearizability import cli
 from linearizability.command import OPTIONS
@@ -32,3 +34,10 @@ def test_any_other_command_line_is_left_to_typer_silently(line, capsys):
 def test_the_standalone_command_takes_abbreviations_and_a_separator():
     arguments = parse(["--mod", "m", "--", "-a", "b"], "linearizability")
     assert (arguments.model, [*map(str, arguments.histories)]) == ("m", ["-a", "b"])
+
+
+def test_no_annotation_hides_the_help_of_a_parameter_from_newer_typer():
+    app = typer.Typer()
+    cli.register(app)
+    command = app.registered_commands[0].callback
+    assert inspect.get_annotations(command).keys().isdisjoint(inspect.signature(command).parameters)

@@ -115,7 +115,7 @@ SENTENCES: dict[str, tuple[str, Calls, str]] = {
     "register: back again": (
         "register",
         [(("write", 1), None), (("write", 2), None), (("read", None), 1)],
-        "the register held 1 again after 2, but it was written only once",
+        "the value was 1 again after 2, but it was written only once",
     ),
     "stack": ("stack", [(("pop", None), 3)], "3 was popped but never pushed"),
     "mutex": ("mutex", [(("acquire", None), False)], "acquire, refused"),

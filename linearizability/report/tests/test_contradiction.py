@@ -83,7 +83,7 @@ def test_many_arrows_have_no_labels() -> None:
 def test_concurrent_operations_are_labeled() -> None:
     rows = [row(0, 0, 10), row(1, 5, 15)]
     assert contradiction_lines(rows)[-1].startswith("All of these operations are concurrent")
-    assert "concurrent, but no order is valid" in draw(rows)
+    assert "all concurrent" in draw(rows)
 
 
 def test_an_operation_without_an_end_is_open_and_marked_where_its_client_gave_up() -> None:
@@ -102,9 +102,9 @@ def test_long_contradictions_are_truncated_with_a_note() -> None:
 
 def test_a_truncated_contradiction_is_not_labeled_concurrent() -> None:
     rows = [row(n, 0, 10 * n) for n in range(MAX_ROWS + 1)]
-    assert "no order is valid" not in draw(rows)
+    assert "all concurrent" not in draw(rows)
     assert "concurrent" not in "\n".join(contradiction_lines(rows))
-    assert "no order is valid" in draw(rows[:3])
+    assert "all concurrent" in draw(rows[:3])
 
 
 def test_an_empty_contradiction_is_not_drawn() -> None:
@@ -150,4 +150,4 @@ def test_narrow_screens_have_everything_in_lines_of_their_own() -> None:
     bars = [tuple(map(float, bar)) for bar in re.findall(r'x="([\d.]+)" y="0" width="([\d.]+)"', narrow)]
     assert all(left + wide <= 100.01 for left, wide in bars)
     assert bars[2][0] - bars[0][0] == pytest.approx(6 * bars[0][1], abs=0.1), "all share one axis, to scale"
-    assert "concurrent, but no order is valid" in listed([row(0, 0, 9), row(1, 3, 9)])
+    assert "all concurrent" in listed([row(0, 0, 9), row(1, 3, 9)])

@@ -141,7 +141,7 @@ def test_each_kind_of_anomaly_is_shown_once_with_its_own_operations(level, title
 def test_a_page_that_counts_several_kinds_for_a_register_shows_each():
     steps = [("write", 1, None), ("write", 2, None), ("read", None, 1), ("read", None, 2), ("read", None, 77)]
     html = render("register", History("h", tuple(sequential(steps))))
-    assert "2 violations" in html
+    assert re.search(r"Found at least 1 [a-z ]+, 1 ", html)
     shown = section(html, "contradiction") + section(html, "examples")
     assert "read 77" in shown
     assert "read 1" in shown

@@ -2,6 +2,7 @@
 
 import json
 import random
+import re
 import shlex
 
 import pytest
@@ -37,7 +38,7 @@ def test_candidates_that_disagree_give_no_verdict(tmp_path, calls):
 
 
 def test_a_stale_last_read_that_is_not_marked_final_gives_no_verdict(tmp_path):
-    assert "eventual-set (only the final reads are): unknown" in checked(bare(tmp_path, [add(1), read("[]")]))["error"]
+    assert "invalid, if the system had converged" in checked(bare(tmp_path, [add(1), read("[]")]))["error"]
 
 
 @pytest.mark.parametrize(
@@ -57,7 +58,8 @@ def test_a_stale_last_read_that_is_not_marked_final_gives_no_verdict(tmp_path):
 def test_candidates_that_agree_give_their_verdict(tmp_path, calls, code, model):
     result = checked(bare(tmp_path, calls))
     assert (result["code"], result["model"]) == (code, model)
-    assert "the verdict is the same with" in result["text"]
+    assert ("the verdict is the same with" if code else "also no violation with") in result["text"]
+    assert "and with" not in result["text"]
 
     repeated = checked(*shlex.split(result["command"].removeprefix("python -m linearizability")))
     assert repeated["reason"] == result["reason"]
@@ -124,6 +126,16 @@ def test_a_key_beside_the_value_is_used_or_offered(tmp_path, field, update, quer
     result = checked(path)
     assert result.get("chosen") == chosen
     assert result["code"] == 0 or "--partition k: valid" in result["error"]
+
+
+@pytest.mark.parametrize(
+    "calls", [[add(1), call("add", 2, outcome="info"), read(3), read(1), add(1)], [add(1), read(0)]]
+)
+def test_each_listed_verdict_is_the_one_that_its_model_gives(tmp_path, calls):
+    path = bare(tmp_path, calls)
+    listed = dict(re.findall(r"--model (\S+) .*: (\w+)", checked(path)["error"]))
+    assert "eventual-counter" in listed
+    assert listed == {model: checked(path, "--model", model)["verdict"] for model in listed}
 
 
 COUNTERS = [Candidate(name) for name in ("counter-bounds", "counter", "eventual-counter")]

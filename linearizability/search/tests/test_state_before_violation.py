@@ -143,7 +143,7 @@ def test_a_lock_with_two_holders_is_explained_by_two_calls(count: int) -> None:
 SENTENCES: dict[str, tuple[list[tuple[Any, Any]], str]] = {
     "register": (
         [(("write", 1), None), (("write", 2), None), (("read", None), 1)],
-        "the register held 1 again after 2, but it was written only once",
+        "the value was 1 again after 2, but it was written only once",
     ),
     "cas-register": (
         [(("write", 1), None), (("cas", (1, 2)), True), (("read", None), 1)],
