@@ -147,7 +147,7 @@ class Anomaly(NamedTuple):
 
     @property
     def name(self) -> str:
-        return self.base + SUFFIXES[self.form]
+        return self.base if self.form == weakest_form(self.base).form else self.base + SUFFIXES[self.form]
 
     @property
     def level(self) -> Level:

@@ -209,7 +209,10 @@ class ListInference(Inference):
 
     def _report_elements(self, anomaly: str, sentence: str, key: Key, elements: Sequence[Any], *readers: int) -> None:
         """Report an anomaly that rests on some elements, and so involves their writers."""
-        writers = [key.writers[element] for element in elements if element in key.writers]
+        writers = {key.writers[element]: element for element in elements if element in key.writers}
+        origins = [f"{self.name(each)} appended the {show(writers[each])}" for each in writers if each not in readers]
+        if origins:
+            sentence += f". {' and '.join(origins)}"
         self.report(anomaly, sentence, {key.name: elements}, *readers, *writers)
 
     def _report_lost_update(self, key: Key, rival: int, reader: int, values: Sequence[Any]) -> None:
@@ -230,7 +233,8 @@ class ListInference(Inference):
         def sentence() -> str:
             text = f"{self.name(reader)} saw key {show(key.name)} as {excerpt(previous, at)} and then as "
             text += excerpt(values, at) + (", besides its own appends" if reader in key.writers.values() else "")
-            return f"{text}; {self.name(writers[-1])} appended the {show(longer[at])}"
+            origins = (f"{self.name(key.writers[element])} appended the {show(element)}" for element in differing)
+            return f"{text}; {' and '.join(origins)}"
 
         self.report("non-repeatable-read", sentence, {key.name: differing}, reader, *writers)
 

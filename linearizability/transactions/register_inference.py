@@ -142,6 +142,8 @@ class RegisterInference(Inference):
                 sentence = f"{self.name(reader)} wrote {show(own[key])} to key {show(key)}, but then read {show(value)}"
                 writer = self._writers[key].get(value, SEVERAL)
                 involved = {reader, writer} - {SEVERAL}
+                if len(involved) > 1:
+                    sentence += f" from {self.name(writer)}"
                 self.report("internal-inconsistency", sentence, {key: (own[key], value)}, *involved)
 
         sources = self._sources[reader] = dict(reads)
@@ -219,7 +221,8 @@ class RegisterInference(Inference):
 
     def _report_lost_update(self, rival: int, updater: int, key: Hashable, source: int) -> None:
         def sentence() -> str:
-            return f"{self.name(rival)} and {self._read_from(updater, key, source)}, and both then wrote to it"
+            origin = "" if source == NOBODY else f" from {self.name(source)}"
+            return f"{self.name(rival)} and {self._read_from(updater, key, source)}{origin}, and both then wrote to it"
 
         cited = {key: (self._value_read(updater, key, source),)}
         self.report("lost-update", sentence, cited, rival, updater, *{source} - {NOBODY})
@@ -369,8 +372,12 @@ class RegisterInference(Inference):
         reader, key = self._witnesses[kind][source, target]
         saw = self._why_visible(kind, reader, source)
         values = (self._value_read(reader, key, target), self._value(key, source))
-        sentence = f"{saw.sentence} and {READ_VERBS[kind]} key {show(key)} as "
-        sentence += f"{show(values[0])}, so {self.name(target)} overwrote the {show(values[1])} of {self.name(source)}"
+        sentence = f"{saw.sentence} and {READ_VERBS[kind]} key {show(key)} as {show(values[0])}, so "
+        write = f"the {show(values[1])} of {self.name(source)}"
+        if kind == MISSED_OWN_WRITE:
+            sentence += f"it missed its process's own write, {write}, unless {self.name(target)} overwrote that"
+        else:
+            sentence += f"{self.name(target)} overwrote {write}"
         return Example((source, target, reader), sentence, {**saw.cited, key: values})
 
     def _explain_misses(self, reader: int, writer: int) -> Iterator[Example]:

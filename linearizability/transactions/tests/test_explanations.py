@@ -140,6 +140,23 @@ def test_every_output_shows_the_cases_and_only_the_steps_involved(tmp_path: Path
     assert "idle" not in str(reported)
 
 
+@pytest.mark.parametrize(
+    ("checker", "text"),
+    [
+        (checked, "x+1 | x+2 | x=12 | x=2"),
+        (checked, "x+1 | x=11"),
+        (checked, "x+1 | x+2 | x=1 x=2"),
+        (checked_registers, "x+1 | x+2 x=1"),
+        (checked_registers, "x+1 | x=1 x+2 | x=1 x+3"),
+    ],
+)
+def test_a_sentence_names_every_writer_that_its_example_shows(checker, text: str) -> None:
+    examples = checker(text, SER).examples
+    assert examples
+    for example in examples:
+        assert set(re.findall(r"T\d+", example.sentence)) == {f"T{op.index}" for op in example.core}
+
+
 class Picture:
     """What the labels of an example show. A list that was read has only its visible elements."""
 
@@ -207,6 +224,7 @@ def assert_is_verifiable(example: AnomalyExample, is_list: bool, level: str) -> 
         assert [edge for edge in case.cycle if not picture.justifies(edge, assumed_pairs(case))] == []
 
     text = example.sentence + "".join(edge.sentence for case in cases for edge in case.cycle)
+    assert {int(index) for index in re.findall(r"T(\d+)", text)} == picture.operations.keys()
     shown_keys = {key for key, _ in picture.writers} | {key for _, key, _ in picture.reads}
     assert shown_keys == set(re.findall(r"key (\d+)", text))
 

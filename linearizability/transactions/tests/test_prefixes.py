@@ -68,9 +68,10 @@ def test_a_missed_own_write_that_only_real_time_orders_needs_the_strong_form() -
         (checked, "x+1 | x=", "T1 came after T0 in process 0, but read key 'x' as [], without the 1"),
         (checked_registers, "x+1 | x=", "T1 came after T0 in process 0, but read key 'x' as null, without the 1"),
         (checked_registers, "x+1 | x+2 | x=1", "T2 came after T1 in process 0 and read key 'x' as 1"),
+        (checked_registers, "x+1 | x+2 | x=1", "missed its process's own write, the 2 of T1, unless T0 overwrote that"),
     ],
 )
 def test_a_missed_own_write_is_explained_by_its_process(run, text: str, sentence: str) -> None:
     result = run(text, "strong-session-read-atomic", "process")
-    assert result.anomaly == "missed-own-write-process"
+    assert result.anomaly == "missed-own-write"
     assert sentence in result.reason

@@ -35,7 +35,7 @@ ANOMALIES = [
     ("G-single", "x+1 | x=1 y+2 | y=2 x=", SI, "T2 read key 'x' as null, without the 1 that T0 wrote"),
     ("G-single", "x+1 y= z+1 | x+2 z= y+1", SI, "T1 wrote 2 to key 'x' later (assumed: T0 before T1)"),
     ("G-nonadjacent", "x+1 | y+2 | x=1 y= | x= y=2", SI, "T3 read key 'x' as null, without the 1 that T0 wrote"),
-    ("lost-update", "x+1 | x=1 x+2 | x=1 x+3", SI, "T1 and T2 read key 'x' as 1, and both then wrote to it"),
+    ("lost-update", "x+1 | x=1 x+2 | x=1 x+3", SI, "T1 and T2 read key 'x' as 1 from T0, and both then wrote to it"),
     ("G2-item", "x= y+1 | y= x+2", SER, "T0 read key 'x' as null, without the 2 that T1 wrote"),
     ("G2-item", "x+1 y+1 | x=1 y+2 | y=1 x+3", SER, "T1 read key 'x' as 1 from T0, and T2 wrote 3 to key 'x' later"),
 ]
