@@ -29,7 +29,7 @@ from linearizability.subclass_overrides import built_in_name
 from linearizability.trials import Trial, Trials, up_to_conflict, without_reply
 from linearizability.vacuity import is_update
 from linearizability.value_sources import shows_old_value, supplier_test
-from linearizability.values import literal, name_operation, scalars
+from linearizability.values import ByContent, literal, name_operation, scalars
 from linearizability.verdict import Result, Verdict
 
 MAX_TRIED_SINGLY = 8
@@ -271,6 +271,8 @@ def _with_initial_value_before(operations: Sequence[Operation], instant: int) ->
 
 def _only_element(reply: Any, element: Any) -> Any:
     """Return a reply in which each list or set that has ``element`` has nothing else."""
+    if isinstance(reply, ByContent):
+        reply = reply.value
     if isinstance(reply, dict):
         return {name: _only_element(field, element) for name, field in reply.items()}
     if not isinstance(reply, list | tuple | set | frozenset):

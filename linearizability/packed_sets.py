@@ -8,7 +8,7 @@ uses with built-in models. A user's code always gets real frozen sets.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
 from collections.abc import Set as AbstractSet
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -97,15 +97,42 @@ class _Elements:
         return self._unpacked[mask]
 
 
+class ElementCache:
+    """Converts each element of long collections only once. It starts anew like an ``ElementTable``."""
+
+    def __init__(self) -> None:
+        self._longest = 0
+        self._results: dict[Hashable, Any] = {}
+        self._originals: list[Any] = []  # kept alive, since a key may be an ``id``
+
+    def converted(
+        self, listed: Collection[Any], key: Callable[[Any], Hashable], convert: Callable[[Any], Any]
+    ) -> list[Any]:
+        """Return ``convert`` of each element, or of an earlier one with the same ``key``."""
+        results = self._results
+        self._longest = max(self._longest, len(listed))
+        if len(results) > MAX_BITS_PER_ELEMENT * self._longest:
+            results.clear()
+            self._originals.clear()
+
+        keys = list(map(key, listed))
+        for each, element in zip(keys, listed, strict=True):
+            if each not in results:
+                results[each] = convert(element)
+                self._originals.append(element)
+        return list(map(results.__getitem__, keys))
+
+
 class PackedSet(AbstractSet[Any]):
     """A proxy for a ``frozenset``. ``==``, ``<=`` and ``-`` between two of one table use only their masks."""
 
-    __slots__ = ("_elements", "_mask", "_size")
+    __slots__ = ("_bytes", "_elements", "_mask", "_size")
 
     def __init__(self, elements: _Elements, mask: int) -> None:
         self._elements = elements
         self._mask = mask
         self._size = mask.bit_count()
+        self._bytes: bytes | None = None
 
     @property  # type: ignore[misc]
     def __class__(self) -> Any:
@@ -135,7 +162,12 @@ class PackedSet(AbstractSet[Any]):
 
     def __contains__(self, element: object) -> bool:
         position = self._elements.positions.get(element)
-        return position is not None and bool(self._mask >> position & 1)
+        return position is not None and position < self._mask.bit_length() and self._has_bit(position)
+
+    def _has_bit(self, position: int) -> bool:
+        if self._bytes is None:  # a shift would copy the mask for each element
+            self._bytes = self._mask.to_bytes(self._mask.bit_length() // 8 + 1, "little")
+        return bool(self._bytes[position // 8] >> position % 8 & 1)
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, AbstractSet) and len(other) == self._size and self <= other
@@ -179,6 +211,9 @@ class _PackedState(PackedSet):
     def __hash__(self) -> int:
         return self._hashes
 
+    def _has_bit(self, position: int) -> bool:
+        return bool(self._mask >> position & 1)  # a search keeps many states, and asks each for few elements
+
     def toggled(self, element: Any) -> _PackedState:
         mask = self._mask ^ self._elements.bit_of(element)
         return _PackedState(self._elements, mask, self._hashes ^ _spread_hash(element))
@@ -214,6 +249,7 @@ class Packing:
 
     def __init__(self) -> None:
         self.table = ElementTable()
+        self.values = ElementCache()
         self.by_reply: dict[int, tuple[object, frozenset[Any]]] = {}
 
 

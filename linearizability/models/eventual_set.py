@@ -20,6 +20,7 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from linearizability.history import FAIL, OK, Operation, by_call
+from linearizability.limits import ITEMS_PER_TICK, ticking
 from linearizability.model import INITIAL, WHOLE
 from linearizability.models.final_reads import (
     ASSUMED_FINAL,
@@ -209,9 +210,12 @@ def _absences(
             suspects |= elements
             expected |= dict.fromkeys(elements, op)
             position += 1
+            if position % ITEMS_PER_TICK == 0:
+                tick()
 
         tick()
-        for element in suspects:
+        are_many = len(suspects) >= ITEMS_PER_TICK  # then one pass over the read is faster than the lookups
+        for element in ticking(list(suspects.difference(read.output)), tick) if are_many else suspects:
             if element in expected and element not in read.output:
                 evidence = expected.pop(element)
                 absent[element] = _Violation(LOST, element, read, evidence)

@@ -24,7 +24,7 @@ from linearizability.report import palette
 from linearizability.report.fault_intervals import Fault, FaultPairing, Leadership, leaderships
 from linearizability.report.formatting import NANOSECONDS, NS_PER_S, clock_of, shortened, visible
 from linearizability.report.outcome_symbols import DisplayOutcome
-from linearizability.values import sorted_for_display
+from linearizability.values import ByContent, sorted_for_display
 
 VALUE_COLUMNS = 120
 """Values are truncated to this many columns, so that a page of 100,000 operations stays loadable."""
@@ -240,7 +240,8 @@ def format_value(value: Any, depth: int = 4) -> str:
         items = islice(value.items(), VALUE_COLUMNS)
         return "{" + ", ".join(f"{format_value(k, 1)}: {format_value(v, depth - 1)}" for k, v in items) + "}"
     if isinstance(value, set | frozenset):
-        return format_value(sorted_for_display(value), depth)
+        elements = [each.value if isinstance(each, ByContent) else each for each in value]
+        return format_value(sorted_for_display(elements), depth)
     if isinstance(value, Sequence) and not isinstance(value, bytes):
         if len(value) <= 2 * LIST_END_ITEMS + 1:
             return "[" + ", ".join(format_value(item, depth - 1) for item in value) + "]"

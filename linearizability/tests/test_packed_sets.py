@@ -11,6 +11,7 @@ import pytest
 
 from linearizability import Operation, check, formats, packed_sets
 from linearizability.__main__ import main
+from linearizability.limits import ITEMS_PER_TICK
 from linearizability.models import find
 from linearizability.models.set import Set
 from linearizability.packed_sets import MIN_ELEMENTS, ElementTable, packing_sets, with_element, without_element
@@ -107,6 +108,70 @@ def test_long_lists_in_transactions_share_elements_of_the_same_type_only(notatio
     assert json.dumps(parsed) == json.dumps(reads)
     assert type(parsed[0]) is (list if notation == "json" else tuple)
     assert all(map(operator.is_, parsed[0], reversed(parsed[1])))
+
+
+@pytest.mark.long
+def test_many_lost_adds_before_one_read_are_compared_between_checks_of_the_deadline(monkeypatch):
+    size = 3 * ITEMS_PER_TICK
+    calls = [*((("add", n), None) for n in range(size)), (("read", None), list(range(MIN_ELEMENTS)))]
+    operations = [Operation(n, 0, n, n, *call) for n, call in enumerate(calls)]
+    lookups = [0]  # since each tick
+
+    def contains(self, element):
+        lookups[-1] += 1
+        return element < MIN_ELEMENTS
+
+    monkeypatch.setattr(packed_sets.PackedSet, "__contains__", contains)
+    with packing_sets():
+        decision = find("eventual-set").decide(operations, lambda: lookups.append(0))
+    assert decision.counts == {"lost-write": size - MIN_ELEMENTS}
+    assert 0 < max(lookups) <= ITEMS_PER_TICK
+
+
+def test_lookups_in_a_packed_set_do_not_copy_its_mask():
+    table = ElementTable()
+    packed = table.packed(range(40_000))
+    table.packed(range(40_000, 41_000))
+    assert [each in packed for each in (39_999, 40_000, 40_999, -1)] == [True, False, False, False]
+
+    tracemalloc.start()
+    try:
+        assert 0 in packed
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak_bytes < 1_000
+
+
+@pytest.mark.parametrize(
+    ("notation", "element"),
+    [("json", "[%s, 1]"), ("json", '{"id": %s}'), ("json", "%s"), ("edn", "{:id [:a #b %s]}"), ("log", ":k%s")],
+)
+def test_reads_share_identical_elements_of_any_type_for_built_in_models_only(notation, element, tmp_path):
+    parts = ["1", "1.0", "true", "0.0", "-0.0", *(f"{number}.5" for number in range(400))]
+    file = saved(tmp_path, notation, [("read", f"[{', '.join(element % part for part in parts)}]")] * 3)
+    plain = [op.output for op in formats.read(file).operations]
+    with packing_sets():
+        shared = [op.output for op in formats.read(file).operations]
+    assert repr(shared) == repr(plain)
+    assert all(map(operator.is_, shared[0], shared[1]))
+    assert type(plain[0][-1]) not in (list, dict) or plain[0][-1] is not plain[1][-1]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("model", ["set", "eventual-set"])
+@pytest.mark.parametrize("element", ["[%s :a]", "{:id %s}", ":k%s", "%s.5"])
+def test_an_edn_set_of_any_type_is_packed_and_gives_the_same_result(model, element, tmp_path):
+    elements = [element % number for number in range(10**9, 10**9 + 100)]
+    for last, verdict in ((elements, "valid"), (elements[1:], "invalid")):
+        reads = [("read", f"#{{{' '.join(read)}}}") for read in (*[elements] * 5, last)]
+        file = saved(tmp_path, "edn", [*(("add", each) for each in elements), *reads])
+        plain = check(find(model), formats.read(file).operations)
+        with packing_sets():
+            operations = formats.read(file).operations
+            packed = check(find(model), operations)
+        assert any(type(op.output) is packed_sets.PackedSet for op in operations)
+        assert (packed.verdict, packed.reason) == (verdict, plain.reason)
 
 
 class FrozenSetsOnly(Set):
