@@ -18,8 +18,8 @@ import math
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import dataclass
 from decimal import Decimal
-from fractions import Fraction
 from functools import partial
+from numbers import Integral, Rational
 from typing import Any, TypeVar
 
 from linearizability.history import UNKNOWN, Operation, Unknown
@@ -188,7 +188,7 @@ def literal(value: Any, in_map: bool = False) -> str:
         return f"#{{{', '.join(map(part, sorted_for_display(value)))}}}"
     if isinstance(value, dict):
         return "{" + ", ".join(f"{part(name)}: {part(field)}" for name, field in value.items()) + "}"
-    if isinstance(value, Decimal | Fraction):
+    if isinstance(value, Decimal | Rational) and not isinstance(value, Integral):
         return str(value)
     return "unknown" if value is UNKNOWN else repr(value)
 

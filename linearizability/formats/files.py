@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import codecs
-import gzip
-import zlib
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from io import BytesIO
 from pathlib import Path
 from typing import IO, cast
@@ -28,10 +26,10 @@ def open_history(path: Path) -> Iterator[IO[bytes]]:
     Raise ``HistoryError`` for corrupt gzip or UTF-16, and ``OSError`` if the file cannot be read.
     """
     try:
-        with path.open("rb") as raw:
+        with path.open("rb") as raw, ExitStack() as stack:
             file: IO[bytes] = raw if raw.seekable() else BytesIO(raw.read())
             if _magic_bytes(file) == GZIP_MAGIC:
-                file = cast("IO[bytes]", gzip.GzipFile(fileobj=file))
+                file = stack.enter_context(_decompressed(file, path))
             if _magic_bytes(file) in UTF_16_BOMS:
                 file = BytesIO(file.read().decode("utf-16").encode())
             start = len(UTF_8_BOM) if file.read(len(UTF_8_BOM)) == UTF_8_BOM else 0
@@ -41,12 +39,21 @@ def open_history(path: Path) -> Iterator[IO[bytes]]:
             if b"\r" in head and b"\n" not in head:  # CR line endings
                 file = BytesIO(file.read().replace(b"\r", b"\n"))
             yield file
-    except (EOFError, zlib.error, gzip.BadGzipFile) as error:
-        advice = "It may have been truncated: copy or record it again"
-        raise HistoryError(f"the compressed file is corrupt: {error}", source=str(path), advice=advice) from None
     except UnicodeError as error:
         fault = f"the file has a UTF-16 byte-order mark but is not valid UTF-16: {error}"
         raise HistoryError(fault, source=str(path), advice="Write it as UTF-8") from None
+
+
+@contextmanager
+def _decompressed(file: IO[bytes], path: Path) -> Iterator[IO[bytes]]:
+    import gzip
+    import zlib
+
+    try:
+        yield cast("IO[bytes]", gzip.GzipFile(fileobj=file))
+    except (EOFError, zlib.error, gzip.BadGzipFile) as error:
+        advice = "It may have been truncated: copy or record it again"
+        raise HistoryError(f"the compressed file is corrupt: {error}", source=str(path), advice=advice) from None
 
 
 def numbered_lines(

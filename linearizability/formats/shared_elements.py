@@ -14,7 +14,7 @@ from linearizability.packed_sets import MIN_ELEMENTS, PACKING, ElementCache, Ele
 from linearizability.values import PLAIN, ByContent, Keyword, Tagged, as_value
 
 SAMPLE_BYTES = 256
-SAMPLE_EVERY_BYTES = 2048
+SAMPLE_EVERY_BYTES = 4096
 LONG_LINE_BYTES = 1024
 
 MARSHAL_VERSION = 2
@@ -31,13 +31,13 @@ EXACT = PLAIN | {Keyword}
 
 def may_have_long_lists(text: bytes) -> bool:
     """Return whether samples of ``text`` show a long read or a long flat list. Small records cost only this."""
-    starts = range(0, len(text) - LONG_LINE_BYTES, LONG_LINE_BYTES)
-    if any(b"\n" not in text[start : start + LONG_LINE_BYTES] for start in starts) and b"read" in text:
+    starts = range(0, len(text) - LONG_LINE_BYTES, SAMPLE_EVERY_BYTES)
+    if any(text.find(b"\n", start, start + LONG_LINE_BYTES) < 0 for start in starts) and b"read" in text:
         return True
 
     starts = range(0, len(text) - SAMPLE_BYTES, SAMPLE_EVERY_BYTES)
     samples = (text[start : start + SAMPLE_BYTES] for start in starts)
-    return any(b"{" not in sample and b"[" not in sample for sample in samples)
+    return any(sample.find(b"[") < 0 and sample.find(b"{") < 0 for sample in samples)
 
 
 class SharedElements:
@@ -95,7 +95,7 @@ def _serialized(element: Any) -> bytes:
 
 def _exact_key(element: Any) -> Hashable:
     """Return a key that is equal only for parsed values which nothing tells apart, not even a message."""
-    kind = type(element)
+    kind: Any = type(element)
     key: Hashable = element
     if kind in PLAIN:
         return key

@@ -39,7 +39,7 @@ from linearizability.models.operation_parsing import (
     require_acknowledgment,
 )
 from linearizability.models.register import CasRegister, is_mismatch, parse_cas, require_cas_reply
-from linearizability.monitors.last_writes import Access, StringAppends
+from linearizability.monitors.access import Access
 from linearizability.subclass_overrides import built_in, overrides_rules
 from linearizability.values import NIL_STRING, as_key, literal
 
@@ -108,6 +108,8 @@ class KeyValue(_StringStore[str]):
     projections = project_by_partition
 
     def new_monitor(self) -> Monitor:
+        from linearizability.monitors.last_writes import StringAppends
+
         return StringAppends(lambda op: (WHOLE, _kv_access(op)), self.describe_operation)
 
     def leads_to(self, state: str, read: Operation) -> bool:
@@ -204,6 +206,8 @@ class WholeKeyValue(_StringStore[Contents]):
         return {WHOLE if overrides_rules(self) else whole.input[1]: whole}
 
     def new_monitor(self) -> Monitor:
+        from linearizability.monitors.last_writes import StringAppends
+
         return StringAppends(lambda op: (op.input[1], _kv_access(op)), self.describe_operation)
 
     def step(self, state: Contents, input: Any, output: Any) -> Iterable[Contents]:

@@ -19,7 +19,8 @@ from linearizability.history import OK, UNKNOWN, Operation, Order, Process, rewr
 from linearizability.model import INITIAL, WHOLE, Accessed, Model, TrustedPartitions, outcome_suffix
 from linearizability.models.initial_value_matching import match_keys, match_values, require_initial
 from linearizability.models.register_steps import normalize, parse_steps
-from linearizability.monitors.last_writes import Access, LastWrites
+from linearizability.monitors.access import Access
+from linearizability.monitors.last_writes import LastWrites
 from linearizability.subclass_overrides import built_in
 from linearizability.transactions.findings import analyze
 from linearizability.transactions.isolation import decide, level_advice, violation_headline

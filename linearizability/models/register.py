@@ -16,7 +16,7 @@ from linearizability.history import UNKNOWN, HistoryError, Operation
 from linearizability.model import OUTCOME_UNKNOWN, WHOLE, Model, outcome_suffix, project_by_partition
 from linearizability.models.initial_value_matching import match_values
 from linearizability.models.operation_parsing import is_word, parse_request, reject_reply, require_acknowledgment
-from linearizability.monitors.last_writes import Access, LastWrites
+from linearizability.monitors.access import Access
 from linearizability.subclass_overrides import built_in, valid_for_any_init
 from linearizability.values import MISMATCH, as_value, equal, literal
 
@@ -77,6 +77,8 @@ class Register(Model[Hashable]):
         return unique_register.check(operations, self.init(), tick)
 
     def new_monitor(self) -> Monitor:
+        from linearizability.monitors.last_writes import LastWrites
+
         return LastWrites(lambda op: {WHOLE: self._access(op)}, None, self.describe_operation)
 
     def _access(self, op: Operation) -> Access:

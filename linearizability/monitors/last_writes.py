@@ -15,21 +15,12 @@ import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, TypeAlias
 
 from linearizability.fast_check import Contradiction
 from linearizability.history import OK, UNKNOWN, Operation, Outcome, by_call
+from linearizability.monitors.access import Access
 from linearizability.values import name_operation
-
-
-class Access(NamedTuple):
-    """The value that an operation ``found`` in a register and the value that it ``wrote``; ``UNKNOWN`` if there is
-    none. ``is_certain`` means that the write took place if the operation did."""
-
-    found: Hashable = UNKNOWN
-    wrote: Hashable = UNKNOWN
-    is_certain: bool = True
-
 
 Accesses: TypeAlias = Callable[[Operation], "Mapping[Hashable, Access] | None"]
 """Returns an operation's accesses by register, which must be the same registers for any outcome. None, for an update

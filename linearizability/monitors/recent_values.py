@@ -13,8 +13,9 @@ from collections.abc import Callable, Hashable
 from dataclasses import replace
 from typing import Any
 
-from linearizability.explanation import Violation, explain_violation
+from linearizability.explanation import explain_violation
 from linearizability.fast_check import Contradiction, decided
+from linearizability.finding import Violation
 from linearizability.history import OK, UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Limits
 from linearizability.model import Model

@@ -17,8 +17,9 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from linearizability.explanation import Violation, explain_by_state, partition_suffix
+from linearizability.explanation import explain_by_state
 from linearizability.fast_check import Contradiction, FastResult, Monitor, poll
+from linearizability.finding import Violation, partition_suffix
 from linearizability.history import Operation, Outcome
 from linearizability.limits import Limits
 from linearizability.model import WHOLE, Model, initial_operations, object_label

@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 from collections import Counter
-from fractions import Fraction
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from linearizability.history import FAIL, OK, PENDING, CheckError, History
 from linearizability.models.kafka_operations import WITHOUT_EFFECT
 from linearizability.values import literal
 
+if TYPE_CHECKING:
+    from fractions import Fraction
+
 NONE = "none"
 SOME = "some"
 TOTAL = "total"
 
-SHARES = {SOME: Fraction(0), TOTAL: Fraction(1)}
+SHARES = {SOME: 0, TOTAL: 1}
 
 MAX_SHARE_CHARACTERS = 20
 
@@ -34,8 +36,11 @@ def required_share(availability: str) -> Fraction | None:
     """Return the share of operations that must succeed, or None for no requirement. May raise ``CheckError``."""
     if availability in ("", NONE):
         return None
+
+    from fractions import Fraction
+
     if availability in SHARES:
-        return SHARES[availability]
+        return Fraction(SHARES[availability])
     try:
         is_plain = len(availability) <= MAX_SHARE_CHARACTERS and "e" not in availability.lower()  # 1e99999999 is slow
         share = Fraction(availability) if is_plain else None

@@ -7,7 +7,6 @@ required availability is invalid.
 from __future__ import annotations
 
 from dataclasses import replace
-from fractions import Fraction
 from typing import TYPE_CHECKING
 
 from linearizability.history import History
@@ -17,6 +16,8 @@ from linearizability.saved_runs.evident_model import EVENTUAL
 from linearizability.verdict import NO_VERDICT, Result, Verdict
 
 if TYPE_CHECKING:
+    from fractions import Fraction
+
     from linearizability.saved_runs.saved_run import SavedRun
 
 

@@ -25,7 +25,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, NamedTuple
 
 from linearizability.history import UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Exhausted, Limits
@@ -49,8 +49,7 @@ SMALL_CORE = 2
 """A core of this size is not worth a search in the other direction."""
 
 
-@dataclass(frozen=True, slots=True)
-class Core:
+class Core(NamedTuple):
     """Operations that cannot all be correct. ``is_minimal`` means that each was shown to be necessary, and
     ``is_open_world`` that they contradict each other whatever else happened."""
 
