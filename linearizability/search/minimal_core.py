@@ -25,7 +25,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Any, NamedTuple
+from typing import Any
 
 from linearizability.history import UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Exhausted, Limits
@@ -49,7 +49,8 @@ SMALL_CORE = 2
 """A core of this size is not worth a search in the other direction."""
 
 
-class Core(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Core:
     """Operations that cannot all be correct. ``is_minimal`` means that each was shown to be necessary, and
     ``is_open_world`` that they contradict each other whatever else happened."""
 
