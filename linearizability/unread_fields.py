@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from linearizability.failing_part import key_function
-from linearizability.formats.fields import MAX_NAMED_FIELDS, NODE
+from linearizability.formats.fields import MAX_NAMED_FIELDS
 from linearizability.history import OK, Operation
 from linearizability.model import Model
 from linearizability.recorded_keys import have_several_keys
@@ -44,8 +44,6 @@ def _unread(model: Model[Any], operations: Sequence[Operation], detailed: Sequen
         for name in op.details or ():
             if name not in known:
                 examples.setdefault(name, op)
-    if NODE in examples and _keeps_one_node(detailed):
-        del examples[NODE]
 
     # A key does not matter if all operations have the same, or if the model finds it in the value.
     keys = [(op, op.details["key"]) for op in detailed if op.details and "key" in op.details]
@@ -59,11 +57,6 @@ def _unread(model: Model[Any], operations: Sequence[Operation], detailed: Sequen
         if key_of is None or key_of(op) != as_key(key):
             return examples | {"key": op}
     return examples
-
-
-def _keeps_one_node(operations: Sequence[Operation]) -> bool:
-    pairs = {(op.process, as_key(op.details[NODE])) for op in operations if op.details and NODE in op.details}
-    return len(dict(pairs)) == len(pairs)
 
 
 def _unread_sentence(examples: dict[Any, Operation], detailed: Sequence[Operation]) -> str:

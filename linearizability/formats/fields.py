@@ -21,7 +21,7 @@ ANNOTATIONS = ("op-index", "was")
 """Fields that no verdict depends on: numbers that Jepsen and our reports add."""
 
 NODE = "node"
-"""The server that was called, if each process keeps to one. Otherwise it may be an object, as in ZooKeeper."""
+"""The server that was called, or an object as in ZooKeeper. It gets a warning, but never replaces ``value``."""
 
 CAUSES = ("error", "exception")
 """These are annotations only in ``fail`` and ``info`` records. In others, they cast doubt on the type."""

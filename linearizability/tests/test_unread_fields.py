@@ -205,8 +205,8 @@ def test_reply_beside_a_null_value_is_refused(checked):
     assert "no 'value', but the unknown field 'result'" in checked(records)[1]
 
 
-def test_node_gets_a_warning_if_a_client_has_several(checked):
-    records = [record | {"process": 0} for record in renamed(two_keys("old"), "key", "node")]
+def test_key_recorded_as_node_gets_a_warning(checked):
+    records = renamed(two_keys("old"), "key", "node")
     assert "'node' was not read" in checked(records)[1]
     assert checked(records, partition="node")[0] == "invalid"
 
@@ -237,7 +237,7 @@ def test_omitted_nulls_beside_an_unknown_field_keep_the_verdict(checked):
 
 
 def test_annotations_need_no_warning_but_an_error_in_an_ok_record_does(checked):
-    records = last_call_first(calls(("write", 1, 1, {"node": "n1", "utc": "noon"}), ("write", 2, 2), ("read", None, 1)))
+    records = last_call_first(calls(("write", 1, 1, {"was": 7, "utc": "noon"}), ("write", 2, 2), ("read", None, 1)))
     records[-1] |= {"type": "fail", "error": "busy"}
     assert checked(records, model="register") == ("valid", "")
 
