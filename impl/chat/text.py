@@ -91,6 +91,37 @@ def reaction_key(text: str) -> str:
 CLEANERS: Final = {"create": clean_line, "name": clean_line, "topic": clean_paragraph, "react": normalize_reaction}
 """The rule for the text of each kind of message that has one. Texts, replies and edits stay as they were sent."""
 
+# --- file names -------------------------------------------------------------------------------------------------
+
+MAX_FILE_NAME_BYTES: Final = 255
+
+MAX_EXTENSION_CHARACTERS: Final = 16
+"""The longest extension that survives the shortening of a name."""
+
+UNNAMED_FILE: Final = "file"
+
+_SURROGATES = re.compile("[\ud800-\udfff]")  # which stand for the undecodable bytes of a name on disk
+_EXTENSION = re.compile(rf"(?:\.tar)?\.[^. ]{{1,{MAX_EXTENSION_CHARACTERS}}}\Z")
+
+
+def clean_file_name(name: str) -> str:
+    """Return the form in which a file's name is stored: the last part of its path, as one short, clean line."""
+    path = _SURROGATES.sub("\ufffd", name).replace("\\", "/")
+    _, _, name = path.rstrip("/").rpartition("/")
+    name = clean_line(name).strip()
+
+    if len(name.encode()) > MAX_FILE_NAME_BYTES:
+        found = _EXTENSION.search(name)
+        extension = found[0] if found else ""
+        stem = name.encode()[: MAX_FILE_NAME_BYTES - len(extension.encode())]
+        name = stem.decode(errors="ignore") + extension
+
+    # Stripping or shortening can expose a joiner, or leave a part of an emoji.
+    while (cleaned := clean_line(name).strip()) != name:
+        name = cleaned
+    return UNNAMED_FILE if name in ("", ".", "..") else name
+
+
 # --- mentions ---------------------------------------------------------------------------------------------------
 
 MAX_MENTIONS: Final = 50

@@ -37,7 +37,7 @@ PREFIX = "TELEGRAFT_"
 TYPO_SIMILARITY = 0.75
 """The ``difflib`` similarity at which an environment variable counts as a misspelled option."""
 
-COMMON_NAMES = frozenset({"allowed_origins"})
+COMMON_NAMES = frozenset({"allowed_origins", "file_quota_mib", "max_file_mib"})
 """Options exempt from the spelling check because other programs have similar ones: ``TELEGRAFT_CORS_ALLOWED_ORIGINS``
 may belong to a proxy."""
 
@@ -172,6 +172,11 @@ class NodeConfig(BaseModel):
     """The [rate limit](docs/chat/http_protocol.md#rate-limits) per user and node, in short messages; each message of a
     batch counts. Above the default, the limits on reads and on work in progress grow in proportion. 0 disables all of
     them."""
+    max_file_mib: Annotated[int, Field(ge=1, le=1024)] = 10
+    """The size of the largest [file](docs/chat/files.md) that this node accepts, in MiB."""
+    file_quota_mib: Annotated[int, Field(ge=0, le=1024 * 1024)] = 2048
+    """The total size of the cluster's files, in MiB; 0 refuses new files. The leader's value applies, so set the same
+    on all nodes."""
     tick_ms: Annotated[int, Field(ge=1, le=10_000)] = 10
     """The time unit of the Raft core. Finer ticks make split votes rarer."""
     heartbeat_ticks: Annotated[int, Field(ge=1)] = 6
@@ -269,6 +274,14 @@ class NodeConfig(BaseModel):
     def voters(self) -> tuple[int, ...]:
         """The ids of the initial members, if this configuration bootstraps a cluster."""
         return tuple(sorted({self.node_id, *self.peers}))
+
+    @property
+    def max_file_bytes(self) -> int:
+        return self.max_file_mib * 1024 * 1024
+
+    @property
+    def file_quota_bytes(self) -> int:
+        return self.file_quota_mib * 1024 * 1024
 
     @property
     def reply_to(self) -> str:

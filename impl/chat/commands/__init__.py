@@ -18,11 +18,11 @@ import msgspec
 from impl.chat.commands.declarations import *
 from impl.chat.commands.replies import *
 
-Transaction: TypeAlias = ChatWrite | CustomCommand
+Transaction: TypeAlias = ChatWrite | FileTransaction | CustomCommand
 """Commands with a transaction id, whose response is stored for retries."""
 
-PlainWrite: TypeAlias = Transaction | AccountWrite | PersonalWrite
-PlainQuery: TypeAlias = ChatQuery | AccountQuery | PersonalQuery | DirectoryQuery | CustomQueries
+PlainWrite: TypeAlias = Transaction | AccountWrite | PersonalWrite | FileWrite
+PlainQuery: TypeAlias = ChatQuery | AccountQuery | PersonalQuery | DirectoryQuery | FileQuery | CustomQueries
 
 
 class WriteInSession(msgspec.Struct, frozen=True, array_like=True, tag=22):

@@ -24,6 +24,14 @@ def _time_of(message_id: int, id_ahead_ms: int) -> datetime:
     return datetime.fromtimestamp((EPOCH_MS + (message_id >> TIME_SHIFT) - id_ahead_ms) / 1000, UTC)
 
 
+class File(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A file that was sent with a message."""
+
+    file_id: int
+    name: str
+    size: int  # in bytes
+
+
 class Message(msgspec.Struct, frozen=True, cache_hash=True, array_like=True, omit_defaults=True, gc=False):
     """One message in a chat. ``seq`` numbers the messages of a chat from 1, without gaps."""
 
@@ -35,6 +43,7 @@ class Message(msgspec.Struct, frozen=True, cache_hash=True, array_like=True, omi
     text: str  # empty once it is deleted
     id_ahead_ms: int = 0  # how far the time in the id is ahead of ``sent_at``; 0 unless a clock was set back
     about: int = 0  # the sequence number of the message that this one refers to; 0 if there is none
+    files: tuple[File, ...] = ()  # in the sender's order; empty once the message is deleted
 
     @property
     def sent_at(self) -> datetime:
@@ -255,6 +264,7 @@ class TimelineItem(msgspec.Struct, frozen=True, cache_hash=True, array_like=True
     more_reactions: bool = False  # whether there are more than those
     about: int = 0  # in a reply, the sequence number of the message to which it refers
     id_ahead_ms: int = 0  # as in ``Message``
+    files: tuple[File, ...] = ()  # as in ``Message``
 
     @property
     def sent_at(self) -> datetime:
@@ -440,6 +450,50 @@ class CustomDigests(msgspec.Struct, frozen=True, array_like=True, tag=72):
     items: tuple[CustomDigest, ...]  # ascending by index
 
 
+class UploadBegun(msgspec.Struct, frozen=True, array_like=True, tag=120):
+    """The new upload."""
+
+    file_id: int
+    as_of: int  # the sequence number of the chat's last message
+
+
+class Chunk(msgspec.Struct, frozen=True, array_like=True, tag=121):
+    """A part of a file's bytes."""
+
+    file: File
+    data: bytes
+    as_of: int  # the sequence number of the chat's last message
+
+
+class FileUsage(msgspec.Struct, frozen=True, array_like=True, tag=122):
+    """The number and total size of the cluster's uploads and unremoved files."""
+
+    files: int
+    used_bytes: int
+
+
+class StoredFile(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """An upload or a file as an operator sees it, without its name."""
+
+    file_id: int
+    chat_id: int
+    author: int  # the user id of its sender
+    seq: int  # of its message; 0 for an upload
+    size: int  # in bytes
+    id_ahead_ms: int = 0  # as in ``Message``
+
+    @property
+    def created_at(self) -> datetime:
+        """The time at which the upload began, in UTC."""
+        return _time_of(self.file_id, self.id_ahead_ms)
+
+
+class StoredFiles(msgspec.Struct, frozen=True, array_like=True, tag=123):
+    """A page of the cluster's uploads and unremoved files, ascending by id."""
+
+    items: tuple[StoredFile, ...]
+
+
 REASONS = (
     "unknown-user",
     "unknown-chat",
@@ -453,6 +507,13 @@ REASONS = (
     "no-such-member",
     "no-such-user",
     "banned",
+    "too-many-uploads",
+    "file-quota-full",
+    "no-such-file",
+    "wrong-chunk",
+    "chunk-differs",
+    "incomplete-file",
+    "file-removed",
 )
 
 ACCOUNT_REASONS = (
@@ -503,4 +564,8 @@ Reply: TypeAlias = (
     | CustomReply
     | CustomError
     | CustomDigests
+    | UploadBegun
+    | Chunk
+    | FileUsage
+    | StoredFiles
 )

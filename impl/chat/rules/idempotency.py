@@ -29,11 +29,11 @@ BODY_FIELDS: Final = {
     kind: tuple(
         field
         for field in kind.__struct_fields__
-        if field not in ("actor", "chat_id", "username", "txn_id", "proposed_id", "private")
+        if field not in ("actor", "chat_id", "username", "txn_id", "proposed_id", "quota_bytes", "private")
     )
     for kind in get_args(Transaction)
 }
-"""The fields of each transaction that are part of neither its scope nor its stamp. A field that a later release adds
+"""The fields of each transaction that are neither in its scope nor set by the leader. A field that a later release adds
 must be left out while it has its default: a retry may straddle the upgrade, and replicas would diverge.
 ``private`` is always left out, because the other attempts may send it as a second command."""
 
