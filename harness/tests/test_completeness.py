@@ -22,7 +22,7 @@ from impl.client.client import Client
 from impl.client.sync import SyncClient
 from impl.ui.terminal import controller
 from model_checks.conformance.chat_lockstep import MISMATCHES, SPECIFIED_ELSEWHERE
-from spec.chat import account_types, accounts, chats, directory, user_views
+from spec.chat import account_types, accounts, chats, directory, file_types, files, user_views
 
 ROOT = Path(__file__).parents[2]
 DECLARING = "impl/chat/commands/declarations.py"
@@ -87,6 +87,7 @@ def test_every_command_is_specified():
         (accounts, account_types.AccountWrite | account_types.AccountQuery),
         (user_views, user_views.PersonalWrite | user_views.PersonalQuery),
         (directory, directory.DirectoryQuery),
+        (files, file_types.FileWrite | file_types.FileQuery),
     ],
 )
 def test_every_specified_command_has_its_case_and_its_function(module, union):

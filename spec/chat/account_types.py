@@ -7,6 +7,7 @@ from typing import NamedTuple, TypeAlias
 from spec.chat import chats as chat
 from spec.chat import user_views as personal
 from spec.chat.directory import DirectoryQuery, OpenChats
+from spec.chat.file_types import ExpireUploads, FileQuery, FileRecord, FileReply, FileWrite
 from spec.chat.user_views import PersonalQuery, PersonalReply, PersonalWrite
 
 # --- contents of the state -------------------------------------------------------------------------------------
@@ -54,6 +55,7 @@ class State(NamedTuple):
     is_registration_closed: bool = False  # for all but administrators
     reset_codes: tuple[ResetCode, ...] = ()
     offered_claims: frozenset[str] = frozenset()  # digests of further secrets, from ``OfferClaim``
+    files: tuple[FileRecord, ...] = ()  # in the order of their ids
 
     @property
     def claims(self) -> frozenset[str]:
@@ -285,8 +287,10 @@ AccountWrite: TypeAlias = (
 )
 AccountQuery: TypeAlias = FindAccount | FindSession | ListSessions | FindRegistration | MayOperate
 
-Write: TypeAlias = chat.Write | AccountWrite | PersonalWrite
-Request: TypeAlias = chat.Command | AccountWrite | AccountQuery | PersonalWrite | PersonalQuery | DirectoryQuery
+Write: TypeAlias = chat.Write | AccountWrite | PersonalWrite | FileWrite
+Request: TypeAlias = (
+    chat.Command | AccountWrite | AccountQuery | PersonalWrite | PersonalQuery | DirectoryQuery | FileWrite | FileQuery
+)
 
 
 class InSession(NamedTuple):
@@ -306,11 +310,12 @@ OPEN_TO_ALL = (
     CorrectClock,
     AskForSessions,
     OfferClaim,
+    ExpireUploads,
     FindAccount,
     FindSession,
     FindRegistration,
 )
-"""Commands and queries that need no session: they come before there is one, or are about one."""
+"""Commands and queries that need no session: they come before there is one, are about one, or come from a node."""
 
 
 # --- replies ---------------------------------------------------------------------------------------------------
@@ -362,4 +367,4 @@ REASONS = (
 """The reasons of ``Rejected`` besides ``chat.REASONS``."""
 
 AccountReply: TypeAlias = SessionOpened | Done | DoneInPart | Account | Sessions | Registration
-Reply: TypeAlias = chat.Reply | PersonalReply | AccountReply | OpenChats
+Reply: TypeAlias = chat.Reply | PersonalReply | AccountReply | OpenChats | FileReply

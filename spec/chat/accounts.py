@@ -85,6 +85,7 @@ from spec.chat.account_types import (
 )
 from spec.chat.erasure import (
     delete_chat_markers,
+    delete_chat_uploads,
     delete_invitations,
     delete_markers,
     delete_mutes,
@@ -94,6 +95,7 @@ from spec.chat.erasure import (
     erase_reactions,
     leave_chats,
     remove_people,
+    without_uploads,
     without_user,
 )
 from spec.chat.sessions import (
@@ -252,6 +254,7 @@ def close_account(state: State, command: CloseAccount, limit: int) -> tuple[Stat
     if not chat.user_exists(state.chat, user_id):
         return state, Done()
 
+    state = without_uploads(state, user_id)
     for phase in (leave_chats, delete_markers, delete_invitations, delete_mutes, delete_registrations):
         state, is_finished = phase(state, command, limit)
         if not is_finished:
@@ -262,7 +265,7 @@ def close_account(state: State, command: CloseAccount, limit: int) -> tuple[Stat
 
 
 def delete_chat(state: State, command: DeleteChat, limit: int) -> tuple[State, Reply]:
-    """Delete a chat with its members, read markers and messages. Only its owner or an administrator may do so.
+    """Delete a chat with its members, read markers, files and messages. Only its owner or an administrator may do so.
 
     If the work exceeds ``limit``, the response is ``DoneInPart`` and the caller repeats the command.
     """
@@ -278,7 +281,7 @@ def delete_chat_in_phases(state: State, command: DeleteChat, limit: int) -> tupl
     if command.actor != subject.owner and command.actor not in state.administrators:
         return state, Rejected("not-allowed", 0)
 
-    for phase in (remove_people, delete_chat_markers, delete_newest_messages):
+    for phase in (remove_people, delete_chat_markers, delete_chat_uploads, delete_newest_messages):
         state, is_finished = phase(state, chat.chat_of(state.chat, command.chat_id), limit)
         if not is_finished:
             return state, DoneInPart(0)
@@ -286,7 +289,7 @@ def delete_chat_in_phases(state: State, command: DeleteChat, limit: int) -> tupl
 
 
 def forget_texts(state: State, command: ForgetTexts, limit: int) -> tuple[State, Reply]:
-    """Erase a user's reactions, and then the user's texts with ids above ``command.after``.
+    """Erase a user's uploads and reactions, and then the user's texts with ids above ``command.after``.
 
     The emptied messages stay in their chats. If the work exceeds ``limit``, the response is ``DoneInPart`` with the id
     after which to continue.
@@ -294,6 +297,8 @@ def forget_texts(state: State, command: ForgetTexts, limit: int) -> tuple[State,
     if command.actor != command.user_id and command.actor not in state.administrators:
         return state, Rejected("not-an-administrator", 0)
 
+    if not command.after:
+        state = without_uploads(state, command.user_id)
     state, is_finished = erase_reactions(state, command.user_id, limit)
     if not is_finished:
         return state, DoneInPart(command.after)

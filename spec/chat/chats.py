@@ -98,18 +98,33 @@ def initial() -> State:
 
 def transact(state: State, command: Write, rule: Rule) -> tuple[State, Reply]:
     """Execute a write by ``rule`` and store its response. A retry gets the stored response instead."""
-    scope = scope_of(command)
     state = advance_time(state, command.proposed_id >> TIME_SHIFT)
-    stored = next((response for response in state.responses if response.scope == scope), None)
+    stored = reply_to_retry(state, command)
     if stored is not None:
-        # Compare the types too: named tuples such as ``Join`` and ``Leave`` are equal if their fields are.
-        if type(stored.command) is not type(command) or stored.command != body_of(command):
-            return state, Rejected("transaction-reused", as_of_subject(state, command))
-        return state, stored.reply
+        assert not isinstance(stored, UploadBegun)  # which answers another type of command
+        return state, stored
 
     state, reply = rule(state, command, next_id(state, command.proposed_id))
-    response = StoredResponse(scope, body_of(command), reply, state.time_ms)
-    return state._replace(responses=(*state.responses, response)), reply
+    return with_response(state, command, reply), reply
+
+
+def reply_to_retry(state: State, command: Transaction) -> Reply | UploadBegun | None:
+    """Return the response to a command whose transaction id is in use, or None if it is not."""
+    scope = scope_of(command)
+    stored = next((response for response in state.responses if response.scope == scope), None)
+    if stored is None:
+        return None
+
+    # Compare the types too: named tuples such as ``Join`` and ``Leave`` are equal if their fields are.
+    if type(stored.command) is not type(command) or stored.command != body_of(command):
+        return Rejected("transaction-reused", as_of_subject(state, command))
+    return stored.reply
+
+
+def with_response(state: State, command: Transaction, reply: Reply | UploadBegun) -> State:
+    """Return the state in which a retry of the command gets this response."""
+    response = StoredResponse(scope_of(command), body_of(command), reply, state.time_ms)
+    return state._replace(responses=(*state.responses, response))
 
 
 def execute(state: State, command: Write, new_id: int) -> tuple[State, Reply]:
@@ -814,7 +829,7 @@ def reject_outsider(state: State, actor: int, chat_id: int) -> Rejected | None:
     return rejection
 
 
-def scope_of(command: Write) -> tuple[int | str, ...]:
+def scope_of(command: Transaction) -> tuple[int | str, ...]:
     """Return the key that identifies retries of a command: its transaction id plus its actor and chat, or username."""
     if isinstance(command, CreateUser):
         return ("user", command.username, command.txn_id)
@@ -823,15 +838,17 @@ def scope_of(command: Write) -> tuple[int | str, ...]:
     return (command.chat_id, command.actor, command.txn_id)
 
 
-def body_of(command: Write) -> Write:
-    """Return the command without the fields that may differ between retries: ``proposed_id``, and ``private``, which
-    earlier releases send as a second command."""
+def body_of(command: Transaction) -> Transaction:
+    """Return the command without the fields that may differ between retries: those that the leader sets, and
+    ``private``, which earlier releases send as a second command."""
+    if isinstance(command, BeginUpload):
+        command = command._replace(quota_bytes=0)
     if isinstance(command, CreateChat):
         command = command._replace(private=False)
     return command._replace(proposed_id=0)
 
 
-def as_of_subject(state: State, command: Write) -> int:
+def as_of_subject(state: State, command: Transaction) -> int:
     """Return the version number (``as_of``) for a command's response: its chat's length, or else the user count."""
     if isinstance(command, CreateUser | CreateChat | OpenDirect):
         return len(state.users)

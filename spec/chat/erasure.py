@@ -12,6 +12,7 @@ from typing import TypeVar
 from spec.chat import chats as chat
 from spec.chat import user_views
 from spec.chat.account_types import CloseAccount, Done, DoneInPart, ForgetTexts, Reply, State
+from spec.chat.file_types import FileRecord
 from spec.chat.sessions import remove_other_sessions
 from spec.chat.types import Message
 
@@ -40,21 +41,22 @@ def split_step(items: list[Item], limit: int, units_per_item: int = 1) -> tuple[
     return items[:count], items[count:]
 
 
-def next_step(messages: Iterable[Message], limit: int) -> list[Message]:
+def next_step(messages: Iterable[Message], limit: int, files: Sequence[FileRecord] = ()) -> list[Message]:
     """Return the leading messages that one step erases, up to the one with which the work reaches ``limit`` units."""
     taken = []
     units = 0
     for message in messages:
         if not limit or units < limit:
             taken.append(message)
-            units += units_to_erase(message)
+            units += units_to_erase(message, files)
     return taken
 
 
-def units_to_erase(message: Message) -> int:
-    """Return the units of work needed to erase a message, which grow with its length and its possible mentions."""
+def units_to_erase(message: Message, files: Sequence[FileRecord] = ()) -> int:
+    """Return the units of work needed to erase a message, which grow with its length, possible mentions and files."""
     mentions = min(message.text.count("@"), user_views.MAX_MENTIONS)
-    return 1 + len(message.text.encode()) // BYTES_PER_UNIT + mentions
+    attached = [file for file in files if file.message_id == message.message_id]
+    return 1 + len(message.text.encode()) // BYTES_PER_UNIT + mentions + len(attached)
 
 
 def leave_chats(state: State, command: CloseAccount, limit: int) -> tuple[State, bool]:
@@ -177,12 +179,19 @@ def delete_chat_markers(state: State, subject: chat.Chat, limit: int) -> tuple[S
     return without_markers(state, step), not rest
 
 
+def delete_chat_uploads(state: State, subject: chat.Chat, limit: int) -> tuple[State, bool]:
+    """Drop up to ``limit`` of the chat's uploads. Return the new state and whether all are gone."""
+    uploads = [file for file in state.files if file.is_upload and file.chat_id == subject.chat_id]
+    step, rest = split_step(uploads, limit)
+    return without_files(state, step), not rest
+
+
 def delete_newest_messages(state: State, subject: chat.Chat, limit: int) -> tuple[State, bool]:
     """Delete as many of the chat's newest messages as ``limit`` allows, and the chat itself once it is empty.
 
     Return the new state and whether the chat is gone.
     """
-    count = len(next_step(reversed(subject.messages), limit))
+    count = len(next_step(reversed(subject.messages), limit, state.files))
     rest = subject.messages[:-count]
     return with_chat(state, subject._replace(messages=rest)), not rest
 
@@ -200,7 +209,7 @@ def erase_next_texts(state: State, command: ForgetTexts, limit: int) -> tuple[St
     If more may remain, the response is ``DoneInPart`` with the id after which to continue.
     """
     following = written_by(command.user_id, TEXT_KINDS, messages_after(state, command.after))
-    step = next_step(following, limit)
+    step = next_step(following, limit, state.files)
     state = without_texts(state, step)
     if step != following:
         return state, DoneInPart(step[-1].message_id)
@@ -246,6 +255,16 @@ def without_texts(state: State, messages: Iterable[Message]) -> State:
         log = tuple(erased.get(message.message_id, message) for message in subject.messages)
         chats.append(subject._replace(messages=log))
     return state._replace(chat=state.chat._replace(chats=tuple(chats)))
+
+
+def without_files(state: State, files: Sequence[FileRecord]) -> State:
+    """Return the state without the names and bytes of these files."""
+    return state._replace(files=tuple(file for file in state.files if file not in files))
+
+
+def without_uploads(state: State, user_id: int) -> State:
+    """Return the state without the user's uploads, which are few enough for one step."""
+    return without_files(state, [file for file in state.files if file.is_upload and file.author == user_id])
 
 
 def without_markers(state: State, markers: Sequence[user_views.Marker]) -> State:

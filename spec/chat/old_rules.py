@@ -244,11 +244,14 @@ def delete_chat(state: State, command: DeleteChat, limit: int, rules_version: in
     subject = subject._replace(messages=subject.messages[:-DELETE_LIMIT])
     state, _ = erasure.remove_people(state, subject, limit)
     state, _ = erasure.delete_chat_markers(state, subject, limit)
+    state, _ = erasure.delete_chat_uploads(state, subject, limit)
     return state, DoneInPart(0)
 
 
 def forget_texts(state: State, command: ForgetTexts, limit: int, rules_version: int) -> tuple[State, Reply]:
     """Erase a user's texts and, since ``RULES_V6``, reactions."""
+    if not command.after:
+        state = erasure.without_uploads(state, command.user_id)
     if rules_version >= RULES_V6:
         assert not limit  # with one, today's rules apply
         state, _ = erasure.erase_reactions(state, command.user_id, limit)

@@ -6,7 +6,7 @@ frozensets, so they are hashable, comparable and suitable for symbolic execution
 
 from __future__ import annotations
 
-from spec.chat import accounts, directory
+from spec.chat import accounts, directory, files
 from spec.chat import chats as chat
 from spec.chat import user_views as personal
 from spec.chat.account_types import (
@@ -29,6 +29,7 @@ from spec.chat.erasure import (
     excess_invitees,
     without_texts,
 )
+from spec.chat.file_types import FileOnChat, FileQuery, FileReply, FileWrite
 from spec.chat.sessions import (
     open_session,
     record_use,
@@ -98,7 +99,11 @@ def dispatch(state: State, request: Request, session_id: int, step_limit: int) -
     if isinstance(request, PersonalWrite):
         views, reply = personal.write(state.personal, state.chat, request)
         return state._replace(personal=views), reply
+    if isinstance(request, FileWrite):
+        return files.write(state, request, step_limit)
 
+    if isinstance(request, FileQuery):
+        return state, files.query(state, request)
     if isinstance(request, AccountQuery):
         return state, accounts.query(state, request)
     if isinstance(request, PersonalQuery):
@@ -135,7 +140,8 @@ def write_chat(state: State, command: chat.Write, step_limit: int) -> tuple[Stat
 
 
 def without_orphans(state: State) -> State:
-    """Drop the mutes of users who are no longer members, and the reset codes of closed accounts."""
+    """Drop the files of deleted messages, the mutes of former members, and the reset codes of closed accounts."""
+    state = files.without_deleted(state)
     mutes = frozenset(
         (user_id, chat_id)
         for user_id, chat_id in state.personal.mutes
@@ -155,9 +161,14 @@ def with_profiles(state: State, reply: Reply) -> Reply:
 def visible_reply(state: State, command: Command, reply: Reply) -> Reply:
     """Return the response with any chat length reduced to what the caller may know; see ``chat.visible_reply``."""
     request = request_of(command)
+    if isinstance(request, FileOnChat) and isinstance(reply, Rejected):
+        subject = chat.chat_of(state.chat, request.chat_id)
+        return reply._replace(as_of=chat.known_length(subject, request.actor, reply.as_of))
+    if isinstance(request, FileWrite | FileQuery):
+        return reply
     if isinstance(request, AccountWrite | AccountQuery | PersonalWrite | PersonalQuery | DirectoryQuery):
         return reply
-    if isinstance(reply, PersonalReply | AccountReply | OpenChats):
+    if isinstance(reply, PersonalReply | AccountReply | OpenChats | FileReply):
         return reply
     return chat.visible_reply(state.chat, request, reply)
 

@@ -28,6 +28,7 @@ from spec.chat.account_types import (
     State,
     UseSession,
 )
+from spec.chat.file_types import FILE_ADMINISTRATION, FileWrite, FindFileUsage
 from spec.chat.types import Rejected
 from spec.chat.user_views import PersonalWrite
 
@@ -83,12 +84,16 @@ def scope_allows(session: Session, request: Request) -> bool:
     if session.scope == "webhook":
         return isinstance(request, chat.Send) and request.chat_id == session.only_chat
 
-    if isinstance(request, (AccountWrite, AccountQuery, chat.DENIED_TO_TOKENS, user_views.SetProfile)):
+    if isinstance(
+        request, (AccountWrite, AccountQuery, chat.DENIED_TO_TOKENS, user_views.SetProfile, FILE_ADMINISTRATION)
+    ):
         return False
-    if isinstance(request, chat.Write | PersonalWrite) and not allows_write(session.scope, request):
+    if isinstance(request, chat.Write | PersonalWrite | FileWrite) and not allows_write(session.scope, request):
         return False
 
     if isinstance(request, chat.LookUpUsers | chat.FindUser):  # needed to identify the authors in a chat
+        return True
+    if isinstance(request, FindFileUsage):  # needed to know whether a file fits
         return True
 
     # A token that is limited to one chat allows only requests that name that chat.
@@ -97,13 +102,13 @@ def scope_allows(session: Session, request: Request) -> bool:
     return session.only_chat in (all_chats, requested_chat)
 
 
-def allows_write(scope: str, request: chat.Write | PersonalWrite) -> bool:
-    """Return whether a scope permits a write. "post" permits only texts, replies, reactions and read markers."""
+def allows_write(scope: str, request: chat.Write | PersonalWrite | FileWrite) -> bool:
+    """Return whether a scope permits a write. "post" permits only texts, replies, files, reactions and read markers."""
     if scope != "post":
         return scope == "write"
     if isinstance(request, chat.SendAbout):
         return request.kind in ("reply", "react")
-    return isinstance(request, chat.Send | user_views.MoveMarker)
+    return isinstance(request, chat.Send | user_views.MoveMarker | FileWrite)
 
 
 def record_use(state: State, session: Session) -> State:

@@ -51,8 +51,8 @@ class StoredResponse(NamedTuple):
     """A command and its response, stored so that a retry with the same transaction id gets the same response."""
 
     scope: tuple[int | str, ...]
-    command: Write
-    reply: Reply
+    command: Transaction
+    reply: Reply | UploadBegun
     time_ms: int  # log time at which it was given
 
 
@@ -215,6 +215,30 @@ class SendAbout(NamedTuple):
         return f"{self.seq} {self.remark}"
 
 
+class BeginUpload(NamedTuple):
+    """Announce a file, whose chunks follow. See ``spec.chat.files``."""
+
+    actor: int
+    chat_id: int
+    txn_id: str
+    name: str
+    size: int  # in bytes
+    quota_bytes: int = 0  # of the cluster; the leader sets it, like the stamp
+    proposed_id: int = 0
+
+
+class SendFiles(NamedTuple):
+    """Send a text or reply with the actor's uploads. See ``spec.chat.files``."""
+
+    actor: int
+    chat_id: int
+    txn_id: str
+    text: str
+    file_ids: tuple[int, ...]
+    about: int = 0  # of a reply: the number of the message to which it refers
+    proposed_id: int = 0
+
+
 class ReadMessages(NamedTuple):
     """Query for at most ``limit`` messages of a chat with ``seq > after``, oldest first."""
 
@@ -267,6 +291,9 @@ OnChat: TypeAlias = WriteOnChat | ReadMessages | ListMembers
 Query: TypeAlias = ReadMessages | ListMembers | ListChats | LookUpUsers | FindUser
 Command: TypeAlias = Write | Query
 
+Transaction: TypeAlias = Write | BeginUpload | SendFiles
+"""The commands whose response is stored for retries."""
+
 DENIED_TO_TOKENS = (CreateUser,)
 """The commands of this module that no API token may send."""
 
@@ -297,6 +324,11 @@ class Posted(NamedTuple):
     seq: int
     message_id: int
     as_of: int  # always seq
+
+
+class UploadBegun(NamedTuple):
+    file_id: int
+    as_of: int
 
 
 class Unchanged(NamedTuple):
