@@ -32,16 +32,14 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.logical_state import RETENTION_MS
 from impl.raft.messages import Entry
 from spec import chat as spec
-from spec.chat import account_types, directory, old_rules, service, timeline, user_views
+from spec.chat import account_types, directory, file_types, files, old_rules, service, timeline, user_views
 
 T = TypeVar("T")
 
 NO_OP = None
 """A step that stands for the empty entry with which a leader begins its term."""
 
-LogCommand: TypeAlias = (
-    spec.Write | account_types.AccountWrite | user_views.PersonalWrite | account_types.InSession | None
-)
+LogCommand: TypeAlias = account_types.Write | account_types.InSession | None
 
 SPECIFIED_ELSEWHERE = {
     impl.CatchUp: "spec.chat.subscriptions",
@@ -52,7 +50,7 @@ SPECIFIED_ELSEWHERE = {
 """The commands that this module does not compare, and where each is specified."""
 
 DATED = (impl.Message, impl.TimelineItem, impl.Activity)
-"""The types with the field ``id_ahead_ms``."""
+"""The types with the fields ``message_id`` and ``id_ahead_ms``."""
 
 SPEC_TYPES: dict[type, type] = {}
 """The specification's type for each compared command and reply, and for the records in them."""
@@ -67,11 +65,11 @@ def pair_with_spec(kind: Any) -> None:
         return
     name = kind.__name__
     fields = kind.__struct_fields__
-    if kind in DATED:
-        # The specification derives ``id_ahead_ms`` from its state (see ``check_dates``). Only clients set later fields.
+    if "id_ahead_ms" in fields:
+        # The specification derives this and the later fields from its state; see ``check_dates`` and ``check_files``.
         fields = fields[: fields.index("id_ahead_ms")]
     # ``user_views`` comes first, because it extends the chat's ``User`` and ``Users`` with profiles.
-    modules = (user_views, account_types, directory, timeline, spec)
+    modules = (user_views, account_types, directory, timeline, file_types, spec)
     found = next((vars(module)[name] for module in modules if name in vars(module)), None)
     assert found is not None, f"spec/chat/types.py: add {name} and its rule, here or in the modules beside it"
     assert found._fields == fields, (
@@ -175,23 +173,35 @@ def to_spec(value: object) -> Any:
     """Translate a reply of the state machine, or a part of one, into the specification's types."""
     if type(value) is impl.Message:
         return spec.Message(value.seq, value.message_id, value.kind, value.author, value.txn_id, value.text)
-    if isinstance(value, DATED):
-        return SPEC_TYPES[type(value)](*map(to_spec, msgspec.structs.astuple(value)[:-1]))
     if isinstance(value, msgspec.Struct):
-        return SPEC_TYPES[type(value)](*map(to_spec, msgspec.structs.astuple(value)))
+        kind: Any = SPEC_TYPES[type(value)]
+        return kind(*map(to_spec, msgspec.structs.astuple(value)[: len(kind._fields)]))
     return tuple(map(to_spec, value)) if type(value) is tuple else value
 
 
 def check_dates(state: spec.State, value: object) -> None:
-    """Raise ``Divergence`` unless every message in a value of the implementation has the specified time."""
-    if isinstance(value, DATED):
-        wanted = spec.id_ahead_ms(state, value.message_id)
-        expect(f"id_ahead_ms of message {value.message_id}", wanted, value.id_ahead_ms)
-    elif isinstance(value, msgspec.Struct):
-        check_dates(state, msgspec.structs.astuple(value))
+    """Raise ``Divergence`` unless every message and file in a value of the implementation has the specified time."""
+    for record in _records_in(value, (*DATED, impl.StoredFile)):
+        assigned_id = record.file_id if isinstance(record, impl.StoredFile) else record.message_id
+        expect(f"id_ahead_ms of id {assigned_id}", spec.id_ahead_ms(state, assigned_id), record.id_ahead_ms)
+
+
+def check_files(state: account_types.State, value: object) -> None:
+    """Raise ``Divergence`` unless every message in a value of the implementation lists the specified files."""
+    for message in _records_in(value, (impl.Message, impl.TimelineItem)):
+        is_placeholder = isinstance(message, impl.TimelineItem) and message.deleted
+        wanted = () if is_placeholder else files.files_of(state, message.message_id)
+        expect(f"the files of message {message.message_id}", wanted, to_spec(message.files))
+
+
+def _records_in(value: object, kinds: tuple[type, ...]) -> Iterator[Any]:
+    if type(value) in kinds:
+        yield value
     elif isinstance(value, tuple | list):
         for item in value:
-            check_dates(state, item)
+            yield from _records_in(item, kinds)
+    elif isinstance(value, msgspec.Struct):
+        yield from _records_in(msgspec.structs.astuple(value), kinds)
 
 
 # --- logical states --------------------------------------------------------------------------------------------
@@ -260,7 +270,7 @@ def specified_state(specified: account_types.State) -> LogicalState:
     )
 
 
-def _body_digest(command: spec.Write) -> bytes:
+def _body_digest(command: spec.Transaction) -> bytes:
     """Return the digest that every release stores for a command. It does not use the implementation's function: a
     change to that one would reject the retries that straddle an upgrade."""
     kind: type = type(command)
@@ -272,7 +282,7 @@ def _body_digest(command: spec.Write) -> bytes:
 @cache
 def _body_layout(kind: Any) -> tuple[str, list[str]]:
     name = "_".join(re.findall("[A-Z][a-z]*", kind.__name__)).lower()
-    left_out = ("actor", "chat_id", "username", "txn_id", "proposed_id", "private")
+    left_out = ("actor", "chat_id", "username", "txn_id", "proposed_id", "private", "quota_bytes")
     return name, [field for field in kind._fields if field not in left_out]
 
 
@@ -425,9 +435,10 @@ class Lockstep:
         return wanted
 
     def query(self, query: impl.Query) -> impl.Reply:
-        """Return the state machine's reply. Raises ``Divergence`` if a message in it has the wrong time."""
+        """Return the state machine's reply. Raises ``Divergence`` if a message in it has the wrong time or files."""
         reply = self.machine.query(query)
         check_dates(self.state.chat, reply)
+        check_files(self.state, reply)
         return reply
 
     def compare_states(self) -> None:

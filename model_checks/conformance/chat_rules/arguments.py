@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import product
 from typing import Any, TypeAlias, get_args, get_type_hints
 
-from model_checks.conformance.chat_rules.driver import PASSWORD, Driver
+from model_checks.conformance.chat_rules.driver import CONTENTS, PASSWORD, QUOTA_BYTES, Driver
 from spec import chat
 from spec.chat import account_types
 
@@ -14,7 +14,7 @@ REQUESTS: tuple[Any, ...] = get_args(account_types.Request)
 """The types of all commands and queries."""
 
 UNKNOWN_ID = 999_999
-"""No user, chat or session has this id."""
+"""No user, chat, session or file has this id."""
 
 Values: TypeAlias = Mapping[str, Sequence[Any]]
 """The values to try, by ``field``, or by ``Command.field`` where a name has several meanings."""
@@ -61,10 +61,22 @@ TYPICAL: Values = {
     "limit": [100],
     "prefix": [""],
     "ListUsers.after": [""],
+    "file_id": [UNKNOWN_ID],
+    "file_ids": [(UNKNOWN_ID,)],
+    "size": [len(CONTENTS)],
+    "quota_bytes": [QUOTA_BYTES],
+    "number": [0],
+    "data": [CONTENTS],
+    "SendFiles.about": [0],
 }
 
 BY_TYPE: Mapping[type, Sequence[Any]] = {bool: [False, True], int: [0, 1, 2], str: ["", "tea"]}
 """The values for the fields that ``TYPICAL`` lacks."""
+
+
+def each_file(*file_ids: int) -> Values:
+    """Return the values that try these files one at a time."""
+    return {"file_id": file_ids, "file_ids": [(file_id,) for file_id in file_ids]}
 
 
 def choices_for(kind: Any, values: Values) -> list[Sequence[Any]]:

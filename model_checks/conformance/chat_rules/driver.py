@@ -14,8 +14,15 @@ from model_checks.conformance.chat_rules.executor import Executor
 from model_checks.conformance.chat_rules.steps import Event, Step
 from spec import chat
 from spec.chat.account_types import Command, DoneInPart, LogIn, MakeToken, Register, State
+from spec.chat.file_types import BeginUpload, PutChunk, SendFiles
+from spec.chat.files import CHUNK_BYTES
 
 PASSWORD = "hash"
+
+CONTENTS = b"\xef\xbb\xbf\x00\xff"
+"""The bytes of a typical file. They would not survive being treated as text."""
+
+QUOTA_BYTES = 2**30
 
 MAX_REPEATS = 100
 """More steps than any command of a scenario needs."""
@@ -153,6 +160,27 @@ class Driver:
     def send(self, actor: int, chat_id: int, text: str = "hello") -> int:
         """Send a text, and return its number in the chat."""
         return int(self.do(chat.Send(actor, chat_id, self.unique(), text)).seq)
+
+    def begin_upload(self, actor: int, chat_id: int, size: int = len(CONTENTS)) -> int:
+        txn_id = self.unique()
+        return int(self.do(BeginUpload(actor, chat_id, txn_id, f"{txn_id}.png", size, QUOTA_BYTES)).file_id)
+
+    def upload(self, actor: int, chat_id: int, contents: bytes = CONTENTS) -> int:
+        """Upload a whole file, and return its id."""
+        file_id = self.begin_upload(actor, chat_id, len(contents))
+        for number, offset in enumerate(range(0, len(contents), CHUNK_BYTES)):
+            self.do(PutChunk(actor, chat_id, file_id, number, contents[offset : offset + CHUNK_BYTES]))
+        return file_id
+
+    def send_files(self, actor: int, chat_id: int, *file_ids: int, text: str = "", about: int = 0) -> int:
+        """Send uploads, and return the number of their message in the chat."""
+        return int(self.do(SendFiles(actor, chat_id, self.unique(), text, file_ids, about)).seq)
+
+    def share(self, actor: int, chat_id: int) -> int:
+        """Upload and send a file, and return its id."""
+        file_id = self.upload(actor, chat_id)
+        self.send_files(actor, chat_id, file_id)
+        return file_id
 
 
 Scenario: TypeAlias = Callable[[Driver], None]

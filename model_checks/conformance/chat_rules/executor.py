@@ -21,7 +21,7 @@ from model_checks.conformance.chat_lockstep import NO_OP, Divergence, Lockstep, 
 from model_checks.conformance.chat_rules import plugin, reads, side_effects, steps
 from model_checks.conformance.chat_rules.steps import Event, Step
 from spec import chat
-from spec.chat import account_types, erasure
+from spec.chat import account_types, erasure, file_types
 from spec.chat.plugin import State as PluginState
 
 SMALL_LIMITS = Limits(
@@ -274,7 +274,7 @@ def _only_adds(write: account_types.Command) -> bool:
 
 
 def _compare_constants() -> None:
-    expect("the reasons for rejecting a chat command", chat.REASONS, impl.REASONS)
+    expect("the reasons for rejecting a chat command", chat.REASONS + file_types.REASONS, impl.REASONS)
     expect("the reasons for rejecting an account command", account_types.REASONS, impl.ACCOUNT_REASONS)
     expect("the kinds of SendAbout", chat.ABOUT, impl.ABOUT)
     expect("the kinds of Manage", chat.MANAGE, impl.MANAGE)

@@ -15,7 +15,7 @@ from impl.chat.store.database import FORMAT_2_USER_VERSION, FORMAT_BY_TABLE, VER
 from impl.chat.store.logical_state import ADDED_TABLES, LOGICAL_TABLES, Progress
 from impl.chat.store.snapshots import decode_header, read_blocks
 from impl.runtime.formats import CHAT_VERSIONS
-from model_checks.conformance.chat_lockstep import Divergence, check_dates, expect, request_of, to_spec
+from model_checks.conformance.chat_lockstep import Divergence, check_dates, check_files, expect, request_of, to_spec
 from spec import chat
 from spec.chat import account_types
 from spec.chat.account_types import Command, State
@@ -92,6 +92,7 @@ def check_changes(before: State, after: State, changes: list[Change]) -> None:
     events = tuple((event.chat_id, to_spec(event.message)) for change in changes for event in change.events)
     expect("the events for subscribers", _new_messages(before, after), events)
     check_dates(after.chat, changes)
+    check_files(after, changes)
 
     old = _memberships(before)
     new = _memberships(after)
@@ -134,7 +135,7 @@ def check_counters(is_retry: bool, reply: object, before: Progress, after: Progr
 
 def is_retry(before: State, after: State, write: Command, reply: object) -> bool:
     """Return whether a write got a stored response: it is a transaction that was admitted and stored none."""
-    if not isinstance(request_of(write), chat.Write | account_types.Register):
+    if not isinstance(request_of(write), chat.Transaction | account_types.Register):
         return False
     if isinstance(reply, account_types.DoneInPart):
         return False
