@@ -26,6 +26,7 @@ from impl.api.auth.sessions import Authenticator, Caller
 from impl.api.binding import Binding, Bindings
 from impl.api.common_headers import CACHING_LINES, CommonHeaders, client_request_id
 from impl.api.endpoints.base import Context
+from impl.api.endpoints.webhooks import WEBHOOK_ALIAS
 from impl.api.parameters import client_address, socket_authorization
 from impl.api.quotas import Turn
 from impl.api.rate_limiter import Key
@@ -104,6 +105,8 @@ class RequestDispatcher(Application):
                     raise Problem(problems.FOREIGN_PAGE, verdict.refusal)
 
             binding = self._bindings.find(head.method, path, head.query)
+            if binding is None and (alias := WEBHOOK_ALIAS.fullmatch(path)):
+                binding = self._bindings.find(head.method, f"/v1/webhooks/{alias['token']}", head.query)
             if binding is None:
                 response = self._without_operation(head, path, verdict)
             else:
@@ -162,7 +165,7 @@ class RequestDispatcher(Application):
         # Parsing the body can be expensive, so it counts as work in flight too.
         try:
             if operation.to_json is not None:
-                content = operation.to_json(content)
+                content = operation.to_json(content, head.value_of("Content-Type", ""))
             if operation.request is not None:
                 arguments.append(parse_body(head, content, operation.request))
             service = self._service if caller is None else caller.service

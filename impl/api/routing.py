@@ -68,7 +68,7 @@ class Operation:
     problems: tuple[Kind, ...] = ()  # decorating adds those that the declaration implies
     media_type: str = "application/json"  # on success; only JSON has a model
     body_max_bytes: int = BODY_MAX_BYTES
-    to_json: Callable[[bytes], bytes] | None = None  # converts a body of another format
+    to_json: Callable[[bytes, str], bytes] | None = None  # converts a body, given its Content-Type
     is_webhook: bool = False  # the token is in the path
     is_public: bool = False  # needs no authentication
     admin_only: bool = False  # requires an administrator, once one exists

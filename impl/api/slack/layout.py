@@ -1,31 +1,51 @@
-"""Flattens a Slack message, with its blocks and attachments, into the text of one chat message.
+"""Flattens the payload of a webhook, with its blocks and attachments, into Markdown.
 
-Blocks are read by their fields rather than their types, so that an unknown type keeps its text. What exceeds a limit is
-cut off with a notice. Rejecting it would lose an alert, because senders do not retry a 4xx.
+No text is lost, because the reader removes each value from the payload as it formats it, and then lists whatever is
+left. An unknown key, an unexpected type or an exceeded limit thus only costs formatting. Rejecting the payload would
+lose an alert, because senders do not retry a 4xx. Only settings and repetitions are removed without being shown.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+import base64
+import re
+from collections.abc import Collection, Iterable, Iterator
 from typing import Any, Final, TypeAlias
 
-from impl.api.slack import mrkdwn
-from impl.api.slack.payload import SlackPayload
-from impl.http.limits import TEXT_MAX_CHARACTERS
+from impl.api.slack import charsets, colors, mrkdwn
 
 Element: TypeAlias = dict[str, Any]
 
-MAX_ELEMENTS: Final = 1000
-MAX_DEPTH: Final = 8
-MAX_READ_CHARACTERS: Final = 3 * TEXT_MAX_CHARACTERS
-"""These bound the work for one request. Entities make a text longer than its translation."""
+MAX_ELEMENTS: Final = 2000
+MAX_DEPTH: Final = 12
+MAX_MARKERS: Final = 6000
+"""These bound the formatting for one request. The markers are those of emphasis."""
 
-MAX_WORD_CHARACTERS: Final = 500
-"""The longest word that is dropped whole at the cut, since a part of a number or a URL would be a wrong one."""
+MAX_INDENT: Final = 6
 
-TRUNCATED: Final = "\n[truncated]"
+CREDENTIALS: Final = frozenset({"token", "access_token", "api_key", "apikey", "secret", "password"})
+CARD_SETTINGS: Final = frozenset(
+    {"channel", "username", "as_user", "thread_ts", "ts", "callback_id", "response_type", "attachment_type", "tts"}
+    | {"icon", "icon_emoji", "icon_url", "avatar_url", "author_icon", "footer_icon", "thumb_url", "activityImage"}
+    | {"mrkdwn", "mrkdwn_in", "markdown", "parse", "link_names", "unfurl_links", "unfurl_media"}
+    | {"replace_original", "delete_original", "@type", "@context", "contentType"}
+)
+BLOCK_SETTINGS: Final = frozenset(
+    {"type", "block_id", "action_id", "emoji", "verbatim", "indent", "border", "icon_url", "short", "inline"}
+    | {"unicode", "@type", "$schema", "wrap", "spacing", "separator", "isSubtle"}
+)
+_SETTINGS_BY_TYPE: Final = {
+    "button": ("name", "value", "style"),
+    "rich_text_list": ("style", "offset"),
+    "AdaptiveCard": ("version",),
+    "TextBlock": ("size", "weight", "style"),
+}
+"""Settings under names that hold content elsewhere."""
 
-_CHILDREN: Final = ("title", "text", "description", "fields", "elements", "rows", "accessory")
+_CHILDREN: Final = (
+    *("title", "text", "description", "fields", "elements", "rows", "accessory"),
+    *("body", "columns", "items", "actions"),
+)
 _STYLES: Final = {"italic": "_", "bold": "**", "strike": "~~"}
 _NAMES: Final = {
     "emoji": ("name", ":{}:"),
@@ -37,79 +57,120 @@ _NAMES: Final = {
 }
 """The field and the format of each element of rich text that has no ``text``."""
 
-
-def message_text(payload: SlackPayload) -> str:
-    """Return the Markdown for a payload; empty if it has nothing to show."""
-    reader = _Reader()
-    text = reader.message(payload)
-    if len(text) <= TEXT_MAX_CHARACTERS and not reader.has_skipped:
-        return text
-    return _cut(text, TEXT_MAX_CHARACTERS - len(TRUNCATED)) + TRUNCATED
+_WORD: Final = re.compile(r"[^\W_]+|[^\x00-\x7f\s]")
+_BLOCK_START: Final = re.compile(r"```|~~~|>|\s|(?:[-+*]|[0-9]+[.)]) ")
 
 
-def _cut(text: str, limit: int) -> str:
-    """Shorten a text to at most ``limit`` characters, between two words unless the last one is very long."""
-    if len(text) <= limit:
-        return text
-    space = max(text.rfind(separator, 0, limit + 1) for separator in " \n")
-    if limit - space > MAX_WORD_CHARACTERS:
-        return text[:limit]
-    return text[: max(space, 0)]
-
-
-def _joined(separator: str, pieces: Iterable[str]) -> str:
-    return separator.join(piece.strip("\n") for piece in pieces if piece.strip())
+def message_text(payload: Element) -> str:
+    """Return the Markdown for a payload, which is consumed. The text is empty if there is nothing to show."""
+    text = _Reader().message(payload)
+    return text if text.strip(f"{colors.SYMBOLS} \n") else ""
 
 
 class _Reader:
-    """Reads one payload within the limits. A value of an unexpected type counts as absent."""
+    """Reads one payload. A value that it cannot format stays in place for ``_rest``."""
 
     def __init__(self) -> None:
-        self.has_skipped = False
         self._elements_left = MAX_ELEMENTS
-        self._characters_left = MAX_READ_CHARACTERS
+        self._markers_left = MAX_MARKERS
 
-    def message(self, payload: SlackPayload) -> str:
-        translate = self._plain if payload.mrkdwn is False else self._mrkdwn
-        main = self._block(payload.blocks) or translate(payload.text)
-        return _joined("\n\n", [main, *map(self._attachment, self._elements(payload.attachments))])
+    def message(self, payload: Element) -> str:
+        _take_settings(payload, CREDENTIALS)
+        settings = _take_settings(payload, CARD_SETTINGS)
+        symbol = _take_color(payload) or _take_severity(payload)
+        paragraphs = [
+            self._card(payload, is_plain=settings.get("mrkdwn") is False),
+            *map(self._attachment, self._elements(payload, "attachments", "embeds", "sections", "files")),
+        ]
+
+        rest = self._rest(payload)
+        if rest and not any(paragraphs):  # in an unknown format, a key such as ``username`` may be content
+            rest = _joined("\n", [rest, self._rest(settings)])
+        return _marked(symbol, _joined("\n\n", [*paragraphs, rest]))
 
     def _attachment(self, attachment: Element) -> str:
-        """Translate a Slack attachment to Markdown. Its ``fallback`` is used only if it has no other main content."""
-        get = attachment.get
-        head = [self._mrkdwn(get("pretext")), self._link(get("author_name"), get("author_link"))]
-        content = [
-            mrkdwn.styled(self._link(get("title"), get("title_link")), "**"),
-            self._mrkdwn(get("text")),
-            *map(self._field, self._elements(get("fields"))),
-            self._block(get("blocks")),
+        _take_settings(attachment, CARD_SETTINGS)
+        symbol = _take_color(attachment)
+        return _marked(symbol, _joined("\n", [self._file(attachment), self._card(attachment), self._rest(attachment)]))
+
+    def _card(self, card: Element, *, is_plain: bool = False) -> str:
+        """Translate the fields that a payload shares with its attachments."""
+        head = [
+            self._mrkdwn(_take(card, "pretext")),
+            self._link(_take(card, "author_name"), _take(card, "author_link")),
+            self._styled(self._link(_take(card, "title", "activityTitle"), _take(card, "title_link", "url")), "**"),
         ]
-        main = _joined("\n", content) or self._mrkdwn(get("fallback"))
-        foot = [self._link(None, get("image_url")), self._block(get("actions")), self._mrkdwn(get("footer"))]
-        return _joined("\n", [*head, main, *foot])
+        text = _take(card, "text")
+        text = self._escaped(mrkdwn.decode_entities(text)) if is_plain else self._mrkdwn(text)
+        bodies = [mrkdwn.with_links(_take(card, key)) for key in ("message", "body", "content", "description")]
+        fields = [*map(self._field, self._elements(card, "fields", "facts"))]
+        blocks = self._children(card, ("blocks", "content"))
+        main = _joined("\n", [*head, _unless_repeated(text, blocks), *bodies, *fields, blocks])
+
+        fallback = self._mrkdwn(_take(card, "fallback", "summary"))
+        foot = [
+            self._link("", _take(card, "image_url")),
+            self._children(card, ("actions",)),
+            self._mrkdwn(_take(card, "footer")) or self._children(card, ("footer",)),
+        ]
+        return _joined("\n", [main, _unless_repeated(fallback, main), *foot])
 
     def _field(self, field: Element) -> str:
-        title = mrkdwn.styled(self._plain(field.get("title")), "**")
-        value = self._mrkdwn(field.get("value"))
-        return _joined(":\n" if "\n" in value else ": ", [title, value])
+        _take_settings(field, BLOCK_SETTINGS)
+        title = self._styled(self._plain(_take(field, "title", "name")), "**")
+        value = self._mrkdwn(_take(field, "value", "text"))
+        return _joined("\n", [_joined(":\n" if "\n" in value else ": ", [title, value]), self._rest(field)])
 
-    def _block(self, block: Any, depth: int = 0) -> str:
-        """Translate a block, any part of one, or a list of them."""
-        if depth > MAX_DEPTH:
-            self.has_skipped = True
+    def _file(self, file: Element) -> str:
+        """Show an attached file as code, or only its name if it is binary. A webhook's token cannot upload."""
+        if "filename" not in file:
             return ""
-        if isinstance(block, list):
-            return _joined("\n", (self._block(item, depth + 1) for item in self._items(block)))
-        if not isinstance(block, dict):
-            return self._plain(block)
+        try:
+            data = base64.b64decode(file["base64"], validate=True)
+        except (KeyError, TypeError, ValueError):
+            return ""
 
-        match block.get("type"):
+        _take_settings(file, ("base64", "mimetype"))
+        name = self._plain(_take(file, "filename"))
+        text = charsets.text_of_file(data)
+        if text is None:
+            return f"{name} ({len(data):,} bytes, not posted: webhooks take only text)"
+        return f"{name}\n{mrkdwn.code_block(text.rstrip())}"
+
+    # --- blocks ------------------------------------------------------------------------------------------------------
+
+    def _children(self, parent: Element, keys: Iterable[str], depth: int = 0) -> str:
+        return _joined("\n", [self._block(parent.pop(key), depth + 1) for key in keys if key in parent])
+
+    def _block(self, block: Any, depth: int) -> str:
+        """Translate all of a block, of any part of one, or of a list of them."""
+        if depth > MAX_DEPTH or not isinstance(block, dict | list):
+            return self._rest(block)
+        if isinstance(block, list):
+            count = self._allowance(len(block))
+            return _joined("\n", [*(self._block(item, depth + 1) for item in block[:count]), self._rest(block[count:])])
+        if not self._allowance(1):
+            return self._rest(block)
+
+        kind = _take(block, "type")
+        symbol = _take_color(block)
+        text = self._content(kind, block, depth)
+        _take_settings(block, BLOCK_SETTINGS.union(_SETTINGS_BY_TYPE.get(kind, ())))
+        return _marked(symbol, _joined("\n", [text, self._rest(block)]))
+
+    def _content(self, kind: str, block: Element, depth: int) -> str:
+        match kind:
             case "mrkdwn":
-                return self._mrkdwn(block.get("text"))
-            case "markdown":
-                return self._string(block.get("text"))
+                return self._mrkdwn(_take(block, "text"))
+            case "markdown" | "TextBlock":
+                return _take(block, "text")
+            case "header":
+                return self._styled(self._children(block, _CHILDREN, depth), "**")
             case "image":
-                return self._link(block.get("alt_text"), block.get("image_url"))
+                title = self._children(block, ("title",), depth)
+                return _joined("\n", [title, self._link(_take(block, "alt_text"), _take(block, "image_url"))])
+            case "FactSet":
+                return _joined("\n", map(self._field, self._elements(block, "facts")))
             case "rich_text_section":
                 return self._spans(block)
             case "rich_text_quote":
@@ -117,21 +178,11 @@ class _Reader:
             case "rich_text_list":
                 return self._list(block)
             case "rich_text_preformatted":
-                spans = self._elements(block.get("elements"))
-                code = "".join(self._string(span.get("text") or span.get("url")) for span in spans)
-                return mrkdwn.code_block(code)
-        return self._container(block, depth)
-
-    def _container(self, block: Element, depth: int) -> str:
-        """Translate a block of any other type by the fields that may hold text."""
-        children = self._items([block[name] for name in _CHILDREN if name in block])
-        text = _joined("\n", (self._block(child, depth + 1) for child in children))
-        if block.get("type") == "header":
-            return mrkdwn.styled(text, "**")
-        return mrkdwn.link(text, self._string(block.get("url")))
+                return mrkdwn.code_block("".join(map(_code_span, self._elements(block, "elements"))))
+        return mrkdwn.link(self._children(block, _CHILDREN, depth), _take(block, "url"))
 
     def _list(self, block: Element) -> str:
-        items = map(self._spans, self._elements(block.get("elements")))
+        items = map(self._spans, self._elements(block, "elements"))
         if block.get("style") != "ordered":
             return "\n".join(f"- {item}" for item in items)
         offset = block.get("offset")
@@ -139,55 +190,158 @@ class _Reader:
         return "\n".join(f"{number}. {item}" for number, item in enumerate(items, first))
 
     def _spans(self, section: Element) -> str:
-        return "".join(map(self._span, self._elements(section.get("elements"))))
+        _take_settings(section, BLOCK_SETTINGS)
+        return "".join(map(self._span, self._elements(section, "elements")))
 
     def _span(self, span: Element) -> str:
         """Translate one element of rich text: a name, or a text with its link and styles."""
-        if name := _NAMES.get(str(span.get("type"))):
-            field, template = name
-            return template.format(self._string(span.get(field)))
+        kind = _take(span, "type")
+        styles = _take_styles(span)
+        if kind in _NAMES:
+            field, template = _NAMES[kind]
+            return template.format(_take(span, field))
 
-        style = span["style"] if isinstance(span.get("style"), dict) else {}
-        text = self._string(span.get("text"))
-        is_code = style.get("code") and text and "`" not in text
-        label = f"`{text}`" if is_code else mrkdwn.from_plain_text(text)
+        text = _take(span, "text")
+        is_code = styles.get("code") and text and "`" not in text
+        label = f"`{text}`" if is_code else self._escaped(text)
 
-        text = mrkdwn.link(label, self._string(span.get("url")))
+        text = mrkdwn.link(label, _take(span, "url"))
         for key, marker in _STYLES.items():
-            if style.get(key):
-                text = mrkdwn.styled(text, marker)
+            if styles.get(key):
+                text = self._styled(text, marker)
         return text
 
     # --- values ------------------------------------------------------------------------------------------------------
 
-    def _link(self, label: Any, url: Any) -> str:
-        return mrkdwn.link(self._plain(label).strip(), self._string(url))
+    def _rest(self, value: Any) -> str:
+        """List everything that is left in a value, and remove it."""
+        lines = _outline(value)
+        if isinstance(value, dict):
+            value.clear()
+        return self._plain("\n".join(lines)) if lines else ""
 
-    def _mrkdwn(self, value: Any) -> str:
-        return mrkdwn.from_mrkdwn(self._string(value))
+    def _link(self, label: str, url: str) -> str:
+        return mrkdwn.link(self._plain(label).strip(), url)
 
-    def _plain(self, value: Any) -> str:
-        return mrkdwn.from_plain_text(mrkdwn.decode_entities(self._string(value)))
+    def _mrkdwn(self, text: str) -> str:
+        return mrkdwn.from_mrkdwn(text) if self._admit_markers(text) else self._plain(text)
 
-    def _string(self, value: Any) -> str:
-        """Return a value as text, cut to the characters that may still be read."""
-        whole = str(value) if isinstance(value, str | int | float) else ""
-        text = _cut(whole, self._characters_left)
-        self._characters_left = max(self._characters_left - len(whole), 0)
-        if text != whole:
-            self.has_skipped = True
-        return text
+    def _plain(self, text: str) -> str:
+        return self._escaped(mrkdwn.decode_entities(mrkdwn.with_links(text)))
 
-    def _elements(self, value: Any) -> Iterator[Element]:
-        return (item for item in self._items(value) if isinstance(item, dict))
+    def _escaped(self, text: str) -> str:
+        return mrkdwn.from_plain_text(text) if self._admit_markers(text) else text
 
-    def _items(self, value: Any) -> Iterator[Any]:
-        """Yield the items of a list, until ``MAX_ELEMENTS`` have been read from the payload."""
-        if not isinstance(value, list):
-            return
-        for item in value:
-            if not self._elements_left:
-                self.has_skipped = True
-                return
-            self._elements_left -= 1
-            yield item
+    def _styled(self, text: str, marker: str) -> str:
+        return mrkdwn.styled(text, marker) if self._admit_markers(text) else text
+
+    # --- limits ------------------------------------------------------------------------------------------------------
+
+    def _admit_markers(self, text: str) -> bool:
+        """Count a text's markers against ``MAX_MARKERS``, and return whether to translate its emphasis."""
+        markers = mrkdwn.count_markers(text)
+        if not text or markers > self._markers_left:
+            return False
+        self._markers_left -= markers
+        return True
+
+    def _allowance(self, elements: int) -> int:
+        """Count elements against ``MAX_ELEMENTS``, and return how many of them may be formatted."""
+        allowed = min(elements, self._elements_left)
+        self._elements_left -= allowed
+        return allowed
+
+    def _elements(self, parent: Element, *keys: str) -> Iterator[Element]:
+        """Yield the objects in the lists under these keys, within the limit. They stay in their lists."""
+        for key in keys:
+            items = parent.get(key)
+            if isinstance(items, list):
+                yield from (item for item in items[: self._allowance(len(items))] if isinstance(item, dict))
+
+
+def _take(element: Element, *keys: str) -> str:
+    """Remove and return the first string or number under one of these keys. The caller must show it."""
+    for key in keys:
+        if isinstance(element.get(key), str | int | float):
+            return str(element.pop(key))
+    return ""
+
+
+def _take_settings(element: Element, names: Collection[str]) -> Element:
+    """Remove and return the settings with these names. A value with a structure is not a setting."""
+    keys = [key for key, value in element.items() if key.rstrip() in names and _is_flat(value)]
+    return {key: element.pop(key) for key in keys}
+
+
+def _take_styles(span: Element) -> Element:
+    """Remove the settings of an element of rich text, and return its styles."""
+    _take_settings(span, BLOCK_SETTINGS | {"style"})
+    styles = span.get("style")
+    return _take_settings(styles, ("code", *_STYLES)) if isinstance(styles, dict) else {}
+
+
+def _take_color(element: Element) -> str:
+    """Remove a color that has a symbol, and return the symbol."""
+    for key in ("color", "themeColor"):
+        if symbol := colors.symbol_of(element.get(key)):
+            del element[key]
+            return symbol
+    return ""
+
+
+def _take_severity(payload: Element) -> str:
+    """Remove the envelope of Apprise or Teams, and return the symbol for the notification's type, if any."""
+    symbol = colors.symbol_of_name(payload.get("type"))
+    if symbol or payload.get("type") == "message":
+        del payload["type"]
+    if symbol and payload.get("version") in ("1.0", "1.1"):
+        del payload["version"]
+    return symbol
+
+
+def _code_span(span: Element) -> str:
+    _take_styles(span)
+    return _take(span, "text", "url")
+
+
+def _is_flat(value: Any) -> bool:
+    items = value if isinstance(value, list) else [value]
+    return {dict, list}.isdisjoint(map(type, items))
+
+
+def _outline(value: Any, indent: int = 0) -> list[str]:
+    """Return all non-empty values as indented lines of ``key: value``. The JSON parser has limited the depth."""
+    margin = " " * min(indent, MAX_INDENT)
+    if _is_flat(value):
+        items = value if isinstance(value, list) else [value]
+        line = _joined(", ", (str(item) for item in items if item is not None))
+        return [margin + line] if line else []
+    if isinstance(value, list):
+        return [line for item in value if item not in ({}, []) for line in _outline(item, indent)]
+
+    lines = []
+    for key, item in value.items():
+        label = key.strip()
+        if _is_flat(item):
+            lines += [margin + _joined(": ", [label, line]) for line in _outline(item)]
+        elif nested := _outline(item, indent + 2):
+            lines += [f"{margin}{label}:", *nested]
+    return lines
+
+
+def _unless_repeated(summary: str, shown: str) -> str:
+    """Return a summary, or nothing if ``shown`` has all of its words in the same order."""
+    if not summary or not shown:
+        return summary
+    words = _WORD.findall(summary)
+    remaining = iter(_WORD.findall(shown))
+    return "" if words and all(word in remaining for word in words) else summary
+
+
+def _marked(symbol: str, text: str) -> str:
+    """Put the symbol of a color before a text. A quote, a list or a code block must still begin its line."""
+    return _joined("\n" if _BLOCK_START.match(text) else " ", [symbol, text])
+
+
+def _joined(separator: str, pieces: Iterable[str]) -> str:
+    return separator.join(piece.strip("\n") for piece in pieces if piece.strip())

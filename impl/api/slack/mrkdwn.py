@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator, Mapping
+from itertools import pairwise
 from typing import Final
 from urllib.parse import quote
 
@@ -13,11 +14,21 @@ from impl.chat.markdown import EMPHASIS, SAFE_URL
 _ENTITIES: Final = {"&amp;": "&", "&lt;": "<", "&gt;": ">"}  # Slack decodes no others
 _ENTITY: Final = re.compile("|".join(_ENTITIES))
 _CODE_BLOCK: Final = re.compile(r"\n?```\n?(.+?)\n?```[ ]*\n?", re.DOTALL)
-_CODE_OR_REFERENCE: Final = re.compile(r"`[^`\n]+`|<(?P<target>[^<>|\n]+)(?:\|(?P<label>[^<>]*))?>")
+_CODE_OR_REFERENCE: Final = re.compile(
+    r"""
+      `[^`\n]+`
+      # Templates leave spaces around the parts of a link, and do not escape a comparison or an arrow in its label.
+    | < [ ]* (?P<url>(?i:https?://|mailto:)[^<>|\n]*)
+      (?: \| (?P<caption>(?: [^<>] | <(?==?[ ]?\d) | (?<=[ ])>(?==?[ ]?\d) | (?<=[ ]-)>(?=[ ]) )*) )? >
+    | < (?P<target>[^<>|\n]+) (?:\|(?P<label>[^<>]*))? >
+    """,
+    re.VERBOSE,
+)
 _CODE_URL_OR_RUN: Final = re.compile(
     rf"`[^`\n]+`|://[^\s<>\[\]`]*[^\s<>\[\]`*_~.,;:!?)]|(?P<run>{emphasis.RUN.pattern})"
 )
-_URL_DELIMITER: Final = re.compile(r"[\s()<>`]")
+_URL_DELIMITER: Final = re.compile(r"[\s()<>`\\]|&[lg]t;")
+_LINK: Final = re.compile(rf"(?:\]\(|<)(?:{SAFE_URL.pattern})", re.IGNORECASE)
 _LABEL: Final = re.compile(r"(?:[^\[\]\n]|\[[^\[\]\n]*\])+(?<!\\)")  # what can stand between a link's brackets
 _BROADCASTS: Final = ("!here", "!channel", "!everyone")
 
@@ -38,6 +49,15 @@ def from_plain_text(text: str) -> str:
     return _inserted(text, {opener.start(): "\\" for opener in openers})
 
 
+def with_links(text: str) -> str:
+    """Translate only the links, which senders also put where Slack expects plain text."""
+    return _CODE_OR_REFERENCE.sub(_link_reference, text)
+
+
+def count_markers(text: str) -> int:
+    return sum(map(text.count, "*_~"))
+
+
 def decode_entities(text: str) -> str:
     return _ENTITY.sub(lambda entity: _ENTITIES[entity[0]], text)
 
@@ -50,13 +70,14 @@ def code_block(code: str) -> str:
 
 def link(label: str, url: str) -> str:
     """Return a Markdown link; the label or the URL may be empty. A URL that clients would not open stays text."""
+    url = url.strip()
     if not SAFE_URL.match(url):
         if label and url:
             return f"{label} ({url})"
         return label or url
 
-    target = _URL_DELIMITER.sub(lambda delimiter: quote(delimiter[0]), url)
-    if _LABEL.fullmatch(label):
+    target = _URL_DELIMITER.sub(lambda delimiter: quote(decode_entities(delimiter[0])), url)
+    if _LABEL.fullmatch(label) and not _LINK.search(label):  # links do not nest
         return f"[{label}]({target})"
     return f"{label} <{target}>" if label else f"<{target}>"
 
@@ -73,12 +94,11 @@ def styled(text: str, marker: str) -> str:
 
 def _reference(reference: re.Match[str]) -> str:
     """Translate ``<target|label>``. Code, and angle brackets that the sender forgot to escape, stay as they are."""
+    if reference["url"]:
+        return _link_reference(reference)
+
     target = reference["target"] or ""
     label = reference["label"] or ""
-    if SAFE_URL.match(target):
-        # Directly after "!" a link would be read as an image, and after a backslash it would be escaped.
-        needs_space = reference.string.endswith(("!", "\\"), 0, reference.start())
-        return (" " if needs_space else "") + link(label, target)
     if target.startswith(("@", "#")):
         sigil = target[0]
         return sigil + (label or target).removeprefix(sigil)
@@ -87,6 +107,16 @@ def _reference(reference: re.Match[str]) -> str:
     if target.startswith("!") and label:  # a date or a group
         return label
     return reference[0]
+
+
+def _link_reference(reference: re.Match[str]) -> str:
+    """Translate ``<url|caption>``, and leave any other reference as it is."""
+    if not reference["url"]:
+        return reference[0]
+    caption = (reference["caption"] or "").strip()
+    # Directly after "!" a link would be read as an image, and after a backslash it would be escaped.
+    needs_space = reference.string.endswith(("!", "\\"), 0, reference.start())
+    return (" " if needs_space else "") + link(caption, reference["url"])
 
 
 def _with_double_markers(text: str) -> str:
@@ -100,6 +130,5 @@ def _pairs(text: str, markers: Collection[str]) -> Iterator[tuple[emphasis.Run, 
 
 
 def _inserted(text: str, insertions: Mapping[int, str]) -> str:
-    for position in sorted(insertions, reverse=True):
-        text = text[:position] + insertions[position] + text[position:]
-    return text
+    bounds = pairwise([0, *sorted(insertions), len(text)])
+    return "".join(text[start:end] + insertions.get(end, "") for start, end in bounds)

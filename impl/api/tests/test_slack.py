@@ -1,11 +1,13 @@
 """The translation of Slack's message format."""
 
+import json
+
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from impl.api.slack import layout, mrkdwn
-from impl.api.slack.payload import SlackPayload
+from impl.api.slack import colors, layout, mrkdwn
+from impl.api.slack.splitting import split
 from impl.chat.markdown import MarkdownNode, parse
 from impl.chat.tests.formatting import AS_TYPED, WORDS
 from impl.http.limits import TEXT_MAX_CHARACTERS
@@ -13,7 +15,7 @@ from impl.tests.budget import examples
 
 
 def text_of(**payload):
-    return layout.message_text(SlackPayload(**payload))
+    return layout.message_text(json.loads(json.dumps(payload)))
 
 
 def typed(kind, text, **fields):
@@ -35,6 +37,8 @@ def group(kind, *elements, **fields):
         ("&gt; a &amp;lt; &copy; &lt;!here&gt;", "> a &lt; &copy; <!here>"),
         ("1 < 2 || 3 > 2, <nil> <javascript:a|b>", "1 < 2 || 3 > 2, <nil> <javascript:a|b>"),
         ("log:```*a* &lt; b\nc``` done", "log:\n```\n*a* < b\nc\n```\ndone"),
+        ("< http://a/ | b c > <http://a|cpu > 9, io <= 1>", "[b c](http://a/) [cpu > 9, io <= 1](http://a)"),
+        ("<http://a|up -> down> <http://a?b&gt;1|>", "[up -> down](http://a) <http://a?b%3E1>"),
         ("a```b``````c```", "a\n```\nb\n```\n```\nc\n```"),
     ],
 )
@@ -103,7 +107,7 @@ BLOCKS = [
     (group("rich_text_preformatted", {"text": "```*a* "}, {"url": URL}), f"````\n```*a* {URL}\n````"),
     (group("rich_text", ITEMS, group("rich_text_quote", typed("text", "b"))), "- a\n- a\n> b"),
     (ITEMS | {"style": "ordered", "offset": 1}, "2. a\n3. a"),
-    *((ITEMS | {"style": "ordered", "offset": offset}, "1. a\n2. a") for offset in (None, -3, 1000)),
+    *((ITEMS | {"style": "ordered", "offset": offset}, "1. a\n2. a") for offset in (None, -3, 10**6)),
 ]
 ATTACHMENT = {
     "pretext": ("*New*", "**New**"),
@@ -133,17 +137,17 @@ def in_markdown(separator, pairs):
 @pytest.mark.long
 @settings(max_examples=examples(15))
 @given(st.permutations(PHRASES), st.permutations(SPANS), st.permutations(BLOCKS))
-def test_parts_in_any_order_are_translated_one_by_one_and_blocks_replace_the_text(phrases, spans, blocks):
+def test_parts_in_any_order_are_translated_one_by_one(phrases, spans, blocks):
     text = " ".join(in_slack(phrases))
     assert text_of(text=text, blocks=[{"type": "divider"}]) == in_markdown(" ", phrases)
     blocks.insert(2, (group("rich_text_section", *in_slack(spans)), in_markdown("", spans)))
-    assert text_of(text=text, blocks=in_slack(blocks)) == in_markdown("\n", blocks)
+    assert text_of(blocks=in_slack(blocks)) == in_markdown("\n", blocks)
 
 
 def attachment_with(keys):
     links = {link: URL for key, link in (("author_name", "author_link"), ("title", "title_link")) if key in keys}
     slack = {key: ATTACHMENT[key][0] if key in (*keys, "fallback") else None for key in ATTACHMENT}
-    shown = keys - {"fallback"} if keys & {"title", "text", "fields", "blocks"} else keys | {"fallback"}
+    shown = keys | {"fallback"}
     return slack | links, in_markdown("\n", [pair for key, pair in ATTACHMENT.items() if key in shown])
 
 
@@ -151,48 +155,67 @@ def attachment_with(keys):
 @settings(max_examples=examples(30))
 @given(st.lists(st.sets(st.sampled_from(list(ATTACHMENT))).map(attachment_with), min_size=1, max_size=4))
 @example([attachment_with(keys) for keys in (set(ATTACHMENT), *({key} for key in ATTACHMENT))])
-def test_attachments_show_their_parts_in_order_and_a_fallback_only_if_empty(attachments):
+def test_attachments_show_their_parts_in_order(attachments):
     assert text_of(text="Hi", attachments=in_slack(attachments)) == "Hi\n\n" + in_markdown("\n\n", attachments)
 
 
-def test_only_a_text_past_the_limit_is_cut_and_between_words():
-    assert text_of(text="茶" * TEXT_MAX_CHARACTERS) == "茶" * TEXT_MAX_CHARACTERS
-    assert text_of(text="茶" * (TEXT_MAX_CHARACTERS + 1)) == layout.TRUNCATED.rjust(TEXT_MAX_CHARACTERS, "茶")
-    assert set(text_of(text="1234567 " * 9000).split()) == {"1234567", "[truncated]"}
-
-    room = TEXT_MAX_CHARACTERS - len(layout.TRUNCATED)
-    assert text_of(text="a " + "a" * TEXT_MAX_CHARACTERS) == "a " + "a" * (room - 2) + layout.TRUNCATED
-    first = "a" * (room - 500)
-    both = f"{first} ".ljust(room, "b")
-    assert text_of(text=f"{both}\n{'c' * 20}") == both + layout.TRUNCATED
-    assert text_of(text=f"{both}b\n{'c' * 20}") == first + layout.TRUNCATED
-    assert text_of(text="&amp;" * 2000) == "&" * 2000
+def test_text_and_fallback_are_left_out_only_if_they_are_repeated():
+    blocks = [typed("mrkdwn", "*db* is down, web is up")]
+    assert text_of(text="db is down!", blocks=blocks) == "**db** is down, web is up"
+    assert text_of(text="web is down", blocks=blocks) == "web is down\n**db** is down, web is up"
+    assert text_of(attachments=[{"title": "db", "title_link": URL, "fallback": f"db | {URL}"}]) == f"**[db]({URL})**"
+    assert text_of(attachments=[{"text": "db", "fallback": "db failed"}]) == "db\ndb failed"
 
 
-def test_only_a_payload_with_too_many_elements_levels_or_characters_is_cut():
-    deepest = {"text": [{"text": [{"text": [{"text": "b"}]}]}]}
-    for rest in ([*[[]] * 998, "b"], [deepest]):
-        assert text_of(blocks=["a", *rest]) == "a\nb"
-    for rest in ([*[[]] * 999, "b"], [[deepest]], [*[" " * TEXT_MAX_CHARACTERS] * 3, "b"]):
-        assert text_of(blocks=["a", *rest]) == "a" + layout.TRUNCATED
+@pytest.mark.parametrize("key", ["title", "author_name", "footer", "message", "unknown"])
+def test_link_in_any_field_is_translated_and_not_nested(key):
+    text = text_of(attachments=[{key: f"<{URL}|log>", "title_link": " http://a\n", "author_link": "http://a"}])
+    assert f"[log]({URL})" in text
+    assert text.count("<http://a>") == 2
 
 
-@pytest.mark.parametrize("text", ["", "*a* " * 100])
-def test_work_for_a_huge_payload_is_bounded(text, monkeypatch):
+COLORS = {
+    colors.RED: ["danger", "Red", "#f00", "#D63232", "#e01e5a", "A30200", "#f8d7da", 15158332],
+    colors.YELLOW: ["warning", "#daa038", "#ff0"],
+    colors.GREEN: ["good", "#36a64f", "#2eb886", "#d4edda", 65280],
+    colors.BLUE: ["#439FE0"],
+    colors.GRAY: ["#ccc", 0],
+}
+
+
+@pytest.mark.parametrize("symbol", COLORS)
+def test_color_becomes_a_symbol_that_keeps_a_quote_intact(symbol):
+    for color in COLORS[symbol]:
+        assert text_of(attachments=[{"color": color, "text": "a"}]) == f"{symbol} a"
+        assert text_of(color=color, text="> a") == f"{symbol}\n> a"
+
+
+def test_unknown_color_is_named():
+    assert text_of(attachments=[{"color": "crimson", "text": "a"}]) == "a\ncolor: crimson"
+
+
+def test_only_a_text_past_the_limit_is_split():
+    assert split("茶" * TEXT_MAX_CHARACTERS) == ["茶" * TEXT_MAX_CHARACTERS]
+    first, second = split("茶" * (TEXT_MAX_CHARACTERS + 1))
+    assert first + second == "茶" * (TEXT_MAX_CHARACTERS + 1)
+
+
+@pytest.mark.parametrize("unit", ["1234567 ", "one whole line\n", f"[the log of run 7]({URL}) "])
+def test_split_keeps_words_lines_and_links_whole(unit):
+    parts = split(unit * 2000)
+    assert max(map(len, parts)) <= TEXT_MAX_CHARACTERS
+    assert sum(part.count(unit.strip()) for part in parts) == 2000
+
+
+def test_split_code_block_is_code_in_every_message():
+    parts = split(mrkdwn.code_block("```\n" + f"{'a' * 99}\n" * 100) + "\nend")
+    assert [[block.tag for block in parse(part)[0]] for part in parts] == [["pre"], ["pre"], ["pre", "p"]]
+
+
+@pytest.mark.parametrize(("text", "count"), [("z", 2500), ("*z* " * 100, 300)], ids=["elements", "markers"])
+def test_huge_payload_is_whole_and_its_formatting_is_bounded(text, count, monkeypatch):
     translated = []
     monkeypatch.setattr(mrkdwn, "from_mrkdwn", lambda text: translated.append(text) or text)
-    assert text_of(blocks=[typed("mrkdwn", text)] * 5000).endswith(layout.TRUNCATED)
-    assert len(translated) <= layout.MAX_ELEMENTS + 1
-    assert sum(map(len, translated)) <= layout.MAX_READ_CHARACTERS
-
-
-KEYS = st.sampled_from(["type", "text", "elements", "fields", "style", "offset", "url", "title", "blocks"])
-LEAVES = st.sampled_from([None, True, 7, "", "ordered", "header", "rich_text_section", "rich_text_list", "a" * 3000])
-VALUES = st.recursive(LEAVES, lambda inner: st.lists(inner) | st.dictionaries(KEYS, inner), max_leaves=8)
-
-
-@pytest.mark.long
-@settings(max_examples=examples(150))
-@given(st.dictionaries(KEYS, VALUES, max_size=3))
-def test_values_of_any_type_give_a_text_within_the_limit(element):
-    assert 0 < len(text_of(text="a", blocks=[element], attachments=[element])) <= TEXT_MAX_CHARACTERS
+    assert text_of(blocks=[typed("mrkdwn", text)] * count).count("z") == text.count("z") * count
+    assert len(translated) <= layout.MAX_ELEMENTS
+    assert "".join(translated).count("*") <= layout.MAX_MARKERS

@@ -14,12 +14,19 @@ from impl.api.app import create_app
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import WEBHOOK_TOKEN, FakeService
 from impl.api.tests.in_memory_service import InMemoryService
+from impl.chat.commands import Posted
 from impl.http.redaction import redacted_target
+from impl.node import reasons
 from impl.node.environment import Environment
+from impl.node.service import NotDone
 from impl.runtime import log_config
 
 TEXT = b'{"text":"up"}'
 SECRET = WEBHOOK_TOKEN[-20:]
+
+
+def multipart(*parts):
+    return b"".join(b"--x\r\nContent-Disposition: form-data; %b\r\n" % part for part in parts) + b"--x--\r\n"
 
 
 class Team:
@@ -54,14 +61,23 @@ async def team():
 @pytest.mark.long
 async def test_bodies_as_tools_encode_them_are_posted(team):
     texts = {
-        b'{"text":"up","channel":"#other","username":"bob","blocks":null,"kind":"edit","about":1}': "up",
-        urlencode({"a": 1, "payload": '{"text":"1+1 & 100% é"}'}).encode(): "1+1 & 100% é",
+        b'{"text":"up","kind":"edit","about":1}': "up\n\nkind: edit\nabout: 1",
+        urlencode({"token": "a", "payload": '{"text":"1+1 & 100% é"}'}).encode(): "1+1 & 100% é",
         b'payload={"text": "not encoded"}': "not encoded",
         b'\xef\xbb\xbf {"text":"a+b&payload=%41"}\r\n': "a+b&payload=%41",
         b'{"text":"raw\n\tbreak"}': "raw\n\tbreak",
         b'{"text":"cut \\ud83d"}': "cut ?",
         b' {"icon": "\\ud83c", "icon": "\\ud83c\n", "text": "pasted"}': "pasted",
         b'{"text":"a &amp; *b*","mrkdwn":false}': "a & \\*b*",
+        b'{"text":"up","channel":"#other","username":"bob","blocks":null}': "up",
+        b'{"text":"a","text":"b","keys":"c"}': "b\n\nkeys: c\ntext: a",
+        b"text=R&D is down": "R\n\nD is down",
+        multipart(b'name="payload"; filename="a.json"\r\n\r\n' + TEXT): "up",
+        multipart(b"name=text\r\nContent-Type: text/plain; charset=koi8-r\r\n\r\n\xc4\xc1"): "да",
+        multipart(b'name="a"; filename="a.log"\r\n\r\n*a*\n', b'name="a"; filename="b.png"\r\n\r\n\x89PNG\0'): (
+            "a.log\n```\n*a*\n```\n\nb.png (5 bytes, not posted: webhooks take only text)"
+        ),
+        b"<?xml version='1.0'?><a b='c'><Subject>d</Subject><Message>e</Message></a>": "**d**\ne\n\nb: c",
         TEXT.ljust(128 * 1024): "up",
     }
     for body in texts:
@@ -71,11 +87,60 @@ async def test_bodies_as_tools_encode_them_are_posted(team):
 
 
 async def test_malformed_and_empty_bodies_post_nothing(team):
-    for body in (b"", b"text=up", b"payload={", b'{"text":"\xe9"}', b"[" * 100_000):
+    for body in (b"", b"up", b"payload={", b'{"text":"\xe9"}', b"[" * 100_000):
         assert (await team.post(body)).status == 400
     for body in (b"{}", b"[]", b'{"text":" "}', b'{"text":{}}', b'{"text":1}', b'{"attachments":[{"color":"good"}]}'):
         assert (await team.post(body)).status == 422
     assert await team.texts() == []
+
+
+async def test_malformed_form_or_xml_is_refused_with_its_cause(team):
+    bodies = {
+        "boundary": multipart(b"name=text\r\n\r\nup")[:-7],
+        "1,000 parts": multipart(*[b"name=text\r\n\r\nup"] * 1001),
+        "blank line": multipart(b"name=text\r\nup"),
+        "payload is not JSON": b"payload={",
+        "DOCTYPE": b"<?xml version='1.0'?><!DOCTYPE a><a>up</a>",
+        "malformed XML": b"<?xml version='1.0'?><a>up",
+        "not UTF-8": b'{"text":"\xe9"}',
+    }
+    for cause, body in bodies.items():
+        assert cause in (await team.post(body, {"Content-Type": "text/plain; charset=zlib"})).json["detail"]
+    assert await team.texts() == []
+
+
+@pytest.mark.parametrize(("charset", "text"), [("ISO-8859-1", "für"), ("windows-1252", "5 €"), ("Shift_JIS", "茶")])
+async def test_declared_charset_applies_unless_the_body_is_unicode(team, charset, text):
+    payload = f'{{"text":"{text}"}}'
+    forms = [urlencode(form, encoding=charset).encode() for form in ({"payload": payload}, {"text": text})]
+    for body in (*map(payload.encode, (charset, "utf-8", "utf-16")), *forms):
+        await team.post(body, {"Content-Type": f'application/json; charset="{charset}"'})
+    assert await team.texts() == [text] * 5
+
+
+async def test_url_with_the_segment_that_a_client_inserts_posts(team):
+    for segment in ("hooks", "notify"):
+        await call(team.app, "POST", f"/v1/webhooks/{segment}/{team.webhook['token']}", TEXT, user=None)
+    assert await team.texts() == ["up"] * 2
+
+
+@pytest.mark.long
+async def test_longest_text_is_posted_whole_and_once_when_it_is_retried(team):
+    text = "\n".join(f"line {number}" for number in range(11_000))
+    for _ in range(2):
+        assert (await team.post(json.dumps({"text": text}).encode(), {"Idempotency-Key": "k" * 128})).status == 200
+    assert "\n".join(await team.texts()) == text
+
+
+@pytest.mark.parametrize(("posted", "status"), [(0, 503), (1, 504), (2, 200)])
+async def test_long_text_is_acknowledged_only_if_every_part_is_posted(posted, status):
+    async def execute_many(sends, timeout_s):
+        return [Posted(1, 1, 1)] * posted + [NotDone(reasons.OVERLOADED, "busy")] * (len(sends) - posted)
+
+    service = FakeService()
+    service.execute_many = execute_many
+    body = json.dumps({"text": "a" * 5000}).encode()
+    assert (await call(create_app(service), "POST", f"/v1/webhooks/{WEBHOOK_TOKEN}", body)).status == status
 
 
 @pytest.mark.parametrize(("takes_s", "status", "timeouts_s"), [(3.5, 200, [0.5]), (4.0, 503, []), (60.0, 503, [])])

@@ -1,0 +1,153 @@
+"""A webhook that answers 200 has posted all of the text, whatever the shape of the payload."""
+
+import json
+import re
+from itertools import count, product
+from random import Random
+from urllib.parse import urlencode
+
+import pytest
+import trio
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from impl.api.app import create_app
+from impl.api.slack.colors import GREEN, RED
+from impl.api.tests.asgi import call
+from impl.api.tests.fake_service import WEBHOOK_TOKEN, FakeService
+from impl.chat.commands import WriteInSession, in_session
+from impl.http.limits import TEXT_MAX_CHARACTERS
+from impl.tests.budget import examples
+
+KEYS = (
+    *("text", "title", "title_link", "pretext", "fallback", "footer", "fields", "value", "name", "color", "url"),
+    *("blocks", "attachments", "elements", "accessory", "alt_text", "image_url", "actions", "message", "content"),
+    *("embeds", "facts", "summary", "filename", "base64", "unknown", "_private", ""),
+)
+TYPES = (
+    *("section", "header", "mrkdwn", "markdown", "image", "emoji", "date", "FactSet", "of_the_future"),
+    *("rich_text_section", "rich_text_list", "rich_text_quote", "rich_text_preformatted"),
+)
+TEXTS = ('"WORD"', '"*WORD* WORD"', '"<http://a/WORD|WORD>"', '"```WORD```"', '"http://a/WORD"', "null", "7", '""')
+
+
+async def post(body):
+    """Return the response to a body, and the texts that were sent to the chat."""
+    service = FakeService()
+    answer = await call(create_app(service), "POST", f"/v1/webhooks/{WEBHOOK_TOKEN}", body.encode())
+    return answer, [in_session(command)[1].text for command in service.commands if isinstance(command, WriteInSession)]
+
+
+async def assert_posted_whole(template, *, as_form=False):
+    """Post JSON in which each ``WORD`` is replaced with a unique one, and find them all in the chat."""
+    numbers = count()
+    body = re.sub("WORD", lambda _: f"w{next(numbers)}.w", template)
+    answer, texts = await post(urlencode({"payload": body}) if as_form else body)
+
+    assert answer.status == 200, answer
+    assert max(map(len, texts)) <= TEXT_MAX_CHARACTERS
+    assert sorted(re.findall(r"w\d+\.w", "\n".join(texts))) == sorted(re.findall(r"w\d+\.w", body))
+
+
+def any_members(random, depth):
+    """Return the members of an object as JSON, because keys may repeat."""
+    members = [f'"{random.choice(KEYS)}":{any_value(random, depth - 1)}' for _ in range(random.randrange(7))]
+    return ",".join([f'"type":"{random.choice(TYPES)}"', *members])
+
+
+def any_value(random, depth):
+    shape = random.choice(("text", "object", "list")) if depth else "text"
+    if shape == "object":
+        return f"{{{any_members(random, depth)}}}"
+    if shape == "list":
+        return f"[{','.join(any_value(random, depth - 1) for _ in range(random.randrange(4)))}]"
+    return random.choice(TEXTS)
+
+
+@pytest.mark.long
+@settings(max_examples=examples(100))
+@given(st.integers().map(Random), st.booleans())
+def test_payload_of_any_shape_is_posted_whole(random, as_form):
+    others, block, attachment = (any_members(random, 4) for _ in range(3))
+    template = f'{{{others},"text":"WORD","blocks":[{{{block}}}],"attachments":[{{{attachment}}}]}}'
+    trio.run(lambda: assert_posted_whole(template, as_form=as_form))
+
+
+@pytest.mark.long
+async def test_value_of_any_type_under_any_key_of_any_block_is_posted():
+    inner = {"text": "WORD", "url": "WORD", "unknown": "WORD"}
+    for kind, value in product(TYPES, ("WORD", inner, ["WORD", inner])):
+        element = dict.fromkeys(KEYS, value) | {"type": kind}
+        blocks = [element, {"type": "rich_text_section", "elements": [element]}]
+        await assert_posted_whole(json.dumps({"blocks": blocks, "attachments": [element], "fields": [element]}))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("key", ["blocks", "attachments", "fields", "unknown"])
+async def test_payload_past_the_limits_of_formatting_is_posted_whole_or_refused(key):
+    def nested(depth):
+        return f'{{"{key}":' + '[{"title":"WORD","elements":' * depth + '"WORD"' + "}]" * depth + "}"
+
+    await assert_posted_whole(json.dumps({key: [{"text": "*WORD* _WORD_"}] * 2100}))
+    await assert_posted_whole(nested(99))
+    answer, texts = await post(nested(150))
+    assert "recursion limit" in answer.json["detail"]
+    assert texts == []
+
+
+URL = "https://ci.test/7"
+FACTS = [{"name": "Host", "value": "db"}]
+ADAPTIVE_CARD = {
+    "type": "AdaptiveCard",
+    "version": "1.4",
+    "body": [
+        {"type": "TextBlock", "text": "**Down**", "color": "Attention", "size": "Large", "wrap": True},
+        {"type": "FactSet", "facts": [{"title": "Host", "value": "db"}]},
+    ],
+    "actions": [{"type": "Action.OpenUrl", "title": "Open", "url": URL}],
+}
+SENDERS = {
+    "Apprise": (
+        {"version": "1.0", "title": "Backup", "message": "disk full", "attachments": [], "type": "failure"},
+        f"{RED} **Backup**\ndisk full",
+    ),
+    "Alertmanager": (
+        {"status": "firing", "alerts": [{"labels": {"type": "disk", "channel": "b"}, "generatorURL": URL}]},
+        f"status: firing\nalerts:\n  labels:\n    type: disk\n    channel: b\n  generatorURL: {URL}",
+    ),
+    "Grafana": (
+        {"attachments": [{"color": "#36a64f", "title": "OK", "fallback": "OK", "footer": "v11", "ts": 1}]},
+        f"{GREEN} **OK**\nv11",
+    ),
+    "Sentry": (
+        {"text": "KeyError", "blocks": [{"block_id": "7", "text": {"type": "mrkdwn", "text": f"<{URL} | KeyError>"}}]},
+        f"[KeyError]({URL})",
+    ),
+    "GitLab": (
+        {"username": "GitLab", "text": "", "attachments": [{"color": "danger", "title": f"<{URL}|#7> failed"}]},
+        f"{RED} **[#7]({URL}) failed**",
+    ),
+    "Uptime Kuma": (
+        {"heartbeat": {"status": 0, "ping": None}, "monitor": {"name": "db"}, "msg": "db is down"},
+        "heartbeat:\n  status: 0\nmonitor:\n  name: db\nmsg: db is down",
+    ),
+    "Discord": (
+        {"content": "*a*", "embeds": [{"title": "Up", "color": 65280, "fields": FACTS, "footer": {"text": "b"}}]},
+        f"*a*\n\n{GREEN} **Up**\n**Host**: db\nb",
+    ),
+    "Teams connector": (
+        {"@type": "MessageCard", "themeColor": "FF0000", "summary": "Down", "sections": [{"facts": FACTS}]},
+        f"{RED} Down\n\n**Host**: db",
+    ),
+    "Teams workflow": (
+        {"type": "message", "attachments": [{"contentType": "card", "content": ADAPTIVE_CARD}]},
+        f"{RED} **Down**\n**Host**: db\n[Open]({URL})",
+    ),
+    "a script": ({"event": "locked out", "username": "bob", "token": "a"}, "event: locked out\nusername: bob"),
+}
+
+
+@pytest.mark.parametrize("sender", SENDERS)
+async def test_payload_in_the_style_of_a_common_sender_is_readable(sender):
+    payload, text = SENDERS[sender]
+    assert (await post(json.dumps(payload)))[1] == [text]
