@@ -17,6 +17,7 @@ from impl.chat.service import ChatService
 from impl.http.limits import GENERATED_ID_BYTES
 from impl.node.environment import Environment
 from impl.node.service import ClusterService
+from impl.runtime.config import DEFAULT_FILE_QUOTA_MIB, DEFAULT_MAX_FILE_MIB
 from impl.runtime.limits import DEFAULT_LIMITS
 
 
@@ -32,6 +33,8 @@ def create_app(
     quotas: Quotas | None = None,
     proxies: Collection[str] = (),
     environment: Environment | None = None,
+    max_file_mib: int = DEFAULT_MAX_FILE_MIB,
+    file_quota_mib: int = DEFAULT_FILE_QUOTA_MIB,
 ) -> RequestDispatcher:
     """Create the application.
 
@@ -40,6 +43,7 @@ def create_app(
     ``allowed_origins`` lists additional browser origins that may write. ``authenticator`` caches the tokens, and
     ``quotas`` has no rate limits by default. ``proxies`` lists the addresses and CIDR ranges whose ``X-Forwarded-For``
     header is trusted. ``environment`` provides entropy and the thread for password hashes.
+    ``max_file_mib`` and ``file_quota_mib`` are the node's options.
     """
     environment = environment or Environment()
     subscriptions = getattr(service, "subscriptions", None)
@@ -54,6 +58,8 @@ def create_app(
         environment,
         supports_schema=supports,
         cluster_time_ms=getattr(service, "cluster_time_ms", None),
+        max_file_bytes=max_file_mib * 2**20,
+        file_quota_bytes=file_quota_mib * 2**20,
     )
     authenticator = authenticator or Authenticator(service, request_timeout_s=request_timeout_s)
 

@@ -26,11 +26,12 @@ so a client that reads one list at a time gets no 429."""
 class Cost(msgspec.Struct, frozen=True):
     """The cost of an operation, apart from the size of its request and its response."""
 
-    is_write: bool  # which of the caller's two quotas it uses
+    is_write: bool  # with ``is_transfer``, which of the caller's quotas it uses
     units: int  # counted against the rate limit
     weight: int = 8  # counted as work in flight
     per_session: bool = False  # each login has a quota of its own, which a stolen token cannot exhaust
     per_kib: int = 1  # units for each ``BYTES_PER_UNIT`` of a read's response
+    is_transfer: bool = False  # it moves the bytes of a file
 
 
 FREE = Cost(False, 0)
@@ -48,6 +49,8 @@ TIMELINE = Cost(False, 8, 64, per_kib=2)
 SEARCH = Cost(False, 1000, 64, per_kib=4)
 EXPORT = Cost(False, 20, 64, per_kib=2)  # each page
 BACKUP = Cost(False, 8000)
+UPLOAD = Cost(True, 8, 32, is_transfer=True)  # the least for a chunk
+DOWNLOAD = Cost(False, 64, 64, is_transfer=True)  # each chunk
 
 CATCH_UP_STEP = Cost(False, 125, 64)
 """One query of a subscriber that is behind. The query with which it finishes catching up costs ``READ``."""

@@ -41,11 +41,20 @@ PREFLIGHT = (
     ("Access-Control-Allow-Methods", "GET, PUT, POST, DELETE"),
     (
         "Access-Control-Allow-Headers",
-        f"Authorization, Content-Type, Last-Event-ID, {header_formats.USER_HEADER}, {header_formats.TXN_HEADER}",
+        f"Authorization, Content-Type, Last-Event-ID, Range, {header_formats.USER_HEADER}, {header_formats.TXN_HEADER}",
     ),
     ("Access-Control-Max-Age", "600"),
 )
 """Response headers for a CORS preflight from the web UI of another member."""
+
+EXPOSED_HEADERS = (
+    header_formats.NODE_HEADER,
+    header_formats.LEADER_HEADER,
+    "Retry-After",
+    "Content-Disposition",
+    "Content-Range",
+)
+"""The response headers that it may read, besides those that every page may."""
 
 
 class SiteHeaders(NamedTuple):
@@ -113,7 +122,7 @@ def _cors_headers(origin: str) -> tuple[tuple[str, str], ...]:
     """Return the CORS headers that let ``origin`` read the response."""
     return (
         ("Access-Control-Allow-Origin", origin),
-        ("Access-Control-Expose-Headers", f"{header_formats.NODE_HEADER}, {header_formats.LEADER_HEADER}, Retry-After"),
+        ("Access-Control-Expose-Headers", ", ".join(EXPOSED_HEADERS)),
         ("Vary", "Origin"),
     )
 

@@ -31,7 +31,7 @@ from impl.api.parameters import client_address, socket_authorization
 from impl.api.quotas import Turn
 from impl.api.rate_limiter import Key
 from impl.api.request import HeaderSummary, Request
-from impl.api.request_body import parse_body, read_body, require_no_body
+from impl.api.request_body import BodyStream, parse_body, read_body, require_no_body
 from impl.api.router import Resource
 from impl.api.routing import Operation
 from impl.chat.service import ChatService, leadership_of, overload, users_refused_by
@@ -138,7 +138,8 @@ class RequestDispatcher(Application):
         if binding.query_error:
             raise Problem(problems.UNKNOWN_PARAMETER, binding.query_error)
         content = channel.content
-        if operation.request is None and content != b"":
+        body_kind = operation.body_kind
+        if body_kind == "none" and content != b"":
             await require_no_body(head, channel)
             content = b""
 
@@ -147,9 +148,13 @@ class RequestDispatcher(Application):
         for index, read in binding.readers:
             arguments[index] = read(request)
 
-        if content is None or len(content) > operation.body_max_bytes:
-            content = await read_body(head, channel, operation.body_max_bytes)
-        content = content.removeprefix(codecs.BOM_UTF8)  # as RFC 8259, section 8.1, allows
+        if body_kind == "stream":
+            arguments.append(BodyStream(head, channel, operation.body_timeout_s))
+            content = b""
+        elif content is None or len(content) > operation.body_max_bytes:
+            content = await read_body(
+                head, channel, operation.body_max_bytes, operation.body_timeout_s, operation.too_large_advice
+            )
         if summary.has_conditions and _check_conditions(operation, head):
             return CompleteResponse(304, operation.caching_lines, b"")
 
@@ -158,16 +163,19 @@ class RequestDispatcher(Application):
             units = self._batch_units(content)
         context = self._context
         client = _client_of(operation, request)
-        turn = context.quotas.turn(client, binding.cost, units, 0.0, channel.has_ended)
+        turn = context.quotas.turn(client, binding.cost, units, operation.max_wait_s, channel.has_ended)
         if not turn.try_enter():
             await turn.enter()
 
         # Parsing the body can be expensive, so it counts as work in flight too.
         try:
-            if operation.to_json is not None:
-                content = operation.to_json(content, head.value_of("Content-Type", ""))
             if operation.request is not None:
+                content = content.removeprefix(codecs.BOM_UTF8)  # as RFC 8259, section 8.1, allows
+                if operation.to_json is not None:
+                    content = operation.to_json(content, head.value_of("Content-Type", ""))
                 arguments.append(parse_body(head, content, operation.request))
+            elif body_kind == "raw":
+                arguments.append(content)
             service = self._service if caller is None else caller.service
             endpoints = operation.group(service, context, turn, context.request_timeout_s - turn.waited_s)
             call = operation.function(endpoints, *arguments)

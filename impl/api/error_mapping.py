@@ -11,7 +11,17 @@ from typing import TypeAlias
 
 import structlog
 
-from impl.chat.commands import CUSTOM_REASONS, Command, Rejected, Reply
+from impl.chat.commands import (
+    CHUNK_BYTES,
+    CUSTOM_REASONS,
+    MAX_UPLOADS,
+    STALE_UPLOAD_MS,
+    CancelUpload,
+    Command,
+    ReadChunk,
+    Rejected,
+    Reply,
+)
 from impl.http import header_formats, problems
 from impl.http.problems import Problem
 from impl.http.redaction import redacted_target
@@ -60,8 +70,28 @@ REJECTIONS: Mapping[str, str] = {
     "messages, and subscribe again without a position, or from position 0.",
     "no-state-machine": "Set the option state_machine on all nodes.",
     "transaction-reused": "This transaction id was already used with another body: choose a new id for a new request.",
+    "file-quota-full": "The file does not fit the cluster's quota, or files are turned off: see GET /v1/files/usage. "
+    "Delete messages with files, or ask an administrator to remove files or raise the option file_quota_mib.",
+    "too-many-uploads": f"The caller has {MAX_UPLOADS} unsent uploads. Send some, cancel some with DELETE "
+    f"/v1/chats/<chat>/files/<file>, or wait {STALE_UPLOAD_MS // 60_000} minutes.",
+    "no-such-file": "The caller has no such upload in this chat: it has expired, or was canceled or already sent. "
+    "Upload the file again with a new transaction id, and list it once, in one message.",
+    "wrong-chunk": f"Number the chunks from 0. Send {CHUNK_BYTES:,} bytes in each, and the rest of the announced size "
+    "in the last. An empty file has no chunks.",
+    "chunk-differs": "This upload already has other bytes. If the file has changed, begin another upload with a new "
+    "transaction id.",
+    "incomplete-file": "A file lacks a chunk. Put all chunks, then send the message with a new transaction id.",
+    "file-removed": "An administrator has removed this file. Ask its author to send it again.",
 }
 """Rejection reason -> detail message. Each reason is also the name of its problem type, except those about sessions."""
+
+COMMAND_REJECTIONS: Mapping[tuple[type, str], str] = {
+    (CancelUpload, "not-allowed"): "The file was already sent. Delete its message instead: DELETE "
+    "/v1/chats/{chat}/messages-by-seq/<seq>.",
+    (ReadChunk, "no-such-file"): "No message of this chat has this file: it was deleted, or is not sent yet. GET "
+    "/v1/chats/{chat}/timeline lists the messages with their files.",
+}
+"""The details for the commands to which a reason's usual advice does not apply."""
 
 WEBHOOK_REJECTIONS: Mapping[str, str] = {
     "session-ended": "This webhook URL is wrong, has expired or was revoked. Create another in the web UI's settings, "
@@ -75,16 +105,16 @@ _KINDS = {kind.type.removeprefix(header_formats.PROBLEM_PREFIX): kind for kind i
 _KINDS |= dict.fromkeys(("session-needed", "session-ended"), problems.UNAUTHENTICATED)
 
 
-def rejection(reply: Rejected, chat: int | None) -> Problem:
+def rejection(reply: Rejected, chat: int | None, command_type: type = object) -> Problem:
     """Convert a state-machine rejection to an HTTP error whose ``reason`` and ``as_of`` let a client rebuild it."""
-    detail = REJECTIONS[reply.reason].format(chat=chat)
+    detail = COMMAND_REJECTIONS.get((command_type, reply.reason), REJECTIONS[reply.reason]).format(chat=chat)
     return Problem(_KINDS[reply.reason], detail, members={"reason": reply.reason, "as_of": reply.as_of})
 
 
 def accepted(command: Command, reply: Reply) -> Reply:
     """Return the reply, or raise ``Problem`` if it is a rejection."""
     if isinstance(reply, Rejected):
-        raise rejection(reply, getattr(command, "chat_id", None))
+        raise rejection(reply, getattr(command, "chat_id", None), type(command))
     return reply
 
 

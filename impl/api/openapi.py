@@ -21,6 +21,7 @@ from impl.api.endpoints.chats import ChatEndpoints
 from impl.api.endpoints.cluster import ClusterEndpoints
 from impl.api.endpoints.directory import DirectoryEndpoints
 from impl.api.endpoints.exports import ExportEndpoints
+from impl.api.endpoints.files import FileEndpoints
 from impl.api.endpoints.markdown import MarkdownEndpoints
 from impl.api.endpoints.node import NodeEndpoints
 from impl.api.endpoints.plugin import PluginEndpoints
@@ -53,6 +54,7 @@ ENDPOINT_GROUPS: tuple[type[EndpointGroup], ...] = (
     TimelineEndpoints,
     UserViewEndpoints,
     DirectoryEndpoints,
+    FileEndpoints,
     ExportEndpoints,
     MarkdownEndpoints,
     WebhookEndpoints,
@@ -76,6 +78,7 @@ _IF_NONE_MATCH = {
     "required": False,
     "schema": {"type": "string", "description": "The `ETag` of a cached response; 304 if it is unchanged."},
 }
+_BINARY = {"type": "string", "format": "binary"}
 _CONVERTOR = re.compile(r":\w+\}")
 _REF = "#/components/schemas/{model}"
 
@@ -164,6 +167,12 @@ def _describe(operation: Operation) -> dict[str, Any]:
             "required": True,
             "content": {"application/json": {"schema": _ref(operation.request)}},
         }
+    elif operation.body_kind != "none":
+        described["requestBody"] = {
+            "description": "The bytes themselves, not a form. They are stored unchanged, whatever the `Content-Type`.",
+            "required": True,
+            "content": {header_formats.BINARY_MEDIA_TYPE: {"schema": _BINARY}},
+        }
     return described
 
 
@@ -180,7 +189,7 @@ def _success_schema(operation: Operation) -> dict[str, Any]:
         return {"type": "object"}
     if operation.media_type.startswith("text/"):
         return {"type": "string"}
-    return {"type": "string", "format": "binary"}
+    return _BINARY
 
 
 def _responses(operation: Operation) -> dict[str, Any]:
@@ -193,6 +202,8 @@ def _responses(operation: Operation) -> dict[str, Any]:
     success["links"] = _links(operation)
 
     responses = {str(operation.status): success}
+    if operation.has_ranges:
+        responses["206"] = success | {"description": "The requested range.", "headers": _headers("Content-Range")}
     if operation.method == "GET":
         responses["304"] = {"description": "Not modified.", "headers": _headers(*etag)}
 

@@ -17,8 +17,10 @@ from impl.api.routing import Parameter
 from impl.api.schemas import ID_PATTERN, TXN_PATTERN, parse_id
 from impl.chat import commands
 from impl.chat.search_index import MAX_WORDS, words_in
+from impl.chat.text import clean_file_name
 from impl.http import header_formats, limits, problems
 from impl.http.client_address import client_address as address_of_client
+from impl.http.downloads import ByteRange, requested_range
 from impl.http.parser import Head
 from impl.http.problems import INVALID_REQUEST, Problem, invalid, unauthenticated
 from impl.node.service import Consistency
@@ -215,6 +217,11 @@ HeaderTxnId = Annotated[
 ]
 """The transaction id header. If it is absent, the server generates an id and the client cannot retry safely."""
 
+HasTxnHeader = Annotated[
+    bool, Parameter(lambda request: bool(request.head.values_of(header_formats.TXN_HEADER)), (), ())
+]
+"""Whether the client chose that id."""
+
 # --- the query ---------------------------------------------------------------------------------------------------
 
 
@@ -398,13 +405,13 @@ def _name_page(query: Query) -> tuple[str, str, int]:
     return texts["prefix"].lower(), texts["after"], limit
 
 
-def _numbers(name: str, noun: str, query: Query) -> tuple[int, ...] | None:
+def _numbers(name: str, noun: str, query: Query, most: int = limits.PAGE_MAX_ITEMS) -> tuple[int, ...] | None:
     text = query.get(name)
     if text is None:
         return None
     parts = text.split(",")
-    if len(parts) > limits.PAGE_MAX_ITEMS:
-        raise invalid([(name, f"at most {limits.PAGE_MAX_ITEMS} {name} are allowed, this has {len(parts):,}")])
+    if len(parts) > most:
+        raise invalid([(name, f"at most {most} {name} are allowed, this has {len(parts):,}")])
     return tuple(_checked_id(name, part, f"{noun}: send comma-separated decimal numbers") for part in parts)
 
 
@@ -602,3 +609,65 @@ Username = Annotated[
         username={"type": "string", "maxLength": limits.USERNAME_MAX_CHARACTERS, "pattern": limits.USERNAME_PATTERN},
     ),
 ]
+
+# --- files -------------------------------------------------------------------------------------------------------
+
+
+def _chunk_number(path: Mapping[str, str]) -> int:
+    text = path["number"]
+    number = 0 if text == "0" else parse_id(text)
+    if number is None:
+        raise Problem(problems.WRONG_CHUNK, f"{text[:64]!r} is not a chunk number: chunks are numbered 0, 1, 2 ...")
+    return number
+
+
+def _file_name(request: Request) -> str:
+    if not request.tail:
+        raise invalid([("name", "missing: end the path with the file's name, as in /uploads/build.log")])
+    return clean_file_name(request.tail)
+
+
+def _file_ids(query: Query) -> tuple[int, ...]:
+    file_ids = _numbers("ids", "file id", query, commands.MAX_REMOVALS)
+    if file_ids is None:
+        raise invalid([("ids", "missing: send comma-separated ids from GET /v1/files")])
+    return file_ids
+
+
+_CHUNK_NUMBER = _SEQ_SCHEMA | {"minimum": 0, "description": "The chunk's offset in the file divided by `chunk_bytes`."}
+_FILE_NAME = {"type": "string", "minLength": 1, "description": "The file's name. The response has it as it is stored."}
+_FILE_IDS = {
+    "type": "string",
+    "pattern": f"^{_ID}(,{_ID}){{0,{commands.MAX_REMOVALS - 1}}}$",
+    "description": f"1 to {commands.MAX_REMOVALS} comma-separated file ids.",
+}
+_RANGE = {"type": "string", "description": "`bytes=N-` or `bytes=N-M`. Other forms get the whole file."}
+
+FileId = Annotated[int, _path_id("file", problems.no_such_file, problems.NO_SUCH_FILE, "A `file_id`.")]
+ChunkNumber = Annotated[
+    int,
+    Parameter(
+        _chunk_number,
+        (_parameter("path", "number", _CHUNK_NUMBER, required=True),),
+        (problems.WRONG_CHUNK,),
+        source="path",
+    ),
+]
+FileName = Annotated[
+    str, Parameter(_file_name, (_parameter("path", "name", _FILE_NAME, required=True),), (INVALID_REQUEST,))
+]
+FileIds = Annotated[
+    tuple[int, ...],
+    Parameter(_file_ids, (_parameter("query", "ids", _FILE_IDS, required=True),), (INVALID_REQUEST,), source="query"),
+]
+RequestedRange = Annotated[
+    ByteRange | None,
+    Parameter(
+        lambda request: requested_range(request.head),
+        (_parameter("header", "Range", _RANGE),),
+        (problems.RANGE_NOT_SATISFIABLE,),
+    ),
+]
+
+WantsSend = Annotated[bool, _query(partial(_is_true, "send"), send={"type": "boolean", "default": False})]
+"""Whether an uploaded file is also posted as a message."""

@@ -8,6 +8,9 @@ pays the rate limiter. What it turns out to cost beyond that is a debt, which de
 A write over the rate limit is rejected, and a read waits if it can. A rejected request keeps its turn for a moment,
 which also limits the rate of rejections for a client that ignores them. A read whose client closes the connection
 during a long wait is dropped when its turn comes, so abandoned requests do not pile up.
+
+The chunks of uploads and downloads wait like reads, but under two further quotas, so files never delay a client's
+other requests.
 """
 
 from __future__ import annotations
@@ -20,9 +23,9 @@ from typing import Final, NamedTuple, Self
 import msgspec
 import trio
 
-from impl.api.costs import Cost
+from impl.api.costs import BYTES_PER_UNIT, Cost
 from impl.api.rate_limiter import Key, RateLimiter
-from impl.http.limits import BATCH_MAX_MESSAGES, WRITE_BURST_S
+from impl.http.limits import BATCH_MAX_MESSAGES, DOWNLOAD_BYTES_PER_S, FILE_BURST_S, UPLOAD_BYTES_PER_S, WRITE_BURST_S
 from impl.http.problems import TOO_MANY_REQUESTS, TOO_MANY_WRITES, Kind
 from impl.node import reasons
 from impl.node.service import NotDone
@@ -202,9 +205,9 @@ class Quotas:
     """The quotas of one node, shared by requests and WebSockets."""
 
     def __init__(self, writes_per_s: int = 0, limits: Limits = DEFAULT_LIMITS) -> None:
-        """Create the write and read quotas for a limit of ``writes_per_s`` per user, where 0 means unlimited.
+        """Create the quotas for a limit of ``writes_per_s`` per user, where 0 means unlimited.
 
-        If that rate is above its default, the read rate and the limits on work in flight grow in proportion.
+        If that rate is above its default, the other rates and the limits on work in flight grow in proportion.
         """
         if writes_per_s:
             scale = max(writes_per_s / DEFAULT_WRITES_PER_S, 1)
@@ -219,13 +222,15 @@ class Quotas:
         """How long a request may wait to be admitted."""
         self.writes = Quota(_limiter(writes_per_s, WRITE_BURST_S, TOO_MANY_WRITES), max_in_flight, is_paced=False)
         self.reads = Quota(_limiter(reads_per_s, READ_BURST_S, TOO_MANY_REQUESTS), max_in_flight, is_paced=True)
+        self.uploads = _transfer_quota(UPLOAD_BYTES_PER_S * scale, max_in_flight, TOO_MANY_WRITES)
+        self.downloads = _transfer_quota(DOWNLOAD_BYTES_PER_S * scale, max_in_flight, TOO_MANY_REQUESTS)
 
     def check_invariants(self) -> None:
-        for quota in (self.writes, self.reads):
+        for quota in (self.writes, self.reads, self.uploads, self.downloads):
             quota.check_invariants()
 
     def turn(self, client: Key, cost: Cost, units: int, timeout_s: float, has_ended: Callable[[], bool]) -> Turn:
-        """Prepare to admit one request of ``client`` under the read or the write quota, as ``cost`` specifies.
+        """Prepare to admit one request of ``client`` under the quota that ``cost`` specifies.
 
         ``units`` is an estimate for this request, and is charged if it exceeds ``cost.units``. A nonzero ``timeout_s``
         replaces the default limit on waiting. ``has_ended`` returns whether the client has closed the connection.
@@ -237,7 +242,17 @@ class Quotas:
             weight = self.max_entry_cost
         if units < cost.units:
             units = cost.units
-        return Turn(client, has_ended, units, weight, self, self.writes if cost.is_write else self.reads, timeout_s)
+
+        if cost.is_transfer:
+            quota = self.uploads if cost.is_write else self.downloads
+        else:
+            quota = self.writes if cost.is_write else self.reads
+        return Turn(client, has_ended, units, weight, self, quota, timeout_s)
+
+
+def _transfer_quota(bytes_per_s: float, max_in_flight: float, kind: Kind) -> Quota:
+    units_per_s = 0 if math.isinf(bytes_per_s) else bytes_per_s / BYTES_PER_UNIT
+    return Quota(_limiter(units_per_s, FILE_BURST_S, kind), max_in_flight, is_paced=True)
 
 
 def _limiter(per_s: float, burst_s: float, kind: Kind) -> RateLimiter:

@@ -50,6 +50,8 @@ PATTERN_ERRORS = {
 }
 """Field pattern -> error message for a mismatch."""
 
+LONG_TEXT_ADVICE = "Send a longer text as a file: see `telegraft manual files`."
+
 COMPRESSIONS = {
     b"\x1f\x8b": "gzip",
     b"\x78\x01": "deflate",
@@ -78,18 +80,24 @@ def _unexpected_body(detail: str, headers: Mapping[str, str] | None = None) -> P
     )
 
 
-async def read_body(head: Head, channel: Channel, max_bytes: int = limits.BODY_MAX_BYTES) -> bytes:
+async def read_body(
+    head: Head,
+    channel: Channel,
+    max_bytes: int = limits.BODY_MAX_BYTES,
+    timeout_s: float = limits.BODY_TIMEOUT_S,
+    advice: str = "",
+) -> bytes:
     """Read the body.
 
-    Raises ``Problem`` (413 beyond ``max_bytes``, 408 after ``BODY_TIMEOUT_S``) and ``Disconnected``.
+    Raises ``Problem`` (413 beyond ``max_bytes``, with the ``advice``; 408 after ``timeout_s``) and ``Disconnected``.
     """
     if (head.length or 0) > limits.BODY_DRAIN_MAX_BYTES:
-        raise _too_large(max_bytes, f"{head.length:,} bytes")
+        raise _too_large(max_bytes, f"{head.length:,} bytes", advice)
 
     # An oversized body is still drained, up to a limit, or the client would see a reset instead of the 413.
     body = bytearray()
     size_bytes = 0
-    with trio.move_on_after(limits.BODY_TIMEOUT_S) as scope:
+    with trio.move_on_after(timeout_s) as scope:
         while True:
             piece, has_more = await channel.receive_body()
             size_bytes += len(piece)
@@ -101,21 +109,64 @@ async def read_body(head: Head, channel: Channel, max_bytes: int = limits.BODY_M
     if scope.cancelled_caught:
         raise Problem(
             problems.BODY_TIMEOUT,
-            f"The body is incomplete after {limits.BODY_TIMEOUT_S:g} s ({size_bytes:,} bytes); nothing was done.",
+            f"The body is incomplete after {timeout_s:g} s ({size_bytes:,} bytes); nothing was done.",
             headers={"Connection": "close"},
         )
     if size_bytes > max_bytes:
-        raise _too_large(max_bytes, "more")
+        raise _too_large(max_bytes, "more", advice)
     return bytes(body)
 
 
-def _too_large(max_bytes: int, size: str) -> Problem:
+def _too_large(max_bytes: int, size: str, advice: str) -> Problem:
     return Problem(
         problems.BODY_TOO_LARGE,
-        f"The body is limited to {max_bytes:,} bytes, this one has {size}.",
+        f"The body is limited to {max_bytes:,} bytes, this one has {size}. {advice}".rstrip(),
         members={"limit_bytes": max_bytes},
         headers={"Connection": "close"},
     )
+
+
+class BodyStream:
+    """A body of known ``size`` that an endpoint reads piece by piece. Until the first read, a client that expects
+    ``100 Continue`` sends none of it."""
+
+    def __init__(self, head: Head, channel: Channel, timeout_s: float) -> None:
+        """Raises ``Problem`` (411) if the request does not state its length."""
+        if head.length is None or not head.values_of("Content-Length"):
+            detail = (
+                "Send Content-Length, because the space is reserved before the bytes arrive. With curl, use -T FILE "
+                "for a file, and -X PUT --data-binary @- for a pipe."
+            )
+            raise Problem(problems.LENGTH_REQUIRED, detail)
+        self.size = head.length
+        self._channel = channel
+        self._timeout_s = timeout_s
+        self._buffer = bytearray()
+        self._received_bytes = 0
+        self._has_more = True
+
+    async def read(self, size_bytes: int) -> bytes:
+        """Return the next ``size_bytes``, or fewer at the end. Raises ``Problem`` (400, 408) and ``Disconnected``."""
+        with trio.move_on_after(self._timeout_s) as scope:
+            while self._has_more and len(self._buffer) < size_bytes:
+                await self._receive(size_bytes - len(self._buffer))
+        if scope.cancelled_caught:
+            detail = f"Fewer than {size_bytes:,} bytes of the body arrived in {self._timeout_s:g} s: send it again."
+            raise Problem(problems.BODY_TIMEOUT, detail, headers={"Connection": "close"})
+
+        piece = bytes(self._buffer[:size_bytes])
+        del self._buffer[:size_bytes]
+        return piece
+
+    async def _receive(self, enough_bytes: int) -> None:
+        piece, self._has_more = await self._channel.receive_body(enough_bytes)
+        self._buffer += piece
+        self._received_bytes += len(piece)
+
+        # ASGI does not promise that the server enforces the length.
+        is_short = not self._has_more and self._received_bytes < self.size
+        if is_short or self._received_bytes > self.size:
+            raise Problem(problems.MALFORMED_REQUEST, f"Send the {self.size:,} bytes that Content-Length announces.")
 
 
 def parse_body(head: Head, body: bytes, model: type[BaseModel]) -> Any:
@@ -189,7 +240,8 @@ def _field_error(type_: str, loc: tuple[int | str, ...], msg: str, ctx: dict[str
     """Convert a pydantic error to (field, message); the message gives the limit and the actual size."""
     field = ".".join(str(part)[:64] for part in loc) or "body"
     if type_ == "string_too_long":
-        return field, f"at most {ctx['max_length']:,} characters are allowed, this has {len(value):,}"
+        rule = f"at most {ctx['max_length']:,} characters are allowed, this has {len(value):,}"
+        return field, f"{rule}. {LONG_TEXT_ADVICE}" if loc[-1] == "text" else rule
     if type_ == "string_too_short":
         return field, f"at least {ctx['min_length']:,} characters are needed, this has {len(value):,}"
     if type_ == "too_short":
@@ -200,6 +252,8 @@ def _field_error(type_: str, loc: tuple[int | str, ...], msg: str, ctx: dict[str
         return field, PATTERN_ERRORS[ctx["pattern"]]
     if type_ == "missing":
         return field, "missing"
+    if type_ == "extra_forbidden" and (loc[0], loc[-1]) == ("messages", "files"):
+        return field, "a batch takes no files; send this message with PUT /v1/chats/<chat>/messages/<txn_id>"
     if type_ == "extra_forbidden":
         return field, "unknown field; remove it"
     if type_ == "model_type":

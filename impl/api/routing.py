@@ -8,6 +8,8 @@ type is the response model or a union of them; a method that encodes its own res
 ``Annotated[bytes, Model]``. The first line of the docstring is the summary, and the rest the description. The
 dispatcher and the OpenAPI document both follow these declarations, so every route is documented. Every route also has a
 cost (``impl.api.costs``), which the dispatcher enforces.
+
+A ``body`` that is not JSON has the type ``bytes``, or ``BodyStream`` if the method reads it piece by piece.
 """
 
 from __future__ import annotations
@@ -22,13 +24,16 @@ from pydantic import BaseModel
 from impl.api import costs
 from impl.api.common_headers import caching_headers
 from impl.api.cross_site import SAFE_METHODS
+from impl.api.request_body import BodyStream
 from impl.http import problems as kinds
 from impl.http.header_formats import USER_HEADER
-from impl.http.limits import BODY_MAX_BYTES
+from impl.http.limits import BODY_MAX_BYTES, BODY_TIMEOUT_S
 from impl.http.problems import NO_STORE, Kind
 from impl.http.responses import header_lines
 
 Endpoint = TypeVar("Endpoint", bound=Callable[..., Any])
+
+BodyKind = Literal["none", "json", "raw", "stream"]
 
 ALWAYS = (
     kinds.MALFORMED_REQUEST,
@@ -40,9 +45,15 @@ ALWAYS = (
     kinds.UNKNOWN_CODING,
     kinds.NOT_DONE,  # the connection limit is reached
 )
-BODY_PROBLEMS = (kinds.MALFORMED_JSON, kinds.BODY_TIMEOUT, kinds.BODY_TOO_LARGE, kinds.INVALID_REQUEST)
+BODY_PROBLEMS: dict[BodyKind, tuple[Kind, ...]] = {
+    "none": (kinds.UNEXPECTED_BODY,),
+    "json": (kinds.MALFORMED_JSON, kinds.BODY_TIMEOUT, kinds.BODY_TOO_LARGE, kinds.INVALID_REQUEST),
+    "raw": (kinds.BODY_TIMEOUT, kinds.BODY_TOO_LARGE),
+    "stream": (kinds.BODY_TIMEOUT, kinds.LENGTH_REQUIRED),
+}
 WRITE_PROBLEMS = (kinds.OUTCOME_UNKNOWN, kinds.FOREIGN_PAGE)
 
+_BODY_KINDS: dict[type | None, BodyKind] = {None: "none", bytes: "raw", BodyStream: "stream"}
 _USUAL_COST = costs.Cost(False, -1)
 
 
@@ -68,6 +79,8 @@ class Operation:
     problems: tuple[Kind, ...] = ()  # decorating adds those that the declaration implies
     media_type: str = "application/json"  # on success; only JSON has a model
     body_max_bytes: int = BODY_MAX_BYTES
+    body_timeout_s: float = BODY_TIMEOUT_S  # for a stream, of each read
+    too_large_advice: str = ""  # what to do about a body over the limit
     to_json: Callable[[bytes, str], bytes] | None = None  # converts a body, given its Content-Type
     is_webhook: bool = False  # the token is in the path
     is_public: bool = False  # needs no authentication
@@ -75,6 +88,7 @@ class Operation:
     is_deprecated: bool = False
     cache_control: str = NO_STORE  # on success
     cost: costs.Cost = _USUAL_COST  # by default that of a write, a list or another read
+    max_wait_s: float = 0.0  # for its quota, if not the default
     is_batch: bool = False  # its cost is estimated from the messages in its body
     is_weighed_by_limit: bool = False  # its weight is that of a full ``page``, and a smaller page weighs less
 
@@ -84,7 +98,8 @@ class Operation:
     group: Callable[..., Any] = field(init=False)  # the class that has ``function``
     summary: str = field(init=False)
     description: str = field(init=False)
-    request: type[BaseModel] | None = field(init=False)
+    body_kind: BodyKind = field(init=False)
+    request: type[BaseModel] | None = field(init=False)  # the model of a JSON body
     responses: tuple[type[BaseModel], ...] = field(init=False)
     arguments: dict[str, Parameter] = field(init=False)
     parameters: list[dict[str, Any]] = field(init=False)  # OpenAPI objects, ordered by location: path, header, query
@@ -93,6 +108,7 @@ class Operation:
     positions: dict[str, int] = field(init=False)  # of the path's parameters among the segments, except an open end
     has_open_end: bool = field(init=False)  # the path's last parameter may contain slashes
     has_etag: bool = field(init=False)  # see ``impl.http.etags``
+    has_ranges: bool = field(init=False)  # see ``impl.http.downloads``
     is_socket: bool = field(init=False)
     has_special_access: bool = field(init=False)  # ``Authorization`` alone does not decide who may call it
     takes_user: bool = field(init=False)
@@ -110,7 +126,9 @@ class Operation:
         self.function = endpoint
         self.summary, _, self.description = cleandoc(endpoint.__doc__ or "").partition("\n\n")
         assert "body" not in list(hints)[:-1], "the body must be the last argument"
-        self.request = hints.pop("body", None)
+        body = hints.pop("body", None)
+        self.body_kind = _BODY_KINDS.get(body, "json")
+        self.request = body if self.body_kind == "json" else None
 
         self.arguments = {
             name: next(argument for argument in get_args(hint) if isinstance(argument, Parameter))
@@ -132,6 +150,7 @@ class Operation:
         self.parameters = sorted(parameters, key=lambda parameter: ("path", "header", "query").index(parameter["in"]))
         self.query_names = tuple(parameter["name"] for parameter in self.parameters if parameter["in"] == "query")
         self.takes_user = any(parameter["name"] == USER_HEADER for parameter in parameters)
+        self.has_ranges = any(parameter["name"] == "Range" for parameter in parameters)
         self.is_socket = self.status == 101
         self.has_special_access = self.is_webhook or self.is_socket or self.admin_only
 
@@ -156,7 +175,7 @@ class Operation:
 
     def _possible_problems(self) -> tuple[Kind, ...]:
         """Return the declared problems and those that the rest of the declaration implies."""
-        possible = {*ALWAYS, *self.problems}
+        possible = {*ALWAYS, *self.problems, *BODY_PROBLEMS[self.body_kind]}
         for argument in self.arguments.values():
             possible.update(argument.problems)
 
@@ -166,10 +185,6 @@ class Operation:
             possible.update((kinds.UNAUTHENTICATED, kinds.OUT_OF_SCOPE, kinds.REACHABLE))
         if self.admin_only:
             possible.add(kinds.NOT_AN_ADMINISTRATOR)
-        if self.request is None:
-            possible.add(kinds.UNEXPECTED_BODY)
-        else:
-            possible.update(BODY_PROBLEMS)
         if self.cost.units:
             possible.add(kinds.TOO_MANY_WRITES if self.cost.is_write else kinds.TOO_MANY_REQUESTS)
         return tuple(kind for kind in kinds.KINDS if kind in possible)

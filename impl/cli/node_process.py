@@ -197,6 +197,8 @@ def make_application(
         allowed_origins=node.config.allowed_origins,
         proxies=node.config.proxies,
         environment=environment,
+        max_file_mib=node.config.max_file_mib,
+        file_quota_mib=node.config.file_quota_mib,
     )
 
 

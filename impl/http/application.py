@@ -38,8 +38,9 @@ class Channel(Protocol):
     def peer(self) -> str:
         """The IP address of the other end, or "" if it is unknown."""
 
-    async def receive_body(self) -> tuple[bytes, bool]:
-        """Return the next piece of the body, and whether more follows. Raises ``Disconnected`` and ``Malformed``."""
+    async def receive_body(self, enough_bytes: int = ...) -> tuple[bytes, bool]:
+        """Return the next piece of the body, and whether more follows, without waiting for more than ``enough_bytes``.
+        Raises ``Disconnected`` and ``Malformed``."""
 
     async def wait_for_disconnect(self) -> None:
         """Wait until the client has closed the connection or its sending half. The body must have been read."""
@@ -110,7 +111,7 @@ class _AsgiChannel:
         self.peer: str = scope["client"][0] if scope.get("client") else ""
         self._receive = receive
 
-    async def receive_body(self) -> tuple[bytes, bool]:
+    async def receive_body(self, enough_bytes: int = 1) -> tuple[bytes, bool]:
         message = await self._receive()
         if message["type"] == "http.disconnect":
             raise Disconnected

@@ -42,6 +42,9 @@ SNAPSHOT_INDEX_HEADER = "Telegraft-Snapshot-Index"
 CLUSTER_HEADER = "Telegraft-Cluster"
 """Response: the name of the cluster whose snapshot is in the body."""
 
+BINARY_MEDIA_TYPE = "application/octet-stream"
+"""The ``Content-Type`` of files and their chunks."""
+
 # --- problems ----------------------------------------------------------------------------------------------------
 
 PROBLEM_MEDIA_TYPE = "application/problem+json"

@@ -17,6 +17,18 @@ BODY_TIMEOUT_S = 10.0
 """The time from the request's head to the last byte of its body. A slow modem sends 64 KiB in 10 s; a client that sends
 single bytes to keep a connection busy is cut off."""
 
+CHUNK_TIMEOUT_S = 60.0
+"""The same for each 64 KiB of a file, and how long a transfer waits for its quota. Uploads may share a slow link."""
+
+UPLOAD_BYTES_PER_S = 2 * 1024 * 1024
+"""The upload rate per user, at the default ``user_writes_per_s``. Every byte passes through the log."""
+
+DOWNLOAD_BYTES_PER_S = 8 * 1024 * 1024
+"""The download rate per user, likewise."""
+
+FILE_BURST_S = 2.0
+"""The burst size of those rates, in seconds' worth: a few screenshots never wait."""
+
 TEXT_MAX_CHARACTERS = 4_000
 """The length of a message, in Unicode code points. Common chat services allow 2,000 to 10,000; a full page of messages
 stays within megabytes."""
@@ -96,8 +108,11 @@ RETRY_AFTER_S = 1
 """The value of ``Retry-After`` with a 503: the usual upper bound of an election, in whole seconds."""
 
 BODY_DRAIN_MAX_BYTES = 1024 * 1024
-"""How much of an oversized body is read and discarded. A client that is still sending when the connection closes sees a
-reset instead of the error response."""
+"""How much of an oversized body is read and discarded to reach the next request on its connection."""
+
+BODY_LINGER_MAX_S = 30.0
+"""How long a closing connection discards a body that keeps arriving. Many clients read a refusal only after they have
+sent their whole file."""
 
 MEMBERS_MAX = 32
 """Members of a cluster, including learners. Five to nine are common."""

@@ -57,6 +57,7 @@ NO_SUCH_USER = _kind("no-such-user", 404, "No such user")
 NO_SUCH_MEMBER = _kind("no-such-member", 404, "The chat has no such member")
 NO_SUCH_MESSAGE = _kind("no-such-message", 404, "The chat has no such message")
 NO_SUCH_SESSION = _kind("no-such-session", 404, "No such session")
+NO_SUCH_FILE = _kind("no-such-file", 404, "The chat has no such file")
 NO_STATE_MACHINE = _kind("no-state-machine", 404, "The cluster has no custom state machine")
 METHOD_NOT_ALLOWED = _kind("method-not-allowed", 405, "Method not allowed")
 BODY_TIMEOUT = _kind("body-timeout", 408, "Timeout while reading the body")
@@ -68,10 +69,19 @@ TOO_MANY_TOKENS = _kind("too-many-tokens", 409, "The account has too many tokens
 REFUSED_BY_STATE_MACHINE = _kind("refused-by-state-machine", 409, "Rejected by the custom state machine")
 LAST_ADMINISTRATOR = _kind("last-administrator", 409, "The last administrator cannot be removed")
 CHANGE_REFUSED = _kind("change-refused", 409, "Membership or leadership change rejected")
+FILE_QUOTA_FULL = _kind("file-quota-full", 409, "The cluster has no room for the file")
+TOO_MANY_UPLOADS = _kind("too-many-uploads", 409, "The caller has too many unsent uploads")
+WRONG_CHUNK = _kind("wrong-chunk", 409, "The chunk's number or length does not fit the file")
+CHUNK_DIFFERS = _kind("chunk-differs", 409, "The chunk is already stored with other bytes")
+INCOMPLETE_FILE = _kind("incomplete-file", 409, "The upload lacks a chunk")
 CLUSTER_RESTORED = _kind("cluster-restored", 410, "The position was lost when the cluster was restored")
+FILE_REMOVED = _kind("file-removed", 410, "An administrator removed the file")
+LENGTH_REQUIRED = _kind("length-required", 411, "The request needs Content-Length")
 BODY_TOO_LARGE = _kind("body-too-large", 413, "The body is too large")
+FILE_TOO_LARGE = _kind("file-too-large", 413, "The file is too large")
 TARGET_TOO_LONG = _kind("target-too-long", 414, "The path and query are too long")
 PRECONDITION_FAILED = _kind("precondition-failed", 412, "The condition in the request's headers is not met")
+RANGE_NOT_SATISFIABLE = _kind("range-not-satisfiable", 416, "The range begins after the end of the file")
 INVALID_REQUEST = _kind("invalid-request", 422, "A request field is missing or invalid")
 TOO_MANY_ATTEMPTS = _kind("too-many-attempts", 429, "Too many attempts")
 TOO_MANY_WRITES = _kind("too-many-writes", 429, "Write rate limit exceeded")
@@ -148,6 +158,11 @@ def no_such_user(text: str) -> Problem:
 def no_such_message(text: str) -> Problem:
     """Return a 404 for a malformed sequence number."""
     return Problem(NO_SUCH_MESSAGE, f"{text[:64]!r} is not a sequence number: messages are numbered 1, 2, 3 ...")
+
+
+def no_such_file(text: str) -> Problem:
+    """Return a 404 for a malformed file id."""
+    return Problem(NO_SUCH_FILE, f"{text[:64]!r} is not a file id: send the file_id of an upload or a message's file.")
 
 
 def no_such_session(text: str) -> Problem:

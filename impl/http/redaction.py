@@ -1,4 +1,4 @@
-"""Keeps the secret of a webhook's URL out of logs and error messages."""
+"""Keeps the secret of a webhook's URL, and the name of an uploaded file, out of logs and error messages."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ import re
 from urllib.parse import unquote
 
 # A mistyped URL still has most of the secret, so neither the route nor the token has to be valid.
-_SECRET = re.compile(r"(?:(?<=/webhooks/)|tgs_).+", re.DOTALL | re.IGNORECASE)
+_SECRET = re.compile(r"(?:(?<=/webhooks/)|(?<=/uploads/)|tgs_).+", re.DOTALL | re.IGNORECASE)
 
 
 def redacted_target(target: str | bytes) -> str:
-    """Return a request's decoded path, or its raw target, up to where a token may begin."""
+    """Return a request's decoded path, or its raw target, up to where a token or a file name may begin."""
     return _SECRET.sub("[redacted]", unquote(target) if isinstance(target, bytes) else target)

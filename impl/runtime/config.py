@@ -55,6 +55,9 @@ MAX_FILE_BYTES = 1024 * 1024
 WILDCARD_HOSTS = ("0.0.0.0", "::")
 """Wildcard hosts. A node can listen on them, but a node that dials one reaches itself."""
 
+DEFAULT_MAX_FILE_MIB = 10
+DEFAULT_FILE_QUOTA_MIB = 2048
+
 DEFAULT_WRITES_PER_S = 2000
 """The default of ``user_writes_per_s``."""
 
@@ -172,9 +175,9 @@ class NodeConfig(BaseModel):
     """The [rate limit](docs/chat/http_protocol.md#rate-limits) per user and node, in short messages; each message of a
     batch counts. Above the default, the limits on reads and on work in progress grow in proportion. 0 disables all of
     them."""
-    max_file_mib: Annotated[int, Field(ge=1, le=1024)] = 10
+    max_file_mib: Annotated[int, Field(ge=1, le=1024)] = DEFAULT_MAX_FILE_MIB
     """The size of the largest [file](docs/chat/files.md) that this node accepts, in MiB."""
-    file_quota_mib: Annotated[int, Field(ge=0, le=1024 * 1024)] = 2048
+    file_quota_mib: Annotated[int, Field(ge=0, le=1024 * 1024)] = DEFAULT_FILE_QUOTA_MIB
     """The total size of the cluster's files, in MiB; 0 refuses new files. The leader's value applies, so set the same
     on all nodes."""
     tick_ms: Annotated[int, Field(ge=1, le=10_000)] = 10

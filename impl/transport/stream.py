@@ -35,6 +35,9 @@ LINGER_TIMEOUT_S = 1.0
 """How long to wait for the other side to read the last data and close. Closing while it still sends would reset the
 connection and could lose that data."""
 
+LINGER_SILENCE_S = 5.0
+"""The pause in the input that ends a longer wait of that kind."""
+
 HANDSHAKE_RECORD = b"\x16"
 """The first byte of a TLS stream. No HTTP request or valid peer frame starts with it."""
 
@@ -247,23 +250,24 @@ class DirectStream(trio.abc.AsyncResource):
 
     # --- ending ------------------------------------------------------------------------------------------------------
 
-    async def send_last(self, data: bytes = b"") -> None:
+    async def send_last(self, data: bytes = b"", *, max_s: float = LINGER_TIMEOUT_S) -> None:
         """Send any final ``data``, then discard input until the other side closes the connection. Takes
-        ``LINGER_TIMEOUT_S`` at most, and raises nothing if the connection has ended."""
+        ``LINGER_TIMEOUT_S`` at most, or ``max_s`` while input keeps arriving. Raises nothing if it has ended."""
         if self.tls is not None and not self.tls.is_established:
             return
         self.send_now(data)
         self._send_closure_alert()
         self._is_at_end = True
 
-        with suppress(*CLOSED_ERRORS), trio.move_on_after(LINGER_TIMEOUT_S):
+        latest = trio.current_time() + max_s
+        with suppress(*CLOSED_ERRORS), trio.move_on_after(LINGER_TIMEOUT_S) as linger:
             self._check_open()
             while self.unsent:
                 await self._send_piece()
             if isinstance(self._inner, trio.abc.HalfCloseableStream):
                 await self._inner.send_eof()
             while await self._receive_raw():
-                pass
+                linger.deadline = min(trio.current_time() + LINGER_SILENCE_S, latest)
 
     async def aclose(self) -> None:
         """Close the connection. The kernel still sends what it has taken. If any data is unsent, so is the closure

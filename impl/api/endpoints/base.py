@@ -11,6 +11,7 @@ from typing import TypeVar
 
 import msgspec
 import structlog
+import trio
 
 from impl.api import error_mapping, schemas
 from impl.api.auth.passwords import NORMALIZED_SINCE, Passwords
@@ -19,10 +20,11 @@ from impl.api.quotas import Quotas, Turn
 from impl.api.rate_limiter import RateLimiter
 from impl.api.routing import operations_of
 from impl.chat.commands import RULES_V7, Command, DoneInPart, ForgetTexts, Page, Reply, Send
+from impl.chat.commands.replies import masks_stored_response
 from impl.chat.service import ChatService, Outcome, execute_many
 from impl.chat.subscriptions.dispatcher import Dispatcher
-from impl.http.limits import LOGIN_LIMIT_PER_ACCOUNT, LOGIN_LIMIT_PER_ADDRESS
-from impl.http.problems import Problem
+from impl.http.limits import LOGIN_LIMIT_PER_ACCOUNT, LOGIN_LIMIT_PER_ADDRESS, RETRY_AFTER_S
+from impl.http.problems import TOO_MANY_WRITES, Problem
 from impl.node import reasons
 from impl.node.disk_io import RunBlocking
 from impl.node.environment import Environment
@@ -34,6 +36,9 @@ Expected = TypeVar("Expected")
 Item = TypeVar("Item")
 
 log = structlog.get_logger("telegraft.http")
+
+LASTING_REASONS = frozenset({reasons.EARLIER_RELEASE, reasons.DISK_FULL})
+"""The refusals that last until an operator acts, so a step does not wait for their end."""
 
 
 @dataclass(frozen=True)
@@ -54,6 +59,9 @@ class Context:
     """Returns the Unix time that the nodes agree on. None means this machine's clock."""
     claim_attempts: RateLimiter = field(default_factory=lambda: RateLimiter(*LOGIN_LIMIT_PER_ACCOUNT))
     """Separate from ``account_logins``, so that unauthorized claims in flight cannot block a password change."""
+    max_file_bytes: int = field(kw_only=True)
+    file_quota_bytes: int = field(kw_only=True)
+    """Only reported. The leader's own option decides."""
 
     @cached_property
     def passwords(self) -> Passwords:
@@ -109,6 +117,38 @@ class EndpointGroup(msgspec.Struct):
             return reply
         if type(reply) is DoneInPart:
             reply = await self._finish(command, reply)
+        return expect(command, reply, expected)
+
+    async def _execute_step(
+        self,
+        command: Command,
+        expected: type[Expected],
+        admit: Callable[[], Turn],
+        retries: int,
+        consistency: Consistency = "linearizable",
+    ) -> Expected:
+        """Execute one command of a long request, which must be safe to repeat, and try again after a passing failure.
+
+        ``admit`` returns the ``Turn`` of each attempt. Raises ``error_mapping.ApiError``.
+        """
+        timeout_s = self._context.request_timeout_s
+        unknown: OutcomeUnknown | None = None  # a later failure must not hide that this attempt may have taken effect
+        while True:
+            try:
+                async with admit():
+                    reply = await self._service.execute(command, timeout_s=timeout_s, consistency=consistency)
+                break
+            except (Problem, NotDone, OutcomeUnknown) as error:
+                if isinstance(error, OutcomeUnknown):
+                    unknown = error
+                pause_s = _retry_pause_s(error)
+                if pause_s is None or not retries or self._turn.has_ended():
+                    raise unknown or error from None
+            retries -= 1
+            await trio.sleep(pause_s)
+
+        if unknown is not None and masks_stored_response(reply):
+            raise unknown
         return expect(command, reply, expected)
 
     async def _finish(self, command: Command, reply: Reply) -> Reply:
@@ -179,6 +219,15 @@ class EndpointGroup(msgspec.Struct):
         batch = self._context.environment.limits.encode_batch
         before, after = empty.model_dump_json().encode().split(b"[]")
         return await join_in_steps(before + b"[", map(encode, items), b"]" + after, batch)
+
+
+def _retry_pause_s(error: error_mapping.ApiError) -> float | None:
+    """Return when to repeat a step that failed with this error, or None if that is of no use."""
+    if isinstance(error, Problem):  # unlike a write, a read has already waited for its rate limit
+        return float(error.headers["Retry-After"]) if error.kind is TOO_MANY_WRITES else None
+    if isinstance(error, NotDone) and error.reason in LASTING_REASONS:
+        return None
+    return RETRY_AFTER_S
 
 
 class UnexpectedReply(Exception):

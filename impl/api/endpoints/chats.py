@@ -29,6 +29,7 @@ from impl.api.parameters import (
     UserIds,
     Username,
 )
+from impl.api.request_body import LONG_TEXT_ADVICE
 from impl.api.routing import Operation
 from impl.chat import commands
 from impl.chat.service import Outcome, execute_many
@@ -321,7 +322,14 @@ class ChatEndpoints(EndpointGroup):
         "PUT",
         "/v1/chats/{chat}/messages/{txn_id:path}",
         status=201,
-        problems=(problems.NOT_A_MEMBER, problems.NOT_THE_AUTHOR, problems.NO_SUCH_MESSAGE),
+        problems=(
+            problems.NOT_A_MEMBER,
+            problems.NOT_THE_AUTHOR,
+            problems.NO_SUCH_MESSAGE,
+            problems.NO_SUCH_FILE,
+            problems.INCOMPLETE_FILE,
+        ),
+        too_large_advice=LONG_TEXT_ADVICE,
         cost=costs.MESSAGE,
     )
     async def send(
@@ -338,8 +346,13 @@ class ChatEndpoints(EndpointGroup):
         if cost > self._turn.units:
             self._turn.raise_to(cost)
 
-        command: commands.Send | commands.SendAbout
-        if body.about is None:
+        command: commands.Send | commands.SendAbout | commands.SendFiles
+        if body.files:
+            command = commands.SendFiles(actor, chat, txn_id, body.text, _attached_ids(body), body.about or 0)
+            self._turn.raise_to(cost + len(body.files))
+        elif not body.text:
+            raise problems.invalid([("text", "missing or empty: send at least 1 character, or files")])
+        elif body.about is None:
             command = commands.Send(actor, chat, txn_id, body.text)
         else:
             try:
@@ -391,6 +404,18 @@ class ChatEndpoints(EndpointGroup):
         if isinstance(reply, commands.Unchanged):
             return reply
         return expect(command, reply, commands.Posted)
+
+
+def _attached_ids(message: schemas.NewMessage) -> tuple[int, ...]:
+    """Return the ids of a message's files. Raises ``Problem`` (422)."""
+    if message.kind not in ("text", "reply"):
+        raise problems.invalid(
+            [("files", "only a text or a reply has files, and an edit keeps them; remove the field")]
+        )
+    file_ids = tuple(map(int, message.files))
+    if max(file_ids) > header_formats.ID_MAX:
+        raise problems.invalid([(f"files.{file_ids.index(max(file_ids))}", "too large for a file id")])
+    return file_ids
 
 
 def _outcome(send: commands.Send, outcome: Outcome) -> bytes:

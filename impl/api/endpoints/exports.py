@@ -15,8 +15,6 @@ from functools import partial
 from itertools import starmap
 from typing import Final
 
-import trio
-
 from impl.api import costs, error_mapping, schemas
 from impl.api.auth.sessions import session_id_of
 from impl.api.endpoints.base import EndpointGroup, Expected
@@ -25,7 +23,7 @@ from impl.api.routing import Operation
 from impl.chat import commands
 from impl.http import problems
 from impl.http.application import Receive, Response, Scope, Send
-from impl.http.limits import PAGE_DEFAULT_ITEMS, RETRY_AFTER_S
+from impl.http.limits import PAGE_DEFAULT_ITEMS
 from impl.http.problems import Problem
 from impl.node.service import NotDone
 from impl.runtime.byte_limit import take_bytes
@@ -69,7 +67,7 @@ class ExportEndpoints(EndpointGroup):
                 known |= new_authors
                 users = await self._page(commands.LookUpUsers(actor, tuple(sorted(new_authors))), commands.Users)
                 await write((b"user", schemas.user_item(user)) for user in users.items)
-            await write((b"message", schemas.event(chat.chat_id, message)) for message in messages)
+            await write((b"message", schemas.exported_message(chat.chat_id, message)) for message in messages)
 
     @Operation("GET", "/v1/users/me/export", media_type=MEDIA_TYPE)
     async def export_account(self, actor: Caller) -> Response:
@@ -100,21 +98,13 @@ class ExportEndpoints(EndpointGroup):
 
         page = first
         while texts := (await self._page(commands.ListOwnTexts(actor, page), commands.OwnTexts)).items:
-            await write((b"message", schemas.event(found.chat_id, found.message)) for found in texts)
+            await write((b"message", schemas.exported_message(found.chat_id, found.message)) for found in texts)
             page = commands.Page(texts[-1].message.message_id, PAGE_ITEMS)
 
     async def _page(self, query: commands.Query, expected: type[Expected]) -> Expected:
         """Run one query within the caller's quota. Raises ``Problem`` or ``NotDone``."""
-        retries = PAGE_RETRIES
-        while True:
-            try:
-                async with self._step(costs.EXPORT, timeout_s=self._context.request_timeout_s):
-                    return await self._execute(query, expected)
-            except NotDone:
-                if not retries or self._turn.has_ended():
-                    raise
-            retries -= 1
-            await trio.sleep(RETRY_AFTER_S)
+        admit = partial(self._step, costs.EXPORT, timeout_s=self._context.request_timeout_s)
+        return await self._execute_step(query, expected, admit, PAGE_RETRIES)
 
     def _charge(self, lines: bytes) -> None:
         self._turn.charge(costs.response_cost(lines, costs.EXPORT))

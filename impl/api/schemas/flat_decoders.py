@@ -1,7 +1,8 @@
 """Compiles a flat pydantic model to a msgspec decoder, which takes a quarter of the time for a message.
 
 The model remains the only statement of the rules, and pydantic explains every body that the decoder rejects. A model
-gets no decoder if it has anything without an exact equivalent, such as a pattern or a validator function.
+gets no decoder if it has anything without an exact equivalent, such as a pattern or a validator function. The
+exception is an optional list: the decoder does not know it, and so leaves the bodies that have it to pydantic.
 """
 
 from __future__ import annotations
@@ -33,12 +34,21 @@ def flat_decoder(model: type[BaseModel]) -> Callable[[bytes], Any] | None:
     if schema["schema"]["type"] != "model-fields":
         return None
 
+    declared = schema["schema"]["fields"]
+    lists = {name: () for name, field in declared.items() if field["schema"].get("default") == ()}
     try:
-        fields = [_field(name, field) for name, field in schema["schema"]["fields"].items()]
+        fields = [_field(name, field) for name, field in declared.items() if name not in lists]
     except _NotFlat:
         return None
     struct = msgspec.defstruct(
-        model.__name__, fields, kw_only=True, forbid_unknown_fields=True, omit_defaults=True, frozen=True, gc=False
+        model.__name__,
+        fields,
+        namespace=lists,
+        kw_only=True,
+        forbid_unknown_fields=True,
+        omit_defaults=True,
+        frozen=True,
+        gc=False,
     )
     return msgspec.json.Decoder(struct).decode
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Literal
 
-from pydantic import Field
+from pydantic import AfterValidator, Field
 
 from impl.api.schemas.fields import (
     CLEAN_LINE,
@@ -16,6 +16,8 @@ from impl.api.schemas.fields import (
     Id,
     Seq,
 )
+from impl.chat.commands import MAX_FILES
+from impl.chat.text import clean_file_name
 from impl.http import limits
 from impl.http.header_formats import ID_MAX
 from impl.runtime.node_ids import MAX_NODE_ID
@@ -108,9 +110,21 @@ class NewRole(Body):
 
 
 class NewMessage(Body):
-    text: str = Field(min_length=1, max_length=limits.TEXT_MAX_CHARACTERS)
+    text: str = Field(
+        "",
+        max_length=limits.TEXT_MAX_CHARACTERS,
+        description="Required, unless the message has `files`: then it defaults to their names.",
+    )
     kind: Literal["text", "reply", "edit", "react"] = Field("text", description="All but `text` need `about`.")
     about: Seq | None = Field(None, description="The message that is replied to, edited, or reacted to.")
+    files: tuple[Id, ...] = Field(
+        (), max_length=MAX_FILES, description="For a text or a reply: the ids of the caller's complete uploads."
+    )
+
+
+class NewUpload(Body):
+    name: Annotated[str, AfterValidator(clean_file_name)] = Field(description="The response has it as it is stored.")
+    size: int = Field(ge=0, le=ID_MAX, description="In bytes.")
 
 
 class MessageOfBatch(Body):

@@ -18,8 +18,11 @@ from impl.api.schemas.responses import (
     Invitation,
     MemberState,
     ReactionEntry,
+    SentUpload,
     SessionItem,
     Status,
+    StoredFile,
+    Upload,
     UserItem,
 )
 from impl.chat import commands
@@ -152,6 +155,10 @@ def timeline_item(item: commands.TimelineItem) -> bytes:
         del fields["about"]
     if not item.id_ahead_ms:
         del fields["id_ahead_ms"]
+    if item.files:
+        fields["files"] = _attached(item.files)
+    else:
+        del fields["files"]
     return _json(fields)
 
 
@@ -162,6 +169,30 @@ def timeline_page(reply: commands.Timeline, step_items: int) -> Awaitable[bytes]
     ending = b'],"as_of":%d,"position":"%d","previous":%b,"next":%b}'
     ending %= (reply.as_of, reply.position, previous, following)
     return join_in_steps(b'{"items":[', map(timeline_item, reply.items), ending, step_items)
+
+
+def _attached(files: Iterable[commands.File]) -> list[dict[str, Any]]:
+    """Return each file's fields in the schema ``AttachedFile``."""
+    return [{"file_id": str(file.file_id), "name": file.name, "size": file.size} for file in files]
+
+
+def upload(command: commands.BeginUpload, reply: commands.UploadBegun) -> Upload:
+    return Upload(
+        file_id=str(reply.file_id),
+        name=command.name,
+        size=command.size,
+        chunk_bytes=commands.CHUNK_BYTES,
+        as_of=reply.as_of,
+    )
+
+
+def sent_upload(file: Upload, reply: commands.Posted) -> SentUpload:
+    return SentUpload(**dict(file) | {"as_of": reply.as_of}, seq=reply.seq, message_id=str(reply.message_id))
+
+
+def stored_file(file: commands.StoredFile) -> StoredFile:
+    ids = {"file_id": str(file.file_id), "chat_id": str(file.chat_id), "author": str(file.author)}
+    return StoredFile(**msgspec.structs.asdict(file) | ids, created_at=sent_at(file.file_id, file.id_ahead_ms))
 
 
 def reaction_entry(entry: commands.ReactionEntry) -> ReactionEntry:
@@ -248,6 +279,18 @@ def event(chat_id: int, message: commands.Message) -> bytes:
     return b'{"chat_id":"%d",%b' % (chat_id, _message_item(message)[1:])  # without the item's opening brace
 
 
+def exported_message(chat_id: int, message: commands.Message) -> bytes:
+    """Encode a message like ``event``, and add the ``path`` from which each of its files can be downloaded."""
+    encoded = event(chat_id, message)
+    if not message.files:
+        return encoded
+
+    fields = msgspec.json.decode(encoded)
+    for file in fields["files"]:
+        file["path"] = f"/v1/chats/{chat_id}/files/{file['file_id']}"
+    return _json(fields)
+
+
 def event_page(events: Iterable[bytes], position: int, more: bool) -> bytes:
     """Encode a page of new messages for a subscriber as JSON (schema ``News``) from already encoded events."""
     return b'{"items":[%b],"position":"%d","more":%b}' % (b",".join(events), position, _json(more))
@@ -271,7 +314,9 @@ def _encode_message(message: commands.Message) -> bytes:
     if message.kind in CLEANERS:  # earlier releases stored any text
         text = CLEANERS[message.kind](text)
 
-    ahead = b',"id_ahead_ms":%d' % message.id_ahead_ms if message.id_ahead_ms else b""
+    optional = b',"id_ahead_ms":%d' % message.id_ahead_ms if message.id_ahead_ms else b""
+    if message.files:
+        optional += b',"files":%b' % _json(_attached(message.files))
     return b'{"seq":%d,"message_id":"%d","kind":%b,%b"author":"%d","txn_id":%b,"text":%b,"sent_at":"%b"%b}' % (
         message.seq,
         message.message_id,
@@ -281,7 +326,7 @@ def _encode_message(message: commands.Message) -> bytes:
         _json(message.txn_id),
         _json(text),
         sent_at(message.message_id, message.id_ahead_ms).encode("ascii"),
-        ahead,
+        optional,
     )
 
 

@@ -217,6 +217,52 @@ class SentOfBatch(Sent):
     status: Literal[201]
 
 
+class AttachedFile(Body):
+    file_id: Id
+    name: str
+    size: int = Field(ge=0, description="In bytes.")
+
+
+class Upload(AttachedFile):
+    chunk_bytes: int = Field(description="The size of every chunk but the last.")
+    as_of: AsOf
+
+
+class SentUpload(Upload):
+    """A file, and the message in which it was posted."""
+
+    seq: Seq
+    message_id: Id
+
+
+class Granted(Body):
+    """The request succeeded, and added no message to the chat."""
+
+    as_of: AsOf
+
+
+class FileUsage(Body):
+    files: int = Field(ge=0, description="The number of stored files and unsent uploads.")
+    used_bytes: int = Field(ge=0, description="Their total size.")
+    quota_bytes: int = Field(ge=0, description="The limit on that total; 0 if new files are refused.")
+    max_file_bytes: int = Field(ge=0, description="The limit on one file.")
+
+
+class StoredFile(Body):
+    file_id: Id
+    chat_id: Id
+    author: Id
+    seq: int = Field(ge=0, description="The message that has the file; 0 for an unsent upload.")
+    size: int = Field(ge=0, description="In bytes.")
+    created_at: str = Field(description="When the upload began. RFC 3339, UTC, in milliseconds.")
+    id_ahead_ms: int = Field(0, exclude_if=lambda ahead_ms: not ahead_ms, description="As in a message.")
+
+
+class StoredFilePage(Body):
+    items: tuple[StoredFile, ...]
+    next: NextId
+
+
 class MessageItem(Body):
     seq: Seq
     message_id: Id
@@ -227,6 +273,9 @@ class MessageItem(Body):
     about: Seq | None = Field(None, description="The `seq` that a reply, edit, deletion or reaction refers to.")
     sent_at: str = Field(description="RFC 3339, UTC, in milliseconds.")
     id_ahead_ms: int | None = Field(None, description="How far the time in `message_id` is after `sent_at`, if at all.")
+    files: tuple[AttachedFile, ...] = Field(
+        (), exclude_if=lambda files: not files, description="Absent if the message has none."
+    )
 
 
 class MessagePage(Body):
@@ -257,7 +306,7 @@ class TimelineItem(MessageItem):
     """A message of any kind but `edit`, `delete` and `react`, with those applied."""
 
     edited: bool
-    deleted: bool = Field(description="If true, it has no text, edit mark, quote or reactions.")
+    deleted: bool = Field(description="If true, it has no text, files, edit mark, quote or reactions.")
     quote: Quote | None
     reactions: tuple[Reaction, ...] = Field(description=f"The oldest {MAX_REACTIONS}.")
     more_reactions: bool

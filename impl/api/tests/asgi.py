@@ -98,7 +98,7 @@ def check_described(operation, answer):
         if (operation and not operation.has_etag) or answer.body or "etag" not in answer.headers:
             raise NotDescribed("304 is for operations with an ETag, and has no body")
     elif operation is not None:
-        if answer.status != operation.status:
+        if answer.status != operation.status and not (operation.has_ranges and answer.status == 206):
             raise NotDescribed(f"{operation.endpoint} is described to answer {operation.status}, not {answer.status}")
         found = answer.headers.get("content-type", "").partition(";")[0]
         if found != operation.media_type:

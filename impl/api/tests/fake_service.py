@@ -103,6 +103,8 @@ def default_reply(command):
             return commands.MarkerMoved(4, 5)
         case commands.LookUpUsers() | commands.FindUser() | commands.ListUsers():
             return commands.Users((commands.User(8, "bob", "Bob", "<b>"),), 2)
+        case commands.ReadChunk():
+            return commands.Chunk(commands.File(1, "tea.txt", 3), b"tea", 5)
         case commands.CustomCommand() | commands.CustomQuery():
             return commands.CustomReply("[1]")
         case commands.ListCustomDigests():

@@ -187,7 +187,7 @@ def generate(user_id):
         path, _, query = target.partition("?")
         if operation.is_webhook:
             body = b'{"text": "k"}'
-        headers = tuple(f"{name}: {value}" for name, value in named.items() if name != "Host")
+        headers = tuple(f"{name}: {value}" for name, value in named.items() if name not in ("Host", "Content-Length"))
         valid = Case(operation.method, path, query, body, credentials, headers)
         queries = [f"{name}={value}" for name in operation.query_names for value in QUERY_VALUES]
         yield operation.endpoint, _variations(operation.endpoint, valid, queries, list(_bodies(operation, body)))

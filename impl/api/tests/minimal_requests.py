@@ -37,6 +37,13 @@ def minimal_request(operation, user, chat, seq=1):
     query = {one["name"]: minimal_value(one["schema"]) for one in needed} | (
         {"ids": 1} if operation.endpoint == "users" else {}
     )
-    told = DOCUMENT["paths"][openapi.template(operation.path)][operation.method.lower()].get("requestBody")
-    body = json.dumps(minimal_value(told["content"]["application/json"]["schema"])).encode() if told else b""
-    return f"{path}?{urlencode(query)}", body, HANDSHAKE_HEADERS if operation.endpoint == "socket" else {}
+    target = f"{path}?{urlencode(query)}"
+    if operation.body_kind in ("raw", "stream"):
+        return target, b"k", {"Content-Length": "1"}
+    if operation.request is None:
+        return target, b"", HANDSHAKE_HEADERS if operation.is_socket else {}
+
+    fields = minimal_value({"$ref": operation.request.__name__})
+    if operation.endpoint == "send":  # it needs a text or files, so its schema requires neither
+        fields["text"] = "k"
+    return target, json.dumps(fields).encode(), {}

@@ -29,8 +29,9 @@ async def test_route_of_a_chat_declares_its_responses_and_its_kinds_of_messages(
     chats = (UNKNOWN, direct, service.chat)
     requests = [minimal_request(operation, *values)[:2] for values in product(users, chats, (UNKNOWN, text.seq))]
     for caller, (target, body), _repetition in product(users, dict.fromkeys(requests), range(2)):
-        answer = await call(api.app, operation.method, target, body, user=str(caller))  # checks the declaration
-        assert answer.status < 500, answer
+        headers = {"Content-Length": str(len(body))}
+        answer = await call(api.app, operation.method, target, body, user=str(caller), headers=headers)
+        assert answer.status < 500, answer  # the call has checked the declaration
 
     stored = {kind for (kind,) in service.machine.database.conn.execute("SELECT kind FROM messages")}
     undeclared = stored - commands.MESSAGE_KINDS.keys()

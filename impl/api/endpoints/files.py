@@ -1,0 +1,264 @@
+"""Endpoints that upload, download and remove files.
+
+A file travels in chunks, each with a command or a query of its own. A transfer therefore holds one chunk in memory,
+outlasts a change of leader, and ends as soon as the caller loses access. Chunks have their own quotas
+(``impl.api.quotas``), so they never hold up the caller's other requests.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from operator import attrgetter
+from typing import Final
+
+import structlog
+
+from impl.api import costs, error_mapping, schemas
+from impl.api.endpoints.base import EndpointGroup, Expected, cut
+from impl.api.parameters import (
+    AnyCaller,
+    Caller,
+    ChatId,
+    ChunkNumber,
+    ConsistencyParameter,
+    FileId,
+    FileIds,
+    FileName,
+    HasTxnHeader,
+    HeaderTxnId,
+    IdPage,
+    RequestedRange,
+    WantsSend,
+)
+from impl.api.request_body import BodyStream
+from impl.api.routing import Operation
+from impl.chat import commands
+from impl.chat.commands import CHUNK_BYTES
+from impl.http import problems
+from impl.http.application import Receive, Response, Scope, Send
+from impl.http.downloads import ByteRange, describe_download
+from impl.http.header_formats import BINARY_MEDIA_TYPE
+from impl.http.limits import CHUNK_TIMEOUT_S
+from impl.http.problems import Problem
+from impl.node.service import Consistency, NotDone, OutcomeUnknown
+
+log = structlog.get_logger("telegraft.http")
+
+STEP_RETRIES: Final = 10
+"""How often one step of a transfer is tried again. That outlasts several elections, and takes less than a minute."""
+
+_BEGIN_PROBLEMS = (problems.NOT_A_MEMBER, problems.FILE_TOO_LARGE, problems.FILE_QUOTA_FULL, problems.TOO_MANY_UPLOADS)
+
+
+class FileEndpoints(EndpointGroup):
+    @Operation("POST", "/v1/chats/{chat}/files", status=201, problems=_BEGIN_PROBLEMS)
+    async def begin_upload(
+        self, actor: Caller, chat: ChatId, txn_id: HeaderTxnId, body: schemas.NewUpload
+    ) -> schemas.Upload:
+        """Begin an upload, and reserve its space. Then put its chunks, and list it in the `files` of a message."""
+        self._check_size(body.size)
+        command = commands.BeginUpload(actor, chat, txn_id, body.name, body.size)
+        return schemas.upload(command, await self._execute(command, commands.UploadBegun))
+
+    def _check_size(self, size: int) -> None:
+        max_bytes = self._context.max_file_bytes
+        if size > max_bytes:
+            detail = (
+                f"A file is limited to {max_bytes:,} bytes, this one has {size:,}. Compress or split it, or ask an "
+                "administrator to raise the option max_file_mib."
+            )
+            raise Problem(problems.FILE_TOO_LARGE, detail, members={"limit_bytes": max_bytes})
+
+    @Operation(
+        "PUT",
+        "/v1/chats/{chat}/files/{file}/chunks/{number}",
+        problems=(problems.NOT_A_MEMBER, problems.CHUNK_DIFFERS),
+        body_max_bytes=CHUNK_BYTES,
+        body_timeout_s=CHUNK_TIMEOUT_S,
+        too_large_advice="Split the file into chunks of that size.",
+        cost=costs.UPLOAD,
+    )
+    async def put_chunk(
+        self, actor: Caller, chat: ChatId, file_id: FileId, number: ChunkNumber, body: bytes
+    ) -> schemas.Granted:
+        """Store one chunk of an upload. Chunks may be sent in any order, to any node, and more than once."""
+        reply = await self._execute(commands.PutChunk(actor, chat, file_id, number, body), commands.Granted)
+        return schemas.Granted(as_of=reply.as_of)
+
+    @Operation("DELETE", "/v1/chats/{chat}/files/{file}", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
+    async def cancel_upload(self, actor: Caller, chat: ChatId, file_id: FileId) -> schemas.Granted:
+        """Cancel one of the caller's uploads, and free its space. To delete a sent file, delete its message."""
+        reply = await self._execute(commands.CancelUpload(actor, chat, file_id), commands.Granted)
+        return schemas.Granted(as_of=reply.as_of)
+
+    @Operation(
+        "PUT",
+        "/v1/chats/{chat}/uploads/{name:path}",
+        status=201,
+        problems=(*_BEGIN_PROBLEMS, problems.NO_SUCH_FILE, problems.CHUNK_DIFFERS),
+        body_timeout_s=CHUNK_TIMEOUT_S,
+        max_wait_s=CHUNK_TIMEOUT_S,
+        cost=costs.UPLOAD,
+    )
+    async def upload_file(
+        self,
+        actor: Caller,
+        chat: ChatId,
+        name: FileName,
+        txn_id: HeaderTxnId,
+        may_be_retried: HasTxnHeader,
+        sends: WantsSend,
+        body: BodyStream,
+    ) -> schemas.Upload | schemas.SentUpload:
+        """Upload a whole file in one request, and with `send=true` also post it as a message.
+
+        The request needs `Content-Length`. If it fails, its upload is canceled, unless it has an `Idempotency-Key`:
+        then a retry completes the same upload.
+        """
+        self._check_size(body.size)
+        self._turn.release()  # each step is admitted separately
+
+        # The transaction id itself is left for the message.
+        upload_txn_id = "upload-" + hashlib.sha256(txn_id.encode("ascii")).hexdigest()
+        begin = commands.BeginUpload(actor, chat, upload_txn_id, name, body.size)
+        begun = await self._transfer_step(begin, commands.UploadBegun, costs.WRITE)
+        upload = schemas.upload(begin, begun)
+
+        try:
+            if not sends:
+                await self._put_chunks(actor, chat, begun.file_id, body)
+                return upload
+            posted = await self._put_and_send(commands.SendFiles(actor, chat, txn_id, "", (begun.file_id,)), body)
+            return schemas.sent_upload(upload, posted)
+        except Exception as error:
+            # Attempts with one key share the upload, and another of them may be running or have succeeded.
+            if not may_be_retried:
+                await self._abandon(commands.CancelUpload(actor, chat, begun.file_id))
+            if isinstance(error, NotDone):  # 503 would promise that the request had no effect
+                raise OutcomeUnknown(f"the upload was begun but not finished ({error.detail})") from error
+            raise
+
+    async def _put_chunks(self, actor: int, chat: int, file_id: int, body: BodyStream) -> None:
+        number = 0
+        while data := await body.read(CHUNK_BYTES):
+            command = commands.PutChunk(actor, chat, file_id, number, data)
+            await self._transfer_step(command, commands.Granted, costs.UPLOAD, len(data) // costs.BYTES_PER_UNIT)
+            number += 1
+
+    async def _put_and_send(self, send: commands.SendFiles, body: BodyStream) -> commands.Posted:
+        try:
+            await self._put_chunks(send.actor, send.chat_id, send.file_ids[0], body)
+        except Problem as problem:
+            # An earlier attempt may have sent the file before the message was deleted or its author left. Then the
+            # command below gets the stored response, and otherwise the same rejection.
+            if problem.kind not in (problems.NO_SUCH_FILE, problems.NOT_A_MEMBER):
+                raise
+        return await self._transfer_step(send, commands.Posted, costs.MESSAGE)
+
+    async def _abandon(self, cancel: commands.CancelUpload) -> None:
+        """Try to free an upload's space now. If that fails, the upload expires."""
+        with suppress(NotDone, OutcomeUnknown):
+            await self._service.execute(cancel, timeout_s=self._context.request_timeout_s)
+
+    def _transfer_step(
+        self,
+        command: commands.Command,
+        expected: type[Expected],
+        cost: costs.Cost,
+        units: int = 0,
+        consistency: Consistency = "linearizable",
+    ) -> Awaitable[Expected]:
+        admit = partial(self._step, cost, units, CHUNK_TIMEOUT_S)
+        return self._execute_step(command, expected, admit, STEP_RETRIES, consistency)
+
+    @Operation(
+        "GET",
+        "/v1/chats/{chat}/files/{file}",
+        problems=(problems.NOT_A_MEMBER, problems.FILE_REMOVED),
+        media_type=BINARY_MEDIA_TYPE,
+        cost=costs.DOWNLOAD,
+    )
+    async def download_file(
+        self, actor: Caller, chat: ChatId, file_id: FileId, wanted: RequestedRange, consistency: ConsistencyParameter
+    ) -> Response:
+        """Download a file of a message.
+
+        If the download fails partway, the connection is aborted. Continue at any node with `Range`.
+        """
+        query = partial(commands.ReadChunk, actor, chat, file_id)
+        start = 0 if wanted is None else wanted.start
+        try:
+            first = await self._execute(query(start // CHUNK_BYTES), commands.Chunk, consistency)
+        except Problem as problem:
+            if problem.kind is not problems.WRONG_CHUNK:
+                raise
+            first = await self._execute(query(0), commands.Chunk, consistency)  # the 416 states the file's size
+
+        def read(number: int) -> Awaitable[commands.Chunk]:
+            return self._transfer_step(query(number), commands.Chunk, costs.DOWNLOAD, consistency=consistency)
+
+        return _Download(first, wanted, read)
+
+    @Operation("GET", "/v1/files/usage")
+    async def file_usage(self, actor: Caller, consistency: ConsistencyParameter) -> schemas.FileUsage:
+        """Get the space that the cluster's files take, and the limits."""
+        usage = await self._execute(commands.FindFileUsage(actor), commands.FileUsage, consistency)
+        return schemas.FileUsage(
+            files=usage.files,
+            used_bytes=usage.used_bytes,
+            quota_bytes=self._context.file_quota_bytes,
+            max_file_bytes=self._context.max_file_bytes,
+        )
+
+    @Operation("GET", "/v1/files", problems=(problems.NOT_AN_ADMINISTRATOR,))
+    async def list_files(
+        self, actor: AnyCaller, page: IdPage, consistency: ConsistencyParameter
+    ) -> schemas.StoredFilePage:
+        """List a page of all files and uploads, oldest first and without their names. Administrators only."""
+        query = commands.ListFiles(actor, commands.Page(page.after, page.limit + 1))
+        reply = await self._execute(query, commands.StoredFiles, consistency)
+        shown, cursor = cut(reply.items, page, attrgetter("file_id"))
+        items = tuple(map(schemas.stored_file, shown))
+        return schemas.StoredFilePage(items=items, next=str(cursor) if cursor else None)
+
+    @Operation("DELETE", "/v1/files", problems=(problems.NOT_AN_ADMINISTRATOR,), cost=costs.JOB)
+    async def remove_files(self, actor: AnyCaller, file_ids: FileIds) -> schemas.Done:
+        """Erase the bytes of files, and free their space. Their messages still list them. Administrators only."""
+        return await self._done(commands.RemoveFiles(actor, file_ids))
+
+
+class _Download(Response):
+    """Streams a file. It reads the next chunk only when the connection has taken the last."""
+
+    def __init__(
+        self, first: commands.Chunk, wanted: ByteRange | None, read: Callable[[int], Awaitable[commands.Chunk]]
+    ) -> None:
+        status, headers, self._part = describe_download(first.file.name, first.file.size, wanted)
+        super().__init__(status, headers)
+        self._chunk = first
+        self._read = read
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["method"] == "HEAD":
+            await super().__call__(scope, receive, send)
+            return
+
+        await self.start(send)
+        position, stop = self._part
+        while True:
+            offset = position % CHUNK_BYTES
+            piece = self._chunk.data[offset : offset + stop - position]
+            position += len(piece)
+            await send({"type": "http.response.body", "body": piece, "more_body": position < stop})
+            if position == stop:
+                return
+
+            try:
+                self._chunk = await self._read(position // CHUNK_BYTES)
+            except (Problem, NotDone) as error:
+                why = error_mapping.problem_of(error).detail
+                log.info("a file download is aborted", file_id=self._chunk.file.file_id, why=why)
+                return  # the server aborts a response that is left unfinished
