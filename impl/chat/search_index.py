@@ -41,6 +41,7 @@ import msgspec
 import structlog
 
 from impl.chat.commands import Found, FoundMessages, Message
+from impl.chat.store import files
 from impl.chat.store.corrections import ID_AHEAD_MS
 from impl.chat.store.database import AUXILIARY_SUFFIXES, IN_MEMORY, SEARCH_SUFFIX, Connect, make_private
 from impl.chat.text import has_terms, indexed_text
@@ -182,11 +183,11 @@ class SearchIndex:
             self._open(state)
             status = self._current.extend(state, keeps_view=query is not None)
             if status.backlog and query is not None and self._current.is_slow:
-                return self._find_despite_backlog(state, query), self._status()
+                return _with_files(state, self._find_despite_backlog(state, query)), self._status()
             if status.backlog:
                 return None, self._status()
             if query is not None:
-                return self._find(self._current.connection, state, query), self._status()
+                return _with_files(state, self._find(self._current.connection, state, query)), self._status()
             if self._status().has_expired(expired_ms):
                 self._extend_replacement(state, expired_ms)
             return None, self._status()
@@ -365,6 +366,12 @@ def _message(state: sqlite3.Connection, message_id: int, query: SearchQuery) -> 
         about, _, _ = text.partition(" ")
         remark = f"{about} {remark}"
     return Found(chat_id, Message(seq, message_id, kind, author, txn_id, text=remark, id_ahead_ms=id_ahead_ms))
+
+
+def _with_files(state: sqlite3.Connection, page: FoundMessages | None) -> FoundMessages | None:
+    if page is None:
+        return None
+    return msgspec.structs.replace(page, items=files.add_to_each(state, page.items))
 
 
 def _remark(kind: str, text: str) -> str:

@@ -55,5 +55,5 @@ SEARCH_INDEX: Final = 4
 
 # What leaves a node.
 PEER_PROTOCOL: Final = 3
-STATE_MACHINE_PROTOCOL: Final = 5  # between a node and its out-of-process state machine
+STATE_MACHINE_PROTOCOL: Final = 6  # between a node and its out-of-process state machine
 TRACE: Final = 1

@@ -151,6 +151,8 @@ class Limits:
     file."""
     scrub_step_pages: int = 2048
     """The pages whose unused space one step of an erasure clears while entries wait: two checkpoints' worth."""
+    purge_step_chunks: int = 16
+    """The chunks of deleted files that one step of a purge overwrites while entries wait: a few milliseconds."""
     search_index_period_s: float = 2.0
     """How long committed messages wait to be indexed for search together. A search indexes them at once."""
     search_index_batch: int = 10_000

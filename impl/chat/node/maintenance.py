@@ -1,4 +1,4 @@
-"""Runs the chat's periodic jobs: erasing deleted data from files, advancing the replicated clock, and checkpoints."""
+"""Runs the chat's periodic jobs: erasing deleted data, advancing the replicated clock, expiry, and checkpoints."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 import trio
 
-from impl.chat.commands import UseSession
+from impl.chat.commands import UPLOAD_LIFETIME_MS, DoneInPart, ExpireUploads, UseSession
 from impl.chat.snowflake import TIME_SHIFT
 from impl.chat.state_machine import writes_of
 from impl.chat.store.epochs import current_epoch
@@ -21,6 +21,7 @@ from impl.node import reasons
 from impl.node.node import Node
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft.messages import NORMAL
+from impl.runtime.event_loop import Wakeup
 from impl.runtime.limits import DEFAULT_LIMITS
 
 if TYPE_CHECKING:
@@ -42,6 +43,11 @@ FIRST_ERASURE_S: Final = 600.0
 SCRUB_PAUSE_S: Final = 0.25
 """The time in which the state machine serves requests between two steps of scrubbing its database."""
 
+PURGE_PAUSE_S: Final = 0.02
+"""The same between two steps of purging deleted files."""
+
+PURGE_RETRY_S: Final = 5.0
+
 log = structlog.get_logger()
 
 
@@ -59,25 +65,66 @@ async def run_checkpoints(node: Node[AnyMachine], on_commit: Callable[[], None])
     while True:
         await node.applier.wait_for_commit()
         on_commit()
-        if node.machine.needs_checkpoint:
-            await node.run_blocking(node.machine.checkpoint)
+        await _checkpoint_if_due(node)
+
+
+async def _checkpoint_if_due(node: Node[AnyMachine]) -> None:
+    if node.machine.needs_checkpoint:
+        await node.run_blocking(node.machine.checkpoint)
 
 
 async def advance_log_time(node: Node[AnyMachine], id_time_ms: Callable[[], int]) -> None:
-    """Background task: on the leader, keep the replicated clock running in an idle cluster so that sessions expire.
+    """Background task: on the leader, keep the replicated clock running in an idle cluster, and expire uploads.
 
     The state machine reads no real clock. Its *log time* is the sum of the intervals between entry timestamps, each
     capped at ``LOG_TIME_STEP_MS`` so that a leader with a wrong clock does little harm. Days without writes would thus
-    count as one hour. So, if any session exists, the leader proposes a no-op about once an hour: ``UseSession`` for a
-    session that does not exist. Time without a leader still counts as one hour at most.
+    count as one hour. So, if any session or upload exists, the leader proposes a no-op about once an hour:
+    ``UseSession`` for a session that does not exist. Time without a leader still counts as one hour at most.
     """
     while True:
         await trio.sleep(node.limits.log_time_check_s)
-        if node.driver.core.role != "leader" or id_time_ms() - node.machine.stamp_ms < MAX_IDLE_MS:
+        if node.driver.core.role != "leader":
             continue
-        if await node.applier.between_batches(lambda machine: machine.has_sessions()):
-            with suppress(NotDone, OutcomeUnknown):  # the next check is early enough
+        with suppress(NotDone, OutcomeUnknown):  # the next check is early enough
+            if id_time_ms() - node.machine.stamp_ms >= MAX_IDLE_MS and await _can_anything_expire(node):
                 await node.execute(UseSession(NEVER_AN_ID), trio.current_time() + PROPOSAL_TIMEOUT_S)
+            await _expire_uploads(node)
+
+
+async def _can_anything_expire(node: Node[AnyMachine]) -> bool:
+    if node.machine.progress.file_totals.oldest_upload_ms is not None:
+        return True
+    return await node.applier.between_batches(lambda machine: machine.has_sessions())
+
+
+async def _expire_uploads(node: Node[AnyMachine]) -> None:
+    """Drop the uploads that are due. Without any, propose nothing, because earlier releases cannot read the entry."""
+    progress = node.machine.progress
+    oldest_ms = progress.file_totals.oldest_upload_ms
+    is_due = oldest_ms is not None and progress.time_ms - oldest_ms >= UPLOAD_LIFETIME_MS
+    while is_due:
+        reply = await node.execute(ExpireUploads(), trio.current_time() + PROPOSAL_TIMEOUT_S)
+        is_due = isinstance(reply, DoneInPart)
+
+
+def _try_purge(machine: AnyMachine) -> bool:
+    """Take a step in purging deleted files, and return whether it succeeded."""
+    try:
+        machine.purge_files()
+    except (sqlite3.OperationalError, OSError) as error:
+        log.warning("purging deleted files from the database failed; will retry", error=str(error))
+        return False
+    return True
+
+
+async def purge_files(node: Node[AnyMachine], wakeup: Wakeup) -> None:
+    """Background task: delete the chunks of deleted files in steps, after a start and after each ``wakeup``."""
+    while True:
+        while node.machine.needs_purge:
+            has_succeeded = await node.applier.between_batches(_try_purge)
+            await _checkpoint_if_due(node)
+            await trio.sleep(PURGE_PAUSE_S if has_succeeded else PURGE_RETRY_S)
+        await wakeup.wait()
 
 
 def awaits_epoch(machine: AnyMachine) -> bool:

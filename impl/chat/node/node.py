@@ -15,15 +15,19 @@ from impl.chat.commands import (
     SCHEMA_VERSION,
     STEPS_SINCE,
     AskForSessions,
+    CancelUpload,
     CatchUp,
     CloseAccount,
     Command,
     DeleteChat,
     EndSession,
+    ExpireUploads,
     ForgetTexts,
     FoundMessages,
     ListMembers,
+    PutChunk,
     QueryInSession,
+    RemoveFiles,
     Reply,
     Send,
     UnknownSchema,
@@ -44,6 +48,7 @@ from impl.chat.commands.replies import hides_outcome, masks_stored_response
 from impl.chat.node.auth_bootstrap import AuthBootstrap
 from impl.chat.node.claims import Claims
 from impl.chat.node.data_directory import DATABASE, is_disk_full, open_configured
+from impl.chat.node.file_quota import FileQuota
 from impl.chat.node.id_clock import IdClock
 from impl.chat.node.large_queries import MAY_BE_LARGE, LargeQueries
 from impl.chat.node.maintenance import (
@@ -52,6 +57,7 @@ from impl.chat.node.maintenance import (
     announce_restore,
     awaits_epoch,
     begin_epoch,
+    purge_files,
     run_checkpoints,
 )
 from impl.chat.node.search_worker import SearchWorker
@@ -72,7 +78,7 @@ from impl.node.service import Consistency, NodeStatus, NotDone, OutcomeUnknown
 from impl.node.state_machine import Application
 from impl.raft.messages import NOBODY
 from impl.runtime.config import NodeConfig
-from impl.runtime.event_loop import current_time
+from impl.runtime.event_loop import Wakeup, current_time
 
 BATCH_KIND = 4
 PRESENCE_KIND = 100
@@ -81,8 +87,20 @@ PRESENCE_KIND = 100
 MAX_ENTRY_BYTES = 2 * 1024 * 1024
 """Payload limit of a batch entry, well below the log's frame limit."""
 
-IRREVERSIBLE = (AskForSessions, CloseAccount, DeleteChat, EndSession, ForgetTexts, UseSession)
-"""Writes that no later write can undo. Repeating one only completes it, so it needs no transaction id."""
+IRREVERSIBLE = (
+    AskForSessions,
+    CancelUpload,
+    CloseAccount,
+    DeleteChat,
+    EndSession,
+    ExpireUploads,
+    ForgetTexts,
+    PutChunk,
+    RemoveFiles,
+    UseSession,
+)
+"""Writes that no later write can undo. Repeating one only completes it, so it needs no transaction id. A
+chunk is deleted only with its file, whose id is never used again."""
 
 log = structlog.get_logger()
 
@@ -161,6 +179,8 @@ class ChatNode:
         self._auth: AuthBootstrap = AuthBootstrap(raft, disk, opened.snapshots, claims)
         self._search = SearchWorker(raft.applier, environment)
         self._erasure = LogEraser(raft, self._id_clock.applied_ms, self._search.erase_before)
+        self._file_quota: FileQuota = FileQuota(raft, environment.free_bytes)
+        self._purge_wakeup = Wakeup()
         self._large_queries = LargeQueries(raft, environment.thread_pool(1))
         self._batches = RequestKind(
             BATCH_KIND,
@@ -202,7 +222,8 @@ class ChatNode:
             self._erasure.run,
             self._id_clock.run,
             partial(advance_log_time, raft, self._id_clock.applied_ms),
-            partial(run_checkpoints, raft, self._search.notify),
+            partial(run_checkpoints, raft, self._on_commit),
+            partial(purge_files, raft, self._purge_wakeup),
             self._search.run,
             self._stop_process_on_exit,
         ]
@@ -224,6 +245,11 @@ class ChatNode:
     def _on_alarms_changed(self) -> None:
         if self.raft.alarms.blocking is not None:
             self.subscriptions.end_all("no-leader")  # this reason makes clients of every release switch nodes
+
+    def _on_commit(self) -> None:
+        self._search.notify()
+        if self.raft.machine.needs_purge:
+            self._purge_wakeup.notify()
 
     def _on_restored(self) -> None:
         self.subscriptions.resync()
@@ -328,13 +354,14 @@ class ChatNode:
         proposed_id = self._stamper.stamp(command)
 
         if not isinstance(command, BatchEntry):
-            # The entry records the work limit and the version of the rules, so that all nodes apply it identically.
-            # Neither affects a write that could have shared its entry.
+            # The entry records the quota, the work limit and the version of the rules, so that all nodes apply it
+            # identically. None affects a write that could have shared its entry.
             if (
                 type(command) is not Send
                 and not batch_entry.shared_bytes(command)
                 and self._versions.supports(STEPS_SINCE)
             ):
+                command = self._file_quota.write_into(command)
                 command = with_step_limit(command, self.raft.limits.step_units, self._versions.rules_version())
             return encode_command(stamped(command, proposed_id))
 

@@ -116,8 +116,24 @@ class Scrub(msgspec.Struct, array_like=True, tag=11):
     period_ms: int
 
 
+class PurgeFiles(msgspec.Struct, array_like=True, tag=12):
+    """Asks for one call of ``ChatStateMachine.purge_files``. The response is ``Status``."""
+
+
 Request: TypeAlias = (
-    Release | Open | Apply | RunQuery | Commit | MarkCorrupt | Pin | Read | Search | HasSessions | RunLargeQuery | Scrub
+    Release
+    | Open
+    | Apply
+    | RunQuery
+    | Commit
+    | MarkCorrupt
+    | Pin
+    | Read
+    | Search
+    | HasSessions
+    | RunLargeQuery
+    | Scrub
+    | PurgeFiles
 )
 
 # --- responses -------------------------------------------------------------------------------------------------------

@@ -236,6 +236,7 @@ class StateMachineProxy(BaseStateMachine):
         """Cache the state-machine process's status, unless the process has restarted and not caught up yet."""
         if status.statistics.applied_index >= self.applied_index:
             self.progress = status.statistics
+            self.needs_purge = status.statistics.needs_purge
             self.uncommitted = status.uncommitted
             self.needs_sessions = status.needs_sessions
             self.claim = status.claim
@@ -365,6 +366,10 @@ class StateMachineProxy(BaseStateMachine):
 
     def checkpoint(self) -> None:
         """Do nothing: the state-machine process runs its own SQLite checkpoints."""
+
+    def purge_files(self) -> bool:
+        self._cache_status(self._call(protocol.PurgeFiles()))
+        return not self.needs_purge
 
     def scrub(self, now_ms: int, period_ms: int) -> bool:
         is_done: bool = self._call(protocol.Scrub(now_ms, period_ms)).is_done

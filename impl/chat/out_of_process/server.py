@@ -147,6 +147,10 @@ class StateMachineServer:
                 return protocol.SessionsExist(machine.has_sessions())
             case protocol.Scrub(now_ms, period_ms):
                 return protocol.Scrubbed(machine.scrub(now_ms, period_ms))
+            case protocol.PurgeFiles():
+                machine.purge_files()
+                self._start_checkpoint(machine)
+                return self._status(machine)
             case protocol.MarkCorrupt():
                 machine.mark_corrupt()
                 return protocol.Done()

@@ -53,6 +53,18 @@ DENIED_TO_TOKENS: Final = commands_where(lambda declared: not declared.tokens)
 NEED_WRITE_SCOPE: Final = commands_where(lambda declared: declared.tokens and declared.is_write)
 """Commands that an API token permits only with the scope ``write``, or in part with ``post``."""
 
+POSTING_WRITES: Final = frozenset(
+    {
+        commands.Send,
+        commands.MoveMarker,
+        commands.BeginUpload,
+        commands.PutChunk,
+        commands.SendFiles,
+        commands.CancelUpload,
+    }
+)
+"""Commands that the scope ``post`` permits, besides replies and reactions."""
+
 NO_CHAT: Final = -1
 """What a token is limited to if the requested chat id is out of range. ``storable`` would give it all chats."""
 
@@ -108,6 +120,8 @@ def permits(session: Session, request: commands.PlainWrite | commands.PlainQuery
     # The token may be restricted to one chat. An ``only_chat`` of 0 permits all chats.
     if type(request) in (commands.LookUpUsers, commands.FindUser):
         return True  # needed to display the authors of a chat's messages
+    if type(request) is commands.FindFileUsage:
+        return True  # needed to check a file before its upload
     if type(request) is commands.CatchUp:
         return session.only_chat in (0, request.only_chat)
     return session.only_chat in (0, getattr(request, "chat_id", 0))
@@ -121,7 +135,7 @@ def _permits_write(scope: str, request: object) -> bool:
     # The scope ``post`` has an allow list, so that existing tokens do not gain the commands of later releases.
     if type(request) is commands.SendAbout:
         return request.kind in ("reply", "react")
-    return type(request) in (commands.Send, commands.MoveMarker)
+    return type(request) in POSTING_WRITES
 
 
 def record_use(state: State, now_ms: int, session_id: int) -> None:

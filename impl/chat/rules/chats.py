@@ -16,6 +16,7 @@ from impl.chat.rules import admission, steps
 from impl.chat.rules.context import Handlers, Membership, State, user_exists
 from impl.chat.secrets import digest_of
 from impl.chat.snowflake import ID_MAX
+from impl.chat.store import files
 from impl.chat.store.catch_up import read_missed
 from impl.chat.store.corrections import ID_AHEAD_MS
 from impl.chat.store.database import update_user_version
@@ -107,7 +108,7 @@ def open_direct(state: State, progress: Progress, command: commands.OpenDirect, 
 
 
 def send(state: State, progress: Progress, command: commands.Send, new_id: int, membership: Membership) -> Reply:
-    return _post(state, progress, command, membership, new_id, "text", command.text)  # keywords would slow each send
+    return post(state, progress, command, membership, new_id, "text", command.text)  # keywords would slow each send
 
 
 def send_about(
@@ -142,7 +143,7 @@ def send_about(
             steps.record_erasure(state, progress)  # the last step, which posts the deletion, may never come
             return commands.DoneInPart(0)
         state.cache.erase_texts("WHERE chat_id = ? AND seq = ?", *key)
-    return _post(state, progress, command, membership, new_id, kind=command.kind, text=command.text)
+    return post(state, progress, command, membership, new_id, kind=command.kind, text=command.text)
 
 
 def _may_moderate(state: State, chat_id: int, actor: int, author: int) -> bool:
@@ -172,7 +173,7 @@ def describe(
         update = "DELETE FROM topics WHERE chat_id = :chat AND topic != :text"
     if not connection.execute(update, row).rowcount:
         return Unchanged(membership.as_of)
-    return _post(state, progress, command, membership, new_id, kind=command.kind, text=command.text)
+    return post(state, progress, command, membership, new_id, kind=command.kind, text=command.text)
 
 
 def _post_first(
@@ -189,10 +190,10 @@ def _post_first(
     progress.last_id = chat_id
 
 
-def _post(
+def post(
     state: State,
     progress: Progress,
-    command: commands.WriteOnChat,
+    command: commands.WriteOnChat | commands.SendFiles,
     membership: Membership,
     new_id: int,
     kind: str,
@@ -224,7 +225,7 @@ def join(state: State, progress: Progress, command: commands.Join, new_id: int, 
         # Only guests may rejoin a private chat, and an invitation sent while the chat was open added no guest.
         admission.add_guest(state, chat_id, user_id)
     _add_member(state, chat_id, user_id)
-    return _post(state, progress, command, membership, new_id, kind="join", text="")
+    return post(state, progress, command, membership, new_id, kind="join", text="")
 
 
 def may_join(state: State, chat_id: int, user_id: int) -> bool:
@@ -240,7 +241,7 @@ def decline(state: State, progress: Progress, command: commands.Decline, new_id:
         return Unchanged(membership.as_of)
     if command.actor != owner_of(state, command.chat_id):  # the owner may always return
         admission.revoke(state, command.chat_id, command.actor)
-    return _post(state, progress, command, membership, new_id, kind="decline", text="")
+    return post(state, progress, command, membership, new_id, kind="decline", text="")
 
 
 def leave(state: State, progress: Progress, command: commands.Leave, new_id: int, membership: Membership) -> Reply:
@@ -256,7 +257,7 @@ def leave(state: State, progress: Progress, command: commands.Leave, new_id: int
         "INSERT OR IGNORE INTO guests (chat_id, user_id) SELECT chat_id, ? FROM implicit_guests WHERE chat_id = ?",
         (command.actor, command.chat_id),
     )
-    return _post(state, progress, command, membership, new_id, kind="leave", text="")
+    return post(state, progress, command, membership, new_id, kind="leave", text="")
 
 
 def make_private(
@@ -278,7 +279,7 @@ def make_private(
         connection.execute("INSERT INTO guests SELECT chat_id, user_id FROM members WHERE chat_id = ?", (chat_id,))
     connection.execute("INSERT OR IGNORE INTO guests VALUES (?, ?)", (chat_id, owner_of(state, chat_id)))
     update_user_version(connection)
-    return _post(state, progress, command, membership, new_id, kind="private", text="")
+    return post(state, progress, command, membership, new_id, kind="private", text="")
 
 
 def invite(state: State, progress: Progress, command: commands.Invite, new_id: int, membership: Membership) -> Reply:
@@ -299,7 +300,7 @@ def invite(state: State, progress: Progress, command: commands.Invite, new_id: i
     is_id_in_range = user_id == command.user_id  # ``storable`` replaces an id that exceeds 64 bits
     if is_id_in_range:
         admission.add_guest(state, chat_id, user_id)
-    return _post(state, progress, command, membership, new_id, kind="invite", text=str(command.user_id))
+    return post(state, progress, command, membership, new_id, kind="invite", text=str(command.user_id))
 
 
 def manage(state: State, progress: Progress, command: commands.Manage, new_id: int, membership: Membership) -> Reply:
@@ -330,7 +331,7 @@ def manage(state: State, progress: Progress, command: commands.Manage, new_id: i
     has_changed = _change_user(state, kind, chat_id, user_id, rank=user_rank, is_member=is_member)
     if not has_changed:
         return Unchanged(membership.as_of)
-    return _post(state, progress, command, membership, new_id, kind=kind, text=str(user_id))
+    return post(state, progress, command, membership, new_id, kind=kind, text=str(user_id))
 
 
 def _change_user(state: State, kind: str, chat_id: int, user_id: int, *, rank: int, is_member: bool) -> bool:
@@ -384,7 +385,7 @@ def _ban(state: State, progress: Progress, command: commands.Manage, new_id: int
         admission.withdraw_invitation(state, chat_id, invitee, user_id, is_owner=invitee == owner)
     if len(invitees) > step_size:
         return commands.DoneInPart(0)
-    return _post(state, progress, command, membership, new_id, kind="ban", text=str(user_id))
+    return post(state, progress, command, membership, new_id, kind="ban", text=str(user_id))
 
 
 def _is_member(state: State, chat_id: int, user_id: int) -> bool:
@@ -546,7 +547,7 @@ def _stored_messages(state: State, chat_id: int, after: int, limit: int) -> tupl
         """,
         (chat_id, after, limit),
     )
-    return tuple([Message(*row) for row in rows])
+    return files.add_to_page(state.database.conn, chat_id, [Message(*row) for row in rows])
 
 
 def _buffered_messages(state: State, chat_id: int, after: int, limit: int) -> tuple[Message, ...]:

@@ -16,7 +16,8 @@ random number or depends on the order of a set. Time and ids come from the leade
 
 *Cache.* ``state.cache`` buffers new rows. A handler of a write calls its ``flush_readable`` before SQL that uses
 ``messages`` or ``markers``, its ``flush`` before SQL that uses ``answers``, and its ``forget_member`` when a membership
-ends. A new table goes into ``store.database`` and ``store.logical_state``.
+ends. It writes to ``files`` through ``change_files``. A new table goes into ``store.database`` and
+``store.logical_state``.
 
 *Ids.* A msgpack integer can exceed SQLite's 64 bits. No id outside ``1..ID_MAX`` is ever assigned, so such an id is
 reported as unknown (``storable``), and such a stamp is treated as corruption.
@@ -36,7 +37,18 @@ import msgspec
 from impl.chat import commands
 from impl.chat.commands import Rejected, Reply, Transaction, Write, commands_where, decode_reply, in_session
 from impl.chat.commands.traits import Access, Reads
-from impl.chat.rules import accounts, admission, chats, directory, erasure, idempotency, plugin, timeline, user_views
+from impl.chat.rules import (
+    accounts,
+    admission,
+    chats,
+    directory,
+    erasure,
+    files,
+    idempotency,
+    plugin,
+    timeline,
+    user_views,
+)
 from impl.chat.rules.context import (
     ON_CHAT,
     TRANSACTIONS,
@@ -67,7 +79,7 @@ NEED_ACTOR: Final = _FOR_USERS - OPEN_TO_ALL
 """The other commands whose handler runs only if the actor exists."""
 
 ON_MEMBERSHIP: Final = _FOR_MEMBERS - TRANSACTIONS - _QUERIES
-"""Writes of a member's own settings for a chat. They have no transaction id."""
+"""Writes of a member's own settings and uploads in a chat. They have no transaction id."""
 
 REVEAL_LENGTH: Final = frozenset({Rejected, commands.Unchanged})
 """Replies that could reveal the length of a chat to a caller who is not a member."""
@@ -236,6 +248,7 @@ HANDLERS: Final[Handlers] = {
     **chats.HANDLERS,
     **directory.HANDLERS,
     **erasure.HANDLERS,
+    **files.HANDLERS,
     **plugin.HANDLERS,
     **timeline.HANDLERS,
     **user_views.HANDLERS,
@@ -300,7 +313,7 @@ def is_short(query: commands.Query | WithinBudget, limits: Limits = DEFAULT_LIMI
     return items <= limits.max_items_in_place
 
 
-def _run_unstored(state: State, query: commands.PlainQuery | commands.PersonalWrite) -> Reply:
+def _run_unstored(state: State, query: commands.PlainQuery | commands.PlainWrite) -> Reply:
     """Authorize and run a query or a write of ``ON_MEMBERSHIP``, whose replies are not stored for retries."""
     handler = HANDLERS[type(query)]
     if not is_on_chat(query):

@@ -12,7 +12,7 @@ from typing import Final
 
 from impl.chat import commands
 from impl.chat.commands import Done, Rejected, Reply
-from impl.chat.rules import accounts, admission, chats, steps
+from impl.chat.rules import accounts, admission, chats, files, steps
 from impl.chat.rules.context import Handlers, State, membership_of, user_exists
 from impl.chat.rules.idempotency import horizon_ms, scope_of
 from impl.chat.secrets import digest_of
@@ -65,6 +65,7 @@ def close_account(state: State, progress: Progress, command: commands.CloseAccou
 
 def _remove_account(state: State, progress: Progress, user_id: int, proposed_id: int) -> bool:
     """Delete as much of a user's data as one log entry allows, and return whether the account is gone."""
+    files.drop_uploads_of_user(state, user_id)
     if not _leave_chats(state, progress, user_id, proposed_id):
         return False
     state.cache.forget_markers()
@@ -199,6 +200,8 @@ def delete_chat(state: State, progress: Progress, command: commands.DeleteChat, 
     if are_users_removed:
         state.cache.forget_markers()
         are_users_removed = steps.delete_rows(state, "markers WHERE chat_id = ?", "user_id, chat_id", chat_id)
+    if are_users_removed:
+        are_users_removed = files.drop_uploads_of_chat(state, chat_id)
     if not are_users_removed:
         update_user_version(connection)
         return commands.DoneInPart(0)
@@ -210,6 +213,7 @@ def delete_chat(state: State, progress: Progress, command: commands.DeleteChat, 
     else:  # an entry of an earlier release
         remaining = max(length - DELETE_LIMIT, 0)
     derived.truncate(connection, chat_id, remaining)
+    state.cache.delete_files("WHERE chat_id = ? AND seq > ?", chat_id, remaining)
     connection.execute("DELETE FROM messages WHERE chat_id = ? AND seq > ?", (chat_id, remaining))
     steps.record_erasure(state, progress)
     if remaining:
@@ -272,7 +276,7 @@ def _first_kept_user(state: State, chat_id: int) -> int | None:
 
 
 def forget_texts(state: State, progress: Progress, command: commands.ForgetTexts, _session_id: int) -> Reply:
-    """Erase a user's texts and reactions, on behalf of that user or an administrator.
+    """Erase a user's texts, files and reactions, on behalf of that user or an administrator.
 
     If they do not fit into one log entry, return ``DoneInPart`` with the message id from which to continue.
     """
@@ -280,6 +284,8 @@ def forget_texts(state: State, progress: Progress, command: commands.ForgetTexts
         return Rejected("not-an-administrator", 0)
     state.cache.flush()
     user_id = storable(command.user_id)
+    if not command.after:
+        files.drop_uploads_of_user(state, user_id)
 
     if state.rules_version >= commands.RULES_V6:
         is_finished = _erase_reactions(state, progress, user_id)

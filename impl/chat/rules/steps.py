@@ -15,6 +15,7 @@ from typing import Final
 from impl.chat.rules.context import State
 from impl.chat.snowflake import ID_MAX
 from impl.chat.store.database import update_user_version
+from impl.chat.store.files import FILE_COUNT
 from impl.chat.store.logical_state import Progress
 from impl.chat.store.mentions import MAX_MENTIONS
 
@@ -46,13 +47,14 @@ def last_of_step(state: State, key: str, selection: str, *values: int) -> int | 
 
     units = 0
     last_key = None
-    with closing(state.database.conn.execute(f"SELECT {key}, text FROM messages {selection}", values)) as rows:
-        for row_key, text in rows:
+    select = f"SELECT {key}, text, {FILE_COUNT} FROM messages {selection}"
+    with closing(state.database.conn.execute(select, values)) as rows:
+        for row_key, text, files in rows:
             if units >= state.step_limit:
                 return last_key
-            # A long text costs more to erase, and each mention may have a row to delete.
+            # A long text costs more to erase, and each mention or file may have a row to delete.
             mentions = min(text.count("@"), MAX_MENTIONS)
-            units += 1 + len(text.encode()) // BYTES_PER_UNIT + mentions
+            units += 1 + len(text.encode()) // BYTES_PER_UNIT + mentions + files
             last_key = row_key
     return None
 

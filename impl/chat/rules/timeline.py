@@ -17,7 +17,7 @@ from impl.chat import commands
 from impl.chat.commands import Quote, Reaction, Rejected, Timeline, TimelineItem
 from impl.chat.rules.context import Handlers, Membership, State
 from impl.chat.snowflake import ID_MAX
-from impl.chat.store import change_runs
+from impl.chat.store import change_runs, files
 from impl.chat.store.corrections import ID_AHEAD_MS
 from impl.chat.store.logical_state import bounds_of, storable
 from impl.chat.store.reactions import displayed_spelling, same_reaction
@@ -182,13 +182,16 @@ def _load_items(connection: sqlite3.Connection, chat_id: int, reader: int, seqs:
     for seq, reactions in _reactions_to(connection, chat_id, reader, undeleted).items():
         has_more = len(reactions) > MAX_REACTIONS
         items[seq] = replace(items[seq], reactions=tuple(reactions[:MAX_REACTIONS]), more_reactions=has_more)
+
+    for seq, attached in files.of_seqs(connection, chat_id, [item.seq for item in undeleted]).items():
+        items[seq] = replace(items[seq], files=attached)
     return items
 
 
 def _edited_items(connection: sqlite3.Connection, chat_id: int, seqs: Iterable[int]) -> dict[int, TimelineItem]:
     """Load the messages ``seqs`` as timeline items, keyed by sequence number.
 
-    Each item has the text of its last edit, but no quote or reactions yet.
+    Each item has the text of its last edit, but no quote, reactions or files yet.
     """
     rows = connection.execute(
         f"""

@@ -17,6 +17,7 @@ from impl.chat.rules.chats import OTHER_USER, TOPIC
 from impl.chat.rules.context import Handlers, Membership, State, user_exists
 from impl.chat.rules.timeline import LAST_EDIT
 from impl.chat.snowflake import ID_MAX
+from impl.chat.store import files
 from impl.chat.store.change_runs import NEWEST_ITEM
 from impl.chat.store.corrections import ID_AHEAD_MS
 from impl.chat.store.database import update_user_version
@@ -100,8 +101,8 @@ def read_around(state: State, query: commands.ReadAround, membership: Membership
         """,
         (query.chat_id, begin, limit),
     )
-    items = tuple(_with_last_edit(Message(*message), edit) for edit, *message in rows)
-    return commands.Messages(items, membership.as_of)
+    items = [_with_last_edit(Message(*message), edit) for edit, *message in rows]
+    return commands.Messages(files.add_to_page(state.database.conn, query.chat_id, items), membership.as_of)
 
 
 def _with_last_edit(message: Message, edit: str | None) -> Message:
@@ -170,7 +171,8 @@ def list_own_texts(state: State, query: commands.ListOwnTexts) -> commands.OwnTe
         """,
         {"user": query.actor, "after": after, "limit": limit},
     )
-    return commands.OwnTexts(tuple(commands.Found(chat_id, Message(*message)) for chat_id, *message in rows))
+    items = [commands.Found(chat_id, Message(*message)) for chat_id, *message in rows]
+    return commands.OwnTexts(files.add_to_each(state.database.conn, items))
 
 
 def list_mentions(state: State, query: commands.ListMentions) -> commands.FoundMessages:
@@ -201,7 +203,7 @@ def list_mentions(state: State, query: commands.ListMentions) -> commands.FoundM
             if len(items) == query.limit or scanned == MENTION_SCAN_LIMIT:
                 next_before = message.message_id
                 break
-    return commands.FoundMessages(tuple(items), next_before, state.progress.users)
+    return commands.FoundMessages(files.add_to_each(state.database.conn, items), next_before, state.progress.users)
 
 
 HANDLERS: Final[Handlers] = {

@@ -24,9 +24,10 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from impl.chat.commands import CHANGES, Message, Session, TimelineItem, User
+from impl.chat.commands import CHANGES, File, Message, Session, TimelineItem, User
 from impl.chat.store import derived
 from impl.chat.store.change_log import ChangeLog, MessageRow
+from impl.chat.store.files import listed_bytes
 from impl.chat.store.logical_state import storable
 from impl.chat.store.statements import Insert, MultiRow
 from impl.chat.store.timeline_cache import TimelineCache
@@ -130,6 +131,8 @@ class TableCache:
         self.users: dict[int, User] = {}
         self._pages_characters = 0  # of the cached pages, timeline items and users
 
+        self.have_files_changed = False  # since the state machine last read their totals
+
         # Loaded for the current batch.
         self.unused_scopes: set[bytes] = set()  # known to have no response, not even an expired one
         self._responses: dict[bytes, StoredResponse] = {}  # by scope
@@ -199,6 +202,7 @@ class TableCache:
     def remember_page(self, page_key: tuple[int, int, int], messages: tuple[Message, ...]) -> None:
         """Cache a page of messages. It stays valid until a text is deleted, because nothing else changes messages."""
         size = MESSAGE_CHARACTERS + sum([MESSAGE_CHARACTERS + len(message.text) for message in messages])
+        size += sum([listed_bytes(message.files) for message in messages if message.files])
         self._make_room(size)
         self.pages[page_key] = messages
         chat_id, after, _ = page_key
@@ -215,6 +219,8 @@ class TableCache:
         size = 0 if chat_id in self.timelines.chats else TIMELINE_CHARACTERS
         for item in items:
             size += MESSAGE_CHARACTERS * (1 + len(item.reactions)) + len(item.text)
+            if item.files:
+                size += listed_bytes(item.files)
             if item.quote is not None:
                 size += MESSAGE_CHARACTERS
         self._make_room(size)
@@ -348,13 +354,14 @@ class TableCache:
             self._to_derive.append(row)
 
     def erase_texts(self, selection: str, *values: int) -> int:
-        """Erase the texts of the selected messages, and return how many there were.
+        """Erase the texts and files of the selected messages, and return the number of messages.
 
         ``selection`` is the SQL after ``FROM messages``, with the parameters ``values``. A message that refers to
         another keeps the sequence number at the start of its text.
         """
         self.flush_readable()
         derived.erase(self._connection, selection, values)
+        self.delete_files(selection, *values)
         erase = f"UPDATE messages SET text = {WITHOUT_TEXT} WHERE rowid IN (SELECT rowid FROM messages {selection})"
         count = self._connection.execute(erase, values).rowcount
         if count:
@@ -369,6 +376,26 @@ class TableCache:
         self.timelines.chats.clear()
         self.users.clear()
         self._pages_characters = 0
+
+    # --- files -------------------------------------------------------------------------------------------------
+
+    def change_files(self, statement: str, *values: object) -> None:
+        """Run a statement that writes to the table ``files``."""
+        if self._connection.execute(statement, values).rowcount:
+            self.have_files_changed = True
+
+    def attach_files(self, seq: int, uploads: tuple[File, ...]) -> None:
+        """Make uploads the files of the message that was just added, whose sequence number is ``seq``."""
+        for position, upload in enumerate(uploads):
+            self.change_files("UPDATE files SET seq = ?, position = ? WHERE file_id = ?", seq, position, upload.file_id)
+        if self._changes.is_enabled:
+            self._changes.attach_files(uploads)
+        self.flush_readable()  # so that the readers of buffered messages need not look for files
+
+    def delete_files(self, selection: str, *values: int) -> None:
+        """Delete the files of messages that are about to be erased or deleted, selected as for ``erase_texts``."""
+        rows = f"(SELECT chat_id, seq FROM messages {selection}) CROSS JOIN files USING (chat_id, seq)"
+        self.change_files(f"DELETE FROM files WHERE file_id IN (SELECT file_id FROM {rows})", *values)
 
     # --- the write buffer --------------------------------------------------------------------------------------
 

@@ -28,6 +28,7 @@ import msgspec
 
 from impl.chat.commands import CatchUp, Cursor, Event, Message, Missed
 from impl.chat.snowflake import ID_MAX
+from impl.chat.store import files
 from impl.chat.store.corrections import ID_AHEAD_MS
 from impl.chat.store.logical_state import Progress, storable
 from impl.runtime.byte_limit import take_bytes
@@ -105,6 +106,12 @@ def read_missed(connection: sqlite3.Connection, progress: Progress, query: Catch
     return step.scan(cursor, next_phase=cursor.phase)
 
 
+def _size_of(event: Event) -> int:
+    message = event.message
+    text_bytes = len(message.text.encode())
+    return text_bytes + files.listed_bytes(message.files) if message.files else text_bytes
+
+
 class _Step:
     """One step of a ``CatchUp``. It collects the user's messages up to a position that only moves forward."""
 
@@ -159,9 +166,14 @@ class _Step:
                     heappush(heads, successor)
 
     def _collect(self, events: Iterable[Event]) -> None:
-        """Add events until the step has enough of them, by their number or by the size of their texts."""
+        """Add events until the step has enough of them, by their number or by their size."""
         offered = islice(chain(self._events, events), self._capacity)
-        self._events, self._has_enough_bytes = take_bytes(offered, lambda event: len(event.message.text.encode()))
+        self._events, self._has_enough_bytes = take_bytes(offered, _size_of)
+
+        # Looking up the files of all events at once is cheaper, although they may leave room for fewer events.
+        with_files = files.add_to_each(self._connection, self._events)
+        if with_files != tuple(self._events):
+            self._events, self._has_enough_bytes = take_bytes(with_files, _size_of)
 
     def scan(self, cursor: Cursor, *, next_phase: Literal["scan", "tail"]) -> Missed:
         """Scan a bounded window of the messages of all chats, and return a reply with those that the user may see.

@@ -9,7 +9,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from impl.chat.commands import Event, Message
+from impl.chat.commands import Event, File, Message
 
 MessageRow: TypeAlias = tuple[int, int, int, str, int, str, str]
 """The columns of the table ``messages``."""
@@ -40,6 +40,11 @@ class ChangeLog:
         """Record a new message for delivery to subscribers."""
         message_id, chat_id, seq, kind, author, txn_id, text = row
         self.current.events.append(Event(chat_id, Message(seq, message_id, kind, author, txn_id, text)))
+
+    def attach_files(self, files: tuple[File, ...]) -> None:
+        """Add files to the message that was recorded last."""
+        event = self.current.events[-1]
+        self.current.events[-1] = Event(event.chat_id, msgspec.structs.replace(event.message, files=files))
 
     def end_entry(self, index: int, id_ahead_ms: int = 0) -> None:
         """Finish recording the effects of the log entry ``index``, and keep them if there are any.

@@ -16,9 +16,14 @@ SCHEMA: Final = """
     ) STRICT
 """
 
-ID_AHEAD_MS: Final = """coalesce((
-    SELECT ahead_ms FROM clock_corrections WHERE after_id < message_id ORDER BY after_id DESC LIMIT 1
-), 0)"""
+
+def id_ahead_ms_of(column: str) -> str:
+    """Return SQL for how far the time of the id in ``column`` is ahead of the true time."""
+    latest = f"SELECT ahead_ms FROM clock_corrections WHERE after_id < {column} ORDER BY after_id DESC LIMIT 1"
+    return f"coalesce(({latest}), 0)"
+
+
+ID_AHEAD_MS: Final = id_ahead_ms_of("message_id")
 """SQL for ``Message.id_ahead_ms``, in a query of the table ``messages``."""
 
 

@@ -40,7 +40,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from sqlite_utils import Database
 
-from impl.chat.store import derived, epochs, mentions
+from impl.chat.store import derived, epochs, files, mentions
 from impl.chat.store.migration import ADDITIONS, migrate
 from impl.runtime import formats
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
@@ -78,6 +78,8 @@ FORMAT_BY_TABLE: Final = {
     "replaced_invitations": 6,
     "reset_code_issuers": 6,
     "tenures": 6,
+    "files": 9,
+    "file_chunks": 9,
 }
 """The replicated tables that came after format 2, and the format that added each."""
 
@@ -506,6 +508,9 @@ def derived_data_problems(connection: sqlite3.Connection) -> list[str]:
         select = f"SELECT 1 WHERE EXISTS ({stored} EXCEPT {expected}) OR EXISTS ({expected} EXCEPT {stored})"
         if connection.execute(select).fetchall():
             problems.append("its table open_chats does not match the chats")
+
+    if connection.execute("SELECT 1 FROM sqlite_schema WHERE name = 'files'").fetchall():  # since format 9
+        problems += files.problems(connection)
 
     has_timeline = connection.execute("SELECT 1 FROM sqlite_schema WHERE name = 'reaction_entries'").fetchall()
     if has_timeline and not problems and derived.is_current(connection):  # the next start rebuilds stale tables

@@ -2,7 +2,8 @@
 
 Replicas that applied the same entries hold the same rows but not the same files, so snapshots and digests are built
 from rows: the progress row, then each table in primary key order, each row as a msgpack array. Equal states thus give
-equal bytes. Expired responses are excluded, because the time at which they are purged depends on batch boundaries.
+equal bytes. Expired responses and the chunks of deleted files are excluded, because each node purges them at its own
+pace.
 
 Rows are fetched ``ROWS_PER_FETCH`` at a time to bound memory, and encoded as one list whose header is then stripped.
 """
@@ -21,6 +22,7 @@ from impl.chat.commands import Page
 from impl.chat.snowflake import ID_MAX
 from impl.chat.store.corrections import NO_CORRECTION, Correction, read_last_correction
 from impl.chat.store.epochs import Epoch, read_epochs
+from impl.chat.store.files import IS_LIVE_CHUNK, NO_FILES, FileTotals, read_totals
 
 RETENTION_MS: Final = 24 * 60 * 60 * 1000
 """The log time for which a transaction's response is stored: longer than any client retries."""
@@ -114,6 +116,19 @@ ADDED_TABLES: Final = (
     _table("replaced_invitations", 3, chat_id=int, user_id=int, invited_by=int),
     _table("reset_code_issuers", user_id=int, issuer=int, tenure=int),
     _table("tenures", issuer=int, tenure=int),
+    _table(
+        "files",
+        file_id=int,
+        chat_id=int,
+        author=int,
+        seq=int,
+        position=int,
+        name=str,
+        size=int,
+        began_ms=int,
+        is_removed=int,
+    ),
+    _table("file_chunks", 2, IS_LIVE_CHUNK, file_id=int, number=int, crc32c=int, data=bytes),
 )
 """Tables added by later releases; append new ones at the end. While they are empty, digests and snapshots equal those
 of earlier releases, whose nodes may be in the same cluster."""
@@ -130,7 +145,7 @@ def tables_of(connection: sqlite3.Connection) -> tuple[LogicalTable, ...]:
     """
     last_used = 0
     for number, table in enumerate(ADDED_TABLES, start=1):
-        if connection.execute(f"SELECT 1 FROM {table.name} LIMIT 1").fetchall():
+        if connection.execute(f"SELECT 1 FROM {table.name} WHERE {table.condition} LIMIT 1").fetchall():
             last_used = number
 
     if not last_used:
@@ -200,6 +215,7 @@ class Progress(msgspec.Struct):
     stamp_ms: int  # the greatest time in any stamp, in ms since the Snowflake epoch
     epochs: tuple[Epoch, ...] = ()  # the table ``epochs``: one for each restore in the cluster's history
     correction: Correction = NO_CORRECTION  # the last row of the table ``clock_corrections``
+    file_totals: FileTotals = NO_FILES  # updated after each batch
     batches: int = 0  # calls of ``apply`` with at least one entry
     entries: int = 0  # entries applied
     repeated_answers: int = 0  # retries that got a stored response
@@ -224,7 +240,11 @@ class Progress(msgspec.Struct):
 
 def stored_progress(connection: sqlite3.Connection) -> dict[str, Any]:
     """Return the fields of ``Progress`` that the database holds."""
-    tables = {"epochs": read_epochs(connection), "correction": read_last_correction(connection)}
+    tables = {
+        "epochs": read_epochs(connection),
+        "correction": read_last_correction(connection),
+        "file_totals": read_totals(connection),
+    }
     return progress_of(connection)._asdict() | tables
 
 

@@ -1,4 +1,4 @@
-"""Adds the schemas of formats 3 to 8 to a database: their tables, and the indexes that spare commands a table scan.
+"""Adds the schemas of formats 3 to 9 to a database: their tables, and the indexes that spare commands a table scan.
 
 Each addition has its own transaction, so an interrupted migration continues at the next start. SQLite maintains the
 additions under a release that does not know them, or they are rebuilt afterward, so they do not prevent a downgrade.
@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Mapping, Sequence
+from operator import itemgetter
 from pathlib import Path
 from typing import Final
 
 import structlog
 
-from impl.chat.store import change_runs, corrections, reactions
+from impl.chat.store import change_runs, corrections, files, reactions
 from impl.chat.store.sorting import sort_in
 from impl.chat.store.unread import TEXTS_BY_SEGMENT
 
@@ -176,7 +177,12 @@ FORMAT_6_SCHEMA: Final[dict[str, tuple[str, ...]]] = {
     "tenures": ("CREATE TABLE tenures (issuer INTEGER PRIMARY KEY, tenure INTEGER NOT NULL) STRICT",),
 }
 
-ADDITIONS: Final[dict[int, Mapping[str, Sequence[str]]]] = {3: FORMAT_3_SCHEMA, 5: FORMAT_5_SCHEMA, 6: FORMAT_6_SCHEMA}
+ADDITIONS: Final[dict[int, Mapping[str, Sequence[str]]]] = {
+    3: FORMAT_3_SCHEMA,
+    5: FORMAT_5_SCHEMA,
+    6: FORMAT_6_SCHEMA,
+    9: {"files": files.SCHEMA},
+}
 """The additions of each format."""
 
 REPLACEMENTS: Final[dict[int, Mapping[str, Sequence[str]]]] = {
@@ -192,7 +198,7 @@ def migrate(connection: sqlite3.Connection, folder: Path) -> None:
 
     ``folder`` holds the temporary files for sorting. No transaction may be open. Raises ``sqlite3.Error``.
     """
-    for version, schema in (*ADDITIONS.items(), *REPLACEMENTS.items()):
+    for version, schema in sorted([*ADDITIONS.items(), *REPLACEMENTS.items()], key=itemgetter(0)):
         present = {name for (name,) in connection.execute("SELECT name FROM sqlite_schema")}
         missing = [name for name in schema if name not in present]
         if not missing:

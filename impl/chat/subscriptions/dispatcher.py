@@ -35,6 +35,7 @@ import trio
 from impl.chat.commands import Event, Missed
 from impl.chat.store.change_log import Change
 from impl.chat.store.epochs import current_epoch
+from impl.chat.store.files import listed_bytes
 from impl.chat.subscriptions.presence import Presence
 from impl.chat.subscriptions.subscriber import RunQuery, SharedMessage, Subscriber
 from impl.runtime.event_loop import Wakeup, next_turn
@@ -330,6 +331,8 @@ class Dispatcher:
         """Count a message toward ``recent_bytes``, and evict the oldest ones beyond that limit."""
         assert event.message is not None
         size_bytes = EVENT_BYTES + TEXT_COPIES * len(event.message.text)
+        if event.message.files:
+            size_bytes += TEXT_COPIES * listed_bytes(event.message.files)
         self._recent.append((event, size_bytes))
         self._recent_bytes += size_bytes
         while self._recent_bytes > self.limits.recent_bytes:

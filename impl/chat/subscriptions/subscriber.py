@@ -10,6 +10,7 @@ from typing import NamedTuple, Protocol
 import msgspec
 
 from impl.chat.commands import CatchUp, Cursor, ListMembers, Message, Missed, Rejected, Reply
+from impl.chat.store.files import listed_bytes
 from impl.runtime.byte_limit import take_bytes
 from impl.runtime.event_loop import current_time, next_turn
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
@@ -30,6 +31,8 @@ class SharedMessage:
         self.message_id = message.message_id
         self.message: Message | None = message  # None once evicted
         self.text_bytes = len(message.text.encode())
+        if message.files:
+            self.text_bytes += listed_bytes(message.files)
         self._encodings: dict[Callable[[int, Message], bytes], bytes] = {}
 
     def encoded(self, encode: Callable[[int, Message], bytes]) -> bytes:

@@ -177,7 +177,7 @@ def replace_text(original, head, body, model):
 BUGS_OF_ONE_NODE = {
     "apply-order": wrap(Node, "_applied", lambda original, *arguments: [original(*arguments) for _ in range(2)]),
     "specified-reply": wrap(
-        chats, "_post", lambda original, *values, **named: changed(original(*values, **named), as_of=0)
+        chats, "post", lambda original, *values, **named: changed(original(*values, **named), as_of=0)
     ),
     "specified-state": wrap(
         ChatStateMachine, "_save", lambda original, self, now: original(self, changed(now, time_ms=1))
