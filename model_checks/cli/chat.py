@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import json
+from contextlib import AbstractContextManager, nullcontext
 from typing import Annotated
 
 import typer
 
 from impl.cli.options import JsonOption
 from linearizability.verdict import EXIT_CODES
-from model_checks.cli.common import parse_size, status_line
+from model_checks.cli.common import CommandError, parse_size, status_line
+from model_checks.mutants import injected
+from model_checks.mutants.demo_bug_names import IN_FILES
 
 
 def chat_command(
@@ -19,6 +22,7 @@ def chat_command(
     seed: Annotated[int, typer.Option(help="Selects the random walks.")] = 0,
     shrink: Annotated[bool, typer.Option(help="Search for the shortest sequence that shows a difference.")] = True,
     as_json: JsonOption = False,
+    bug: Annotated[str, typer.Option(metavar="NAME", help=f"Inject a bug: {', '.join(IN_FILES)}.")] = "",
 ) -> None:
     """Run the chat state machine and its specification in lockstep, through every rule.
 
@@ -29,10 +33,21 @@ def chat_command(
     """
     from model_checks.conformance.chat_rules.check import SIZES, check, parts_of
 
-    with status_line() as show:
+    with _injection(bug), status_line() as show:
         result = check(parts_of(SIZES[parse_size(size)], seed), shrink=shrink, progress=show)
 
     typer.echo(f"{result.verdict}: {result.reason}\n{result.details}".rstrip(), err=as_json)
     if as_json:
         typer.echo(json.dumps(result._asdict()))
     raise typer.Exit(EXIT_CODES[result.verdict])
+
+
+def _injection(bug: str) -> AbstractContextManager[None]:
+    if not bug:
+        return nullcontext()
+    if bug not in IN_FILES:
+        raise CommandError(f"unknown bug {bug!r}; expected one of {', '.join(IN_FILES)}")
+
+    from model_checks.mutants.node import BUGS
+
+    return injected(BUGS[bug])

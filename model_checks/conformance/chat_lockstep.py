@@ -8,6 +8,7 @@ is empty if both sides have the same commands with the same fields in the same o
 
 Named tuples of different types are equal if their fields are, so ``same`` compares types as well. Stored responses are
 compared by scope and body digest, which is all that the database keeps of a command. Expired ones are ignored.
+So are the chunks of deleted files, but only until the state machine reports that it has purged them.
 
 ``model_checks.conformance.chat_rules`` chooses the commands for ``telegraft model chat``.
 """
@@ -235,6 +236,7 @@ class LogicalState(NamedTuple):
     mutes: frozenset[tuple[int, int]]
     reset_codes: frozenset[account_types.ResetCode]
     offered_claims: frozenset[str]
+    files: tuple[file_types.FileRecord, ...] = ()
 
 
 def specified_state(specified: account_types.State) -> LogicalState:
@@ -267,6 +269,7 @@ def specified_state(specified: account_types.State) -> LogicalState:
         mutes=specified.personal.mutes,
         reset_codes=frozenset(specified.reset_codes),
         offered_claims=specified.offered_claims,
+        files=specified.files,
     )
 
 
@@ -331,6 +334,33 @@ def _implemented_responses(connection: sqlite3.Connection, since_ms: int) -> tup
     return tuple(sorted(responses))
 
 
+def _implemented_files(connection: sqlite3.Connection) -> tuple[file_types.FileRecord, ...]:
+    rows = connection.execute(
+        """
+        SELECT file_id, chat_id, files.author, name, size, began_ms, iif(seq, message_id, 0), position, is_removed
+        FROM files LEFT JOIN messages USING (chat_id, seq) ORDER BY file_id
+        """
+    )
+    records = []
+    for *columns, message_id, position, is_removed in rows.fetchall():
+        file = file_types.FileRecord(*columns)
+        file = file._replace(message_id=message_id, position=position, is_removed=bool(is_removed))
+        if not is_removed:  # otherwise its chunks only await the purge
+            chunks = connection.execute("SELECT number, data FROM file_chunks WHERE file_id = ?", (file.file_id,))
+            file = file._replace(chunks=frozenset(chunks))
+        records.append(file)
+    return tuple(records)
+
+
+def check_stored_chunks(state: account_types.State, machine: ChatStateMachine) -> None:
+    """Raise ``Divergence`` unless a database that needs no purge holds exactly the specified chunks."""
+    if machine.needs_purge:
+        return
+    wanted = [(file.file_id, *chunk) for file in state.files for chunk in sorted(file.chunks)]
+    found = machine.database.conn.execute("SELECT file_id, number, data FROM file_chunks ORDER BY file_id, number")
+    expect("the chunks that remain in the database", tuple(wanted), tuple(found))
+
+
 def implemented_state(machine: ChatStateMachine) -> LogicalState:
     """Read every row of the database into the form in which it is compared with the specification."""
     connection = machine.database.conn
@@ -367,6 +397,7 @@ def implemented_state(machine: ChatStateMachine) -> LogicalState:
         mutes=frozenset(connection.execute("SELECT user_id, chat_id FROM mutes")),
         reset_codes=frozenset(records(account_types.ResetCode, SELECT_CODE)),
         offered_claims=frozenset(column("SELECT claim FROM offered_claims")),
+        files=_implemented_files(connection),
     )
 
 
@@ -449,6 +480,7 @@ class Lockstep:
         found = attempt("the state", "can be read", lambda: implemented_state(self.machine))
         for field in LogicalState._fields:
             expect(f"the state of {field}", getattr(wanted, field), getattr(found, field))
+        check_stored_chunks(self.state, self.machine)
         self.agrees = True
 
     def next_entry(self, payload: bytes) -> Entry:

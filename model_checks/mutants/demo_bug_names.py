@@ -11,6 +11,13 @@ AFTER_SNAPSHOTS = "doubled-after-snapshot"
 FALSE_FAILURE = "definite-failure-of-a-write-in-the-log"
 """The bug that only the simulation injects: retries hide it from a run on real nodes."""
 
+IN_FILES: dict[str, str] = {
+    "missing-chunk": "a message is accepted although its file lacks a chunk",
+    "file-after-removal": "a former member can still download a chat's files",
+    "kept-bytes": "the bytes of a deleted file stay in the database",
+}
+"""The bugs in the handling of files, which ``telegraft model chat`` can inject too."""
+
 DEMONSTRATED: dict[str, str] = {
     "stale-read": "a node serves reads without confirming leadership",
     "early-ack": "a write is acknowledged before it is committed",
@@ -31,4 +38,5 @@ DEMONSTRATED: dict[str, str] = {
     "shown-after-removal": "a subscriber still receives a chat's events after leaving or being removed",
     "heard-after-log-out": "a stream continues after its session has ended",
     "credits-ignored": "a WebSocket delivers more messages than the client has granted credits for",
+    **IN_FILES,
 }

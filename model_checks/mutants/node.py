@@ -14,10 +14,21 @@ from weakref import WeakKeyDictionary, WeakSet
 import msgspec
 
 from impl.api.auth.sessions import SessionService
-from impl.chat.commands import Command, DeleteChat, Done, ForgetTexts, ListInvitations, Manage, SetMuted, SetPassword
+from impl.chat.commands import (
+    Command,
+    DeleteChat,
+    Done,
+    ForgetTexts,
+    ListInvitations,
+    Manage,
+    ReadChunk,
+    SetMuted,
+    SetPassword,
+)
 from impl.chat.node.node import ChatNode
-from impl.chat.rules import accounts, chats, dispatch, erasure, idempotency
+from impl.chat.rules import accounts, chats, context, dispatch, erasure, idempotency
 from impl.chat.state_machine import ChatStateMachine, EntryReply
+from impl.chat.store import files
 from impl.chat.store.cache import TableCache
 from impl.chat.store.change_log import Change
 from impl.chat.subscriptions.dispatcher import Dispatcher
@@ -183,6 +194,15 @@ def _erasing_only_reactions(original: Original, state: Any, progress: Any, comma
     return original(state, progress, msgspec.structs.replace(command, after=progress.last_id), *more)
 
 
+def _serving_former_members(original: Original, state: Any, request: Any) -> Any:
+    if isinstance(request, ReadChunk):
+        membership = context.membership_of(state, request.actor, request.chat_id)
+        was_member = dispatch._visible_length(state, request.chat_id, request.actor, membership.as_of) > 0
+        if was_member and membership.user_exists:
+            return dispatch.HANDLERS[ReadChunk](state, request, membership)
+    return original(state, request)
+
+
 BUGS = SUBSCRIPTION_BUGS | _by_name(
     _demo_bug("stale-read", wrap(ChatNode, "execute", _without_confirmation), source="etcd#741"),
     _demo_bug("early-ack", wrap(Writes, "accepted", _acknowledged_before_commit), source="etcd#14370"),
@@ -207,6 +227,9 @@ BUGS = SUBSCRIPTION_BUGS | _by_name(
     _demo_bug("kept-after-erasure", _wrap_handler(ForgetTexts, _erasing_only_reactions)),
     _demo_bug("reused-name", wrap(erasure, "digest_of", lambda original, name: original(name.upper()))),
     _demo_bug("stuck-mute", _wrap_handler(SetMuted, _always_muting)),
+    _demo_bug("missing-chunk", wrap(files, "is_complete", lambda *_: True)),
+    _demo_bug("file-after-removal", wrap(dispatch, "_run_unstored", _serving_former_members)),
+    _demo_bug("kept-bytes", wrap(files, "purge", lambda *_: None), wrap(files, "needs_purge", lambda *_: False)),
     Bug(
         FALSE_FAILURE,
         "a write reported as definitely failed is committed later",

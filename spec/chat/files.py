@@ -135,7 +135,7 @@ def begin_upload(state: State, new_id: int, command: BeginUpload) -> tuple[State
     if any(age_ms(state, file) < STALE_UPLOAD_MS for file in displaced):
         return state, Rejected("too-many-uploads", as_of)
 
-    free_bytes = command.quota_bytes - usage_of(state).used_bytes
+    free_bytes = min(command.quota_bytes, chat.ID_MAX) - usage_of(state).used_bytes
     if not command.quota_bytes or not 0 <= command.size <= free_bytes:
         return state, Rejected("file-quota-full", as_of)
 

@@ -11,12 +11,19 @@ from itertools import product
 
 from impl.chat.rules.erasure import MAX_FORGOTTEN_MEMBERSHIPS
 from model_checks.conformance.chat_rules import steps
-from model_checks.conformance.chat_rules.arguments import REQUESTS, UNKNOWN_ID, Values, all_requests, choices_for
-from model_checks.conformance.chat_rules.driver import PASSWORD, Driver, Scenario
+from model_checks.conformance.chat_rules.arguments import (
+    REQUESTS,
+    UNKNOWN_ID,
+    Values,
+    all_requests,
+    choices_for,
+    each_file,
+)
+from model_checks.conformance.chat_rules.driver import CONTENTS, PASSWORD, QUOTA_BYTES, Driver, Scenario
 from model_checks.conformance.chat_rules.steps import Event
 from spec import chat
 from spec.chat import account_types as account
-from spec.chat import erasure, old_rules, sessions, timeline, unread, user_views
+from spec.chat import erasure, file_types, files, old_rules, sessions, timeline, unread, user_views
 from spec.chat.account_types import InSession
 
 EVERYTHING = chat.Page(0, 100)
@@ -29,6 +36,7 @@ def scenarios() -> Iterator[Scenario]:
     """Yield all scenarios, the cheap ones first."""
     yield from (log_time, clock_corrections, retention, token_expiry, reset_code_expiry, recorded_use)
     yield from (session_limit, token_limit, last_ids, extreme_ids, extreme_guests, empty_texts, pages)
+    yield from (chunk_lengths, file_quota, files_per_command, upload_limit, upload_expiry, files_in_steps)
     for step_limit in (0, 1, 2, 3, 2 * erasure.LEAVE_UNITS - 1, 2 * erasure.LEAVE_UNITS):
         for scenario in (closing_in_steps, deleting_in_steps, erasing_in_steps):
             yield partial(_with_step_limit, scenario=scenario, step_limit=step_limit)
@@ -68,6 +76,7 @@ def clock_corrections(driver: Driver) -> None:
         driver.do(account.CorrectClock(7))  # replaced by the next one
         driver.do(account.CorrectClock(ahead_ms))
         driver.take(event)
+        driver.share(ann, chat_id)
         seq = driver.send(ann, chat_id, "hello @bob")
         driver.do(chat.SendAbout(ann, chat_id, driver.unique(), "edit", seq, "hello again @bob"))
         driver.do(user_views.FindOwnChat(bob, chat_id))
@@ -78,6 +87,7 @@ def clock_corrections(driver: Driver) -> None:
     driver.do(timeline.ReadTimeline(bob, chat_id, "after", 0, 100))
     driver.do(user_views.ListMentions(bob, chat.ID_MAX, 100))
     driver.do(user_views.ListOwnTexts(ann, EVERYTHING))
+    driver.do(file_types.ListFiles(ann, EVERYTHING))
     driver.take(steps.CatchUp(bob, 0, 100, 0, 0))
     driver.take(steps.Search(bob, "hello", 100))
 
@@ -268,8 +278,9 @@ def delete_limit(driver: Driver) -> None:
     (ann,) = driver.create_users("ann")
     chat_id = driver.create_chat(ann)
     driver.take(steps.Preload(ann, chat_id, "hi", old_rules.DELETE_LIMIT - 3))
+    driver.upload(ann, chat_id)
     for _ in range(3):
-        driver.send(ann, chat_id)
+        driver.share(ann, chat_id)
         driver.try_each([account.DeleteChat(ann, chat_id)])
 
 
@@ -281,6 +292,110 @@ def erase_scan_limit(driver: Driver) -> None:
         driver.send(ann, chat_id)
         driver.do(account.ForgetTexts(ann, ann, after=chat_id))
         driver.do(user_views.ListOwnTexts(ann, EVERYTHING))
+
+
+# --- files -----------------------------------------------------------------------------------------------------
+
+
+def chunk_lengths(driver: Driver) -> None:
+    (ann,) = driver.create_users("ann")
+    chat_id = driver.create_chat(ann)
+    sizes = (0, 1, files.CHUNK_BYTES - 1, files.CHUNK_BYTES, files.CHUNK_BYTES + 1)
+    numbers = (-1, 0, 1, 2)
+    for size in sizes:
+        file_id = driver.begin_upload(ann, chat_id, size)
+        for number, length in product(numbers, sizes):
+            driver.do(file_types.PutChunk(ann, chat_id, file_id, number, bytes(length)))
+        driver.send_files(ann, chat_id, file_id)
+        for number in numbers:
+            driver.do(file_types.ReadChunk(ann, chat_id, file_id, number))
+
+
+def file_quota(driver: Driver) -> None:
+    ann, bob = driver.create_users("ann", "bob")
+    chat_id = driver.create_chat(ann, bob)
+    driver.do(file_types.BeginUpload(ann, chat_id, driver.unique(), "empty", 0, quota_bytes=0))
+    driver.do(file_types.RemoveFiles(ann, (driver.share(bob, chat_id),)))
+    driver.share(bob, chat_id)
+    driver.begin_upload(bob, chat_id)
+
+    used = 2 * len(CONTENTS)
+    values = {"actor": [ann], "chat_id": [chat_id], "size": [0, 1, 2], "quota_bytes": [0, used - 1, used, used + 1]}
+    driver.try_each(all_requests(driver, values, [file_types.BeginUpload]))
+    for quota_bytes in (QUOTA_BYTES, 0):  # a retry may reach a leader with another quota
+        driver.do(file_types.BeginUpload(ann, chat_id, "t", "tea", 1, quota_bytes))
+
+
+def files_per_command(driver: Driver) -> None:
+    (ann,) = driver.create_users("ann")
+    chat_id = driver.create_chat(ann)
+    uploads = tuple(driver.upload(ann, chat_id) for _ in range(files.MAX_FILES + 1))
+    for file_ids in (uploads, uploads[1:]):
+        driver.do(file_types.SendFiles(ann, chat_id, driver.unique(), "", file_ids))
+    for count in (files.MAX_REMOVALS + 1, files.MAX_REMOVALS):
+        driver.finish(file_types.RemoveFiles(ann, tuple(range(count))))
+
+
+def upload_limit(driver: Driver) -> None:
+    ann, bob = driver.create_users("ann", "bob")
+    chats = [driver.create_chat(ann, bob) for _ in range(2)]
+    driver.upload(bob, chats[0])
+    driver.share(ann, chats[0])
+    driver.wait(1000)
+    driver.upload(ann, chats[0])
+    for _ in range(files.MAX_UPLOADS):
+        driver.do(file_types.BeginUpload(ann, chats[1], driver.unique(), "tea", 1, QUOTA_BYTES))
+
+    for _ in _around(driver, files.STALE_UPLOAD_MS):
+        for quota_bytes in (files.usage_of(driver.state).used_bytes, QUOTA_BYTES):
+            driver.finish(file_types.BeginUpload(ann, chats[1], driver.unique(), "tea", 1, quota_bytes))
+
+
+def upload_expiry(driver: Driver) -> None:
+    ann, bob = driver.create_users("ann", "bob")
+    chat_id = driver.create_chat(ann, bob)
+    driver.wait(1000)
+    driver.share(ann, chat_id)
+    uploads = [driver.upload(author, chat_id) for author in (bob, ann, bob)]
+    driver.wait(1)
+    driver.upload(ann, chat_id)
+    for _ in _around(driver, files.UPLOAD_LIFETIME_MS - 1):
+        for step_limit in (0, 4, 3, 1):
+            driver.step_limit = step_limit
+            driver.try_each([file_types.ExpireUploads()])
+
+    driver.send_files(bob, chat_id, uploads[0])  # it is overdue, but still there
+    driver.finish(file_types.ExpireUploads())
+
+
+def files_in_steps(driver: Driver) -> None:
+    """Erase uploads, and messages with several files, in every way and with each step limit."""
+    ann, bob = driver.create_users("ann", "bob")
+    chats = [driver.create_chat(ann, bob) for _ in range(2)]
+    for chat_id, (author, count) in product(chats, ((ann, 2), (bob, 1), (ann, 3))):
+        _unsent, *sent = [driver.upload(author, chat_id) for _ in range(count + 1)]
+        seq = driver.send_files(author, chat_id, *sent)
+        driver.do(user_views.MoveMarker(author, chat_id, seq))
+    driver.do(file_types.RemoveFiles(ann, (sent[0],)))
+    before_edits = driver.state.chat.last_id
+    for _ in range(2):
+        driver.do(chat.SendAbout(ann, chat_id, driver.unique(), "edit", seq, "tea"))
+
+    endings: list[account.Command] = [
+        chat.SendAbout(ann, chat_id, driver.unique(), "delete", seq, ""),
+        account.ForgetTexts(ann, ann, before_edits),
+        account.ForgetTexts(ann, ann, 0),
+        account.CloseAccount(ann, ann, ""),
+        account.DeleteChat(ann, chat_id),
+    ]
+    for step_limit, ending in product((0, 1, 2, 3, 4, 6), endings):
+        driver.step_limit = step_limit
+        with driver.trial():
+            driver.finish(ending)
+            driver.do(timeline.ReadTimeline(bob, chat_id, "after", 0, 100))
+    for ending in endings:
+        driver.finish(ending)
+        driver.take(Event.PURGE)
 
 
 # --- step limits -----------------------------------------------------------------------------------------------
@@ -404,7 +519,8 @@ def _try_in_each_field(driver: Driver, unusual: Sequence[object]) -> tuple[int, 
     """Give these values to each field of their type, in every command. Return the actor and the chat."""
     ann, _session = _log_in_later(driver)
     chat_id = driver.do(chat.CreateChat(ann, driver.unique(), "tea", private=True)).chat_id
-    usual = {"actor": [ann], "user_id": [ann], "chat_id": [chat_id], "seq": [driver.send(ann, chat_id)]}
+    some_files = each_file(driver.share(ann, chat_id), driver.upload(ann, chat_id))
+    usual = {"actor": [ann], "user_id": [ann], "chat_id": [chat_id], "seq": [driver.send(ann, chat_id)], **some_files}
     for kind in REQUESTS:
         for field, choices in zip(kind._fields, choices_for(kind, usual), strict=True):
             if type(choices[0]) is type(unusual[0]) and field not in ("kind", "txn_id", "proposed_id"):
@@ -416,6 +532,9 @@ def extreme_ids(driver: Driver) -> None:
     ann, chat_id = _try_in_each_field(driver, EXTREMES)
     driver.do(chat.Send(chat_id, ann, driver.unique(), "ids in the wrong order"))
     driver.do(chat.LookUpUsers(ann, EXTREMES))
+    driver.do(file_types.SendFiles(ann, chat_id, driver.unique(), "", EXTREMES))
+    driver.do(file_types.RemoveFiles(ann, EXTREMES))
+    driver.do(file_types.BeginUpload(ann, chat_id, driver.unique(), "tea", chat.ID_MAX, 2 * chat.ID_MAX))
 
 
 def extreme_guests(driver: Driver) -> None:
@@ -452,6 +571,8 @@ def pages(driver: Driver) -> None:
     for user in others[2:]:
         driver.do(chat.Invite(ann, chats[0], driver.unique(), user))
     driver.do(chat.SendAbout(ann, chats[0], driver.unique(), "react", 4, "+"))
+    for chat_id in chats[:3]:
+        driver.begin_upload(bob, chat_id)
     session = driver.log_in(ann)
     for user in (ann, cat, bob):
         driver.do(InSession(session, account.SetAdministrator(ann, user, True)))

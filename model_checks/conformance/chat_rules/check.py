@@ -19,6 +19,7 @@ from model_checks.conformance.chat_lockstep import MISMATCHES, Divergence
 from model_checks.conformance.chat_rules import (
     boundaries,
     counterexample,
+    files,
     grants,
     interruptions,
     roles,
@@ -64,6 +65,7 @@ def parts_of(size: Size, seed: int = 0) -> dict[str, Iterable[Scenario]]:
     return {
         "first walks": all_walks[:FIRST_WALKS],
         "sequences": sequences.SCENARIOS,
+        "files": files.SCENARIOS,
         "timelines": timelines.SCENARIOS,
         "grants": grants.scenarios(),
         "callers": roles.caller_scenarios(),
@@ -130,7 +132,7 @@ def first_failure(
             with closing(Driver(coverage, counts)) as driver:
                 trace = driver.trace
                 scenario(driver)
-                for event in (Event.COMMIT, Event.COMPARE_STATES, Event.COMPARE_CONSTANTS):
+                for event in (Event.COMMIT, Event.PURGE, Event.COMPARE_STATES, Event.COMPARE_CONSTANTS):
                     driver.take(event)
         except Divergence as divergence:
             return Counterexample(trace, [], divergence)

@@ -30,6 +30,7 @@ SMALL_LIMITS = Limits(
     max_cached_positions=2,
     max_cached_sessions=2,
     max_buffered_responses=3,
+    purge_step_chunks=1,
     catch_up_rows=3,
     catch_up_chats=2,
     search_index_batch=7,
@@ -230,6 +231,8 @@ class Executor:
             case Event.USE_FILES:
                 self._folder = TemporaryDirectory()
                 self._move_to_another_replica()
+            case Event.PURGE:
+                side_effects.purge(self.lockstep.state, machine)
             case Event.NEW_TERM:
                 self.lockstep.apply([NO_OP])
 

@@ -6,7 +6,7 @@ from itertools import product
 from typing import Any
 
 from model_checks.conformance.chat_rules import plugin, steps
-from model_checks.conformance.chat_rules.arguments import UNKNOWN_ID, Values, all_requests
+from model_checks.conformance.chat_rules.arguments import UNKNOWN_ID, Values, all_requests, each_file
 from model_checks.conformance.chat_rules.driver import Driver
 from model_checks.conformance.chat_rules.steps import Event
 from spec import chat
@@ -21,7 +21,7 @@ def retries(driver: Driver) -> None:
     ann, bob = driver.register("ann", "bob")
     chat_id = driver.create_chat(ann, bob)
     values = {"actor": [ann], "user_id": [bob], "chat_id": [chat_id], "seq": [driver.send(ann, chat_id)]}
-    requests: list[Any] = list(all_requests(driver, values))
+    requests: list[Any] = list(all_requests(driver, {**values, **each_file(driver.upload(ann, chat_id))}))
     transactions = [request for request in requests if "txn_id" in request._fields]
     for request in requests:
         with driver.trial():
@@ -175,10 +175,11 @@ def succession(driver: Driver) -> None:
     driver.do(account.CloseAccount(owner, owner, ""))
 
     values = {"actor": [ann, bob], "chat_id": chats, "seq": [seq]}
+    kinds = [user_views.ListRoles, chat.SendAbout, chat.BeginUpload, chat.SendFiles, account.DeleteChat]
     for rules_version, step_limit in product((0, chat.RULES_V6, chat.RULES_V7), (0, 1)):
         driver.rules_version = rules_version
         driver.step_limit = step_limit
-        driver.try_each(all_requests(driver, values, [user_views.ListRoles, chat.SendAbout, account.DeleteChat]))
+        driver.try_each(all_requests(driver, values, kinds))
 
 
 def rules_versions(driver: Driver) -> None:

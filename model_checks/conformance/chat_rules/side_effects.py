@@ -15,7 +15,15 @@ from impl.chat.store.database import FORMAT_2_USER_VERSION, FORMAT_BY_TABLE, VER
 from impl.chat.store.logical_state import ADDED_TABLES, LOGICAL_TABLES, Progress
 from impl.chat.store.snapshots import decode_header, read_blocks
 from impl.runtime.formats import CHAT_VERSIONS
-from model_checks.conformance.chat_lockstep import Divergence, check_dates, check_files, expect, request_of, to_spec
+from model_checks.conformance.chat_lockstep import (
+    Divergence,
+    check_dates,
+    check_files,
+    check_stored_chunks,
+    expect,
+    request_of,
+    to_spec,
+)
 from spec import chat
 from spec.chat import account_types
 from spec.chat.account_types import Command, State
@@ -59,13 +67,17 @@ def check_database(machine: ChatStateMachine) -> None:
 
 def added_rows(machine: ChatStateMachine) -> dict[str, Counter[object]]:
     """Return the rows of the tables that came after the first format, with columns that a digest may have missed."""
-    return {table.name: Counter(machine.database.conn.execute(f"SELECT * FROM {table.name}")) for table in ADDED_TABLES}
+    execute = machine.database.conn.execute
+    return {
+        table.name: Counter(execute(f"SELECT * FROM {table.name} WHERE {table.condition}")) for table in ADDED_TABLES
+    }
 
 
 def check_import(exported: dict[str, Counter[object]], blocks: list[bytes], machine: ChatStateMachine) -> None:
     """Check that a snapshot has kept these ``added_rows``, and that exactly the releases which lack them refuse it."""
-    for name, rows in added_rows(machine).items():
-        expect(f"the table {name} after a snapshot", exported[name], rows)
+    for name, rows in exported.items():
+        imported = Counter(machine.database.conn.execute(f"SELECT * FROM {name}"))  # so deleted chunks would show
+        expect(f"the table {name} after a snapshot", rows, imported)
 
     needed_format = max((FORMAT_BY_TABLE.get(name, 2) for name, rows in exported.items() if rows), default=1)
     needed = CHAT_VERSIONS[needed_format]
@@ -85,6 +97,16 @@ def commit(machine: ChatStateMachine) -> None:
     machine.commit()
     if count_expired() > allowed:
         raise Divergence("the number of expired responses in the database", f"at most {allowed}", count_expired())
+
+
+def purge(state: State, machine: ChatStateMachine) -> None:
+    """Purge for as long as the state machine asks for it, as a node does, and check that no deleted chunk is left."""
+    (chunks,) = machine.database.conn.execute("SELECT count(*) FROM file_chunks").fetchone()
+    for _ in range(chunks + 1):
+        if machine.needs_purge:
+            machine.purge_files()
+    expect("whether a purge is still needed after one step per chunk", False, machine.needs_purge)
+    check_stored_chunks(state, machine)
 
 
 def check_changes(before: State, after: State, changes: list[Change]) -> None:

@@ -98,6 +98,7 @@ class Event(Enum):
     RESTART = "restart the state machine"
     SNAPSHOT = "move to another replica through a snapshot"
     USE_FILES = "move to a replica whose database is a file, as are all later ones"
+    PURGE = "purge the chunks of deleted files, and compare those that remain"
     NEW_TERM = "apply the empty entry of a new leader"
     SMALL_LIMITS = "use tiny caches, buffers and scans"
     UNSUBSCRIBE = "stop recording changes for subscribers"

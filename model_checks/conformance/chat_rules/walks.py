@@ -12,11 +12,11 @@ from typing import Any
 from impl.chat.commands.batch_entry import can_batch
 from model_checks.conformance.chat_lockstep import stamped, to_impl
 from model_checks.conformance.chat_rules import steps
-from model_checks.conformance.chat_rules.arguments import REQUESTS, UNKNOWN_ID, Values, choices_for
-from model_checks.conformance.chat_rules.driver import PASSWORD, Driver
+from model_checks.conformance.chat_rules.arguments import REQUESTS, UNKNOWN_ID, Values, choices_for, each_file
+from model_checks.conformance.chat_rules.driver import CONTENTS, PASSWORD, QUOTA_BYTES, Driver
 from model_checks.conformance.chat_rules.steps import Event
 from spec import chat
-from spec.chat import account_types, sessions, timeline, user_views
+from spec.chat import account_types, file_types, sessions, timeline, user_views
 from spec.chat.account_types import Command, InSession
 
 LENGTH = 300
@@ -24,7 +24,7 @@ LENGTH = 300
 NAMES = ("ann", "bob", "cat", "anna", "b.", "dan")
 TEXTS = ("tea", "Tea and milk", "@ann tea", "milk, @Bob and @cat.", "2 @anna @dan", "`@ann` @b.", "th\u00e9 " * 110)
 CLOCK_JUMPS_MS = (1, 300_000, chat.LOG_TIME_STEP_MS, chat.LOG_TIME_STEP_MS + 1, chat.RETENTION_MS)
-EVENTS = (*[Event.COMPARE_STATES, Event.COMMIT] * 4, Event.ROLL_BACK, Event.RESTART, Event.NEW_TERM)
+EVENTS = (*[Event.COMPARE_STATES, Event.COMMIT] * 4, Event.ROLL_BACK, Event.RESTART, Event.NEW_TERM, Event.PURGE)
 
 WRITES = tuple(kind for kind in REQUESTS if "proposed_id" in kind._fields)
 QUERIES = tuple(kind for kind in REQUESTS if kind not in WRITES)
@@ -75,6 +75,7 @@ class _Walk:
             self._repeat_query: 6,
             self._batch: 4,
             self._several_entries: 3,
+            self._share: 2,
             self._catch_up: 4,
             self._search: 1,
             lambda: driver.wait(chat.RETENTION_MS // 2): 1,
@@ -131,6 +132,19 @@ class _Walk:
             writes.insert(self._random.randint(0, len(writes)), other)
         stamp = self._stamp()
         self._driver.take(steps.Batch(tuple(stamped(write, stamp) for write in writes), stamp))
+
+    def _share(self) -> None:
+        """Take the steps of sending a file, but now and then leave one out."""
+        values = self._values()
+        begun = self._driver.do(self._draw(file_types.BeginUpload, values))
+        if not isinstance(begun, file_types.UploadBegun):
+            return
+
+        values = {**values, **each_file(begun.file_id), "txn_id": [self._driver.unique()]}
+        for kind in (file_types.PutChunk, file_types.SendFiles):
+            if self._chance(0.85):
+                self._writes.append(self._draw(kind, values))
+                self._driver.do(self._writes[-1])
 
     def _catch_up(self) -> None:
         values = self._values()
@@ -190,6 +204,7 @@ class _Walk:
         texts = [message for message in subject.messages if message.kind in ("text", "reply", "react")]
         own = [message.seq for message in texts if message.author == actor]
         message_id = choice(texts).message_id if texts else 0
+        file_ids = [file.file_id for file in state.files if file.chat_id == subject.chat_id] or [UNKNOWN_ID]
         limits = [0, 1, 2, 3, 100, 100]
         return {
             "actor": [actor],
@@ -220,4 +235,12 @@ class _Walk:
             "limit": limits,
             "prefix": ["", "a", "ann", "b"],
             "ListUsers.after": ["", "", *NAMES],
+            "file_id": file_ids,
+            "file_ids": [(choice(file_ids),), tuple(file_ids[-2:])],
+            "BeginUpload.name": ["tea.png", "@ann milk"],
+            "size": [0, len(CONTENTS), len(CONTENTS)],
+            "quota_bytes": [2 * len(CONTENTS), QUOTA_BYTES, QUOTA_BYTES],
+            "data": [CONTENTS, CONTENTS[::-1]],
+            "SendFiles.text": ["", choice(TEXTS)],
+            "SendFiles.about": [0, *own[-1:]],
         }

@@ -33,6 +33,7 @@ from model_checks.cli import model_app
 from model_checks.conformance.chat_rules import (
     boundaries,
     counterexample,
+    files,
     grants,
     interruptions,
     roles,
@@ -42,6 +43,7 @@ from model_checks.conformance.chat_rules import (
 )
 from model_checks.conformance.chat_rules.branches import BranchCoverage
 from model_checks.conformance.chat_rules.check import SIZES, check, first_failure, parts_of
+from model_checks.mutants.demo_bug_names import IN_FILES
 from spec import chat
 
 
@@ -127,6 +129,11 @@ def test_shrinking_removes_a_user_whose_commands_another_can_give(edit):
         (accounts, "MAX_SESSIONS", boundaries.session_limit),
         (accounts, "MAX_TOKENS", boundaries.token_limit),
         (admission, "MAX_REPLACED", grants.replaced_limit),
+        (commands, "MAX_FILES", boundaries.files_per_command),
+        (commands, "MAX_REMOVALS", boundaries.files_per_command),
+        (commands, "MAX_UPLOADS", boundaries.upload_limit),
+        (commands, "STALE_UPLOAD_MS", boundaries.upload_limit),
+        (commands, "UPLOAD_LIFETIME_MS", boundaries.upload_expiry),
         (dispatch, "LOG_TIME_STEP_MS", boundaries.log_time),
         (idempotency, "RETENTION_MS", boundaries.retention),
         (erasure, "DELETE_LIMIT", boundaries.delete_limit),
@@ -311,6 +318,29 @@ def test_the_command_prints_a_difference_as_json_and_exits_with_1(edit):
     result = json.loads(done.stdout)
     assert (done.exit_code, result["verdict"]) == (1, "invalid")
     assert "state machine: ChatCreated(chat_id=5, as_of=0)" in result["details"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("bug", IN_FILES)
+def test_the_command_finds_an_injected_bug_in_files(bug):
+    evidence = {
+        "missing-chunk": "specification: Rejected(reason='incomplete-file'",
+        "file-after-removal": "specification: Rejected(reason='not-a-member'",
+        "kept-bytes": "the chunks that remain in the database",
+    }
+    done = CliRunner().invoke(model_app, ["chat", "--bug", bug, "--no-shrink"])
+    assert done.exit_code == 1
+    assert evidence[bug] in done.stdout
+
+
+@pytest.mark.long
+def test_a_purge_that_never_ends_is_found(monkeypatch):
+    monkeypatch.setattr(ChatStateMachine, "purge_files", lambda self: False)
+    assert "purge is still needed" in failure_of(files.buffered_messages).divergence.what
+
+
+def test_an_unknown_bug_is_a_usage_error():
+    assert CliRunner().invoke(model_app, ["chat", "--bug", "other"]).exit_code == 2
 
 
 def test_an_unknown_size_is_a_usage_error():
