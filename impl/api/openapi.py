@@ -9,10 +9,10 @@ from __future__ import annotations
 import functools
 import json
 import re
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from pydantic import BaseModel
-from pydantic.json_schema import models_json_schema
+from pydantic.json_schema import GenerateJsonSchema, models_json_schema
 
 from impl.api import schemas as bodies
 from impl.api.endpoints.accounts import AccountEndpoints
@@ -32,6 +32,9 @@ from impl.api.endpoints.webhooks import WebhookEndpoints
 from impl.api.routing import Operation, operations_of
 from impl.http import header_formats
 from impl.http.problems import HEADERS, METHOD_NOT_ALLOWED, Kind
+
+if TYPE_CHECKING:
+    from pydantic_core.core_schema import ModelField
 
 PATH = "/v1/openapi.json"
 
@@ -124,6 +127,9 @@ def _schemas() -> dict[str, Any]:
     requests = _definitions({operation.request for operation in OPERATIONS if operation.request})
     response_models = {model for operation in OPERATIONS for model in operation.responses}
     responses = _definitions({bodies.ProblemDetails, *response_models})
+    for schema in requests.values():
+        for field in schema["properties"].values():
+            _move_default_to_description(field)
     for schema in responses.values():
         schema.pop("additionalProperties", None)  # or a generated client would reject the fields of later releases
     return dict(sorted((responses | requests).items()))
@@ -131,8 +137,27 @@ def _schemas() -> dict[str, Any]:
 
 def _definitions(models: set[type[BaseModel]]) -> dict[str, Any]:
     ordered = sorted(models, key=lambda model: model.__name__)
-    _, schemas = models_json_schema([(model, "serialization") for model in ordered], ref_template=_REF)
+    _, schemas = models_json_schema(
+        [(model, "serialization") for model in ordered], ref_template=_REF, schema_generator=_SchemaGenerator
+    )
     return dict(schemas["$defs"])
+
+
+class _SchemaGenerator(GenerateJsonSchema):
+    """Declares no ``default`` for the fields that a response may lack."""
+
+    def model_field_schema(self, schema: ModelField) -> dict[str, Any]:
+        field = super().model_field_schema(schema)
+        if schema.get("serialization_exclude_if") or field.get("default") is None:
+            _move_default_to_description(field)
+        return field
+
+
+def _move_default_to_description(field: dict[str, Any]) -> None:
+    """Keep a field optional in generated clients. For openapi-typescript, one with a ``default`` is always present."""
+    default = field.pop("default", None)
+    if default not in (None, "", []):
+        field["description"] = f"{field.get('description', '')} Default: `{json.dumps(default)}`.".lstrip()
 
 
 def _with_integer_formats(part: Any) -> Any:

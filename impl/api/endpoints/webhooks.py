@@ -23,7 +23,7 @@ from impl.node import reasons
 from impl.node.service import NotDone, OutcomeUnknown
 
 MARKERS_PER_UNIT: Final = 4
-"""The emphasis markers whose translation costs one unit."""
+"""The emphasis markers or lines whose translation costs one unit."""
 
 WEBHOOK_ALIAS: Final = re.compile(r"/v1/webhooks/(?:hooks|notify)/(?P<token>[^/]+)")
 """The clients of Mattermost and of Apprise's API insert a segment before the token."""
@@ -49,7 +49,7 @@ class WebhookEndpoints(EndpointGroup):
         texts = await self._translate(body)
         if not texts:
             raise problems.invalid([("text", "the message is empty: send text, blocks or attachments")])
-        markers = sum(map(count_markers, texts))
+        markers = sum(count_markers(text) + text.count("\n") for text in texts)
         self._turn.raise_to(costs.batch_cost(texts) + markers // MARKERS_PER_UNIT)
 
         actor, chat = webhook

@@ -131,6 +131,27 @@ def test_no_position_has_a_default_that_would_conflict_with_another():
         assert with_default.isdisjoint({"after", "before", "around"}), name
 
 
+def fields_with_a_default(schema):
+    """Yield the fields, at any depth, that openapi-typescript takes to be always present although they are optional."""
+    schema = resolved(schema)[0]
+    fields = schema.get("properties", {})
+    yield from (name for name, field in fields.items() if "default" in field)
+    for inner in filter(None, (*fields.values(), *schema.get("anyOf", ()), schema.get("items"))):
+        yield from fields_with_a_default(inner)
+
+
+def test_optional_field_of_a_request_states_its_default_only_in_words():
+    for name, operation in DESCRIBED.items():
+        for content in operation.get("requestBody", {}).get("content", {}).values():
+            assert [*fields_with_a_default(content["schema"])] == [], name
+    assert 'Default: `"read"`' in DOCUMENT["components"]["schemas"]["NewToken"]["properties"]["scope"]["description"]
+
+
+@pytest.mark.parametrize("model", ["Timeline", "MessagePage", "StoredFilePage", "ProblemDetails"])
+def test_field_that_a_response_may_lack_has_no_default(model):
+    assert [*fields_with_a_default(DOCUMENT["components"]["schemas"][model])] == []
+
+
 def test_cursor_has_the_type_of_the_parameter_that_takes_it():
     pages = [(one, page) for one in DESCRIBED.values() for page in success_schemas(one) if "next" in page["properties"]]
     assert pages
