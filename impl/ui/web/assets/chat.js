@@ -4,7 +4,7 @@ import { ChatHeader, entryOf } from "./chat_header.js";
 import { ChatMembers } from "./chat_members.js";
 import { coalesced, isChatLost, sleep } from "./cluster.js";
 import { Composer } from "./composer.js";
-import { h } from "./dom.js";
+import { h, setText } from "./dom.js";
 import { MarkdownCache } from "./markdown_cache.js";
 import { isChange } from "./message_kinds.js";
 import { MessageList } from "./message_list.js";
@@ -93,6 +93,7 @@ export class Chat {
 
   close() {
     this.list.timeline.close();
+    this.list.files.unload();
   }
 
   /** Free what a closed chat has loaded. */
@@ -232,6 +233,6 @@ export class Chat {
     const who = typing.length > 2 ? typing.length : typing.join(" and ");
     const verb = typing.length > 1 ? "are" : "is";
     const status = typing.length ? `${who} ${verb} typing …` : "";
-    if (this.writing.textContent !== status) this.writing.textContent = status; // screen readers announce every assignment
+    setText(this.writing, status);
   }
 }

@@ -142,6 +142,7 @@ export class ChatList {
     const why = await this.cluster.request("GET", `/v1/chats/${chat.id}/roles`, options).then(() => null, (error) => error);
     if (!isChatLost(why) || !this.chats.delete(chat.id)) return; // or the list is stale
     this.outbox.of(chat.id).forEach((one) => this.outbox.drop(one));
+    for (const upload of chat.composer.files.take()) upload.release();
     showToast(why.kind === "unknown-chat" ? `${isolate(chat.name)} was deleted.` : `You are no longer a member of ${isolate(chat.name)}.`);
     if (this.shown === chat) {
       document.querySelectorAll("dialog.panel, dialog.menu").forEach((dialog) => dialog.close());

@@ -4,6 +4,7 @@
 // URLs then are internal addresses, which must not receive passwords or tokens.
 
 import { describeOutage, describeProblem, kindOf } from "./problems.js";
+import { Transfers } from "./transfers.js";
 
 const REQUEST_TIMEOUT_MS = 6000; // longer than a node takes to report an unknown outcome
 const RETRY_DELAY_MS = [100, 300, 700, 1500, 3000];
@@ -63,6 +64,7 @@ export class Cluster {
     this.at = 0; // index of the current node
     this.token = null;
     this.session = new AbortController(); // cancels the requests that were made with the token
+    this.transfers = new Transfers();
   }
 
   /** Forget the token. Its pending requests must not finish, or be rejected, in front of the next user. */
@@ -114,32 +116,35 @@ export class Cluster {
   /**
    * Return the response to a request. A write is retried under the same transaction id until a node reports its outcome,
    * so it takes effect only once. ``onRetry`` receives each problem that leads to a retry. With ``isNewRoute``, a node
-   * that lacks the route counts as unavailable, because another one may be upgraded already.
+   * that lacks the route counts as unavailable, because another one may be upgraded already. ``onFailure`` is called
+   * after every failed attempt, even without a response, and may throw to give up. ``bytes`` is a body that is not JSON.
    */
-  async request(method, path, { body, transaction, timeout_ms = 20_000, signal, onRetry, isNewRoute = false } = {}) {
+  async request(method, path, { body, bytes, transaction, timeout_ms = 20_000, attempt_ms = REQUEST_TIMEOUT_MS, signal, onRetry, onFailure, isNewRoute = false } = {}) {
     const writes = method !== "GET";
     const cancels = [this.session.signal, ...(signal ? [signal] : [])];
     const headers = this.headers({
       ...(body && { "Content-Type": "application/json" }),
+      ...(bytes && { "Content-Type": "application/octet-stream" }),
       ...(writes && { "Idempotency-Key": transaction ?? newTransactionId() }),
     });
     const deadline = Date.now() + timeout_ms;
     let reason = null; // of the last problem that led to a retry
     for (let attempt = 0; ; attempt++) {
-      const limits = [AbortSignal.timeout(REQUEST_TIMEOUT_MS), ...cancels];
+      const limits = [AbortSignal.timeout(attempt_ms), ...cancels];
       const { url } = this;
       try {
         const response = await fetch(url + path, {
           method,
           headers,
-          body: body && JSON.stringify(body),
+          body: body ? JSON.stringify(body) : bytes,
           credentials: "omit",
           signal: AbortSignal.any(limits),
         });
         const content = await response.json();
         if (response.ok) return content;
         const lacksRoute = isNewRoute && kindOf(content) === "not-found";
-        if (response.status < 500 && response.status !== 429 && !lacksRoute) throw new RequestRejected(response.status, content);
+        const isTemporary = response.status >= 500 || response.status === 429 || (bytes && response.status === 408);
+        if (!isTemporary && !lacksRoute) throw new RequestRejected(response.status, content);
         if (response.status === 429 && timeout_ms < 60_000) throw new RequestRejected(response.status, content);
         reason = lacksRoute ? "earlier-release" : content.reason;
         onRetry?.(content);
@@ -148,6 +153,7 @@ export class Cluster {
         if (error instanceof RequestRejected || cancels.some((one) => one.aborted)) throw error;
       }
       if (this.url === url) this.next(); // requests that fail together must not rotate back to the same node
+      onFailure?.(reason, attempt);
       if (Date.now() > deadline) throw new NoResponse(describeOutage(reason));
       await sleep(retryDelayMs(attempt));
     }

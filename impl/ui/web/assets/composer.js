@@ -1,14 +1,16 @@
 // A chat's input field, for new messages, replies and edits.
 
 import { h } from "./dom.js";
+import { DraftFiles } from "./draft_files.js";
 import { draftOf, saveDraft } from "./drafts.js";
 import { MentionCompletion } from "./mention_completion.js";
-import { isText } from "./message_kinds.js";
+import { defaultTextOf, isText, writtenTextOf } from "./message_kinds.js";
 import { directionOf, previewOf } from "./message_text.js";
 import { limitLength } from "./text_limit.js";
 
 const TYPING_MS = 3000; // interval between typing notifications
 const MAX_CHARACTERS = 4000; // of a message
+const TEXT_FILE_NAME = "message.txt";
 
 export class Composer {
   constructor(chat) {
@@ -25,17 +27,25 @@ export class Composer {
     this.counter = limitLength(this.text, MAX_CHARACTERS);
     this.completion = new MentionCompletion(this.text, chat.members, () => this.inputChanged());
     this.sendButton = h("button", null, "Send");
-    this.element = h("form", null, this.completion.element, this.about, this.text, this.sendButton, this.counter);
+    this.files = new DraftFiles(chat, this);
+    this.offer = h("button", { type: "button", className: "attach-text", hidden: true, onclick: () => this.attachText() }, "Attach the text as a file");
+    const { list, notice, status, picker, button } = this.files;
+    this.element = h("form", { noValidate: true }, this.completion.element, this.about, list, notice, status, picker, this.text, button, this.sendButton, this.counter, this.offer);
     this.element.addEventListener("submit", (event) => {
       event.preventDefault();
       this.send();
     });
   }
 
+  get isEditing() {
+    return this.subject?.kind === "edit";
+  }
+
   draw() {
     const { isReadOnly } = this.chat;
     this.text.disabled = isReadOnly;
     this.sendButton.disabled = isReadOnly;
+    this.files.button.disabled = isReadOnly;
     this.text.placeholder = isReadOnly ? "This account was closed" : "Write a message";
   }
 
@@ -52,16 +62,50 @@ export class Composer {
     );
     this.about.hidden = false;
 
-    if (kind === "edit") this.text.value = message.text;
+    if (kind === "edit") this.text.value = writtenTextOf(message);
     this.inputChanged();
     this.text.focus();
   }
 
   cancelSubject() {
-    if (this.subject?.kind === "edit") this.text.value = draftOf(this.chat);
+    if (this.isEditing) this.text.value = draftOf(this.chat);
     this.subject = null;
     this.about.hidden = true;
+    this.files.warn("");
     this.inputChanged();
+  }
+
+  attach(files) {
+    if (this.chat.isReadOnly) this.files.warn("This account was closed, and cannot receive files.");
+    else if (this.isEditing) this.files.warn("An edit cannot add files. Finish or cancel it, and attach them to a new message.");
+    else this.files.add(files);
+    this.text.focus();
+  }
+
+  attachText() {
+    const isAttached = this.files.add([new File([this.text.value], TEXT_FILE_NAME)], { isTyped: true });
+    if (isAttached) this.text.value = "";
+    this.inputChanged();
+    this.text.focus();
+  }
+
+  /** Put a text back, before what was typed since. */
+  restoreText(text) {
+    this.text.value = [text, this.text.value].filter(Boolean).join("\n");
+    this.inputChanged();
+  }
+
+  /** Turn a message with files from the outbox into the draft again. */
+  takeBack(unsent) {
+    if (this.isEditing) return this.files.warn("Finish or cancel your edit first.");
+    const { chats, list } = this.chat;
+    const { text, files, about } = unsent.message;
+    const quoted = list.timeline.items.find((item) => item.seq === about && !item.deleted);
+    chats.outbox.withdraw(unsent);
+    if (quoted) this.compose("reply", quoted);
+    this.files.adopt(files);
+    this.restoreText(text);
+    this.text.focus();
   }
 
   reportTyping() {
@@ -71,17 +115,23 @@ export class Composer {
   }
 
   send() {
-    const { chat, subject } = this;
-    const text = this.text.value.replace(/^\s*\n/, "").trimEnd(); // pasted code keeps its indentation
-    if (!text || !this.text.reportValidity()) return;
+    const { chat, subject, isEditing } = this;
+    const typed = this.text.value.replace(/^\s*\n/, "").trimEnd(); // pasted code keeps its indentation
+    const text = isEditing && !typed ? defaultTextOf(subject.message) : typed;
+    const hasFiles = !isEditing && this.files.uploads.length > 0;
+    if (!text && !hasFiles) return;
+    if (!this.offer.hidden) return this.files.warn("Nothing was sent. Shorten the text, or attach it as a file."); // the browser's own complaint would cover the offer
+    if (!this.text.reportValidity() || (hasFiles && !this.files.reportValidity())) return;
+
     this.text.value = "";
     this.typedAt = 0;
     this.cancelSubject();
     this.completion.update();
 
-    if (subject) chat.sendAbout(subject.message, subject.kind, text);
-    else chat.chats.outbox.add(chat.id, { text });
-    if (subject?.kind !== "edit") chat.list.showEnd();
+    const message = subject ? { text, kind: subject.kind, about: subject.message.seq } : { text };
+    if (hasFiles) message.files = this.files.take();
+    chat.chats.outbox.add(chat.id, message);
+    if (!isEditing) chat.list.showEnd();
   }
 
   key(event) {
@@ -105,8 +155,11 @@ export class Composer {
 
   inputChanged() {
     const { element, text } = this;
-    if (this.subject?.kind !== "edit") saveDraft(this.chat, text.value);
+    if (!this.isEditing) saveDraft(this.chat, text.value);
     this.counter.update();
+    if (!this.offer.hidden && !text.validationMessage) this.files.warn(""); // it is short enough now
+    this.offer.hidden = this.isEditing || !text.validationMessage;
+    this.files.list.hidden = this.isEditing;
     text.dir = directionOf(text.value);
 
     element.style.minHeight = `${element.offsetHeight}px`; // measuring must not resize the messages, which would scroll them

@@ -28,6 +28,11 @@ export function setChildren(element, children) {
   if (focused && focused !== document.activeElement) refocus(focused);
 }
 
+/** Set an element's text only if it differs, because screen readers announce every assignment. */
+export function setText(element, text) {
+  if (element.textContent !== text) element.textContent = text;
+}
+
 function refocus(lost) {
   lost.focus({ preventScroll: true });
   if (document.activeElement === lost) return; // it has only moved
@@ -72,6 +77,17 @@ export function formatDay(date) {
   if (days === 0) return "Today";
   if (days === 1) return "Yesterday";
   return (days < 180 ? DAY : DAY_AND_YEAR).format(date);
+}
+
+const SIZE_UNITS = ["KiB", "MiB", "GiB", "TiB"];
+
+export const plural = (count, noun) => `${count} ${noun}${count === 1 ? "" : "s"}`;
+
+export function formatSize(bytes) {
+  const at = SIZE_UNITS.findLastIndex((_, index) => bytes >= 1024 ** (index + 1));
+  if (at < 0) return plural(bytes, "byte");
+  const count = bytes / 1024 ** (at + 1);
+  return `${Number(count.toFixed(count < 100 ? 1 : 0))} ${SIZE_UNITS[at]}`;
 }
 
 /** Open a modal dialog that removes itself when it is closed, and return it. */

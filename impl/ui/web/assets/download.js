@@ -1,4 +1,4 @@
-// Saves an export as a file. An export that was cut off is fetched again from the next node, and never saved.
+// Fetches and saves exports and files. A download that was cut off is retried on the next node, and never saved in part.
 
 import { NoResponse, RequestRejected, sleep } from "./cluster.js";
 
@@ -7,44 +7,83 @@ const RETRY_DELAY_MS = 1000;
 const MAX_ATTEMPTS = 10;
 const LAST_LINE_MAX_BYTES = 1024;
 const KEEP_URL_MS = 60_000; // the browser needs it until it has begun to save
+const INERT_TYPE = "application/octet-stream"; // a blob URL has this page's origin, and must never open as a page
+
+/** Hand a blob to the browser's downloads. ``signal`` revokes its URL early. */
+export function saveBlob(blob, filename, signal) {
+  const url = URL.createObjectURL(blob.slice(0, blob.size, INERT_TYPE));
+  Object.assign(document.createElement("a"), { href: url, download: filename }).click();
+  const revoke = () => URL.revokeObjectURL(url);
+  setTimeout(revoke, KEEP_URL_MS);
+  signal.addEventListener("abort", revoke);
+}
 
 export async function downloadExport(cluster, path, filename) {
-  const url = URL.createObjectURL(await fetchExport(cluster, path));
-  Object.assign(document.createElement("a"), { href: url, download: filename }).click();
-  setTimeout(() => URL.revokeObjectURL(url), KEEP_URL_MS);
+  const { signal } = cluster.session;
+  const attempt = async () => {
+    const pieces = [];
+    for await (const piece of piecesOf(cluster, path, 0, signal)) pieces.push(piece);
+    const file = new Blob(pieces);
+    return (await isComplete(file)) && file;
+  };
+  saveBlob(await withFailover(cluster, "export", signal, attempt), filename, signal);
 }
 
-async function fetchExport(cluster, path) {
-  const { signal } = cluster.session;
-  for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
-    try {
-      const file = await fetchOnce(cluster, path, signal);
-      if (await isComplete(file)) return file;
-    } catch (error) {
-      if (error instanceof RequestRejected || signal.aborted) throw error;
+/** Return the first ``size`` bytes of a file. After a failure, only the rest is fetched. */
+export function fetchFile(cluster, path, size, { signal, onProgress, isUrgent }) {
+  const pieces = [];
+  let received = 0;
+  const attempt = async () => {
+    for await (const piece of piecesOf(cluster, path, received, signal)) {
+      pieces.push(new Blob([piece])); // which the browser can move to disk
+      received += piece.length;
+      onProgress?.(received);
+      if (received > size) break;
     }
-    cluster.next();
+    return received >= size && new Blob(pieces).slice(0, size);
+  };
+  return withFailover(cluster, "download", signal, () => cluster.transfers.run("down", attempt, { isUrgent }));
+}
+
+/** Call ``attempt`` until it returns a blob. */
+async function withFailover(cluster, noun, signal, attempt) {
+  for (let count = 0; count < MAX_ATTEMPTS; count++) {
+    const { url } = cluster;
+    try {
+      const blob = await attempt();
+      if (blob) return blob;
+    } catch (error) {
+      const mayBeOldNode = error.kind === "not-found" && count < cluster.urls.length - 1;
+      if ((error instanceof RequestRejected && !mayBeOldNode) || signal.aborted) throw error;
+    }
+    if (cluster.url === url) cluster.next();
     await sleep(RETRY_DELAY_MS);
   }
-  throw new NoResponse("The export was interrupted, and nothing was saved. Try again later.");
+  throw new NoResponse(`The ${noun} was interrupted, and nothing was saved. Try again later.`);
 }
 
-async function fetchOnce(cluster, path, signal) {
-  const silence = new AbortController();
-  let timer = setTimeout(() => silence.abort(), IDLE_TIMEOUT_MS);
+/** Yield a response's body from byte ``offset`` on. */
+async function* piecesOf(cluster, path, offset, signal) {
+  const ended = new AbortController();
+  let timer = setTimeout(() => ended.abort(), IDLE_TIMEOUT_MS);
   try {
-    const response = await fetch(cluster.url + path, { headers: cluster.headers(), credentials: "omit", signal: AbortSignal.any([signal, silence.signal]) });
+    const headers = cluster.headers(offset > 0 && { Range: `bytes=${offset}-` });
+    const response = await fetch(cluster.url + path, { headers, credentials: "omit", signal: AbortSignal.any([signal, ended.signal]) });
     if (response.status >= 400 && response.status < 500 && response.status !== 429) throw new RequestRejected(response.status, await response.json());
-    const chunks = [];
+    if (!response.ok) throw new NoResponse();
+
+    let position = response.status === 206 ? offset : 0; // a proxy may ignore the range
     for (const reader = response.body.getReader(); ; ) {
       const { value, done } = await reader.read();
-      if (done) return new Blob(chunks, { type: "application/x-ndjson" });
-      chunks.push(value);
+      if (done) return;
+      yield value.subarray(Math.max(offset - position, 0));
+      position += value.length;
       clearTimeout(timer);
-      timer = setTimeout(() => silence.abort(), IDLE_TIMEOUT_MS);
+      timer = setTimeout(() => ended.abort(), IDLE_TIMEOUT_MS);
     }
   } finally {
     clearTimeout(timer);
+    ended.abort(); // frees the connection if the rest is not wanted
   }
 }
 

@@ -4,13 +4,17 @@ import { Cluster, NoResponse, RequestRejected, isChatLost, sleep } from "./clust
 import { ChatList } from "./chat_list.js";
 import { ClusterView } from "./cluster_view.js";
 import { discardDrafts } from "./drafts.js";
+import { acceptFiles } from "./file_input.js";
+import { hasUnsavedFiles } from "./file_store.js";
 import { ignoreInputMethodKeys } from "./input_method.js";
 import { loginPage } from "./login.js";
+import { sweepDraftFiles } from "./outbox.js";
 import { showActionToast, showToast } from "./dom.js";
 
 const SESSION = "telegraft.session";
 const DISCOVERY_TIMEOUT_MS = 3000; // timeout for discovering the other nodes
 const PROBE_TIMEOUT_MS = 2000; // timeout for checking whether a reload would succeed
+const DRAFT_FILE_LIFETIME_MS = 7 * 86_400_000; // a tab that is closed leaves its files behind
 const cluster = new Cluster(location.origin);
 let session = null; // null until login
 let view = null;
@@ -26,6 +30,7 @@ async function start() {
 function setSession(stored) {
   session = stored;
   cluster.token = session?.token;
+  if (session) sweepDraftFiles(session.user_id, DRAFT_FILE_LIFETIME_MS);
   route();
 }
 
@@ -73,6 +78,7 @@ async function logOut({ endedBecause } = {}) {
   if (stored.session_id === session.session_id) localStorage.removeItem(SESSION); // or another tab has logged in since
   if (!endedBecause) {
     discardDrafts();
+    sweepDraftFiles(session.user_id, 0);
     await cluster.request("DELETE", `/v1/sessions/${session.session_id}`, { timeout_ms: 5000 }).catch(() => {});
     history.replaceState(null, "", "#"); // the next user would join the open chat
   }
@@ -112,5 +118,8 @@ document.addEventListener("securitypolicyviolation", ({ blockedURI }) => {
   showActionToast("The cluster has a new node. Reload to use it.", "Reload", reload);
 });
 
+addEventListener("beforeunload", (event) => hasUnsavedFiles() && event.preventDefault());
+
+acceptFiles(() => view?.open?.composer);
 ignoreInputMethodKeys();
 start();

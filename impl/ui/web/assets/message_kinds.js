@@ -7,6 +7,16 @@ export function isText({ kind }) {
   return kind === "text" || kind === "reply";
 }
 
+/** Return the text that a node gives to a message that has only files. */
+export function defaultTextOf({ files = [] }) {
+  return files.map(({ name }) => name).join("\n");
+}
+
+/** Return what the author of a message wrote, which may be nothing if it has files. */
+export function writtenTextOf(message) {
+  return message.text === defaultTextOf(message) ? "" : message.text;
+}
+
 /** Whether an entry changes an earlier message, instead of being an item of the timeline. */
 export function isChange({ kind }) {
   return CHANGES.has(kind);

@@ -3,9 +3,10 @@
 // The position is either the end, which follows new messages, or an anchor: a message and its distance from the top.
 // Only the user's scrolling and jumps change it. Every change of the rows or of the list's size restores it.
 
-import { h, reuseIfEqual, setChildren } from "./dom.js";
+import { h, setChildren } from "./dom.js";
+import { MessageFiles } from "./message_files.js";
 import { addKeyboardNavigation } from "./message_keys.js";
-import { inputsOf, rowOf, unsentRowOf } from "./message_row.js";
+import { inputsOf, rowOf, unsentInputsOf, unsentRowOf } from "./message_row.js";
 import { describeFailedLoad } from "./problems.js";
 import { TimelineWindow } from "./timeline_window.js";
 import { UnreadButtons } from "./unread_buttons.js";
@@ -14,6 +15,7 @@ const NEARBY_PX = 400; // more is loaded when the first or last row is this clos
 const TOLERANCE_PX = 8; // a message's padding
 const HEADROOM_PX = 80; // above the first unread message, for its date and the "New messages" line
 
+const isCurrent = (row, inputs) => Boolean(row) && inputs.every((input, at) => input === row.inputs[at]);
 const boxOf = (row) => row.element.lastChild.getBoundingClientRect(); // without the date above it
 
 export class MessageList {
@@ -21,7 +23,8 @@ export class MessageList {
     this.chat = chat;
     this.timeline = new TimelineWindow((query) => chat.readTimeline(query), this);
     this.rows = []; // {message, inputs, element, wasTopSeen, wasBottomSeen} for each item of the window
-    this.unsent = new WeakMap(); // elements by outbox message
+    this.unsent = new WeakMap(); // {inputs, element} by outbox message
+    this.files = new MessageFiles(chat);
     this.anchor = null; // {seq, offset_px}; null at the end
     this.scrollTop = 0; // as last seen or set; any other value means that the user has scrolled
     this.firstNew = 0; // the message below the "New messages" line
@@ -63,6 +66,7 @@ export class MessageList {
   discard() {
     this.timeline.items = [];
     this.rows = [];
+    this.files.retain([]);
     this.anchor = null;
     this.element.replaceChildren();
   }
@@ -204,6 +208,14 @@ export class MessageList {
     const firstAhead = rows.find((row) => row.wasTopSeen || this.offsetOf(row) >= 0);
     const last = rows.at(-1) ?? this.rows.at(-1);
     this.buttons.draw(firstAhead?.message.seq ?? last.message.seq + 1);
+    this.showFiles();
+  }
+
+  showFiles() {
+    if (!this.files.cards.size) return;
+    const { start, end } = this.rangeWithin(NEARBY_PX);
+    const { top, bottom } = this.element.getBoundingClientRect();
+    this.files.show(this.rows.slice(start, end).map(({ message }) => message), top - NEARBY_PX, bottom + NEARBY_PX);
   }
 
   /** Return the sequence numbers of the rows whose top and bottom have both been on screen, not necessarily at once. */
@@ -228,6 +240,7 @@ export class MessageList {
       const known = new Map(this.rows.map((row) => [row.message.seq, row]));
       const isAppending = this.isAtEnd && known.has(timeline.items[0]?.seq);
       this.rows = timeline.items.map((message, at) => this.currentRow(known.get(message.seq), message, timeline.items[at - 1]));
+      this.files.retain(timeline.items);
 
       const hadFocus = element.contains(document.activeElement);
       const elements = this.rows.flatMap((row) => (row.message.seq === this.firstNew ? [this.newLine, row.element] : [row.element]));
@@ -242,14 +255,18 @@ export class MessageList {
 
   currentRow(old, message, before) {
     const inputs = inputsOf(this.chat, message, before);
-    if (old && inputs.every((input, at) => input === old.inputs[at])) return old;
+    if (isCurrent(old, inputs)) return old;
     return { ...old, message, inputs, element: rowOf(this.chat, message, before) };
   }
 
   drawUnsent() {
     const { chat } = this;
     const shown = chat.chats.outbox.of(chat.id).filter((one) => one.refusal || !["react", "delete"].includes(one.message.kind));
-    setChildren(this.waiting, shown.map((one) => reuseIfEqual(this.unsent, one, unsentRowOf(chat, one))));
+    for (const one of shown) {
+      const inputs = unsentInputsOf(chat, one);
+      if (!isCurrent(this.unsent.get(one), inputs)) this.unsent.set(one, { inputs, element: unsentRowOf(chat, one) });
+    }
+    setChildren(this.waiting, shown.map((one) => this.unsent.get(one).element));
   }
 
   drawStatus() {

@@ -1,12 +1,13 @@
 // Renders one message and its actions.
 
-import { isText } from "./message_kinds.js";
+import { isText, writtenTextOf } from "./message_kinds.js";
 import { setTabStops } from "./message_keys.js";
 import { canDelete } from "./members_dialog.js";
 import { pickEmoji } from "./emoji_picker.js";
 import { confirmAction } from "./forms.js";
 import { namesIn } from "./mentions.js";
 import { previewOf, textOf } from "./message_text.js";
+import { isUploading, uploadsOf } from "./outbox.js";
 import { reactionsOf, showReactions, toggleReaction } from "./reactions.js";
 import { formatDay, formatTime, h, isolate } from "./dom.js";
 
@@ -44,18 +45,26 @@ export function inputsOf(chat, message, before) {
   const common = [message, before?.seq, today, chat.chats.nameOf(message.author)];
   if (!isText(message)) return [...common, describeEvent(chat, message)];
 
-  const { text, quote, reactions } = message;
-  const mentioned = text.includes("@") ? namesIn(text) : [];
+  const { quote, reactions } = message;
   return [
     ...common,
     chat.isReadOnly,
     canDelete(chat.roles, me.user_id, message.author),
-    chat.markdown.treeOf(text),
     quote && chat.markdown.treeOf(quote.text),
     quote && chat.chats.nameOf(quote.author),
-    ...mentioned.map((name) => name === me.username || chat.members.has(name)),
+    ...textInputsOf(chat, writtenTextOf(message)),
     ...reactions.flatMap(({ users }) => users.map((id) => chat.chats.nameOf(id))),
   ];
+}
+
+/** Return all that ``unsentRowOf`` depends on. */
+export function unsentInputsOf(chat, unsent) {
+  return [unsent.refusal, isUploading(unsent), ...textInputsOf(chat, unsent.message.text ?? "")];
+}
+
+function textInputsOf(chat, text) {
+  const mentioned = text.includes("@") ? namesIn(text) : [];
+  return [chat.markdown.treeOf(text), ...mentioned.map((name) => name === chat.chats.me.username || chat.members.has(name))];
 }
 
 /** Return the element for an item of the timeline; ``before`` is the preceding one. The message is its last child. */
@@ -72,12 +81,22 @@ export function rowOf(chat, message, before) {
 /** Return the element for a message in the outbox. */
 export function unsentRowOf(chat, unsent) {
   const { message, refusal } = unsent;
-  if (!refusal) return h("article", { className: "message mine" }, textOf(chat, message.text), h("small", null, "sending …"));
-  return h(
-    "article",
-    { className: "message mine" },
+  const { outbox } = chat.chats;
+  const cards = uploadsOf(unsent).map(({ card }) => card.element);
+  const files = cards.length > 0 && h("ul", { className: "uploads", "aria-label": "Files" }, cards);
+  const button = (label, onclick) => h("button", { className: "plain", onclick }, label);
+  const takeBack = () => chat.composer.takeBack(unsent);
+  const article = (...children) => h("article", { className: "message mine" }, ...children);
+
+  if (!refusal) {
+    const status = h("p", { className: "unsent-actions" }, h("small", null, "sending …"), isUploading(unsent) && button("Cancel", takeBack));
+    return article(message.text && textOf(chat, message.text), files, status);
+  }
+  const remedies = files && [button("Try again", () => outbox.retry(unsent)), button("Edit", takeBack)];
+  return article(
     h("p", { className: "text", dir: "auto" }, message.text ?? "a deletion"),
-    h("p", { className: "problem" }, refusal, " ", h("button", { className: "plain", onclick: () => chat.chats.outbox.drop(unsent) }, "Discard")),
+    files,
+    h("p", { className: "problem unsent-actions" }, refusal, " ", remedies, button("Discard", () => outbox.discard(unsent))),
   );
 }
 
@@ -95,11 +114,16 @@ function articleOf(chat, message, follows) {
     { className, tabIndex: -1, id: `m${message.seq}` },
     !follows && h("p", { className: "by" }, author, h("time", { dateTime: message.sent_at }, formatTime(new Date(message.sent_at)))),
     message.quote && quoteOf(chat, message.quote),
-    message.deleted ? h("p", { className: "text deleted" }, "This message was deleted.") : textOf(chat, message.text),
+    message.deleted ? h("p", { className: "text deleted" }, "This message was deleted.") : contentOf(chat, message),
     message.edited && h("small", { className: "edited" }, "(edited)"),
     message.reactions.length > 0 && reactionsOf(chat, message),
     !message.deleted && actions(chat, message, isMine),
   );
+}
+
+function contentOf(chat, message) {
+  const text = writtenTextOf(message);
+  return [text !== "" && textOf(chat, text), message.files?.length > 0 && chat.list.files.elementOf(message)];
 }
 
 function quoteOf(chat, quote) {
@@ -123,5 +147,6 @@ function actions(chat, message, isMine) {
 }
 
 async function remove(chat, message) {
-  if (await confirmAction("Delete this message?", { note: "It is deleted for everyone. This cannot be undone.", action: "Delete" })) chat.sendAbout(message, "delete");
+  const question = message.files?.length ? "Delete this message and its files?" : "Delete this message?";
+  if (await confirmAction(question, { note: "It is deleted for everyone. This cannot be undone.", action: "Delete" })) chat.sendAbout(message, "delete");
 }

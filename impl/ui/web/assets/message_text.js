@@ -2,6 +2,7 @@
 // first letter. Mentions, links and code are isolated, so they do not decide it.
 
 import { namesIn } from "./mentions.js";
+import { writtenTextOf } from "./message_kinds.js";
 import { h, isolate } from "./dom.js";
 
 const TAGS = new Set(["p", "blockquote", "ul", "ol", "li", "em", "strong", "s"]);
@@ -74,15 +75,17 @@ function plainTextOf(one) {
   return ["p", "pre"].includes(one.tag) ? `${content} ` : content;
 }
 
-/** Return the start of a text, for a quotation, a search result or a notification. */
-export function startOf(chat, text) {
-  const characters = [...chat.markdown.get(text).map(plainTextOf).join("").trim()];
+/** Return the start of a message and the names of its files, for a quotation, a search result or a notification. */
+export function startOf(chat, message) {
+  const text = chat.markdown.get(writtenTextOf(message)).map(plainTextOf).join("").trim();
+  const names = (message.files ?? []).map(({ name }) => isolate(name)).join(", ");
+  const characters = [...(names ? `${text} 📎 ${names}`.trimStart() : text)];
   return characters.slice(0, PREVIEW_CHARACTERS).join("") + (characters.length > PREVIEW_CHARACTERS ? "…" : "");
 }
 
 /** Return the author and the start of a message, for a quotation. */
 export function previewOf(chat, message) {
-  const start = startOf(chat, message.text);
+  const start = startOf(chat, message);
   const dir = directionOf(start);
   const shown = dir === "rtl" ? start.replace(AT_NAME, "\u2066$&\u2069") : start; // keeps "@" left of the name
   return [h("b", null, chat.chats.nameOf(message.author), ": "), h("span", { dir }, shown)];

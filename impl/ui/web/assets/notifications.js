@@ -113,7 +113,7 @@ export class Notifications {
 
   show(chat, item) {
     const author = this.chats.nameOf(item.author);
-    const body = startOf(chat, item.text);
+    const body = startOf(chat, item);
     let notification;
     try {
       notification = new Notification(chat.other ? author : `${author} in ${isolate(chat.name)}`, { body, tag: chat.id, renotify: true });

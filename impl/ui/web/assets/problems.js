@@ -4,6 +4,7 @@ const LOG_IN_AGAIN = "Your session has ended. Log in again.";
 const TOO_FAST = "That was too much at once. Wait a moment and try again.";
 const TOO_LONG = "That is too long. Shorten it and try again.";
 const NOT_UPGRADED = "The server does not have this feature yet. Try again once all nodes are upgraded.";
+const UPLOAD_FAILED = "The file did not arrive whole. Remove it and attach it again.";
 const UNEXPECTED = "The server could not handle this request. Reload the page and try again.";
 
 /** Sentences by the last part of a problem's type. */
@@ -31,6 +32,15 @@ const SENTENCES = {
   "no-such-member": "This person is no longer a member of the chat.",
   "no-such-message": "This message no longer exists.",
   "not-the-author": "Only the author can change a message.",
+  "file-too-large": "This file is too large. Compress it, or send a link.",
+  "file-quota-full": "The server has no room for this file. Delete messages with files, or ask an administrator to free space.",
+  "too-many-uploads": "You have too many unsent files. Send or remove some, or try again in ten minutes.",
+  "no-such-file": "This file is no longer on the server.",
+  "file-removed": "An administrator removed this file. Ask its sender for a copy.",
+  "incomplete-file": UPLOAD_FAILED,
+  "wrong-chunk": UPLOAD_FAILED,
+  "chunk-differs": UPLOAD_FAILED,
+  "transaction-reused": "Another tab may have sent this already. Check before you try again.",
   "cluster-restored": "The cluster was restored from a backup, and the message that this refers to may be lost.",
   "too-many-attempts": "There were too many attempts. Wait a minute and try again.",
   "too-many-writes": TOO_FAST,

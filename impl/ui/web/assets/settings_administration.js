@@ -1,9 +1,10 @@
-// The settings page for administrators: registration and accounts. Until there is an administrator, it offers to become one.
+// The settings page for administrators: registration, files and accounts. Until there is an administrator, it offers to become one.
 
 import { PASSWORD_ADVICE, USERNAME, createUser, passwordField, showSecret, usernameField, verbatimField } from "./credentials.js";
 import { PagedList, filterField, listRow } from "./paged_list.js";
 import { actionForm, confirmAction, field, formDialog } from "./forms.js";
 import { formatDay, formatTime, h, isolate } from "./dom.js";
+import { filesSection } from "./settings_files.js";
 
 export const ERASURE = { timeout_ms: 60_000 }; // for requests that erase in steps; a retry continues
 const PAGE = 50;
@@ -32,6 +33,7 @@ export async function administrationPage(context) {
   const state = open ? "Open: anyone who can reach this page can create an account." : "Closed: only administrators can create accounts.";
   return [
     actionForm({ action: open ? "Close registration" : "Open registration", submit }, h("h3", null, "Registration"), h("p", { className: "note" }, state)),
+    await filesSection(context),
     h("header", null, h("h3", null, "Accounts"), h("button", { onclick: () => createAccount(context) }, "New account")),
     ...(await accountList(context, administrators)),
   ];

@@ -77,11 +77,38 @@ globalThis.fetch = (url, { method = "GET", headers = {}, body = null, signal }) 
   until(signal, (resolve, reject) => {
     const { status, content, pieces, ends, isCut } = JSON.parse(respond(JSON.stringify({ method, url, headers, body })));
     if (isCut) reject(new TypeError("the connection is lost"));
-    const read = () => until(signal, (take) => (pieces.length ? take({ value: pieces.shift() }) : ends && take({ done: true })));
+    const next = () => (Array.isArray(pieces[0]) ? new Uint8Array(pieces.shift()) : pieces.shift());
+    const read = () => until(signal, (take) => (pieces.length ? take({ value: next() }) : ends && take({ done: true })));
     const stream = { pipeThrough: () => stream, getReader: () => ({ read }) };
     if (status) resolve({ status, ok: status < 300, json: async () => content, body: stream });
   });
 globalThis.TextDecoderStream = class {};
+
+// There is no IndexedDB, as in a browser that refuses to store files.
+globalThis.Blob = class Blob {
+  constructor(parts, { type = "" } = {}) {
+    this.bytes = parts.flatMap((part) => [...(part.bytes ?? part)]);
+    this.size = this.bytes.length;
+    this.type = type;
+  }
+  slice(start, end, type) {
+    return new Blob([this.bytes.slice(start, end)], { type });
+  }
+  stream() {
+    return this;
+  }
+  async arrayBuffer() {
+    return new Uint8Array(this.bytes).buffer;
+  }
+};
+globalThis.Response = class {
+  constructor(stream) {
+    this.blob = async () => stream;
+  }
+};
+ArrayBuffer.prototype.toJSON = function () {
+  return [...new Uint8Array(this)];
+};
 
 globalThis.localStorage = {
   get length() {

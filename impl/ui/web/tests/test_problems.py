@@ -10,7 +10,7 @@ from impl.ui.web.static_files import assets
 from impl.ui.web.tests.engine import Engine
 
 API_TEXT = re.compile(r"/v1|\b(GET|PUT|POST|DELETE|JSON|API|header|id)\b")
-NOT_CAUSED_BY_USERS = {"no-state-machine", "transaction-reused", "session-needed", "session-ended"}
+NOT_CAUSED_BY_USERS = {"no-state-machine", "session-needed", "session-ended"}
 
 
 @pytest.fixture(scope="module")

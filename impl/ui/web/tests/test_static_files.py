@@ -29,6 +29,7 @@ async def test_the_content_security_policy_allows_only_the_cluster():
     policy = dict(part.strip().split(" ", 1) for part in answer.headers["content-security-policy"].split(";"))
     assert policy["default-src"] == policy["base-uri"] == policy["frame-ancestors"] == "'none'"
     assert policy["script-src"] == policy["style-src"] == "'self'"
+    assert policy["img-src"] == "'self' blob:"
     known = ["http://127.0.0.1:8102", "http://127.0.0.1:8103", "http://node.example.org:8103"]
     assert policy["connect-src"].split() == ["'self'", *known]
 
