@@ -140,6 +140,7 @@ test-browser: $(READY)
 	@$(BIN)/python -c "import playwright" 2> /dev/null || $(BIN)/python -m pip install --disable-pip-version-check \
 		--quiet --constraint constraints.txt --editable '.[browser]'
 	$(BIN)/python -m harness.tools.browser_check
+	$(BIN)/python -m harness.tools.browser_check --files
 	$(BIN)/python -m harness.tools.browser_check --seeds $(SEEDS)
 
 # One test also builds the container image and its base.

@@ -1,6 +1,7 @@
 """Tests the web UI in Chromium, on three real nodes of which one is killed.
 
     python -m harness.tools.browser_check                  a scripted walkthrough
+    python -m harness.tools.browser_check --files          a scripted walkthrough of files
     python -m harness.tools.browser_check --seeds 1..50    random sessions, checked against the specification
 
 Exit codes: 0 valid, 1 invalid, 2 usage, 3 unknown. It needs Chromium (Debian: `apt install chromium`) and Playwright,
@@ -22,6 +23,7 @@ import trio
 import typer
 
 from harness.campaign.cli import choose_seeds
+from harness.tools.browser.files import run_file_checks
 from harness.tools.browser.nodes import Nodes, run_with_nodes
 from harness.tools.browser.patches import BUGS
 from harness.tools.browser.walkthrough import run_scenario
@@ -43,6 +45,16 @@ def check_walkthrough(browser: Any, nodes: Nodes, options: argparse.Namespace) -
         print(f"sent:  {sent}\nfound: {found}")
         return Verdict.INVALID
     print(f"all {len(sent)} messages are in the log once, in order")
+    return Verdict.VALID
+
+
+def check_files(browser: Any, nodes: Nodes, options: argparse.Namespace) -> Verdict:
+    try:
+        for promise in run_file_checks(browser, nodes, partial(inspect_layout, folder=options.pictures)):
+            print(promise, flush=True)
+    except AssertionError as error:
+        print(f"failed: {error}")
+        return Verdict.INVALID
     return Verdict.VALID
 
 
@@ -82,6 +94,8 @@ def check_in_browser(options: argparse.Namespace, nodes: Nodes) -> Verdict:
         browser = playwright.chromium.launch(
             executable_path=shutil.which("chromium"), args=["--no-sandbox", "--disable-gpu"]
         )
+        if options.files:
+            return check_files(browser, nodes, options)
         check = check_seeds if options.seeds else check_walkthrough
         return check(browser, nodes, options)
 
@@ -95,7 +109,9 @@ def parse_seeds(text: str) -> range:
 
 def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog=COMMAND, description="Test the web UI in Chromium.")
-    parser.add_argument("--seeds", type=parse_seeds, metavar="N..M", help="run random sessions, not the walkthrough")
+    kind = parser.add_mutually_exclusive_group()
+    kind.add_argument("--files", action="store_true", help="run the walkthrough of files")
+    kind.add_argument("--seeds", type=parse_seeds, metavar="N..M", help="run random sessions, not the walkthrough")
     parser.add_argument("--keep-going", action="store_true", help="continue after an invalid seed")
     parser.add_argument("--bug", choices=BUGS, help="inject a bug into the web UI")
     parser.add_argument("--pictures", type=Path, help="a folder for screenshots of the walkthrough or of invalid seeds")

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
 
+import httpx2
 import trio
 
 from harness.chat.cluster import Cluster
@@ -41,6 +42,12 @@ class Nodes:
 
     def is_up(self, node_id: int) -> bool:
         return self._cluster.nodes[node_id].state == "up"
+
+    def leader(self) -> int | None:
+        for node_id, url in self.direct_urls.items():
+            if self.is_up(node_id) and httpx2.get(f"{url}/v1/status", trust_env=False).json()["role"] == "leader":
+                return node_id
+        return None
 
     def kill(self, node_id: int) -> None:
         trio.from_thread.run(self._cluster.nodes[node_id].kill)
