@@ -46,6 +46,7 @@ from impl.chat.commands import (
 from impl.chat.commands.batch_entry import BATCH_SCHEMA, BatchEntry, can_batch, decode_batch, encode_batch
 from impl.chat.commands.replies import hides_outcome, masks_stored_response
 from impl.chat.node.auth_bootstrap import AuthBootstrap
+from impl.chat.node.chunk_window import ChunkWindow
 from impl.chat.node.claims import Claims
 from impl.chat.node.data_directory import DATABASE, is_disk_full, open_configured
 from impl.chat.node.file_quota import FileQuota
@@ -81,6 +82,7 @@ from impl.runtime.config import NodeConfig
 from impl.runtime.event_loop import Wakeup, current_time
 
 BATCH_KIND = 4
+CHUNK_KIND = 5
 PRESENCE_KIND = 100
 """Kinds of messages between nodes. The numbers are part of the wire format."""
 
@@ -181,6 +183,7 @@ class ChatNode:
         self._erasure = LogEraser(raft, self._id_clock.applied_ms, self._search.erase_before)
         self._file_quota: FileQuota = FileQuota(raft, environment.free_bytes)
         self._purge_wakeup = Wakeup()
+        self._chunks = ChunkWindow(raft, CHUNK_KIND, self._versions.check)
         self._large_queries = LargeQueries(raft, environment.thread_pool(1))
         self._batches = RequestKind(
             BATCH_KIND,
@@ -277,6 +280,9 @@ class ChatNode:
         """
         deadline = current_time() + timeout_s
         if is_write(command):
+            write = command.command if type(command) is WriteInSession else command
+            if type(write) is PutChunk:
+                return self._chunks.execute(command, deadline)
             return self.raft.execute(command, deadline)
 
         query: Any = command
