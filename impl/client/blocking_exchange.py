@@ -11,7 +11,6 @@ import ssl
 import time
 import weakref
 from collections import deque
-from collections.abc import Iterator
 from contextlib import suppress
 from string import punctuation
 from typing import Self
@@ -22,7 +21,14 @@ import httpx2
 
 from impl.client.blocking_sockets import SocketStream, connect
 from impl.client.connections import LIMITS, MAX_IDLE_CONNECTIONS, https_context
-from impl.client.exchange import STREAM_READ_TIMEOUT_S, HttpRequest, HttpResponse, all_headers, by_name
+from impl.client.exchange import (
+    STREAM_READ_TIMEOUT_S,
+    STREAMED_STATUSES,
+    HttpRequest,
+    HttpResponse,
+    all_headers,
+    by_name,
+)
 
 
 class _Connection:
@@ -41,7 +47,14 @@ class _Connection:
     def close(self) -> None:
         _close(self.stream, self._streams)
 
-    def exchange(self, request: HttpRequest) -> HttpResponse:
+    def release(self, idle: deque[_Connection]) -> None:
+        """Return to the pool after a complete response, or close."""
+        if self.protocol.is_idle() and len(idle) < MAX_IDLE_CONNECTIONS:
+            idle.append(self)
+        else:
+            self.close()
+
+    def exchange(self, request: HttpRequest, idle: deque[_Connection]) -> HttpResponse:
         origin = self._origin
         target = self._path_prefix + quote(request.path, safe=punctuation).encode("ascii")
         url = httpcore2.URL(scheme=origin.scheme, host=origin.host, port=origin.port, target=target)
@@ -51,8 +64,8 @@ class _Connection:
         try:
             response = self.protocol.handle_request(prepared)
             headers = by_name(response.headers)
-            if request.is_streamed and response.status == 200:
-                return HttpResponse(200, headers, b"", _BlockingBody(self, response.iter_stream()))
+            if request.is_streamed and response.status in STREAMED_STATUSES:
+                return HttpResponse(response.status, headers, b"", _BlockingBody(self, request, response, idle))
             body = response.read()
         except httpcore2.ProtocolError as error:
             raise httpx2.RemoteProtocolError(str(error)) from error
@@ -66,9 +79,15 @@ def _close(stream: SocketStream, streams: set[SocketStream]) -> None:
 
 
 class _BlockingBody:
-    def __init__(self, connection: _Connection, pieces: Iterator[bytes]) -> None:
+    def __init__(
+        self, connection: _Connection, request: HttpRequest, response: httpcore2.Response, idle: deque[_Connection]
+    ) -> None:
         self._connection = connection
-        self._pieces = pieces
+        self._request = request
+        self._response = response
+        self._idle = idle
+        self._pieces = response.iter_stream()
+        self._is_reusable = False
 
     def aiter_bytes(self) -> Self:
         return self
@@ -77,16 +96,21 @@ class _BlockingBody:
         return self
 
     async def __anext__(self) -> bytes:
-        self._connection.stream.deadline = time.monotonic() + STREAM_READ_TIMEOUT_S
+        self._connection.stream.deadline = time.monotonic() + (self._request.read_timeout_s or STREAM_READ_TIMEOUT_S)
         try:
             return next(self._pieces)
         except StopIteration:
+            self._is_reusable = not self._request.is_subscription  # which several threads may close
             raise StopAsyncIteration from None
         except httpcore2.ProtocolError as error:
             raise httpx2.RemoteProtocolError(str(error)) from error
 
     async def aclose(self) -> None:
-        self._connection.close()
+        if self._is_reusable:
+            self._response.close()
+            self._connection.release(self._idle)
+        else:
+            self._connection.close()
 
 
 class BlockingHttp:
@@ -104,15 +128,13 @@ class BlockingHttp:
         try:
             if self._is_closed:  # by another thread, which may have missed this connection
                 raise httpx2.ConnectError("the client was closed")
-            response = connection.exchange(request)
+            response = connection.exchange(request, idle)
         except BaseException:
             connection.close()
             raise
 
-        if connection.protocol.is_idle() and len(idle) < MAX_IDLE_CONNECTIONS:
-            idle.append(connection)
-        elif response.stream is None:
-            connection.close()
+        if response.stream is None:
+            connection.release(idle)
         return response
 
     def _connect(self, request: HttpRequest) -> _Connection:

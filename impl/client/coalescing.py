@@ -14,31 +14,44 @@ from __future__ import annotations
 import threading
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from dataclasses import dataclass, field
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from impl.chat.commands import Rejected
 from impl.client import outcomes
+from impl.client.connections import MAX_CALLS
 from impl.client.outcomes import Attempt, AttemptOutcome
 from impl.client.requests import Request
 from impl.client.scheduling import Latch, Scheduler
-from impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
+from impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES, RETRY_AFTER_S
 
 MAX_WAIT_S = 0.02
 """The longest wait for the previous request, which may be stuck: several round trips on a busy node."""
 
 MIN_TIMEOUT_S = 5 * MAX_WAIT_S
-"""An attempt with less time is made alone: it cannot afford to wait, and would cut short the attempts of others."""
+"""A send with less time is made alone: it cannot afford to wait, and would cut short the attempts of others."""
 
 MESSAGE_OVERHEAD_BYTES = 32
 """A message takes at most this much more in a batch than in the path and the body of its own request."""
 
-Result: TypeAlias = tuple[Attempt, str | None]
-"""The result of an attempt, and the URL of the leader that the node reported."""
 
-Exchange: TypeAlias = Callable[[Sequence[Request], float], Awaitable[Result]]
-"""Makes one HTTP request for one or more sends, by a deadline."""
+class Result(NamedTuple):
+    attempt: Attempt
+    leader: str | None = None  # the URL of the leader that the node reported
+    url: str | None = None  # where the request went, if that is known
 
-_INTERRUPTED: Result = Attempt(AttemptOutcome.UNKNOWN, "timeout", "no response to a request shared with others"), None
+
+Exchange: TypeAlias = Callable[[Callable[[], Sequence[Request]]], Awaitable[Result]]
+"""Waits for its turn, and then makes one HTTP request for the sends that its argument returns."""
+
+QUEUE_TIMEOUT = Result(
+    Attempt(
+        AttemptOutcome.NOT_DONE,
+        "timeout",
+        "the call timed out behind this client's other calls: raise timeout_s, or make fewer calls at once",
+    )
+)
+
+_INTERRUPTED = Result(Attempt(AttemptOutcome.UNKNOWN, "timeout", "no response to a request shared with others"))
 
 
 @dataclass(eq=False)
@@ -82,9 +95,9 @@ class SendCoalescer:
     async def attempt(self, key: Hashable, request: Request, deadline: float, exchange: Exchange) -> Result:
         """Make one attempt of a send, together with others that have the same ``key``: the node and the caller."""
         if deadline - self._scheduler.now() < MIN_TIMEOUT_S:
-            return await exchange([request], deadline)
+            return await exchange(lambda: [request])
 
-        key = key, self._scheduler.loop_thread()  # tasks of different event loops cannot wait for each other
+        key = key, self._scheduler.event_loop()  # tasks of different event loops cannot wait for each other
         member = _Member(request)
         thread = self._scheduler.blocked_thread()
         with self._lock:
@@ -102,10 +115,14 @@ class SendCoalescer:
             await self._wait(batch, member, deadline)
         else:
             try:
-                await self._send(batch, previous, deadline, exchange)
+                await self._send(batch, previous, exchange)
             finally:
                 self._finish(key, batch)
-        return member.result or await exchange([request], deadline)
+        if member.result is not None:
+            return member.result
+        if self._scheduler.now() >= deadline:
+            return QUEUE_TIMEOUT
+        return await exchange(lambda: [request])
 
     async def _wait(self, batch: _Batch, member: _Member, deadline: float) -> None:
         """Wait while another call makes the request."""
@@ -116,19 +133,25 @@ class SendCoalescer:
             with self._lock:
                 member.is_waiting = False
 
-    async def _send(self, batch: _Batch, previous: _Batch | None, deadline: float, exchange: Exchange) -> None:
+    async def _send(self, batch: _Batch, previous: _Batch | None, exchange: Exchange) -> None:
         """Make one request for the sends that are still waiting, and set the result of each."""
         if previous is not None:
             await previous.done.wait_until(self._scheduler.now() + MAX_WAIT_S)
         await self._scheduler.checkpoint()  # lets the tasks that are ready join
 
-        with self._lock:
-            batch.is_open = False
-            members = [member for member in batch.members if member.is_waiting]
-            for member in members:
-                member.result = _INTERRUPTED
-        attempt, leader = await exchange([member.request for member in members], deadline)
-        _set_results(members, attempt, leader)
+        members: list[_Member] = []
+
+        def depart() -> list[Request]:
+            with self._lock:
+                batch.is_open = False
+                members.extend(member for member in batch.members if member.is_waiting)
+                for member in members:
+                    member.result = _INTERRUPTED
+            return [member.request for member in members]
+
+        result = await exchange(depart)
+        # A result without a request, such as a timeout in the queue, concerns only this call.
+        _set_results(members or batch.members[:1], result)
 
     def _finish(self, key: Hashable, batch: _Batch) -> None:
         with self._lock:
@@ -138,12 +161,15 @@ class SendCoalescer:
                 self._latest.pop(key, None)
 
 
-def _set_results(members: Sequence[_Member], attempt: Attempt, leader: str | None) -> None:
-    is_refused = attempt.outcome is AttemptOutcome.INVALID or attempt.wait_s or isinstance(attempt.value, Rejected)
+def _set_results(members: Sequence[_Member], result: Result) -> None:
+    attempt = result.attempt
+    # Under a rate limit, single sends get through sooner than a batch. But many take longer than the shortest wait.
+    should_split = attempt.wait_s > RETRY_AFTER_S or (attempt.wait_s and len(members) <= MAX_CALLS)
+    is_refused = attempt.outcome is AttemptOutcome.INVALID or should_split or isinstance(attempt.value, Rejected)
     for position, member in enumerate(members):
         if len(members) > 1 and is_refused:
             member.result = None
         elif len(members) > 1 and attempt.outcome is AttemptOutcome.REPLY:
-            member.result = outcomes.of_response(member.request, *attempt.value[position]), leader
+            member.result = result._replace(attempt=outcomes.of_response(member.request, *attempt.value[position]))
         else:
-            member.result = attempt, leader
+            member.result = result

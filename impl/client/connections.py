@@ -21,11 +21,18 @@ import msgspec
 from impl.node.service import NodeStatus
 from impl.transport.tls.certificates import describe_ssl_error
 
-MAX_IDLE_CONNECTIONS = 20
+MAX_CALLS = 16
+"""The calls of one kind that a caller has in progress. More would only wait at the node, and time out there."""
 
-LIMITS = httpx2.Limits(max_connections=100, max_keepalive_connections=MAX_IDLE_CONNECTIONS, keepalive_expiry=10.0)
+MAX_REQUESTS = 2 * MAX_CALLS
+"""The requests that a client has in flight for all its callers. As many again may be downloads and exports."""
+
+MAX_IDLE_CONNECTIONS = MAX_REQUESTS
+
+LIMITS = httpx2.Limits(max_connections=None, max_keepalive_connections=MAX_IDLE_CONNECTIONS, keepalive_expiry=10.0)
 """One client's connection pool limits, across all nodes. Idle connections close before the server's 30 s timeout,
-because a request sent just as the server closes one has an unknown outcome."""
+because a request sent just as the server closes one has an unknown outcome. Nothing waits in the pool, because a
+timeout there would look like a node's failure."""
 
 E = TypeVar("E", bound=BaseException)
 

@@ -20,12 +20,15 @@ import httpx2
 
 from impl.client.connections import Transport
 from impl.client.errors import Unsendable
+from impl.client.scheduling import asyncio_loop
 
 STREAM_READ_TIMEOUT_S = 15.0
 """The read timeout of a stream. A healthy node sends data more often than this."""
 
 CLOSE_TIMEOUT_S = 1.0
 """The time allowed for closing a response during cancellation."""
+
+STREAMED_STATUSES = (200, 206)
 
 MAX_CACHED_URLS = 256
 
@@ -41,6 +44,8 @@ class HttpRequest(NamedTuple):
     deadline: float  # for the whole response, or the headers of a stream
     connect_timeout_s: float
     is_streamed: bool = False
+    read_timeout_s: float | None = None  # of a stream, in place of ``STREAM_READ_TIMEOUT_S``
+    is_subscription: bool = False
 
 
 class StreamedBody(Protocol):
@@ -55,7 +60,7 @@ class HttpResponse(NamedTuple):
     status: int
     headers: Mapping[str, str]  # by lower-case name
     body: bytes
-    stream: StreamedBody | None = None  # instead of ``body``, if a streamed request got the status 200
+    stream: StreamedBody | None = None  # instead of ``body``, if a streamed request succeeded
 
 
 class DeadlinePassed(httpx2.ReadTimeout):
@@ -102,6 +107,7 @@ class _LoopConnections(threading.local):
     """The connections of the calling thread's event loop, which no other loop can use."""
 
     transport: Transport | None = None
+    subscriptions: Transport  # apart, because each request takes time for every connection in its pool
     loop: asyncio.AbstractEventLoop | None = None
 
 
@@ -113,15 +119,16 @@ class AsyncHttp:
         self._tls = tls
         self._own = _LoopConnections()
 
-    def _transport(self) -> httpx2.AsyncBaseTransport:
+    def _transport(self, *, is_subscription: bool = False) -> httpx2.AsyncBaseTransport:
         if self._given is not None:
             return self._given
         own = self._own
-        loop = _asyncio_loop()
+        loop = asyncio_loop()
         if own.transport is None or loop is not own.loop:  # a program may call ``asyncio.run`` repeatedly
             own.transport = Transport(self._tls)
+            own.subscriptions = Transport(self._tls)
             own.loop = loop
-        return own.transport
+        return own.subscriptions if is_subscription else own.transport
 
     async def send(self, request: HttpRequest) -> HttpResponse:
         with anyio.CancelScope(deadline=request.deadline):
@@ -138,7 +145,7 @@ class AsyncHttp:
             "pool": request.connect_timeout_s,
             "connect": request.connect_timeout_s,
             "write": None,
-            "read": STREAM_READ_TIMEOUT_S if request.is_streamed else None,
+            "read": (request.read_timeout_s or STREAM_READ_TIMEOUT_S) if request.is_streamed else None,
         }
         prepared = httpx2.Request(
             request.method,
@@ -149,10 +156,10 @@ class AsyncHttp:
         )
         prepared.read()  # sets ``content``, which a given transport may use
 
-        response = await self._transport().handle_async_request(prepared)
+        response = await self._transport(is_subscription=request.is_subscription).handle_async_request(prepared)
         headers = by_name(response.headers.raw)
-        if request.is_streamed and response.status_code == 200:
-            return HttpResponse(200, headers, b"", _AsyncBody(response))
+        if request.is_streamed and response.status_code in STREAMED_STATUSES:
+            return HttpResponse(response.status_code, headers, b"", _AsyncBody(response))
         try:
             return HttpResponse(response.status_code, headers, await response.aread())
         except BaseException:
@@ -162,13 +169,8 @@ class AsyncHttp:
 
     async def aclose(self) -> None:
         await self._transport().aclose()
-
-
-def _asyncio_loop() -> asyncio.AbstractEventLoop | None:
-    try:
-        return asyncio.get_running_loop()
-    except RuntimeError:
-        return None
+        if self._given is None:
+            await self._transport(is_subscription=True).aclose()
 
 
 class _AsyncBody:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from itertools import cycle
 from typing import BinaryIO
 
 import httpx2
@@ -11,26 +10,23 @@ import httpx2
 from impl.chat.commands import Rejected
 from impl.client import outcomes
 from impl.client.errors import NotDone, RequestRejected
-from impl.client.requests import Request
-from impl.client.subscriptions import StreamSource, open_stream
+from impl.client.exchange import HttpResponse
 
 
-async def download(source: StreamSource, request: Request, file: BinaryIO) -> int:
+async def write_export(file: BinaryIO, response: HttpResponse) -> int:
     """Write an export to ``file`` in whole lines, and return the number of records before ``end``. If it is cut off,
     raise ``RequestRejected`` for a loss of access, and otherwise ``NotDone``."""
-    url, body = await open_stream(source, cycle(source.urls), request)
+    assert response.stream is not None
     last = rest = b""
     cause = "the response ended early"
     try:
-        async for piece in body.aiter_bytes():
+        async for piece in response.stream.aiter_bytes():
             lines, newline, rest = (rest + piece).rpartition(b"\n")
             if newline:
                 file.write(lines + newline)
                 last = lines.rpartition(b"\n")[2]
     except httpx2.RequestError as error:
         cause = outcomes.of_error(error).detail
-    finally:
-        await body.aclose()
     if last.startswith(b'{"type":"end",'):
         return int(json.loads(last)["records"])
     reason = "connection-lost"
@@ -41,4 +37,4 @@ async def download(source: StreamSource, request: Request, file: BinaryIO) -> in
             raise RequestRejected(failure.value, attempts=1, node=0, detail=failure.detail)
         reason = failure.reason
         cause = failure.detail
-    raise NotDone(reason, f"the export from {url} is incomplete ({cause}); start it again", attempts=1, node=0)
+    raise NotDone(reason, f"the export is incomplete ({cause}); start it again", attempts=1, node=0)

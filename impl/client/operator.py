@@ -8,6 +8,7 @@ change to a node that hangs. It chooses again after a failure, but never repeats
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
@@ -16,6 +17,7 @@ import msgspec
 import trio
 
 from impl.client.connections import (
+    MAX_CALLS,
     USE_CLIENT_PORT,
     USE_HTTPS,
     decode_status,
@@ -23,6 +25,8 @@ from impl.client.connections import (
     describe_tls_failure,
     needs_https,
 )
+from impl.client.queueing import Queues
+from impl.client.scheduling import AsyncScheduler
 from impl.http.header_formats import NOT_DONE
 from impl.node.service import NodeStatus
 
@@ -96,10 +100,13 @@ class NodeApi:
         self.http = http
         self.leader_timeout_s = LEADER_TIMEOUT_S
         self._is_chosen = False
+        self._queues = Queues(AsyncScheduler())
 
     def at(self, url: str | Sequence[str]) -> NodeApi:
         """Return a ``NodeApi`` for the node at ``url`` that shares this one's HTTP client."""
-        return NodeApi(url, self.http)
+        other = NodeApi(url, self.http)
+        other._queues = self._queues
+        return other
 
     async def status(self) -> NodeStatus:
         return self._decoded(decode_status, await self._send("GET", "/v1/status", None))
@@ -169,6 +176,14 @@ class NodeApi:
         body: Json | None,
         headers: dict[str, str] | None = None,
         timeout_s: float | None = None,
+    ) -> httpx2.Response:
+        # Reads have their own queue, so that they pass changes that wait for a leader.
+        with self._queues.ticket((self.urls, method), MAX_CALLS) as ticket:
+            await ticket.wait_until(math.inf)
+            return await self._retry(method, path, body, headers, timeout_s)
+
+    async def _retry(
+        self, method: str, path: str, body: Json | None, headers: dict[str, str] | None, timeout_s: float | None
     ) -> httpx2.Response:
         deadline = trio.current_time() + self.leader_timeout_s
         failovers_left = len(self.urls) - 1

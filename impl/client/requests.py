@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from types import UnionType
 from typing import Any, NamedTuple, TypeAlias, get_args, get_origin
@@ -20,6 +20,7 @@ import msgspec
 from impl.chat import commands
 from impl.chat.commands import Command
 from impl.client.errors import Unsendable as Unsendable
+from impl.client.exchange import HttpResponse
 from impl.http import header_formats
 from impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
 from impl.node.service import Consistency
@@ -45,6 +46,11 @@ class Request(NamedTuple):
     send: commands.Send | None = None  # the message, if the request may join a batch
     is_new_route: bool = False  # nodes of the previous release lack it
     txn_id: str | None = None  # for errors; None for a batch
+    is_continuing: bool = False  # part of a transfer that has already had its turn in the client's queue
+    receive: Callable[[HttpResponse], Awaitable[Any]] | None = (
+        None  # reads the body as a stream, in place of ``decode``
+    )
+    is_resumable: bool = False  # another node can take over if the stream stalls
 
 
 class Response(NamedTuple):
@@ -57,7 +63,11 @@ class Response(NamedTuple):
 def request_of(command: Command, consistency: Consistency = "linearizable") -> Request:
     """Return the request that executes a command; ``consistency`` applies to queries. Raises ``Unsendable``."""
     fields = msgspec.structs.asdict(command)
+    if type(command) is commands.SendFiles:
+        fields |= {"kind": command.kind, "file_ids": [str(file_id) for file_id in command.file_ids]}
     request = build_request(type(command), fields.get("actor"), fields | {"consistency": consistency})
+    if type(command) is commands.PutChunk:
+        return request._replace(body=command.data, headers={"Content-Type": "application/octet-stream"})
     return request._replace(send=command) if type(command) is commands.Send else request
 
 
@@ -229,6 +239,12 @@ def decoder(reply: Any) -> Decode:
     return lambda body: msgspec.convert(of_object.decode(body), reply, from_attributes=True)
 
 
+class _File(msgspec.Struct, gc=False):
+    file_id: int
+    name: str
+    size: int
+
+
 class _Message(msgspec.Struct, gc=False):
     seq: int
     message_id: int
@@ -238,10 +254,20 @@ class _Message(msgspec.Struct, gc=False):
     text: str
     about: int = 0
     id_ahead_ms: int = 0
+    files: tuple[_File, ...] = ()
 
     def to_message(self) -> commands.Message:
+        files = tuple(commands.File(file.file_id, file.name, file.size) for file in self.files) if self.files else ()
         return commands.Message(
-            self.seq, self.message_id, self.kind, self.author, self.txn_id, self.text, self.id_ahead_ms, self.about
+            self.seq,
+            self.message_id,
+            self.kind,
+            self.author,
+            self.txn_id,
+            self.text,
+            self.id_ahead_ms,
+            self.about,
+            files,
         )
 
 
@@ -301,6 +327,15 @@ def _responses(count: int, body: bytes) -> list[Response]:
     if len(outcomes) != count:
         raise ValueError(f"{len(outcomes)} outcomes for {count} messages")
     return [Response(msgspec.json.decode(one, type=_Outcome).status, bytes(one)) for one in outcomes]
+
+
+class FileUsage(msgspec.Struct, frozen=True):
+    """The space that the cluster's files take, and its limits."""
+
+    files: int  # including unsent uploads
+    used_bytes: int
+    quota_bytes: int  # 0 if new files are refused
+    max_file_bytes: int
 
 
 class _Roles(msgspec.Struct):

@@ -17,6 +17,11 @@ with one of:
 would exceed the deadline. It ignores the header on a 503, because the header counts whole seconds and an election takes
 a fraction of one.
 
+*Queues.* A call first waits in its *lane*, behind the calls of the same caller and kind, and keeps that slot through
+its retries. So only a few calls of a burst meet a rate limit or a failed node, and they hold up no other lane. Each
+attempt then waits for one of the client's connections. Both waits count toward the call's deadline, but the attempt's
+timeout starts, and its node is chosen, only afterwards.
+
 *Batches.* The response to ``send_many`` holds an outcome for each message. Messages that failed or have an unknown
 outcome are retried together, in order and with their original transaction ids. Concurrent single sends
 share requests too; see ``impl.client.coalescing``.
@@ -27,12 +32,13 @@ All waiting goes through ``impl.client.scheduling``, so that ``SyncClient`` runs
 
 from __future__ import annotations
 
+import math
 import random
 import re
 import ssl
 import threading
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from copy import copy
 from dataclasses import dataclass
@@ -41,24 +47,44 @@ from typing import NamedTuple, TypeAlias, TypeVar
 
 import httpx2
 
-from impl.chat.commands import ChatCommand, Command, Posted, Rejected, Reply, Send
+from impl.chat.commands import (
+    ChatCommand,
+    Command,
+    FileQuery,
+    FileTransaction,
+    FileWrite,
+    Posted,
+    ReadChunk,
+    Rejected,
+    Reply,
+    Send,
+)
 from impl.chat.commands.replies import hides_outcome, masks_stored_response
 from impl.client import outcomes
-from impl.client.coalescing import Result, SendCoalescer
+from impl.client.coalescing import QUEUE_TIMEOUT, Result, SendCoalescer
+from impl.client.connections import MAX_CALLS, MAX_REQUESTS
 from impl.client.credentials import Credentials, trimmed, user_header
+from impl.client.downloads import chunk_request
 from impl.client.errors import ClientClosed, NotDone, OutcomeUnknown, RequestInvalid, RequestRejected, Unsendable
-from impl.client.exchange import AsyncHttp, DeadlinePassed, Http, HttpRequest
+from impl.client.exchange import AsyncHttp, DeadlinePassed, Http, HttpRequest, HttpResponse
 from impl.client.failures import Failures
 from impl.client.forks import ProcessLocal
 from impl.client.node_selection import NodeSelector, ReaderSelector
 from impl.client.outcomes import Attempt, AttemptOutcome
+from impl.client.queueing import Queue, Queues, Ticket
 from impl.client.requests import Request, request_of, requests_of_many
 from impl.client.scheduling import AsyncScheduler, Scheduler
 from impl.client.txn_ids import TxnIds
 from impl.http import header_formats
+from impl.http.limits import BATCH_MAX_MESSAGES
 from impl.node.service import Consistency
 
 Expected = TypeVar("Expected")
+
+Executable: TypeAlias = ChatCommand | FileTransaction | FileWrite | FileQuery
+
+MAX_SENDS = 2 * BATCH_MAX_MESSAGES
+"""The plain sends that a caller has in progress: one batch fills while another is in flight."""
 
 CALL_TIMEOUT_S = 10.0
 """The default timeout of a call: long enough for several elections."""
@@ -84,7 +110,8 @@ BACKOFF_MAX_S = 0.5
 
 _HEADER_VALUE = re.compile(r"([!-~]([ -~]*[!-~])?)?")
 
-_CLOSED: Result = Attempt(AttemptOutcome.NOT_DONE, "failed", "the client was closed"), None
+_CLOSED = Result(Attempt(AttemptOutcome.NOT_DONE, "failed", "the client was closed"))
+_RATE_LIMITED = Attempt(AttemptOutcome.NOT_DONE, "overloaded", "Write rate limit exceeded by concurrent sends")
 
 
 class Answer(NamedTuple):
@@ -117,9 +144,9 @@ class CallCounters:
         self._failed: Counter[type[Exception]] = Counter()
         self._lock = threading.RLock()  # reentrant for signal handlers
 
-    def count_attempt(self) -> None:
+    def count_attempts(self, count: int) -> None:
         with self._lock:
-            self._attempts += 1
+            self._attempts += count
 
     @contextmanager
     def counted(self) -> Iterator[None]:
@@ -154,6 +181,17 @@ class _Lifetime:
     is_closed: bool = False
 
 
+@dataclass(slots=True)
+class _Call:
+    """A call that has a slot in its lane."""
+
+    request: Request
+    began_s: float
+    deadline: float
+    lane: Queue
+    only: str | None  # the only URL to try
+
+
 class RetryingClient:
     """The base class of ``Client``: executes requests with retries. ``as_user`` and similar return shallow copies."""
 
@@ -183,7 +221,7 @@ class RetryingClient:
         other addresses.
 
         - ``user_id``: the acting user of the named operations. ``execute`` takes the actor from its command.
-        - ``timeout_s``: the time limit of a call, with all its retries.
+        - ``timeout_s``: the time limit of a call, with its wait behind other calls and all its retries.
         - ``attempt_timeout_s``, ``connect_timeout_s``: how long to wait for one node to respond, or to accept a
           connection, before trying another.
         - ``credentials``: a function that returns the headers which identify a user id, for use without a token.
@@ -202,6 +240,7 @@ class RetryingClient:
         self._http = ProcessLocal(partial(self._open_http, transport, tls))
         self._calls = ProcessLocal(CallCounters)
         self._coalescer = ProcessLocal(partial(SendCoalescer, self._scheduler))
+        self._queues = ProcessLocal(partial(Queues, self._scheduler))
         self._rng = rng or random.SystemRandom()
         self._txn_ids = TxnIds(self._rng)
         self._readers = ReaderSelector(readers, self._nodes.urls, self._rng) if readers else None
@@ -214,7 +253,7 @@ class RetryingClient:
     # --- commands ------------------------------------------------------------------------------------------------
 
     async def execute(
-        self, command: ChatCommand, *, timeout_s: float | None = None, consistency: Consistency = "linearizable"
+        self, command: Executable, *, timeout_s: float | None = None, consistency: Consistency = "linearizable"
     ) -> Reply:
         """Execute a command as its actor and return the reply, which may be ``Rejected``.
 
@@ -224,11 +263,14 @@ class RetryingClient:
         return (await self.call(command, timeout_s=timeout_s, consistency=consistency)).reply
 
     async def call(
-        self, command: ChatCommand, *, timeout_s: float | None = None, consistency: Consistency = "linearizable"
+        self, command: Executable, *, timeout_s: float | None = None, consistency: Consistency = "linearizable"
     ) -> Answer:
         """Execute a command as ``execute`` does, and also return the number of attempts and the responding node."""
         timeout_s = self._timeout_s if timeout_s is None else timeout_s
-        attempt, attempts, node = await self._run(request_of(command, consistency), timeout_s)
+        request = (
+            chunk_request(command, consistency) if isinstance(command, ReadChunk) else request_of(command, consistency)
+        )
+        attempt, attempts, node = await self._run(request, timeout_s)
         return Answer(attempt.value, attempts, node)
 
     async def _expect(
@@ -236,10 +278,10 @@ class RetryingClient:
     ) -> Expected:
         return await self._fetch(expected, request_of(command, consistency))
 
-    async def _send(self, request: Request) -> object:
+    async def _send(self, request: Request, timeout_s: float | None = None) -> object:
         """Send a request with retries and return its decoded response. Raises the same errors as ``execute``, and
         ``RequestRejected`` if the state machine rejects the request."""
-        attempt, attempts, node = await self._run(request, self._timeout_s)
+        attempt, attempts, node = await self._run(request, self._timeout_s if timeout_s is None else timeout_s)
         if isinstance(attempt.value, Rejected):
             raise RequestRejected(
                 attempt.value, attempts=attempts, node=node, detail=attempt.detail, txn_id=request.txn_id
@@ -273,33 +315,60 @@ class RetryingClient:
         """Send a request with retries (see ``_retry``), and record it as one call in the client's statistics."""
         self._check_open()
         with self._calls.get().counted():
-            return await self._retry(request, timeout_s, only)
+            return await self._queue_and_retry(request, timeout_s, only)
 
     # --- attempts ------------------------------------------------------------------------------------------------
 
-    async def _retry(self, request: Request, timeout_s: float, only: str | None) -> tuple[Attempt, int, int]:
-        """Send a request repeatedly until the state machine replies; raise if it is invalid or time runs out. Return
-        the last attempt, the number of attempts and the responding node's id. ``only`` restricts them to one URL."""
+    async def _queue_and_retry(self, request: Request, timeout_s: float, only: str | None) -> tuple[Attempt, int, int]:
+        """Wait for a slot in the request's lane, and then make the attempts. ``only`` restricts them to one URL."""
         began_s = self._scheduler.now()
         deadline = began_s + timeout_s
+        slots = MAX_CALLS if request.send is None else MAX_SENDS
+        lane = self.token or request.actor, _kind_of(request), only
+        with self._queues.get().ticket(lane, slots, is_continuing=request.is_continuing) as ticket:
+            if ticket.was_queued and not await self._wait_for_slot(ticket, deadline):
+                raise _queue_timeout(request)
+            if request.send is None:  # the coalescer does the same
+                await self._scheduler.checkpoint()  # starting the other tasks of a burst may outlast an attempt
+            return await self._retry(_Call(request, began_s, deadline, ticket.queue, only))
+
+    async def _wait_for_slot(self, ticket: Ticket, deadline: float) -> bool:
+        """Return whether the ticket got its slot in time for an attempt."""
+        return await ticket.wait_until(deadline) and self._scheduler.now() < deadline - ATTEMPT_MIN_S
+
+    def _selector(self, request: Request) -> NodeSelector:
+        return self._nodes if self._readers is None or request.is_write else self._readers
+
+    async def _retry(self, call: _Call) -> tuple[Attempt, int, int]:
+        """Send a request repeatedly until the state machine replies; raise if it is invalid or time runs out. Return
+        the last attempt, the number of attempts and the responding node's id."""
+        request = call.request
+        deadline = call.deadline
+        only = call.only
         attempts = 0
         maybe_applied = False
         failed_in_call: set[str] = set()
         failures: Failures | None = None  # most calls have none
 
-        nodes = self._nodes
+        nodes = self._selector(request)
         follows_leader = self._follow_leader
-        if self._readers is not None and not request.is_write:
-            self._readers.return_if_due(began_s)
-            nodes = self._readers
+        if isinstance(nodes, ReaderSelector):
+            nodes.return_if_due(self._scheduler.now())
             follows_leader = False
         target = only or nodes.current
 
         while True:
-            attempts += 1
-            self._calls.get().count_attempt()
             left_s = deadline - self._scheduler.now()
-            attempt, leader = await self._attempt(request, target, left_s)
+            result = await self._attempt(call, target, is_retry=attempts > 0)
+            if result is QUEUE_TIMEOUT:  # which says nothing about the node
+                if failures is None:
+                    raise _queue_timeout(request)
+                break
+
+            attempts += 1
+            attempt = result.attempt
+            leader = result.leader
+            target = result.url or target
             node = nodes.id_of(target)
 
             is_hidden = maybe_applied and hides_outcome(attempt.value, has_txn_id=request.has_txn_id)
@@ -330,7 +399,7 @@ class RetryingClient:
             if not await self._back_off(attempts, deadline):
                 break
 
-        taken_s = round(self._scheduler.now() - began_s, 1)
+        taken_s = round(self._scheduler.now() - call.began_s, 1)
         summary = f"{attempts} attempt{'s' if attempts > 1 else ''} in {taken_s:g} s; last error: {failures}"
         if maybe_applied:
             raise OutcomeUnknown(summary, attempts=attempts, node=node, txn_id=request.txn_id)
@@ -358,13 +427,38 @@ class RetryingClient:
         await self._scheduler.sleep(max(BACKOFF_MIN_S, min(left_s, pause_s)))
         return self._scheduler.now() < deadline  # the sleep may have taken longer than requested
 
-    async def _attempt(self, request: Request, url: str, left_s: float) -> Result:
-        """Send one request to one node. Return the result and the URL of the leader that the node reported."""
-        deadline = self._scheduler.now() + min(self._attempt_timeout_s, left_s)
+    async def _attempt(self, call: _Call, url: str, *, is_retry: bool) -> Result:
+        """Send one request to one node, alone or in a batch."""
+        request = call.request
+        exchange = partial(self._queue_and_exchange, call, url, is_retry)
         if request.send is None:
-            return await self._exchange(url, [request], deadline)
+            return await exchange(lambda: [request])
         key = url, self.token or request.actor
-        return await self._coalescer.get().attempt(key, request, deadline, partial(self._exchange, url))
+        return await self._coalescer.get().attempt(key, request, call.deadline, exchange)
+
+    async def _queue_and_exchange(
+        self, call: _Call, url: str, is_retry: bool, take_requests: Callable[[], Sequence[Request]]
+    ) -> Result:
+        """Wait for a connection, and then make one HTTP request."""
+        request = call.request
+        pool = "requests" if request.receive is None else "streams"  # a stream can take long
+        with self._queues.get().ticket(pool, MAX_REQUESTS, is_continuing=is_retry or request.is_continuing) as ticket:
+            if ticket.was_queued:
+                if not await self._wait_for_slot(ticket, call.deadline):
+                    return QUEUE_TIMEOUT
+                url = call.only or self._selector(request).current  # the node may have failed meanwhile
+
+            now = self._scheduler.now()
+            if now < call.lane.paused_until:
+                return Result(_RATE_LIMITED._replace(wait_s=math.ceil(call.lane.paused_until - now)))
+
+            requests = take_requests()
+            self._calls.get().count_attempts(len(requests))
+            result = await self._exchange(url, requests, min(now + self._attempt_timeout_s, call.deadline))
+            if result.attempt.wait_s and request.send is not None and len(requests) == 1:
+                # This lane is too wide to let each of its calls find that out.
+                call.lane.paused_until = self._scheduler.now() + result.attempt.wait_s
+            return result
 
     async def _exchange(self, url: str, requests: Sequence[Request], deadline: float) -> Result:
         """Make one HTTP request: the given one, or the batch for several sends."""
@@ -374,27 +468,34 @@ class RetryingClient:
         if len(requests) > 1:
             ((_, request),) = requests_of_many([one.send for one in requests if one.send])
         timeout_s = max(deadline - self._scheduler.now(), 0.0)  # the deadline may have passed
-        # Waiting for a free connection, and connecting, time out well before the attempt does. A request that fails
-        # there was not sent.
+        # Connecting times out well before the attempt does. A request that fails there was not sent.
         before_sending_s = min(self._connect_timeout_s, timeout_s / 3)
         headers = self._headers(request)
         prepared = HttpRequest(
-            request.method, url, request.path, headers, request.body, deadline, connect_timeout_s=before_sending_s
+            request.method,
+            url,
+            request.path,
+            headers,
+            request.body,
+            deadline,
+            connect_timeout_s=before_sending_s,
+            is_streamed=request.receive is not None,
+            read_timeout_s=self._attempt_timeout_s if request.is_resumable else None,
         )
 
         leader = None
         try:
             response = await self._http.get().send(prepared)
+            attempt = await _read_response(request, response)
         except DeadlinePassed:
             attempt = outcomes.of_timeout(round(timeout_s, 3))
         except httpx2.RequestError as error:
             attempt = outcomes.of_error(error)
         else:
-            attempt = outcomes.of_response(request, response.status, response.body)
             if response.status == 429:
                 attempt = attempt._replace(wait_s=_number(response.headers.get("retry-after", "")))
             leader = self._observe(url, response.headers)
-        return (attempt if request.is_write else attempt.of_query()), leader
+        return Result(attempt if request.is_write else attempt.of_query(), leader, url)
 
     def _headers(self, request: Request) -> dict[str, str]:
         """Return a request's headers with the caller's credentials. Raises ``Unsendable``."""
@@ -437,6 +538,8 @@ class RetryingClient:
             waiting = [index for index in waiting if isinstance(sent[index], NotDone | OutcomeUnknown)]
             if not waiting or any(getattr(sent[index], "wait_s", 0) for index in waiting):  # done, or rate limited
                 break
+            if isinstance(results[0], NotDone) and not results[0].attempts:  # it timed out in the queue
+                break
             # A partitioned node responds, but cannot commit any message.
             self._nodes.current = self._nodes.after(self._nodes.current, None, set())
             rounds += 1
@@ -449,7 +552,7 @@ class RetryingClient:
         """Send one batch request and return the outcome of each message. ``sample`` is any one of the messages."""
         try:
             with self._calls.get().counted():
-                attempt, attempts, node = await self._retry(request, deadline - self._scheduler.now(), None)
+                attempt, attempts, node = await self._queue_and_retry(request, deadline - self._scheduler.now(), None)
         except (NotDone, OutcomeUnknown, RequestInvalid) as error:
             return [error] * size
         if isinstance(attempt.value, Rejected):
@@ -460,6 +563,31 @@ class RetryingClient:
             return sent
         unknown = partial(OutcomeUnknown, attempts=attempts, node=node)
         return [one if _is_final(one) else unknown(f"an attempt went unanswered; last error: {one}") for one in sent]
+
+
+def _kind_of(request: Request) -> str:
+    if request.send is not None:
+        return "send"
+    if request.receive is not None:
+        return "stream"
+    return "write" if request.is_write else "read"
+
+
+def _queue_timeout(request: Request) -> NotDone:
+    attempt = QUEUE_TIMEOUT.attempt
+    return NotDone(attempt.reason, attempt.detail, attempts=0, node=0, txn_id=request.txn_id)
+
+
+async def _read_response(request: Request, response: HttpResponse) -> Attempt:
+    """Return the outcome of an attempt that got a response. Raises ``httpx2.RequestError`` if its stream fails."""
+    if request.receive is None or (response.stream is None and response.status >= 300):
+        return outcomes.of_response(request, response.status, response.body)
+    if response.stream is None:
+        raise httpx2.RemoteProtocolError(f"unexpected status {response.status}")
+    try:
+        return Attempt(AttemptOutcome.REPLY, value=await request.receive(response))
+    finally:
+        await response.stream.aclose()
 
 
 def _number(text: str) -> int:

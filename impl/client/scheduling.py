@@ -7,9 +7,11 @@ can run it on the caller's stack like an ordinary function.
 
 from __future__ import annotations
 
+import asyncio
 import threading
 import time
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Hashable
+from contextlib import AbstractContextManager, nullcontext
 from typing import Any, Protocol, TypeVar
 
 import anyio
@@ -40,8 +42,11 @@ class Scheduler(Protocol):
 
     def new_latch(self) -> Latch: ...
 
-    def loop_thread(self) -> int | None:
-        """Return the id of the only thread that may use a new latch, or None if any thread may."""
+    def shielded(self) -> AbstractContextManager[object]:
+        """Return a context in which a cancelled task can still wait."""
+
+    def event_loop(self) -> Hashable:
+        """Identify the only event loop that may use a new latch. Return None if any thread may."""
 
     def blocked_thread(self) -> int | None:
         """Return the id of the thread that a wait would block, or None if it would only suspend a task."""
@@ -62,10 +67,20 @@ class AsyncScheduler:
     def new_latch(self) -> Latch:
         return _AsyncLatch()
 
-    def loop_thread(self) -> int:
-        return threading.get_ident()
+    def shielded(self) -> AbstractContextManager[object]:
+        return anyio.CancelScope(shield=True)
+
+    def event_loop(self) -> Hashable:
+        return asyncio_loop() or threading.get_ident()  # only asyncio can stop a loop that still has tasks
 
     def blocked_thread(self) -> None:
+        return None
+
+
+def asyncio_loop() -> asyncio.AbstractEventLoop | None:
+    try:
+        return asyncio.get_running_loop()
+    except RuntimeError:
         return None
 
 
@@ -96,7 +111,10 @@ class BlockingScheduler:
     def new_latch(self) -> Latch:
         return _BlockingLatch()
 
-    def loop_thread(self) -> None:
+    def shielded(self) -> AbstractContextManager[object]:
+        return nullcontext()
+
+    def event_loop(self) -> None:
         return None
 
     def blocked_thread(self) -> int:

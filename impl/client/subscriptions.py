@@ -14,7 +14,6 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
 from datetime import UTC, datetime
-from inspect import iscoroutine
 from itertools import chain, cycle
 from typing import Final, NamedTuple, Self, TypeAlias
 
@@ -25,6 +24,7 @@ import trio
 from impl.chat.commands import Event, Missed, Rejected
 from impl.chat.subscriptions.subscriber import ChatPresence
 from impl.client import outcomes
+from impl.client.callbacks import notify
 from impl.client.errors import NotDone, RequestInvalid, RequestRejected, TelegraftError
 from impl.client.exchange import HttpResponse, StreamedBody
 from impl.client.failures import Failures
@@ -56,7 +56,7 @@ class StreamSource(NamedTuple):
 
 
 async def open_stream(
-    source: StreamSource, urls: Iterator[str], request: Request, on_failure: Callable[[], Awaitable[None]] | None = None
+    source: StreamSource, urls: Iterator[str], request: Request, on_failure: Callable[[], Awaitable[None]]
 ) -> tuple[str, StreamedBody]:
     """Send a request to one node after another. Return the URL of the first that accepts it, and its unread body.
     Raises ``RequestRejected``, ``RequestInvalid`` or ``NotDone``."""
@@ -73,8 +73,7 @@ async def open_stream(
             attempt = outcomes.of_response(request, response.status, response.body)
         except httpx2.RequestError as error:
             attempt = outcomes.of_error(error)
-        if on_failure is not None:
-            await on_failure()
+        await on_failure()
         if isinstance(attempt.value, Rejected):
             raise RequestRejected(attempt.value, attempts=attempts, node=0, detail=attempt.detail)
         failures.add(url, attempt)
@@ -96,14 +95,6 @@ class Link(NamedTuple):
 
 def _link_to(url: str) -> Link:
     return Link(url, datetime.now(UTC))
-
-
-async def _notify(callback: Callable[..., object] | None, *arguments: object) -> None:
-    """Call a callback of the program, which may be an async function."""
-    if callback is not None:
-        result = callback(*arguments)
-        if iscoroutine(result):
-            await result
 
 
 class Events(trio.abc.AsyncResource):
@@ -207,9 +198,9 @@ class Events(trio.abc.AsyncResource):
         name, _, data = found
         await self._set_link(self._url)  # only now, so that a link is never one to a restored cluster
         if name == "people":
-            await _notify(self._people, msgspec.json.decode(data, type=ChatPresence, strict=False))
+            await notify(self._people, msgspec.json.decode(data, type=ChatPresence, strict=False))
         elif name == "invitations":
-            await _notify(self._on_invitations)
+            await notify(self._on_invitations)
 
     async def _next_event(self) -> _ServerEvent | None:
         self._stop_if_ended()
@@ -271,7 +262,7 @@ class Events(trio.abc.AsyncResource):
             self.link = _link_to(url)
         if url != self._reported_url and not self._is_starting:
             self._reported_url = url
-            await _notify(self._on_link, self.link)
+            await notify(self._on_link, self.link)
 
     def _stop_if_ended(self) -> None:
         if self._is_ended:

@@ -30,6 +30,7 @@ ELSEWHERE = {
     "GET /v1/users/{user}": "clients that look up one user; ours looks up several at once",
     "POST /v1/webhooks/{token}": "tools that send Slack's format",
     "DELETE /v1/chats/{chat}/messages-by-seq/{seq}": "generated clients; ours must also work with the previous release",
+    "PUT /v1/chats/{chat}/uploads/{name}": "curl; ours sends chunks, which it can retry",
     "GET /v1/socket": "clients that cannot read a stream; ours has events() and send_many()",
 }
 """Requests that the client does not make, and what makes them."""
@@ -40,6 +41,7 @@ VALUES = {
     "code": ["x"],
     "command": [{}],
     "file": [BytesIO()],
+    "file_ids": [[4]],
     "is_open": [True, False],
     "label": ["bot"],
     "messages": [[(9, "hello")]],
@@ -69,6 +71,11 @@ NO_REQUEST = {"aclose", "as_user", "in_session", "statistics"}
 
 SPECIAL = (
     lambda client: client.forget_messages(8),
+    lambda client: client.send(9, files=[("a", b"a")]),
+    lambda client: client.execute(commands.PutChunk(0, 9, 4, 0, b"a")),
+    lambda client: client.execute(commands.CancelUpload(0, 9, 4)),
+    lambda client: anext(client.download(9, 4)),
+    lambda client: anext(client.iter_files()),
     lambda client: client.events().begin(),
     lambda client: client.execute(commands.CatchUp(0, 0, 0)),
 )
@@ -85,7 +92,14 @@ def route_of(method, path):
 
 def calls_of(client):
     for name, method in vars(Client).items():
-        if name.startswith(("_", "iter_")) or name in {*NO_REQUEST, "call", "execute", "events"}:
+        if name.startswith(("_", "iter_")) or name in {
+            *NO_REQUEST,
+            "call",
+            "execute",
+            "events",
+            "download",
+            "save_file",
+        }:
             continue
         parameters = list(inspect.signature(method).parameters.values())[1:]
         # A flag may select another route, so it gets both values even if it is optional.

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
         Chats,
         ChatSummary,
         Event,
+        File,
         Found,
         FoundMessages,
         Invitation,
@@ -44,6 +45,7 @@ if TYPE_CHECKING:
         ReactionEntry,
         Rejected,
         Roles,
+        StoredFile,
         Timeline,
         TimelineItem,
         Unchanged,
@@ -64,7 +66,9 @@ if TYPE_CHECKING:
         TelegraftError,
         Unsendable,
     )
+    from impl.client.file_sources import FileSource
     from impl.client.options import ClientOptions, Role, Scope
+    from impl.client.requests import FileUsage
     from impl.client.retry_loop import Answer, ClientStatistics, SendOutcome
     from impl.client.subscriptions import Events, Link
     from impl.client.sync import SyncClient, SyncEvents
@@ -85,6 +89,9 @@ __all__ = [
     "Consistency",
     "Event",
     "Events",
+    "File",
+    "FileSource",
+    "FileUsage",
     "Found",
     "FoundMessages",
     "Invitation",
@@ -117,6 +124,7 @@ __all__ = [
     "Scope",
     "SendOutcome",
     "Session",
+    "StoredFile",
     "SyncClient",
     "SyncEvents",
     "TelegraftError",
@@ -146,7 +154,9 @@ _NAMES_BY_MODULE = {
         "TelegraftError",
         "Unsendable",
     ),
+    "impl.client.file_sources": ("FileSource",),
     "impl.client.options": ("ClientOptions", "Role", "Scope"),
+    "impl.client.requests": ("FileUsage",),
     "impl.client.retry_loop": ("Answer", "ClientStatistics", "SendOutcome"),
     "impl.client.subscriptions": ("Events", "Link"),
     "impl.client.sync": ("SyncClient", "SyncEvents"),

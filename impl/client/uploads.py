@@ -1,0 +1,204 @@
+"""Sends a message with files: begins all uploads, puts their chunks, and posts the message.
+
+A repeated send gets the stored response only if it names the same file ids. So the transaction ids of the uploads are
+derived from the message's, and the repeat finds the same uploads, or the files that they have become. It puts their
+chunks again, which completes them, or proves that the content is the same.
+
+A send that fails cancels its uploads, while their stored responses remain. So the derived ids include the number of a
+*round*, and a repeat passes over the rounds that earlier sends have spent.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from typing import Any, TypeAlias
+
+from msgspec.structs import replace
+
+from impl.chat import commands
+from impl.client.callbacks import notify
+from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected, TelegraftError, Unsendable
+from impl.client.file_sources import ChunkReader
+from impl.client.requests import Request, request_of
+from impl.client.scheduling import Scheduler
+from impl.http.header_formats import ID_MAX
+
+MAX_CONCURRENT_SENDS = commands.MAX_UPLOADS // commands.MAX_FILES - 1
+"""Of one user. This leaves room for a message from another program."""
+
+MAX_ROUNDS = 1000
+
+CLEANUP_TIMEOUT_S = 3.0
+"""The time for cancelling the uploads of a send. Those that remain expire."""
+
+OnProgress: TypeAlias = Callable[[int, int], object]
+"""Receives the number of bytes that were sent, and the size of all files together. May be an async function."""
+
+
+class FileSender:
+    """One call of ``send`` or ``reply`` with files."""
+
+    def __init__(
+        self,
+        message: commands.SendFiles,
+        files: Sequence[ChunkReader],
+        on_progress: OnProgress | None,
+        *,
+        call_id: str,
+        send: Callable[[Request, float | None], Awaitable[Any]],
+        scheduler: Scheduler,
+    ) -> None:
+        """``message`` has no file ids yet. ``call_id`` is unique, and is the message's transaction id unless the
+        program chose one. ``send`` makes a request with retries, within a timeout or the client's default."""
+        self._message = message
+        self._files = files
+        self._on_progress = on_progress
+        self._call_id = call_id
+        self._send = send
+        self._scheduler = scheduler
+        self._file_ids: list[int] = []  # of this round
+        self._unanswered: commands.BeginUpload | None = None
+        self._vanished: list[tuple[int, ...]] = []  # the file ids of each round whose files no longer exist
+        self._is_posting = False
+
+    async def run(self) -> commands.Posted:
+        try:
+            await self._upload()
+            return await self._post()
+        except GeneratorExit:  # the coroutine can no longer wait
+            raise
+        except BaseException as error:
+            if isinstance(error, TelegraftError):
+                error.txn_id = self._message.txn_id
+            if not self._is_left_for_repeat(error):
+                await self._cancel()
+            raise
+
+    def _is_left_for_repeat(self, error: BaseException) -> bool:
+        """Return whether the message may be on its way, and the program knows its transaction id. Without its uploads
+        it would be rejected, and every repeat would get that stored response."""
+        if not self._is_posting:
+            return False
+        if isinstance(error, TelegraftError):
+            return isinstance(error, OutcomeUnknown)
+        return self._message.txn_id != self._call_id
+
+    async def _execute(self, command: commands.Command, timeout_s: float | None = None) -> Any:
+        # A rejected retry of a chunk is conclusive here, because the first attempt's effect no longer matters.
+        request = request_of(command)._replace(has_txn_id=True, is_continuing=True)
+        return await self._send(request, timeout_s)
+
+    def _derived_id(self, round_number: int, step: int | str) -> str:
+        digest = hashlib.blake2b(self._message.txn_id.encode(), digest_size=16).hexdigest()
+        return f"upload-{digest}-{round_number}-{step}"
+
+    async def _upload(self) -> None:
+        try:
+            for round_number in range(MAX_ROUNDS):
+                if await self._begin(round_number) and await self._put_chunks():
+                    return
+                await self._cancel()
+        except OutcomeUnknown as error:
+            detail = f"an upload did not finish, so the message was not sent: {error}"
+            raise NotDone("timeout", detail, attempts=error.attempts, node=error.node) from error
+        raise Unsendable(f"{MAX_ROUNDS} sends with this transaction id have failed: use a new one")
+
+    async def _begin(self, round_number: int) -> bool:
+        """Begin all uploads, so that a node has accepted every size. Return False if the round is spent."""
+        message = self._message
+        for position, file in enumerate(self._files):
+            txn_id = self._derived_id(round_number, position)
+            self._unanswered = commands.BeginUpload(message.actor, message.chat_id, txn_id, file.name, file.size)
+            try:
+                begun = await self._execute(self._unanswered)
+            except (NotDone, RequestInvalid):
+                self._unanswered = None
+                raise
+            except RequestRejected as error:
+                self._unanswered = None
+                if _is_reuse(error) or await self._was_rejected_before(round_number):
+                    return False
+                raise
+            self._file_ids.append(begun.file_id)
+            self._unanswered = None
+        return True
+
+    async def _was_rejected_before(self, round_number: int) -> bool:
+        """Return whether an earlier send has reported this round's rejection, whose cause may be gone by now.
+
+        A stored response looks like a new one. So each send that gets the rejection tries to be the first to use one
+        more transaction id, for a write that cannot have an effect: a reply to a message that does not exist.
+        """
+        txn_id = self._derived_id(round_number, "rejected")
+        claim = commands.SendAbout(self._message.actor, self._message.chat_id, txn_id, "reply", ID_MAX, self._call_id)
+        try:
+            await self._execute(claim)
+        except RequestRejected as error:
+            return _is_reuse(error)
+        return False
+
+    async def _put_chunks(self) -> bool:
+        """Put every chunk. Return False if the round is spent."""
+        total_bytes = sum(file.size for file in self._files)
+        sent_bytes = 0
+        for file, file_id in zip(self._files, self._file_ids, strict=True):
+            # An empty file has no chunks, but the way in which one is rejected shows whether its upload exists.
+            for number, _ in enumerate(range(0, max(file.size, 1), commands.CHUNK_BYTES)):
+                data = file.read(number)
+                if not await self._put_chunk(file_id, number, data):
+                    return False
+                sent_bytes += len(data)
+                await notify(self._on_progress, sent_bytes, total_bytes)
+        return True
+
+    async def _put_chunk(self, file_id: int, number: int, data: bytes) -> bool:
+        try:
+            await self._execute(commands.PutChunk(self._message.actor, self._message.chat_id, file_id, number, data))
+        except RequestRejected as error:
+            match error.reply.reason:
+                case "wrong-chunk" if not data:
+                    return True
+                case "no-such-file" if number == 0:
+                    self._vanished.append(tuple(self._file_ids))
+                    return False
+                case "chunk-differs":
+                    return False
+            raise
+        return True
+
+    async def _post(self) -> commands.Posted:
+        self._is_posting = True
+        try:
+            return await self._post_with(tuple(self._file_ids))
+        except RequestRejected as error:
+            if _is_reuse(error):
+                await self._cancel()
+                # An earlier send may have succeeded, with files that were deleted since.
+                for file_ids in self._vanished:
+                    with suppress(RequestRejected):
+                        return await self._post_with(file_ids)
+            raise
+
+    async def _post_with(self, file_ids: tuple[int, ...]) -> commands.Posted:
+        posted: commands.Posted = await self._execute(replace(self._message, file_ids=file_ids))
+        return posted
+
+    async def _cancel(self) -> None:
+        """Try to cancel this round's uploads, also in a cancelled task. Files that were sent are unaffected."""
+        deadline = self._scheduler.now() + CLEANUP_TIMEOUT_S
+        with self._scheduler.shielded(), suppress(TelegraftError):
+            if self._unanswered is not None:
+                with suppress(RequestRejected, RequestInvalid):
+                    begun = await self._execute(self._unanswered, CLEANUP_TIMEOUT_S)
+                    self._file_ids.append(begun.file_id)
+            for file_id in self._file_ids:
+                cancel = commands.CancelUpload(self._message.actor, self._message.chat_id, file_id)
+                with suppress(RequestRejected):
+                    await self._execute(cancel, deadline - self._scheduler.now())
+        self._file_ids = []
+
+
+def _is_reuse(error: RequestRejected) -> bool:
+    return error.reply.reason == "transaction-reused"
