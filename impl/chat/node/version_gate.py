@@ -6,11 +6,15 @@ A node stops at a committed entry that its release does not know, and at a plug-
 
 from __future__ import annotations
 
+from typing import Final, get_args
+
 from impl.chat.commands import (
     RULES_VERSIONS,
     SCHEMA_VERSION,
     STEPS_SINCE,
     CustomCommand,
+    FileTransaction,
+    FileWrite,
     Send,
     Write,
     in_session,
@@ -21,6 +25,8 @@ from impl.node import reasons
 from impl.node.member_versions import MemberVersions
 from impl.node.service import NotDone
 from impl.raft.messages import NodeId
+
+_FILE_WRITES: Final = frozenset(get_args(FileTransaction | FileWrite))
 
 
 class VersionGate:
@@ -40,8 +46,8 @@ class VersionGate:
                 self.check_schema(max([BATCH_SCHEMA, *map(schema_of, command.commands)]))
             return
 
-        self.check_schema(schema_of(command))
         _, request = in_session(command)
+        self.check_schema(schema_of(command), "files" if type(request) in _FILE_WRITES else "this command")
         if isinstance(request, CustomCommand):
             self._check_plugins()
 
@@ -65,14 +71,14 @@ class VersionGate:
                 return version
         return 0
 
-    def check_schema(self, schema: int) -> None:
-        """Raise ``NotDone`` if some member, or this release, does not support the schema version."""
+    def check_schema(self, schema: int, feature: str = "this command") -> None:
+        """Raise ``NotDone`` if some member, or this release, does not support the schema version of a feature."""
         if schema > SCHEMA_VERSION:
             raise NotDone(reasons.EARLIER_RELEASE, "this command has no schema version in impl.chat.commands")
         if (node_id := self._member_without(schema)) is not None:
             raise NotDone(
                 reasons.EARLIER_RELEASE,
-                f"node {node_id} runs an earlier release, which does not support this command: upgrade all nodes "
+                f"node {node_id} runs an earlier release, which does not support {feature}: upgrade all nodes "
                 "first, and remove any that is gone for good",
             )
 

@@ -125,6 +125,48 @@ def test_deleting_a_chat_with_many_invitations_and_bans_takes_steps():
     assert work[1] <= 1.1 * work[0]
 
 
+def with_files(size: int) -> ChatStateMachine:
+    """Return a state in which Ann has sent ``size`` files, and as many users have an upload that has expired."""
+    machine = loaded(size)
+    writes = []
+    for number in range(size):
+        file_id = stamp(1) + 3 * number
+        writes += [
+            commands.BeginUpload(ANN, TEA, f"b{number}", "sent", 1, 2 * size, file_id),
+            commands.PutChunk(ANN, TEA, file_id, 0, b"x"),
+            commands.SendFiles(ANN, TEA, f"f{number}", "", (file_id,)),
+            commands.BeginUpload(7 + number, TEA, "upload", "unsent", 1, 2 * size),
+        ]
+    writes += [*quiet_day(1), commands.UseSession(0, stamp(1 + RETENTION_MS))]
+    machine.apply(entries_of(writes, after=machine.applied_index))
+    assert machine.statistics().files == 2 * size
+    return machine
+
+
+NEW_FILE = stamp(1 + RETENTION_MS)
+
+FILE_JOBS = {
+    "of users": [
+        commands.RemoveFiles(ANN, (stamp(1),)),
+        commands.BeginUpload(BOB, TEA, "begin", "new", 1, 1000, NEW_FILE),
+        commands.PutChunk(BOB, TEA, NEW_FILE, 0, b"x"),
+        commands.SendFiles(BOB, TEA, "send", "", (NEW_FILE,)),
+        commands.CloseAccount(7, 7, ""),
+        commands.ForgetTexts(ANN, ANN, 0),
+        commands.ExpireUploads(),
+    ],
+    "of a chat": [commands.DeleteChat(ANN, TEA)],
+}
+
+
+@pytest.mark.parametrize("name", FILE_JOBS)
+def test_the_work_of_an_entry_does_not_grow_with_the_files(name):
+    with closing(with_files(SMALL)) as small, closing(with_files(LARGE)) as large:
+        for command in FILE_JOBS[name]:
+            assert max(run(large, command)) <= 1.1 * max(run(small, command)), command
+        assert large.statistics().files <= 1
+
+
 def test_banning_the_sender_of_many_invitations_takes_steps():
     work = []
     for size in (SMALL, LARGE):

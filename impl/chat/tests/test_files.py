@@ -148,6 +148,13 @@ def test_plain_send_never_touches_the_tables_of_files_and_a_page_does_so_once(ch
     assert sum("file" in statement for statement in statements) == 1
 
 
+def test_commit_is_due_before_uncommitted_chunks_take_much_memory(chat):
+    chat.machine.commit()
+    chat.upload(bytes(CHUNK_BYTES))
+    chunks_per_commit = LIMITS.commit_entries / chat.machine.uncommitted
+    assert chunks_per_commit * CHUNK_BYTES <= 16 * 1024 * 1024
+
+
 # --- the purge --------------------------------------------------------------------------------------------------
 
 

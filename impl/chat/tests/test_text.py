@@ -199,3 +199,34 @@ def test_no_call_has_to_order_a_long_run_of_marks(monkeypatch, run):
 
 def test_a_character_that_stands_for_a_phrase_is_not_indexed_for_each_repetition():
     assert len(rules.indexed_text("\ufdfa" * 4000)) < 100
+
+
+@pytest.mark.parametrize(
+    ("name", "cleaned"),
+    [
+        ("Bericht f\u00fcr 2027 (1).pdf", "Bericht f\u00fcr 2027 (1).pdf"),
+        ("../../.profile", ".profile"),
+        ("C:\\Users\\ann\\a.png", "a.png"),
+        ("photo\u202egnp.exe", "photognp.exe"),
+        (" two\r\nlines\0.txt ", "two lines.txt"),
+        (".\u200b.", "file"),
+        ("", "file"),
+        ("caf\udce9.txt", "caf\ufffd.txt"),
+        ("\u00e9" * 200 + ".png", "\u00e9" * 125 + ".png"),
+        ("a" * 300 + ".tar.gz", "a" * 248 + ".tar.gz"),
+        ("a." + "b" * 300, "a." + "b" * 253),
+    ],
+    ids=range(11),
+)
+def test_file_name_is_cleaned_and_keeps_its_extension(name, cleaned):
+    assert rules.clean_file_name(name) == cleaned
+
+
+@pytest.mark.long
+@given(st.lists(st.sampled_from([*"./\\ \n\x1b\u3000\u200d\ufe0f\u20e3\u202e\U0001f3f4", "\u8336" * 83, "a" * 250])))
+def test_cleaned_file_name_is_valid_and_stays_as_it_is(parts):
+    name = rules.clean_file_name("".join(parts))
+    assert 1 <= len(name.encode()) <= 255
+    assert name not in (".", "..")
+    assert not set(name) & set("/\\\n\x1b\u202e")
+    assert rules.clean_file_name(name) == name

@@ -1,14 +1,18 @@
 """What was deleted leaves the files of all nodes in time, whether anybody writes or not."""
 
+from dataclasses import replace
+
 import pytest
 import trio
 
 from harness.simulation.cluster.databases import FULL
-from impl.chat.commands import ForgetTexts, Send, SendAbout
+from harness.simulation.cluster.machines import SIMULATED_LIMITS
+from impl.chat.commands import CHUNK_BYTES, ForgetTexts, RemoveFiles, Send, SendAbout
 from impl.chat.node import maintenance
 from impl.chat.node.maintenance import HOUR_MS
 from impl.chat.node.tests.sole_voter import INDEXED_S, sole_voter
-from impl.chat.tests.erased_words import leave_stale_copies, markers_in_index
+from impl.chat.node.tests.uploads import send_file
+from impl.chat.tests.erased_words import leave_stale_copies, marker, markers_in_index
 from impl.node.tests.chatting import chatting
 from impl.node.tests.scripted_cluster import (
     ask,
@@ -73,6 +77,30 @@ async def test_in_a_quiet_cluster_a_deleted_text_is_gone_in_time(tmp_path, virtu
         await pass_time(chat.cluster, LIMIT_H)  # then there is nothing left to do
         assert [node.statistics().snapshots.taken for node in chat.cluster.nodes.values()] == taken == [1, 1, 1]
         assert await chat.texts(chat.leader) == ["", "2 ", "nothing"]
+
+
+@pytest.mark.usefixtures("everywhere")
+async def test_names_and_bytes_of_deleted_files_leave_every_file_of_every_node_in_time(tmp_path, virtual_clock):
+    limits = replace(SIMULATED_LIMITS, search_index_period_s=0.05)  # an hour takes 0.1 s here
+    async with chatting(tmp_path, 2, limits=limits, erase_hours=LIMIT_H) as chat:
+        sent = {}
+        for fate in ("deleted", "removed", "kept"):
+            sent[fate] = await send_file(chat, marker(fate), f"{fate} bytes".encode() * (CHUNK_BYTES // 10))
+        await pass_time(chat.cluster, LIMIT_H // 2)  # which puts them into snapshots
+        assert any("snapshots" in file.parts for file in kept(chat.cluster, b"deleted bytes"))
+        databases = [machine.database for machine in chat.cluster.machines.values() if machine.process]
+        await until(lambda: all(marker("deleted") in markers_in_index(database) for database in databases))
+
+        await ask(chat.leader, SendAbout(chat.user, chat.chat, "t-delete", "delete", sent["deleted"].seq, ""))
+        await ask(chat.leader, RemoveFiles(chat.user, (sent["removed"].file_id,)))
+        await chat.cluster.settled()
+        await pass_time(chat.cluster, LIMIT_H)
+
+        for words in (b"deleted bytes", b"removed bytes", marker("deleted").encode()):
+            assert kept(chat.cluster, words, with_database=True) == []
+        assert set(databases) <= set(kept(chat.cluster, b"kept bytes", with_database=True))
+        for database in databases:
+            assert markers_in_index(database) == {marker("removed"), marker("kept")}
 
 
 async def test_a_deleted_text_is_gone_in_time_with_occasional_writes_and_restarts(tmp_path, virtual_clock):
