@@ -25,7 +25,7 @@ from model_checks.conformance.chat_lockstep import MISMATCHES, SPECIFIED_ELSEWHE
 from spec.chat import account_types, accounts, chats, directory, file_types, files, user_views
 
 ROOT = Path(__file__).parents[2]
-DECLARING = "impl/chat/commands/declarations.py"
+DECLARING = "impl/chat/commands/declarations"
 
 
 def shape_of(route):
@@ -57,7 +57,7 @@ def require(file, remedy, missing):
 
 def test_every_command_is_declared_and_in_a_union():
     in_unions = {*get_args(commands.Command)} - {*commands.IN_SESSION}
-    require(DECLARING, "add @_declare to", in_unions - DECLARATIONS.keys())
+    require(DECLARING, "add @declare to", in_unions - DECLARATIONS.keys())
     require(DECLARING, "extend a union, such as WriteOnChat, by", DECLARATIONS.keys() - in_unions)
 
     stamped = commands.commands_where(lambda declared: declared.is_write)

@@ -28,7 +28,7 @@ def test_new_commands_agree_with_the_specification_in_every_branch_and_declare_t
         monkeypatch.setitem(HANDLERS, command, partial(noting_rejections, reasons, HANDLERS[command]))
 
     result = check(parts_of(SIZES["ci"]))
-    remedy = "impl/chat/rules and the traits in impl/chat/commands/declarations.py must agree with spec/chat"
+    remedy = "impl/chat/rules and the traits in impl/chat/commands/declarations must agree with spec/chat"
     if result.verdict == "unknown" and result.branches:
         remedy = "model_checks/conformance/chat_rules/sequences.py: add a scenario"
     assert result.verdict == "valid", f"{remedy}: {result.reason}\n{result.details}"

@@ -93,7 +93,7 @@ def problems(now: Mapping[str, int], record: Mapping[str, int], released: int) -
     following = released + 1
     for name in added:
         if now[name] != following:
-            yield f"impl/chat/commands/declarations.py: {name} is new, so give it the version {following}"
+            yield f"impl/chat/commands/declarations: {name} is new, so give it the version {following}"
     if added and following > SCHEMA_VERSION:
         number = max(FORMAT, last_released() + 1)
         yield f"impl/runtime/formats.py: give format {number} commands={following}"

@@ -99,7 +99,7 @@ def _pair_declarations() -> Iterator[str]:
             yield f"{file}.py: add {command.__name__} to its union"
 
     for name in sorted({kind.__name__ for kind in specified} - {kind.__name__ for kind in impl.DECLARATIONS}):
-        yield f"impl/chat/commands/declarations.py: declare {name}, which spec.chat has"
+        yield f"impl/chat/commands/declarations: declare {name}, which spec.chat has"
 
 
 MISMATCHES = tuple(_pair_declarations())

@@ -35,4 +35,4 @@ async def test_route_of_a_chat_declares_its_responses_and_its_kinds_of_messages(
 
     stored = {kind for (kind,) in service.machine.database.conn.execute("SELECT kind FROM messages")}
     undeclared = stored - commands.MESSAGE_KINDS.keys()
-    assert not undeclared, f"impl/chat/commands/declarations.py: add {undeclared} to `appends`"
+    assert not undeclared, f"impl/chat/commands/declarations: add {undeclared} to `appends`"

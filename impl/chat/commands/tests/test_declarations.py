@@ -6,7 +6,8 @@ import msgspec
 import pytest
 
 from impl.chat import commands
-from impl.chat.commands import DECLARATIONS, RULES_VERSIONS, SCHEMA_VERSION, declarations
+from impl.chat.commands import DECLARATIONS, RULES_VERSIONS, SCHEMA_VERSION
+from impl.chat.commands.declarations import registry
 from impl.chat.commands.traits import Access, Reads
 from impl.chat.rules.dispatch import WithinBudget
 from model_checks.conformance.chat_lockstep import pair_with_spec
@@ -14,13 +15,13 @@ from model_checks.conformance.chat_lockstep import pair_with_spec
 
 @pytest.fixture(autouse=True)
 def _restored_declarations():
-    with patch.dict(DECLARATIONS), patch.dict(declarations._NAMES_BY_TAG):
+    with patch.dict(DECLARATIONS), patch.dict(registry._NAMES_BY_TAG):
         yield
 
 
 def declare(since=SCHEMA_VERSION, tag=9999, access=Access.USER, **traits):
     command = msgspec.defstruct("Example", ["actor", "proposed_id", ("kind", str, "")], array_like=True, tag=tag)
-    return declarations._declare(since, commands.Done, access=access, **traits)(command)
+    return registry.declare(since, commands.Done, access=access, **traits)(command)
 
 
 def test_new_write_gets_a_step_limit_and_the_newest_rules():
@@ -30,7 +31,7 @@ def test_new_write_gets_a_step_limit_and_the_newest_rules():
 
 
 def test_new_kind_of_an_old_write_gets_the_newest_rules_and_leaves_the_other_kinds_alone():
-    command = declare(since=2, kind=declarations.Values({"old": 2, "new": SCHEMA_VERSION}))
+    command = declare(since=2, kind=registry.Values({"old": 2, "new": SCHEMA_VERSION}))
     old = command(1, 2, "old")
     new = command(1, 2, "new")
     assert commands.with_step_limit(old, 10, SCHEMA_VERSION) == old

@@ -41,7 +41,7 @@ KINDS = {SendAbout: ABOUT, Manage: MANAGE, Describe: DESCRIBE}
 def test_every_argument_that_names_a_kind_has_a_version_for_each():
     for command, declared in DECLARATIONS.items():
         if declared.is_write and "kind" in command.__struct_fields__:
-            assert "kind" in declared.values, f"impl/chat/commands/declarations.py: {command} needs kind=Values(...)"
+            assert "kind" in declared.values, f"impl/chat/commands/declarations: {command} needs kind=Values(...)"
     assert {kind: (*DECLARATIONS[kind].values["kind"].since,) for kind in KINDS} == KINDS
 
 
