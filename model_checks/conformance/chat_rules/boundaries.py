@@ -76,7 +76,6 @@ def clock_corrections(driver: Driver) -> None:
         driver.do(account.CorrectClock(7))  # replaced by the next one
         driver.do(account.CorrectClock(ahead_ms))
         driver.take(event)
-        driver.share(ann, chat_id)
         seq = driver.send(ann, chat_id, "hello @bob")
         driver.do(chat.SendAbout(ann, chat_id, driver.unique(), "edit", seq, "hello again @bob"))
         driver.do(user_views.FindOwnChat(bob, chat_id))
@@ -87,7 +86,6 @@ def clock_corrections(driver: Driver) -> None:
     driver.do(timeline.ReadTimeline(bob, chat_id, "after", 0, 100))
     driver.do(user_views.ListMentions(bob, chat.ID_MAX, 100))
     driver.do(user_views.ListOwnTexts(ann, EVERYTHING))
-    driver.do(file_types.ListFiles(ann, EVERYTHING))
     driver.take(steps.CatchUp(bob, 0, 100, 0, 0))
     driver.take(steps.Search(bob, "hello", 100))
 

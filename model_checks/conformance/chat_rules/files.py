@@ -1,4 +1,8 @@
-"""Scenarios for files: how they are uploaded, who may read them, and every way in which they end."""
+"""Scenarios for files: how they are uploaded, who may read them, and every way in which they end.
+
+Other scenarios mostly do without files. One file gives a database the newest version, which would hide a rule that
+fails to raise it.
+"""
 
 from __future__ import annotations
 
@@ -64,6 +68,35 @@ def stages(driver: Driver) -> None:
     driver.try_each(all_requests(driver, values, [RemoveFiles]))
 
 
+def retries(driver: Driver) -> None:
+    """Repeat all earlier commands after each step in the life of a file, including its deletion."""
+    (ann,) = driver.create_users("ann")
+    chat_id = driver.create_chat(ann)
+    values: Values = {"actor": [ann], "chat_id": [chat_id], "SendAbout.kind": ["delete"], **each_file(driver.stamp())}
+    life = list(all_requests(driver, values, [BeginUpload, PutChunk, SendFiles, RemoveFiles, chat.SendAbout]))
+    for length in range(1, len(life) + 1):
+        for command in reversed(life[:length]):
+            driver.finish(command)
+
+
+def callers(driver: Driver) -> None:
+    """Try every command on a file and an upload in a direct chat, with each kind of session and token."""
+    ann, bob, root = users = driver.register("ann", "bob", "root")
+    chat_id = driver.do(chat.OpenDirect(ann, driver.unique(), bob)).chat_id
+    values = {"chat_id": [chat_id], **each_file(driver.share(bob, chat_id), driver.upload(ann, chat_id))}
+    logins = {user: driver.log_in(user) for user in users}
+    sessions = [(ann, 0), *logins.items()]
+    for only_chat in (0, chat_id, driver.create_chat(ann)):
+        for may_write, scope in ((False, ""), *product([True], ("", *account.NARROW_SCOPES))):
+            sessions.append((ann, driver.make_token(ann, may_write=may_write, only_chat=only_chat, scope=scope)))
+    for user in (root, ann):
+        driver.do(account.InSession(logins[root], account.SetAdministrator(root, user, True)))
+
+    for actor, session in sessions:
+        requests = all_requests(driver, {**values, "actor": [actor]}, FILE_REQUESTS)
+        driver.try_each(account.InSession(session, request) if session else request for request in requests)
+
+
 def interrupted_transfers(driver: Driver) -> None:
     """End a membership in every way between two chunks of a download and of an upload, and begin it again."""
     ann, bob = driver.create_users("ann", "bob")
@@ -91,6 +124,8 @@ def listed_files(driver: Driver) -> None:
     ann, bob = driver.create_users("ann", "bob")
     chat_id = driver.create_chat(bob, ann)
     file_ids = [driver.upload(ann, chat_id) for _ in range(3)]
+    driver.wait(1000)
+    driver.do(account.CorrectClock(100))
     file_ids.append(driver.do(BeginUpload(ann, chat_id, driver.unique(), "@bob th\u00e9.png", 0, QUOTA_BYTES)).file_id)
     first, second, third, empty = file_ids
     seq = driver.send(ann, chat_id) + 1
@@ -155,4 +190,13 @@ def buffered_messages(driver: Driver) -> None:
         driver.take(Event.PURGE)
 
 
-SCENARIOS = (missing_chunks, interrupted_transfers, listed_files, stages, buffered_messages, unpurged_chunks)
+SCENARIOS = (
+    missing_chunks,
+    interrupted_transfers,
+    listed_files,
+    stages,
+    retries,
+    callers,
+    buffered_messages,
+    unpurged_chunks,
+)

@@ -7,7 +7,7 @@ from functools import partial
 from itertools import product
 
 from model_checks.conformance.chat_rules import steps
-from model_checks.conformance.chat_rules.arguments import all_requests, each_file
+from model_checks.conformance.chat_rules.arguments import all_requests
 from model_checks.conformance.chat_rules.driver import PASSWORD, Driver, Scenario
 from model_checks.conformance.chat_rules.steps import Event
 from spec import chat
@@ -32,7 +32,6 @@ def narrow_scopes(driver: Driver) -> None:
     moderated = driver.create_chat(bob, ann, cat)
     chats = [owned, moderated]
     seqs = sorted({driver.send(author, chat_id) for author, chat_id in product((ann, cat), chats)})
-    files = each_file(driver.share(ann, owned), driver.upload(ann, owned))
     driver.do(chat.Manage(bob, moderated, driver.unique(), "moderator", ann))
     limits = product(account.NARROW_SCOPES, (0, owned))
     tokens = [driver.make_token(ann, scope=scope, only_chat=only_chat) for scope, only_chat in limits]
@@ -41,7 +40,7 @@ def narrow_scopes(driver: Driver) -> None:
     driver.take(Event.SNAPSHOT)
 
     login = driver.log_in(ann)
-    values = {"actor": [ann], "user_id": [cat], "chat_id": chats, "seq": seqs, "session_id": [login], **files}
+    values = {"actor": [ann], "user_id": [cat], "chat_id": chats, "seq": seqs, "session_id": [login]}
     for token in tokens:
         driver.try_each(InSession(token, request) for request in all_requests(driver, values))
         for only_chat in (0, owned):

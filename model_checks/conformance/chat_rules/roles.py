@@ -15,10 +15,10 @@ from random import Random
 from typing import Any, NamedTuple
 
 from model_checks.conformance.chat_rules import steps
-from model_checks.conformance.chat_rules.arguments import REQUESTS, UNKNOWN_ID, Values, all_requests, each_file
+from model_checks.conformance.chat_rules.arguments import REQUESTS, UNKNOWN_ID, Values, all_requests
 from model_checks.conformance.chat_rules.driver import PASSWORD, Driver, Scenario
 from spec import chat
-from spec.chat import account_types, permissions, user_views
+from spec.chat import account_types, file_types, permissions, user_views
 from spec.chat.permissions import Action
 
 USERS = (1, 2, 3)
@@ -154,9 +154,6 @@ def _try_pairs(driver: Driver, path: Sequence[Action], pairs: Sequence[Pair]) ->
     driver.create_users(*NAMES)
     chat_id = driver.create_chat(USERS[0])
     written = {USERS[0]: _write_and_react(driver, USERS[0], chat_id)}
-    files: Values = {}
-    if any(pair.kinds is REQUESTS for pair in pairs):
-        files = each_file(driver.share(USERS[0], chat_id), driver.upload(USERS[0], chat_id))
     for action in path:
         if action.name == "Upgrade":
             driver.rules_version = chat.RULES_V7
@@ -168,10 +165,21 @@ def _try_pairs(driver: Driver, path: Sequence[Action], pairs: Sequence[Pair]) ->
     requests: list[account_types.Request] = []
     for actor, user, kinds, values in pairs:
         subjects = {"actor": [actor], "user_id": [user], "chat_id": [chat_id], "seq": written.get(user, [2])}
-        requests += all_requests(driver, {**subjects, **files, **values, "password": [""]}, kinds)
+        requests += all_requests(driver, {**subjects, **values, "password": [""]}, kinds)
     driver.try_each(requests)
     for actor in sorted({pair.actor for pair in pairs}):
         driver.take(steps.CatchUp(actor, position=0, limit=100, only_chat=chat_id))
+
+    if new_roles := [pair.actor for pair in pairs if pair.kinds is REQUESTS]:
+        _try_downloads(driver, chat_id, new_roles)
+
+
+def _try_downloads(driver: Driver, chat_id: int, readers: Sequence[int]) -> None:
+    """Let a member share a file, and these users ask for it."""
+    if members := chat.chat_of(driver.state.chat, chat_id).members:
+        file_id = driver.share(min(members), chat_id)
+        for reader in readers:
+            driver.do(file_types.ReadChunk(reader, chat_id, file_id, 0))
 
 
 def _write_and_react(driver: Driver, member: int, chat_id: int) -> list[int]:
@@ -240,12 +248,7 @@ def _try_direct_chats(driver: Driver) -> None:
 
     chats = [driver.do(chat.OpenDirect(bob, driver.unique(), other)).chat_id for other in (ann, bob)]
     driver.send(bob, chats[0])
-    values = {
-        "actor": [ann, bob, cat],
-        "user_id": [ann, bob],
-        "chat_id": chats,
-        **each_file(driver.share(bob, chats[0])),
-    }
+    values = {"actor": [ann, bob, cat], "user_id": [ann, bob], "chat_id": chats}
     driver.try_each(all_requests(driver, values))
     for user in (ann, bob, cat):
         driver.take(steps.CatchUp(user, position=0, limit=100))
@@ -296,7 +299,6 @@ def _try_sessions(driver: Driver, administrators: int) -> None:
     driver.do(account_types.CloseAccount(closed, closed, PASSWORD))
     chat_id = driver.create_chat(bob, ann)
     seq = driver.send(bob, chat_id)
-    files = each_file(driver.share(bob, chat_id), driver.upload(ann, chat_id))
     login = driver.log_in(ann)
     callers = [
         (ann, 0),
@@ -316,7 +318,7 @@ def _try_sessions(driver: Driver, administrators: int) -> None:
 
     values = {"user_id": [ann, bob, UNKNOWN_ID], "chat_id": [chat_id], "session_id": [login], "seq": [seq]}
     for actor, session in callers:
-        requests = all_requests(driver, {**values, **files, "actor": [actor]})
+        requests = all_requests(driver, {**values, "actor": [actor]})
         driver.try_each(account_types.InSession(session, request) if session else request for request in requests)
         for only_chat in (0, chat_id):
             driver.take(steps.CatchUp(actor, position=0, limit=100, only_chat=only_chat, session_id=session))

@@ -6,7 +6,7 @@ from itertools import product
 from typing import Any
 
 from model_checks.conformance.chat_rules import plugin, steps
-from model_checks.conformance.chat_rules.arguments import UNKNOWN_ID, Values, all_requests, each_file
+from model_checks.conformance.chat_rules.arguments import UNKNOWN_ID, Values, all_requests
 from model_checks.conformance.chat_rules.driver import Driver
 from model_checks.conformance.chat_rules.steps import Event
 from spec import chat
@@ -21,7 +21,7 @@ def retries(driver: Driver) -> None:
     ann, bob = driver.register("ann", "bob")
     chat_id = driver.create_chat(ann, bob)
     values = {"actor": [ann], "user_id": [bob], "chat_id": [chat_id], "seq": [driver.send(ann, chat_id)]}
-    requests: list[Any] = list(all_requests(driver, {**values, **each_file(driver.upload(ann, chat_id))}))
+    requests: list[Any] = list(all_requests(driver, values))
     transactions = [request for request in requests if "txn_id" in request._fields]
     for request in requests:
         with driver.trial():
