@@ -119,6 +119,7 @@ async def download(api: NodeApi, file: Path, *, fresh: bool, report: Report = la
             total_bytes = int(response.headers["Content-Length"])
             async for chunk in response.aiter_bytes():
                 draft.write(size_bytes, chunk)
+                draft.write_back()  # one large sync at the end would stall a node on the same disk
                 size_bytes += len(chunk)
                 report(f"received {size_bytes / 1e6:,.0f} of {total_bytes / 1e6:,.0f} MB")
         if size_bytes != total_bytes:

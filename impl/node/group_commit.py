@@ -105,7 +105,7 @@ class LogWriter:
                     await self._retry_first_batch(error)
                     continue
 
-                written = self._in_flight  # empty if only a new file was begun
+                written = self._in_flight  # empty if only a file was begun or removed
                 del self._waiting[: len(written)]
                 if written:
                     self._disk_monitor.report_success("log")
@@ -129,7 +129,7 @@ class LogWriter:
 
     def _write_next(self) -> None:
         """Start writing the next queued batches to the log, or go idle. The previous write must have finished."""
-        self._is_idle = not self._waiting and not self._wants_new_file
+        self._is_idle = not self._waiting and not self._wants_new_file and not self._wal.has_more_to_remove
         if self._is_idle:
             self._disk_monitor.log_writes_since_s = math.inf
         elif len(self._waiting) <= 1:
@@ -164,6 +164,10 @@ class LogWriter:
                 self._wants_new_file = False
                 with suppress(DiskFull):
                     self._wal.begin_file()
+        except DiskFull:
+            if self._wal.has_more_to_remove:
+                self._wal.sync()  # makes room for the retry
+            raise
         finally:
             self._is_writing = False
         return self._clock_s() - started, _payload_bytes(entries)

@@ -22,6 +22,7 @@ import errno
 import fcntl
 import os
 import shutil
+import signal
 import sys
 from contextlib import suppress
 from pathlib import Path
@@ -37,6 +38,9 @@ DIRECTORY_MODE = 0o700
 _ZEROS_BYTES = 128 * 1024
 """The size of the writes that fill a new file. Linux caches the file in units of this size (folios), and each later
 write and sync visits all blocks of its unit: with 1 MiB, a small one takes a fifth more CPU time."""
+
+FREE_STEP_BYTES = 16 * 1024 * 1024
+"""The disk space that is freed at a time. Freeing a gigabyte at once can delay other files' syncs by 300 ms."""
 
 _LIBC = ctypes.CDLL(None)
 
@@ -278,7 +282,18 @@ class RealDisk:
         os.replace(old, new)
 
     def remove(self, path: Path) -> None:
-        os.unlink(path)
+        descriptor = _open_if_large(path)
+        if descriptor is None:
+            os.unlink(path)
+            return
+
+        try:
+            os.unlink(path)
+            if _is_last_reference(descriptor):
+                sync_output_directory(self, path.parent)  # or a crash could bring the file back shortened
+                _free_in_steps(descriptor)
+        finally:
+            os.close(descriptor)
 
     def remove_tree(self, path: Path) -> None:
         if path.is_dir():
@@ -311,6 +326,31 @@ class RealDisk:
             os.close(descriptor)
             raise
         return RealLock(descriptor)
+
+
+def _open_if_large(path: Path) -> int | None:
+    """Return a descriptor of a writable file that is worth freeing in steps, or else None."""
+    with suppress(OSError):
+        if os.lstat(path).st_size > 2 * FREE_STEP_BYTES:
+            return os.open(path, os.O_RDWR | os.O_CLOEXEC | os.O_NOFOLLOW)
+    return None
+
+
+def _is_last_reference(descriptor: int) -> bool:
+    """Return whether a file certainly has no name and no other reader, such as a program that is copying it."""
+    if sys.platform == "linux":
+        with suppress(OSError):
+            fcntl.fcntl(descriptor, fcntl.F_SETSIG, signal.SIGURG)  # the default for a broken lease ends the process
+            fcntl.fcntl(descriptor, fcntl.F_SETLEASE, fcntl.F_WRLCK)  # fails if the file is open elsewhere
+            return os.fstat(descriptor).st_nlink == 0
+    return False
+
+
+def _free_in_steps(descriptor: int) -> None:
+    with suppress(OSError):  # closing the file frees the rest
+        for size_bytes in reversed(range(0, os.fstat(descriptor).st_size, FREE_STEP_BYTES)):
+            os.ftruncate(descriptor, size_bytes)
+            full_sync(descriptor)
 
 
 def _share_one_heap() -> None:

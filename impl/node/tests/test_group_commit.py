@@ -195,3 +195,26 @@ def test_a_disk_is_full_until_every_writer_has_found_space():
         ("info", "log"),
         ("info", "state machine"),
     ]
+
+
+async def test_long_log_is_removed_in_steps_between_writes_and_then_without_any(autojump_clock, monkeypatch):
+    monkeypatch.setattr("impl.storage.wal.FREE_STEP_BYTES", 1)
+    async with WatchedLog().running() as log:
+        await log.write(*[LARGE] * 12)
+        log.take(Change("compact"), Change())
+        await trio.sleep(2.5 * CALL_S)
+        assert not log.waiting
+        assert log.wal.statistics().segments > 3
+
+        await trio.sleep(PROMPT_S)
+        assert log.wal.statistics().segments == 1
+
+
+async def test_removal_in_steps_goes_on_while_a_write_waits_for_space(autojump_clock, monkeypatch):
+    monkeypatch.setattr("impl.storage.wal.FREE_STEP_BYTES", 1)
+    async with WatchedLog().running() as log:
+        await log.write(*[LARGE] * 12)
+        log.host.disk.capacity_bytes = log.host.disk.used_bytes // 2
+        log.take(Change("compact"), LARGE, LARGE)
+        await trio.sleep(12 * RETRY_S)
+        assert not log.waiting

@@ -13,7 +13,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from impl.storage.disk import AlreadyLocked, RealDisk, sync_output_directory
+from impl.storage.disk import FREE_STEP_BYTES, AlreadyLocked, RealDisk, sync_output_directory
 
 
 def test_a_read_ahead_error_is_raised_by_the_read(tmp_path: Path) -> None:
@@ -220,3 +220,28 @@ def test_an_output_directory_is_synced_unless_that_is_unsupported(tmp_path, numb
     with pytest.raises(OSError, match="refused") if number == errno.EIO else nullcontext():
         sync_output_directory(disk, tmp_path)
     disk.sync_directory.assert_called_once_with(tmp_path)
+
+
+def large_file(path: Path) -> Path:
+    path.touch()
+    os.truncate(path, 3 * FREE_STEP_BYTES)
+    return path
+
+
+def test_large_file_is_freed_in_steps(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    path = large_file(tmp_path / "snapshot")
+    truncate = Mock(wraps=os.ftruncate)
+    monkeypatch.setattr(os, "ftruncate", truncate)
+    RealDisk().remove(path)
+    assert not path.exists()
+    assert truncate.call_count == (3 if sys.platform == "linux" else 0)
+
+
+def test_removed_file_stays_whole_for_another_name_and_for_a_reader(tmp_path: Path) -> None:
+    path = large_file(tmp_path / "snapshot")
+    link = tmp_path / "link"
+    link.hardlink_to(path)
+    RealDisk().remove(path)
+    with link.open("rb") as reader:
+        RealDisk().remove(link)
+        assert reader.seek(0, os.SEEK_END) == 3 * FREE_STEP_BYTES
