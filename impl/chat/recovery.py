@@ -24,7 +24,7 @@ from __future__ import annotations
 import hashlib
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
@@ -32,6 +32,7 @@ from sqlite_utils import Database
 
 from impl.chat.commands.batch_entry import count_writes
 from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store import abridged
 from impl.chat.store.database import (
     IN_MEMORY,
     Connect,
@@ -62,7 +63,7 @@ from impl.chat.store.snapshots import (
     set_aside,
 )
 from impl.raft.messages import Entry
-from impl.storage.disk import Disk, RealDisk
+from impl.storage.disk import Disk, DiskFile, RealDisk
 from impl.storage.spans import Position
 
 if TYPE_CHECKING:
@@ -212,6 +213,12 @@ def _mismatch(path: str | Path, log: LogExtent, applied_index: int, applied_term
 VERIFY_BATCH: Final = 512
 """The number of writes after which ``replayed`` ends a transaction. Their rows stay in memory until then."""
 
+VERIFY_BATCH_BYTES: Final = 1024 * 1024
+"""The same in payload bytes."""
+
+WRITE_BACK_BYTES: Final = 8 * 1024 * 1024
+"""The payload after which the copy goes to the disk. Otherwise the system would write gigabytes at once."""
+
 
 def verify(
     actual: sqlite3.Connection,
@@ -220,14 +227,17 @@ def verify(
     entries: Iterable[Entry],
     path: Path | None = None,
     plugin: PluginProcess | None = None,
+    *,
+    is_abridged: bool = False,
 ) -> list[str]:
     """Rebuild the state from a snapshot and the log, compare it with the database ``actual``, and describe each
     difference.
 
     The arguments and errors are those of ``replayed``. Nothing may write to ``actual`` meanwhile.
     """
-    with replayed(origin, blocks, entries, progress_of(actual).applied_index, path, plugin) as copy:
-        return _compare(actual, copy)
+    index = progress_of(actual).applied_index
+    with replayed(origin, blocks, entries, index, path, plugin, is_hollow=is_abridged) as copy:
+        return _compare(actual, copy, is_abridged=is_abridged)
 
 
 @contextmanager
@@ -239,18 +249,21 @@ def replayed(
     path: Path | None = None,
     plugin: PluginProcess | None = None,
     connect: Connect = sqlite3.connect,
+    *,
+    is_hollow: bool = False,
 ) -> Iterator[ChatStateMachine]:
     """Yield a temporary state machine that has applied the log up to ``index``.
 
     ``blocks`` is a snapshot at or before that index, or None for the initial state, and ``entries`` follow it. The copy
-    is built next to ``path``, or in memory if that is None. ``plugin`` applies plug-in commands.
+    is built next to ``path``, or in memory if that is None. ``plugin`` applies plug-in commands. With ``is_hollow``,
+    the copy lacks the bytes of files (``impl.chat.store.abridged``).
 
     Raises ``SnapshotUnusable`` for a corrupt snapshot, ``ValueError`` if it is ahead of ``index`` or ``entries`` do
     not reach that, ``UnusableEntry`` for a plug-in command without ``plugin``, and ``sqlite3.Error`` or ``OSError`` if
     the copy cannot be written.
     """
     scratch = IN_MEMORY if path is None else path.with_name(path.name + SCRATCH_SUFFIX)
-    prepared = prepare_state(scratch, blocks, origin, connect=connect)
+    prepared = prepare_state(scratch, blocks, origin, connect=connect, is_hollow=is_hollow)
     with ExitStack() as cleanup:
         cleanup.callback(prepared.discard)
         if prepared.applied_index > index:
@@ -262,6 +275,8 @@ def replayed(
             assert prepared.database is not None
             copy = ChatStateMachine(Database(prepared.database, execute_plugins=False), None, origin)
         else:
+            file = cleanup.enter_context(closing(RealDisk().open_file(prepared.path)))
+            entries = _writing_back(file, entries)
             database = open_database(prepared.path, origin, check=False, connect=connect)
             cleanup.callback(database.conn.close)
             # The copy need not survive a crash, and its syncs would delay those of a running node's log.
@@ -270,6 +285,8 @@ def replayed(
             copy = ChatStateMachine(database, prepared.path, origin)
         cleanup.callback(copy.close)
         copy.plugin = plugin
+        if is_hollow:
+            abridged.keep_hollow(copy.database.conn)
 
         missing = (entry for entry in entries if prepared.applied_index < entry.index <= index)
         try:
@@ -285,19 +302,32 @@ def replayed(
         yield copy
 
 
+def _writing_back(file: DiskFile, entries: Iterable[Entry]) -> Iterator[Entry]:
+    """Yield the entries, and start writing ``file`` to disk after every ``WRITE_BACK_BYTES`` of them."""
+    size_bytes = 0
+    for entry in entries:
+        yield entry
+        size_bytes += len(entry.payload)
+        if size_bytes >= WRITE_BACK_BYTES:
+            file.write_back()
+            size_bytes = 0
+
+
 def _next_batch(entries: Iterator[Entry]) -> list[Entry]:
-    """Take entries until they hold ``VERIFY_BATCH`` writes, or none remain."""
+    """Take entries until they hold ``VERIFY_BATCH`` writes or ``VERIFY_BATCH_BYTES``, or none remain."""
     batch = []
     writes = 0
+    size_bytes = 0
     for entry in entries:
         batch.append(entry)
         writes += count_writes(entry.payload)
-        if writes >= VERIFY_BATCH:
+        size_bytes += len(entry.payload)
+        if writes >= VERIFY_BATCH or size_bytes >= VERIFY_BATCH_BYTES:
             break
     return batch
 
 
-def _compare(actual: sqlite3.Connection, copy: ChatStateMachine) -> list[str]:
+def _compare(actual: sqlite3.Connection, copy: ChatStateMachine, *, is_abridged: bool) -> list[str]:
     """Describe each difference between the database ``actual`` and the rebuilt copy."""
     rebuilt = copy.database.conn
     problems = []
@@ -307,14 +337,15 @@ def _compare(actual: sqlite3.Connection, copy: ChatStateMachine) -> list[str]:
             problems.append(f"its progress is {progress_of(actual)}, but the log gives {progress_of(rebuilt)}")
 
         known = {name for (name,) in actual.execute("SELECT name FROM sqlite_schema WHERE type = 'table'")}
-        for table in (*LOGICAL_TABLES, *ADDED_TABLES):
+        tables = abridged.TABLES if is_abridged else (*LOGICAL_TABLES, *ADDED_TABLES)
+        for table in tables:
             expected = _digest_of_table(rebuilt, table, horizon_ms)
             stored = hashlib.blake2b().digest()  # of no rows: a file of an earlier release lacks the newer tables
             if table.name in known:
                 stored = _digest_of_table(actual, table, horizon_ms)
             if stored != expected:
                 problems.append(f"the rows of its table {table.name} differ from the log")
-        problems += derived_data_problems(actual)
+        problems += derived_data_problems(actual, is_abridged=is_abridged)
     except (sqlite3.DatabaseError, UnicodeDecodeError) as error:  # the latter: SQLite's message quotes damaged bytes
         problems.append(f"it cannot be read completely: {error}")
     return problems

@@ -13,6 +13,10 @@ needs no further confirmation. A node without peers to compare with verifies the
 at fault. The backup of a member without a majority is verified in the same way, but kept apart, and only while it is
 read.
 
+A state with much ``Bulk`` goes long without a snapshot. So that a node without peers finds damage no later for that,
+it *audits* its abridged state against a replay when a snapshot of that alone would be due, and then whenever the log
+has doubled. If they differ, it takes the snapshot.
+
 No snapshot is taken during a transfer, because only the newest can be sent. Stalled transfers do not count, so a
 member's full disk cannot make the leader's log grow. If the newest snapshot is found damaged or missing, another is
 taken immediately, since lagging members depend on it.
@@ -157,6 +161,8 @@ class Snapshotter:
         self._counted_index = self._applier.applied_index  # the applier's index is ahead while a batch is on the worker
         self._entries_since = self._counted_index - self._newest_index
         self._bytes_since = self._log_reader.bytes_between(self._newest_index + 1, self._counted_index)
+        self._audited_entries = 0  # these two totals at the last audit
+        self._audited_bytes = 0
         self._due = trio.Event()
         self._taking = trio.Lock()
         self._requests = 0  # tasks that wait for the next comparison to write a snapshot
@@ -222,8 +228,15 @@ class Snapshotter:
         self._counted_index = entries[-1].index
         self._entries_since += len(entries)
         self._bytes_since += sum([len(entry.payload) for entry in entries])
-        if self._is_due():
+        if self._is_due() or self._is_audit_due():
             self._due.set()
+
+    def _is_audit_due(self) -> bool:
+        """Return whether to audit. Each audit replays the whole log, so doubling keeps the cost per entry constant."""
+        due_entries = self._audited_entries + max(self._audited_entries, self._config.snapshot_entries)
+        due_bytes = self._audited_bytes + max(self._audited_bytes, self._config.snapshot_bytes)
+        has_grown = self._entries_since >= due_entries or self._bytes_since >= due_bytes
+        return has_grown and self._verifier.application.has_bulk
 
     def _is_due(self, share: float = 1.0) -> bool:
         """Return whether a snapshot is due. A ``share`` below 1 lowers all thresholds to that fraction."""
@@ -268,8 +281,31 @@ class Snapshotter:
 
             if self._is_due():  # another task may have taken one meanwhile
                 await self._take_due()
+            elif self._is_audit_due():
+                await self._audit()
             if self._is_due():  # the attempt failed, or the log has grown again
                 self._due.set()
+
+    async def _audit(self) -> None:
+        """Unless peers confirm the state, check it against a replay. In any doubt, a snapshot decides and repairs."""
+        self._audited_entries = self._entries_since
+        self._audited_bytes = self._bytes_since
+        if not self._needs_confirmation and not await self._matches_replay():
+            await self._take_alone(self._store)
+
+    async def _matches_replay(self) -> bool:
+        """Return whether the abridged state is shown to match the newest snapshot and the log."""
+        bulk = self._verifier.application.bulk
+        assert bulk is not None
+        async with self._taking:
+            state = await self._applier.between_batches(
+                lambda machine: bulk.open_abridged(machine, 0), lambda unread: unread.close()
+            )
+            with closing(state), suppress(NotVerified, SnapshotAbandoned):
+                if state.applied_index < self._newest_index:
+                    return True  # a restarted node has yet to reach its snapshot
+                return await self._verifier.matches_replay(state, self.newest)
+        return False
 
     async def _take_due(self) -> None:
         """Make one attempt at the snapshot that is due, and pause if it fails."""
@@ -585,6 +621,8 @@ class Snapshotter:
         self._transfers.reverify_all()
         self._entries_since = max(self._counted_index - snapshot.base.index, 0)
         self._bytes_since = 0
+        self._audited_entries = 0
+        self._audited_bytes = 0
 
     async def remove_older(self) -> None:
         """Remove the snapshots that are older than both the newest snapshot and every snapshot that is being read."""

@@ -88,6 +88,21 @@ class Replay(Protocol):
         ...
 
 
+class Bulk(NamedTuple):
+    """Describes a part of the state that has its own checksums and can dwarf the rest, such as the bytes of files.
+
+    Frequent checks cover the *abridged* state, which omits that part. So it makes them neither slower nor rarer.
+    """
+
+    size_bytes: Callable[[], int]
+    max_compared_bytes: int
+    """Up to this size, nothing is omitted."""
+    open_abridged: Callable[[Any, int], SnapshotSource]
+    """Like ``open_snapshot(verify=True)`` of the given state machine. The export also verifies a sample of the bulk,
+    which the number selects; consecutive numbers cover all of it."""
+    replay_abridged: Replay
+
+
 class StateMachine(Protocol):
     """A deterministic state machine. The node calls one method at a time, from any thread.
 
@@ -191,6 +206,7 @@ class Application:
     """Return the digest of a ``SnapshotSource``, given the hash of the bytes that it has exported. May block."""
     replay: Replay | None = None
     """Verifies the snapshots that no majority confirms. May block. None: there is no second instance of the state."""
+    bulk: Bulk | None = None
     effects: Callable[[Any], frozenset[object]] = lambda machine: frozenset()
     """Return the state machine's records of what the user's code did for recent commands; see ``Replayed``."""
     has_subscribers: Callable[[], bool] = lambda: False
@@ -205,3 +221,8 @@ class Application:
     """Called after each batch of entries."""
     on_restored: Callable[[], None] = lambda: None
     """Called after a snapshot has replaced the state."""
+
+    @property
+    def has_bulk(self) -> bool:
+        """Whether the state has enough bulk to omit it."""
+        return self.bulk is not None and self.bulk.size_bytes() > self.bulk.max_compared_bytes

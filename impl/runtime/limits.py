@@ -126,7 +126,10 @@ class Limits:
     # --- the chat's database ------------------------------------------------------------------------------------------
 
     startup_check_bytes: int = 16 * 1024 * 1024
-    """The largest database, and log since the snapshot, that a starting node compares: seconds of work at most."""
+    """The largest database, and log since the snapshot, that a starting node compares: seconds of work at most.
+    The bytes of files do not count."""
+    max_compared_file_bytes: int = 4 * 1024 * 1024
+    """With more bytes in files, periodic comparisons are abridged, and verify only a sample of them each time."""
     log_time_check_s: float = 600.0
     """The interval at which the leader checks how long the log has been idle."""
     step_units: int = 250

@@ -45,6 +45,7 @@ HARMLESS: dict[str, tuple[float, ...]] = {
     "transfer_stalled_s": (0.2, 1.0),
     "comparison_period_s": (2.0,),
     "startup_check_bytes": (1024 * 1024,),
+    "max_compared_file_bytes": (0,),
     "log_time_check_s": (30.0,),
     "step_units": (1, 4),
     "max_cached_members": (1, 5),

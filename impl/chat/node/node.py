@@ -76,7 +76,7 @@ from impl.node.environment import Environment
 from impl.node.node import Network, Node, NodeStatistics
 from impl.node.request_routing import RequestKind
 from impl.node.service import Consistency, NodeStatus, NotDone, OutcomeUnknown
-from impl.node.state_machine import Application
+from impl.node.state_machine import Application, Bulk
 from impl.raft.messages import NOBODY
 from impl.runtime.config import NodeConfig
 from impl.runtime.event_loop import Wakeup, current_time
@@ -162,6 +162,12 @@ class ChatNode:
             can_be_rescued=config.chat_process == "none",  # a separate process needs its socket in the directory
             is_damage=is_corruption,
             replay=partial(replay, machine.origin, machine.path, config.state_machine),
+            bulk=Bulk(
+                size_bytes=lambda: machine.progress.file_totals.used_bytes,
+                max_compared_bytes=limits.max_compared_file_bytes,
+                open_abridged=lambda machine, turn: machine.open_snapshot(verify=True, sample=turn),
+                replay_abridged=partial(replay, machine.origin, machine.path, config.state_machine, is_abridged=True),
+            ),
             effects=recorded_effects if has_program else lambda _: frozenset(),
             has_subscribers=self.subscriptions.has_subscribers,
             announce=lambda hello: msgspec.structs.replace(

@@ -50,6 +50,7 @@ def scratch_state(
     *,
     step: Callable[[], None] = lambda: None,
     connect: Connect = sqlite3.connect,
+    is_abridged: bool = False,
 ) -> Iterator[Replayed]:
     """Like ``replayed``, but run the plug-in ``program``, and yield a view of the state with the plug-in's effects."""
     requests = 0
@@ -66,11 +67,13 @@ def scratch_state(
 
             plugin = stack.enter_context(closing(PluginProcess(program)))  # its first command starts it
             plugin.on_request = on_request
-        machine = stack.enter_context(replayed(origin, blocks, entries, index, database, plugin, connect))
+        machine = stack.enter_context(
+            replayed(origin, blocks, entries, index, database, plugin, connect, is_hollow=is_abridged)
+        )
 
         effects = recorded_effects(machine) if requests else frozenset()
         has_all_effects = len(effects) == requests  # later digests overwrite earlier ones
-        with machine.open_snapshot() as state:
+        with machine.open_snapshot(sample=0 if is_abridged else None) as state:
             yield Replayed(state, effects, has_all_effects)
 
 
@@ -83,6 +86,8 @@ def replay(
     entries: Iterable[Entry],
     index: int,
     step: Callable[[], None],
+    *,
+    is_abridged: bool = False,
 ) -> Iterator[Replayed]:
     """Yield a view of the state that a snapshot and the entries up to ``index`` give."""
 
@@ -100,7 +105,15 @@ def replay(
         blocks = in_steps(blocks)
     try:
         with scratch_state(
-            origin, database, program, blocks, in_steps(entries), index, step=step, connect=connect
+            origin,
+            database,
+            program,
+            blocks,
+            in_steps(entries),
+            index,
+            step=step,
+            connect=connect,
+            is_abridged=is_abridged,
         ) as scratch:
             yield scratch
     except UnusableEntry as error:

@@ -1,22 +1,33 @@
 """Compares a small ``chat.db`` with the node's own snapshot and log, before the node serves from it.
 
 Those files have checksums, so this needs no peer. A larger database is compared with the peers once the node runs.
+The bytes of files do not count: beyond the limit, only the abridged state (``impl.chat.store.abridged``) is compared.
 """
 
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
+from typing import TypeVar
 
+from impl.chat.commands import PutChunk, in_session
 from impl.chat.recovery import verify
-from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.database import size_bytes
+from impl.chat.state_machine import ChatStateMachine, writes_of
+from impl.chat.store import abridged
+from impl.chat.store.database import is_corruption, used_bytes
 from impl.chat.store.logical_state import UnusableEntry
-from impl.chat.store.snapshots import SnapshotUnusable
+from impl.chat.store.snapshots import SnapshotUnusable, abridge
 from impl.node.data_directory import OpenDirectory
-from impl.raft.messages import Entry
+from impl.raft.messages import NORMAL, Entry
+from impl.storage.codec import FRAME_HEADER_BYTES
 from impl.storage.errors import LogDamaged
 from impl.storage.wal import Wal
+
+T = TypeVar("T")
+
+
+class _TooLarge(Exception):
+    """The snapshot or the log exceeds the limit even without the bytes of files."""
 
 
 def differences(opened: OpenDirectory[ChatStateMachine], limit_bytes: int) -> list[str]:
@@ -33,21 +44,54 @@ def differences(opened: OpenDirectory[ChatStateMachine], limit_bytes: int) -> li
     if machine.plugin is not None:
         return []  # the plug-in may have changed since it applied the entries
 
+    connection = machine.database.conn
+    database_bytes = used_bytes(connection)
+    try:
+        if database_bytes > limit_bytes and not abridged.fits(connection, limit_bytes):
+            return []
+    except sqlite3.Error as error:
+        return [f"it cannot be read completely: {error}"] if is_corruption(error) else []
+
     log_bytes = opened.wal.bytes_between(first_index, machine.applied_index)
     snapshot_bytes = snapshot.size_bytes if snapshot else 0
-    if max(size_bytes(machine.database.conn), snapshot_bytes, log_bytes) > limit_bytes:
-        return []
-
+    is_abridged = max(database_bytes, snapshot_bytes, log_bytes) > limit_bytes
     try:
-        blocks = list(opened.snapshots.open(snapshot.base)) if snapshot else None
+        blocks = opened.snapshots.open(snapshot.base) if snapshot else None
         is_behind_snapshot = machine.applied_index < first_index - 1
         if blocks is not None and is_behind_snapshot:
             machine.restore(blocks)
             return []
+
         entries = _entries(opened.wal, first_index, machine.applied_index)
-        return verify(machine.database.conn, machine.origin, blocks, entries)
+        if log_bytes > limit_bytes:
+            entries = _limited(entries, _abridged_bytes, limit_bytes)
+        if blocks is not None and snapshot_bytes > limit_bytes:
+            blocks = _limited(abridge(blocks), len, limit_bytes)
+        return verify(connection, machine.origin, blocks, entries, is_abridged=is_abridged)
+    except _TooLarge:
+        return []
     except (LogDamaged, SnapshotUnusable, UnusableEntry, ValueError, OSError, sqlite3.Error):
         return []  # the state cannot be rebuilt either, so the database is the best copy that this node has
+
+
+def _limited(items: Iterable[T], size_of: Callable[[T], int], limit_bytes: int) -> Iterator[T]:
+    """Yield the items, and raise ``_TooLarge`` once their sizes exceed the limit."""
+    size_bytes = 0
+    for item in items:
+        size_bytes += size_of(item)
+        if size_bytes > limit_bytes:
+            raise _TooLarge
+        yield item
+
+
+def _abridged_bytes(entry: Entry) -> int:
+    """Return about the space that an entry takes in the log, or 0 for a chunk."""
+    commands = writes_of(entry).commands if entry.payload and entry.kind == NORMAL else ()
+    for command in commands:
+        _, request = in_session(command)
+        if isinstance(request, PutChunk):
+            return 0
+    return FRAME_HEADER_BYTES + len(entry.payload)
 
 
 def _entries(wal: Wal, first: int, last: int) -> Iterator[Entry]:

@@ -83,6 +83,7 @@ class Pin(msgspec.Struct, array_like=True, tag=6):
     response is ``Pinned``."""
 
     verify: bool = False
+    sample: int | None = None
 
 
 class Read(msgspec.Struct, array_like=True, tag=7):

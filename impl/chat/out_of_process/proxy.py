@@ -404,9 +404,9 @@ class StateMachineProxy(BaseStateMachine):
         self._committed_index = prepared.applied_index
         self.open(self.origin)
 
-    def open_snapshot(self, *, verify: bool = False) -> ReaderProxy:
+    def open_snapshot(self, *, verify: bool = False, sample: int | None = None) -> ReaderProxy:
         """Return a fixed view of the current state, to export as a snapshot. The caller must close it."""
-        pinned = self._call(protocol.Pin(verify))
+        pinned = self._call(protocol.Pin(verify, sample))
         channel = None
         try:
             channel = Channel(self._process.connect(), protocol.response_decoder)

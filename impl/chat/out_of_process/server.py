@@ -160,9 +160,9 @@ class StateMachineServer:
             case protocol.RunLargeQuery(query):
                 with self._large_query_lock, closing(machine.open_reader()) as state:
                     return protocol.QueryResult(query_reader(state, query))
-            case protocol.Pin(verify):
+            case protocol.Pin(verify, sample):
                 number = secrets.randbits(NUMBER_BITS)  # must not collide with a previous process's numbers
-                self._pinned[number] = machine.open_snapshot(verify=verify)
+                self._pinned[number] = machine.open_snapshot(verify=verify, sample=sample)
                 return protocol.Pinned(number, machine.applied_index)
         raise ValueError(f"{type(request).__name__} is not valid on this connection")
 

@@ -20,8 +20,8 @@ newer release is refused before anything is written. A corrupt file, or one whos
 cluster, raises ``StateDamaged`` and can be rebuilt.
 
 SQLite has no page checksums, so opening a file detects only structural damage, and only up to ``CHECKED_BYTES``: with a
-million messages the check would take ten seconds. Any other damage shows in a comparison with the log
-(``impl.chat.recovery``) or with the peers (``impl.node.integrity.comparison``).
+million messages the check would take ten seconds. Free pages and the bytes of files do not count. Any other damage
+shows in a comparison with the log (``impl.chat.recovery``) or with the peers (``impl.node.integrity.comparison``).
 
 Tables are STRICT. The replicated ones have no counters that could disagree with their rows: a chat's length is
 ``max(seq)``, an index lookup. The connection uses the legacy transaction mode, which sqlite-utils requires.
@@ -40,7 +40,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from sqlite_utils import Database
 
-from impl.chat.store import derived, epochs, files, mentions
+from impl.chat.store import abridged, derived, epochs, files, mentions
 from impl.chat.store.migration import ADDITIONS, migrate
 from impl.runtime import formats
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
@@ -114,7 +114,10 @@ CACHED_STATEMENTS: Final = 512
 """The size of the prepared statement cache: enough for the rules, and every size of each ``MultiRow``."""
 
 CHECKED_BYTES: Final = 32 * 1024 * 1024
-"""The largest file whose structure is checked when it is opened, which takes about 0.3 s."""
+"""The most data whose structure is checked when a file is opened, which takes about 0.3 s."""
+
+MAX_FINDINGS: Final = 10
+"""The most problems that a check of the structure reports."""
 
 CORRUPT_VERSION: Final = -1
 """The ``user_version`` of a file in which a row was unreadable, so that the next start rebuilds it. Its structure may
@@ -390,7 +393,7 @@ def open_database(
             database = Database(connection, execute_plugins=False)
             with _reporting_corrupt_schema():
                 _validate_and_configure(database, path, origin)
-            if check and size_bytes(connection) <= CHECKED_BYTES:
+            if check:
                 check_structure(connection)
             on_failure.pop_all()
     except sqlite3.Error as error:
@@ -487,20 +490,38 @@ def size_bytes(connection: sqlite3.Connection) -> int:
     return read_pragma(connection, "page_count") * read_pragma(connection, "page_size")
 
 
+def used_bytes(connection: sqlite3.Connection) -> int:
+    """Return the size of the database without its free pages, which no check reads."""
+    return size_bytes(connection) - read_pragma(connection, "freelist_count") * read_pragma(connection, "page_size")
+
+
 def check_structure(connection: sqlite3.Connection) -> None:
-    """Read the whole file and check its structure, not its content. Raises ``sqlite3.DatabaseError``."""
-    (verdict,) = connection.execute("PRAGMA quick_check(1)").fetchone()
-    if verdict != "ok":
-        raise sqlite3.DatabaseError(f"its structure is damaged: {verdict}")
+    """Check the structure, not the content, as far as ``CHECKED_BYTES`` allows. Raises ``sqlite3.DatabaseError``."""
+    is_abridged = used_bytes(connection) > CHECKED_BYTES
+    if is_abridged and not abridged.fits(connection, CHECKED_BYTES):
+        return
+    if findings := _findings(connection, "quick_check", is_abridged=is_abridged):
+        raise sqlite3.DatabaseError(f"its structure is damaged: {findings[0]}")
 
 
-def derived_data_problems(connection: sqlite3.Connection) -> list[str]:
+def _findings(connection: sqlite3.Connection, check: str, *, is_abridged: bool) -> list[str]:
+    """Run one of SQLite's checks on the whole file, or on all tables but that of the chunks."""
+    arguments = [str(MAX_FINDINGS)]
+    if is_abridged:
+        select = "SELECT quote(name) FROM sqlite_schema WHERE type = 'table' AND name != ?"
+        arguments = [name for (name,) in connection.execute(select, (abridged.CHUNKS.name,))]
+        arguments.append("sqlite_schema")  # includes the list of free pages
+
+    lines = [line for argument in arguments for (line,) in connection.execute(f"PRAGMA {check}({argument})")]
+    return [line for line in lines if line != "ok"][:MAX_FINDINGS]
+
+
+def derived_data_problems(connection: sqlite3.Connection, *, is_abridged: bool = False) -> list[str]:
     """Check the file's structure, indexes and derived tables, and return a description of each problem.
 
     The state's digest covers only the replicated rows, so it cannot reveal such damage.
     """
-    lines = connection.execute("PRAGMA integrity_check(10)").fetchall()
-    problems = [f"SQLite reports {line}" for (line,) in lines if line != "ok"]
+    problems = [f"SQLite reports {line}" for line in _findings(connection, "integrity_check", is_abridged=is_abridged)]
 
     if connection.execute("SELECT 1 FROM sqlite_schema WHERE name = 'open_chats'").fetchall():  # since format 5
         stored = "SELECT chat_id FROM open_chats"

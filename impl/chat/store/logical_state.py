@@ -65,6 +65,7 @@ class LogicalTable(NamedTuple):
     columns: tuple[str, ...]
     rows: msgspec.msgpack.Decoder[Any]
     condition: str = "1"
+    rows_per_fetch: int = ROWS_PER_FETCH
 
     @property
     def select(self) -> str:
@@ -128,7 +129,7 @@ ADDED_TABLES: Final = (
         began_ms=int,
         is_removed=int,
     ),
-    _table("file_chunks", 2, IS_LIVE_CHUNK, file_id=int, number=int, crc32c=int, data=bytes),
+    _table("file_chunks", 2, IS_LIVE_CHUNK, file_id=int, number=int, crc32c=int, data=bytes)._replace(rows_per_fetch=4),
 )
 """Tables added by later releases; append new ones at the end. While they are empty, digests and snapshots equal those
 of earlier releases, whose nodes may be in the same cluster."""
@@ -174,7 +175,7 @@ def encode_rows(rows: list[tuple[object, ...]]) -> Rows:
 def rows_of(connection: sqlite3.Connection, table: LogicalTable, horizon_ms: int) -> Iterator[Rows]:
     """Yield all rows of a table in order, omitting responses stored before the log time ``horizon_ms``."""
     cursor = connection.execute(table.select, {"horizon_ms": horizon_ms})
-    while rows := cursor.fetchmany(ROWS_PER_FETCH):
+    while rows := cursor.fetchmany(table.rows_per_fetch):
         yield encode_rows(rows)
 
 

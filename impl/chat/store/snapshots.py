@@ -6,6 +6,7 @@
     body    = kind (1 byte) | content
     header  = Header: cluster and group of the state, and the progress row
     rows    = number of the table (1 byte) | a msgpack array of rows
+    keys    = like rows, with only the keys of the chunks; they precede the chunks, and are not in the digest
     footer  = Footer: the row count of each table, and the digest of the logical state
 
 Every replica writes the same bytes for the same index, and neither side holds more than one block in memory. The block
@@ -14,7 +15,10 @@ checksums are written only for nodes of release 0.1.0, which verify them; the en
 
 *Export.* ``StateSnapshot`` holds a read transaction on a second connection, so the writer never waits, but the -wal
 file grows until the snapshot is closed. If it grows too large, the state machine abandons the snapshot. An in-memory
-database is copied instead.
+database is copied instead. Each chunk must match its checksum.
+
+*Abridged state* (``impl.chat.store.abridged``). It is the part of a snapshot before the first chunk. It can be exported
+for a comparison, and imported into a hollow database, but has no footer, and so never passes for a snapshot.
 
 *Import.* ``prepare_state`` builds a new database next to the old one, with all constraints, and syncs it. It inserts
 many rows per statement, checks their types and order, compares their digest with the footer, and creates the large
@@ -35,7 +39,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from impl.chat.store import derived, reactions
+from impl.chat.store import abridged, derived, files, reactions
 from impl.chat.store.database import (
     AUXILIARY_SUFFIXES,
     FORMAT_BY_TABLE,
@@ -53,7 +57,6 @@ from impl.chat.store.logical_state import (
     END_OF_TABLE,
     LOGICAL_TABLES,
     RETENTION_MS,
-    ROWS_PER_FETCH,
     SAVE_PROGRESS,
     LogicalTable,
     ProgressRow,
@@ -95,6 +98,7 @@ VERIFY_STEP_INSTRUCTIONS: Final = 100_000
 HEADER = 1
 ROWS = 2
 FOOTER = 3
+KEYS = 4
 
 _PREFIX: Final = struct.Struct("<II")
 _LENGTH: Final = struct.Struct("<I")
@@ -230,6 +234,15 @@ def rename_cluster(chunks: Iterable[bytes], origin: Origin, cluster: str) -> Ite
         yield encode_block(block.kind, block.content)
 
 
+def abridge(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield the blocks of a snapshot's abridged state, and read no further. Raises ``SnapshotUnusable``."""
+    chunks_number = bytes((abridged.TABLES.index(abridged.CHUNK_KEYS),))
+    for block in read_blocks(chunks):
+        if block.kind == ROWS and block.content[:1] == chunks_number:
+            return
+        yield encode_block(block.kind, block.content)
+
+
 def read_rows(chunks: Iterable[bytes], names: Collection[str]) -> Iterator[tuple[str, list[Any]]]:
     """Yield the rows that a snapshot has in some tables, each with its table's name. Raises ``SnapshotUnusable``."""
     by_number = {bytes((number,)): table.name for number, table in enumerate((*LOGICAL_TABLES, *ADDED_TABLES))}
@@ -252,19 +265,32 @@ def _header_version(tables: tuple[LogicalTable, ...]) -> int:
     return formats.CHAT_VERSIONS[needed_format].snapshot
 
 
+def _encode_rows_block(kind: int, table_number: int, rows: Rows) -> bytes:
+    return encode_block(kind, bytes((table_number,)), _ARRAY.pack(_ARRAY_32, rows.number), rows.data)
+
+
 class StateSnapshot:
     """A fixed view of the state at one applied index, which one thread can export once while entries are applied.
 
     ``ChatStateMachine.open_snapshot`` creates it. The -wal file grows until it is closed or read to the end.
     """
 
-    def __init__(self, connection: sqlite3.Connection, origin: Origin, horizon_ms: int, verify: bool = False) -> None:
+    def __init__(
+        self,
+        connection: sqlite3.Connection,
+        origin: Origin,
+        horizon_ms: int,
+        verify: bool = False,
+        sample: int | None = None,
+    ) -> None:
         """Take ownership of a connection that reads the state.
 
         Responses stored before ``horizon_ms`` have expired and are omitted. With ``verify``, the export begins with a
-        check of the indexes and derived tables.
+        check of the indexes and derived tables. With a ``sample``, it is abridged, and verifies only the chunks whose
+        turn that number is.
         """
         self._must_verify = verify
+        self._sample = sample
         self._is_ending = False
         self._connection = connection
         self._cursor = connection.cursor()
@@ -331,12 +357,16 @@ class StateSnapshot:
             digest = begin_digest(self.progress)
             row_counts = []
             for table_number, table in enumerate(self._tables):
+                if table is abridged.CHUNKS:
+                    yield from self._key_blocks(table_number)
+                    if self._sample is not None:
+                        return
+
                 count = 0
                 for rows in self._row_blocks(table):
                     digest.update(rows.data)
                     count += rows.number
-                    array_header = _ARRAY.pack(_ARRAY_32, rows.number)
-                    yield encode_block(ROWS, bytes((table_number,)), array_header, rows.data)
+                    yield _encode_rows_block(ROWS, table_number, rows)
                 digest.update(END_OF_TABLE)
                 row_counts.append(count)
             assert self.is_complete, "the footer follows the last table"
@@ -361,7 +391,7 @@ class StateSnapshot:
         with self._lock:
             try:
                 self._connection.set_progress_handler(lambda: self._is_ending, VERIFY_STEP_INSTRUCTIONS)
-                problems = derived_data_problems(self._connection)
+                problems = derived_data_problems(self._connection, is_abridged=self._sample is not None)
                 self._connection.set_progress_handler(None, 0)
             except sqlite3.Error:
                 if not self._is_ending:
@@ -372,12 +402,23 @@ class StateSnapshot:
         if problems:
             raise sqlite3.DatabaseError("; ".join(problems))
 
+    def _key_blocks(self, table_number: int) -> Iterator[bytes]:
+        """Yield the keys of all chunks, and then verify the sample, if any."""
+        count = 0
+        for rows in self._row_blocks(abridged.CHUNK_KEYS):
+            count += rows.number
+            yield _encode_rows_block(KEYS, table_number, rows)
+
+        if self._sample is not None:
+            for _ in self._fetch_rows(abridged.CHUNKS, abridged.select_sample(count, self._sample)):
+                pass
+
     def _row_blocks(self, table: LogicalTable) -> Iterator[Rows]:
         """Yield the rows of one table, grouped into blocks."""
         pending: list[memoryview] = []
         count = 0
         size = 0
-        for rows in self._fetch_rows(table):
+        for rows in self._fetch_rows(table, table.select):
             pending.append(rows.data)
             count += rows.number
             size += len(rows.data)
@@ -394,7 +435,7 @@ class StateSnapshot:
         if count:
             yield Rows(count, memoryview(b"".join(pending)))
 
-    def _fetch_rows(self, table: LogicalTable) -> Iterator[Rows]:
+    def _fetch_rows(self, table: LogicalTable, select: str) -> Iterator[Rows]:
         """Yield a table's rows, a few at a time. Between two fetches, another thread may end the snapshot."""
         is_started = False
         while True:
@@ -404,11 +445,14 @@ class StateSnapshot:
                         f"the snapshot of entry {self.applied_index} was abandoned: {self._end_reason}"
                     )
                 if not is_started:
-                    self._cursor.execute(table.select, {"horizon_ms": self._horizon_ms})
+                    self._cursor.execute(select, {"horizon_ms": self._horizon_ms})
                     is_started = True
-                fetched = self._cursor.fetchmany(ROWS_PER_FETCH)
+                fetched = self._cursor.fetchmany(table.rows_per_fetch)
             if not fetched:
                 return
+            if table is abridged.CHUNKS:
+                for row in fetched:
+                    files.check_chunk(*row)
             yield encode_rows(fetched)
 
 
@@ -436,6 +480,7 @@ SPARSE_INDEXES: Final = (
     "edits_with_text",
     "moved",
     "registrations",
+    "chunks_by_file",
     *reactions.INDEXES,  # their triggers need them
 )
 """The indexes of few rows. Filling them during an import costs less than scanning the table for each."""
@@ -468,17 +513,20 @@ def prepare_state(
     origin: Origin,
     disk: Disk | None = None,
     connect: Connect = sqlite3.connect,
+    *,
+    is_hollow: bool = False,
 ) -> PreparedState:
     """Build a database from a snapshot to replace the one at ``path``, which is not accessed and may be in use.
 
     ``blocks`` is the stream in chunks of any size, or None for the initial state. Only one call may run for a ``path``
     at a time. It needs a few dozen MB of memory, and disk space for the new database and the keys of its largest index.
+    With ``is_hollow``, only the abridged state is read, and the result serves only for a comparison.
 
     Raises ``SnapshotUnusable``, ``sqlite3.Error``, ``OSError`` or whatever ``blocks`` raises, and then leaves no file
     behind.
     """
     if str(path) == IN_MEMORY:
-        return _prepare_in_memory(blocks, origin)
+        return _prepare_in_memory(blocks, origin, is_hollow=is_hollow)
     disk = disk or RealDisk()
     new_path = Path(f"{path}{NEW_SUFFIX}")
     remove_database(disk, new_path)  # a crash may have left an incomplete database
@@ -490,7 +538,7 @@ def prepare_state(
                 sort_in(connection, new_path.parent)
                 if blocks is not None:
                     blocks = _writing_back(file, blocks)
-                progress, digest = _fill(connection, blocks, origin)
+                progress, digest = _fill(connection, blocks, origin, is_hollow=is_hollow)
                 connection.execute("PRAGMA journal_mode = WAL")  # this mode persists in the file
             file.sync()
         disk.sync_directory(new_path.parent)
@@ -508,13 +556,13 @@ def _writing_back(file: DiskFile, blocks: Iterable[bytes]) -> Iterator[bytes]:
         file.write_back()
 
 
-def _prepare_in_memory(blocks: Iterable[bytes] | None, origin: Origin) -> PreparedState:
+def _prepare_in_memory(blocks: Iterable[bytes] | None, origin: Origin, *, is_hollow: bool) -> PreparedState:
     """Build an in-memory database from a snapshot, or with the initial state if ``blocks`` is None."""
     connection = sqlite3.connect(IN_MEMORY, isolation_level=None, check_same_thread=False)
     with ExitStack() as on_failure:
         on_failure.callback(connection.close)
         connection.execute("PRAGMA temp_store = MEMORY")
-        progress, digest = _fill(connection, blocks, origin)
+        progress, digest = _fill(connection, blocks, origin, is_hollow=is_hollow)
         connection.execute("PRAGMA journal_mode = MEMORY")  # ``_fill`` turned off the journal, which rollbacks need
         on_failure.pop_all()
     connection.isolation_level = "DEFERRED"  # required by sqlite-utils
@@ -579,7 +627,9 @@ def _remove_all(disk: Disk, path: Path, suffixes: Iterable[str]) -> None:
             disk.remove(path.with_name(path.name + suffix))
 
 
-def _fill(connection: sqlite3.Connection, blocks: Iterable[bytes] | None, origin: Origin) -> tuple[ProgressRow, str]:
+def _fill(
+    connection: sqlite3.Connection, blocks: Iterable[bytes] | None, origin: Origin, *, is_hollow: bool
+) -> tuple[ProgressRow, str]:
     """Fill an empty database from a snapshot, or with the initial state. Return its progress row and digest."""
     # An incomplete database is discarded after a crash, so it needs no journal.
     connection.execute("PRAGMA journal_mode = OFF")
@@ -591,7 +641,10 @@ def _fill(connection: sqlite3.Connection, blocks: Iterable[bytes] | None, origin
     connection.execute("BEGIN")
     create_tables(connection, origin)
     with _deferring_indexes(connection):
-        digest = digest_of(connection, horizon_ms=0) if blocks is None else _load(connection, blocks, origin)
+        if blocks is None:
+            digest = digest_of(connection, horizon_ms=0)
+        else:
+            digest = _load(connection, blocks, origin, is_hollow=is_hollow)
     progress = progress_of(connection)
     derived.mark_current(connection)
     connection.execute("COMMIT")
@@ -623,13 +676,13 @@ def _storing(location: str) -> Iterator[None]:
         raise SnapshotUnusable(f"{location} holds invalid data ({error}): take a new snapshot") from error
 
 
-def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origin) -> str:
+def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origin, *, is_hollow: bool) -> str:
     """Insert a snapshot's rows into the database, check them against its footer, and return the state's digest.
 
     The rows are hashed as they arrive. That gives the digest of the tables without reading them again, provided that
-    the rows are sorted and none has expired, which is checked too.
+    the rows are sorted and none has expired, which is checked too. A hollow database has no digest.
     """
-    stream = read_blocks(chunks)
+    stream = read_blocks(abridge(chunks) if is_hollow else chunks)
     header = _take_header(stream, origin)
     progress = ProgressRow(*[getattr(header, name) for name in ProgressRow._fields])
     with _storing("the header"):
@@ -648,6 +701,10 @@ def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origi
             raise SnapshotUnusable(f"{block.location} follows the end of the snapshot: fetch it again")
         if block.kind == FOOTER:
             footer = decode_footer(block)
+            continue
+        if block.kind == KEYS:
+            if is_hollow:
+                abridged.add_empty_chunks(connection, _decode_rows(block, abridged.CHUNK_KEYS, after=()))
             continue
 
         next_number = _table_number(block, allowed=range(table_number, len(tables)))
@@ -668,6 +725,8 @@ def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origi
         if rows:
             last_row = rows[-1]
 
+    if is_hollow:
+        return ""
     if footer is None:
         raise SnapshotUnusable("the snapshot has no footer: fetch it again")
     _check_counts(footer, counts)

@@ -225,7 +225,7 @@ def test_a_file_without_additions_of_later_formats_is_migrated(replica, missing)
         for name, statements in additions[missing]:
             # A column cannot be taken back, and later additions depend on these tables.
             if name not in ("leavable", "invitations", "reset_codes"):
-                for kind, created in reversed(re.findall(r"CREATE (\w+) (\w+)", " ".join(statements))):
+                for kind, created in reversed(re.findall(r"CREATE (?:UNIQUE )?(\w+) (\w+)", " ".join(statements))):
                     connection.execute(f"DROP {kind} {created}")
 
     assert not replica.start()

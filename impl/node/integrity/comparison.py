@@ -8,6 +8,9 @@ digest to the leader, which passes the digests on. Each member then draws its ow
 *Snapshots.* A member that needs a snapshot writes the bytes that it hashes, so comparing it costs no second export.
 Other rounds are *full*: they also verify what snapshots omit, such as indexes.
 
+*Bulk.* If the state has much ``Bulk``, the periodic rounds and those after a start are *abridged*, and have their own
+pace. Snapshots, rebuilds and operators still compare everything.
+
 *Pace.* The pause after a full round is a multiple of the time that an export has taken, which bounds the share of the
 time spent on them. An export also seems slow if the process was frozen, so a long pause needs several slow rounds.
 
@@ -22,6 +25,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import count
 from typing import Any
 
 import msgspec
@@ -76,6 +80,9 @@ MIN_PEER_TIMEOUT_S = 2.0
 PEER_TIMEOUT_RATIO = 10
 """A member waits for peers that are this many times slower than itself, and longer if they have been late."""
 
+MIN_BULK_BYTES_PER_S = 10 * 1024 * 1024
+"""A member waits for peers that export their bulk this slowly. It may never have exported its own."""
+
 MAX_RUNNING_ROUNDS = 2
 """The rounds that a member works on at a time. The next may be announced before it has finished the last."""
 
@@ -95,6 +102,7 @@ log = structlog.get_logger()
 class _Request(msgspec.Struct, frozen=True, array_like=True, tag=0):
     is_full: bool
     is_paced: bool = False
+    is_abridged: bool = False
 
 
 class _Announcement(msgspec.Struct, frozen=True, array_like=True, tag=1):
@@ -117,6 +125,29 @@ class ComparisonStatistics(msgspec.Struct):
     seconds: float = 0.0  # spent on exports that wrote no snapshot
     interval_s: float = 0.0  # between periodic rounds (gauge)
     age_s: float = 0.0  # since the last round, or else since the start (gauge)
+
+
+class _Pace:
+    """Derives pauses and timeouts from the durations of exports."""
+
+    def __init__(self) -> None:
+        self._export_s = 0.0  # the longest export since, and including, the last full round
+        self._full_exports_s = deque([0.0], maxlen=PACE_ROUNDS)  # the exports of the last full rounds
+
+    def note(self, duration_s: float, *, is_full: bool) -> None:
+        if is_full:
+            self._export_s = 0.0  # the state may have shrunk
+            self._full_exports_s.append(duration_s)
+        self._export_s = max(self._export_s, duration_s)
+
+    def wait_s(self, ratio: int) -> float:
+        """Return a bounded multiple of the duration of an export."""
+        limit_s = max(MAX_OUTLIER_WAIT_S, ratio * min(self._full_exports_s))
+        return min(ratio * self._export_s, limit_s, MAX_WAIT_S)
+
+    @property
+    def min_pause_s(self) -> float:
+        return max(MIN_PAUSE_S, self.wait_s(MIN_PAUSE_RATIO))
 
 
 @dataclass(eq=False)
@@ -171,9 +202,10 @@ class Comparisons:
         self._changed = trio.Event()
 
         self._peer_delay_s = 0.0  # how long after this node's reading a majority last agreed
-        self._export_s = 0.0  # the longest export since, and including, the last full round
-        self._full_exports_s = deque([0.0], maxlen=PACE_ROUNDS)  # the exports of the last full rounds
-        self._full_round_ended_s = -math.inf  # when the last one ended
+        self._pace = _Pace()
+        self._periodic_pace = _Pace()  # ignores the exports that include much bulk
+        self._sample_turns = count(self.applier.applied_index)  # so that each process begins elsewhere
+        self._full_round_ended_s = -math.inf  # when the last full round ended
         self._full_round_index = 0
         self._idle_since_s = 0.0  # when the first round at that index ended
         self._started_s = math.inf
@@ -216,30 +248,34 @@ class Comparisons:
     @property
     def peer_timeout_s(self) -> float:
         """How long to wait for a peer to export its state."""
-        return MIN_PEER_TIMEOUT_S + self._wait_s(PEER_TIMEOUT_RATIO) + 2 * self._peer_delay_s
+        return self._peer_timeout_s(is_abridged=False)
+
+    def _peer_timeout_s(self, *, is_abridged: bool) -> float:
+        pace = self._periodic_pace if is_abridged else self._pace
+        export_s = pace.wait_s(PEER_TIMEOUT_RATIO)
+        if self.application.bulk is not None and not is_abridged:
+            export_s = max(export_s, self.application.bulk.size_bytes() / MIN_BULK_BYTES_PER_S)
+        return MIN_PEER_TIMEOUT_S + export_s + 2 * self._peer_delay_s
 
     @property
     def min_pause_s(self) -> float:
         """How long to wait before repeating work that makes all members export their states."""
-        return max(MIN_PAUSE_S, self._wait_s(MIN_PAUSE_RATIO))
+        return self._pace.min_pause_s
 
     @property
     def _interval_s(self) -> float:
         """The pause between periodic rounds. It is longer if nothing was written since the last one."""
-        interval_s = max(self.environment.limits.comparison_period_s, self._wait_s(PAUSE_RATIO))
+        interval_s = max(self.environment.limits.comparison_period_s, self._periodic_pace.wait_s(PAUSE_RATIO))
         if self.driver.core.commit_index > self._full_round_index:
             return interval_s
         idle_s = self._full_round_ended_s - self._idle_since_s
-        return max(interval_s, self._wait_s(IDLE_PAUSE_RATIO), min(idle_s, MAX_BACKOFF_S))
+        return max(interval_s, self._periodic_pace.wait_s(IDLE_PAUSE_RATIO), min(idle_s, MAX_BACKOFF_S))
 
-    def _wait_s(self, ratio: int) -> float:
-        """Return a bounded multiple of the duration of an export."""
-        limit_s = max(MAX_OUTLIER_WAIT_S, ratio * min(self._full_exports_s))
-        return min(ratio * self._export_s, limit_s, MAX_WAIT_S)
-
-    def note_export(self, duration_s: float) -> None:
+    def note_export(self, duration_s: float, *, is_full: bool = False, is_abridged: bool = False) -> None:
         """Adapt the pace to the duration of an export: the state may have grown since the last full round."""
-        self._export_s = max(self._export_s, duration_s)
+        self._pace.note(duration_s, is_full=is_full and not is_abridged)
+        if is_abridged or not self.application.has_bulk:
+            self._periodic_pace.note(duration_s, is_full=is_full)
 
     # --- asking for a round ------------------------------------------------------------------------------------------
 
@@ -257,9 +293,9 @@ class Comparisons:
 
         last_s = max(self._full_round_ended_s, self._started_s)
         if self.driver.core.leader is not None and now_s >= last_s + self._interval_s:
-            self._ask(_Request(is_full=True))
+            self._ask(_Request(is_full=True, is_abridged=self.application.has_bulk))
         elif self._needs_check and not self.driver.catch_up.backlog and not self._running and self._is_pause_over():
-            self._ask(_Request(is_full=True, is_paced=True))
+            self._ask(_Request(is_full=True, is_paced=True, is_abridged=self.application.has_bulk))
 
     async def end_exports_on_exit(self) -> None:
         """Background task: abort the running exports when the node stops, so that they do not delay shutdown."""
@@ -270,7 +306,7 @@ class Comparisons:
                 _close(part.state)
 
     def _is_pause_over(self) -> bool:
-        return current_time() >= self._full_round_ended_s + self.min_pause_s
+        return current_time() >= self._full_round_ended_s + self._periodic_pace.min_pause_s
 
     async def compare(self, *, is_full: bool, unless: Callable[[], bool] = lambda: False) -> Participation | None:
         """Request a new comparison round, wait until this node has finished it, and return its ``Participation``.
@@ -353,7 +389,7 @@ class Comparisons:
         match message:
             case _Request():
                 if self._may_announce(source, message):
-                    self._announce(source, is_full=message.is_full)
+                    self._announce(source, message)
             case _Announcement():
                 if source == self.driver.core.leader_id:
                     self._join(source, message.round)
@@ -374,10 +410,12 @@ class Comparisons:
         if request.is_paced and not self._is_pause_over():
             return False
         # A full round may overlap a snapshot's round. Otherwise back-to-back snapshots could starve it.
-        is_busy = any(part.round.satisfies(is_full=request.is_full) for part in self._running)
+        is_busy = any(
+            part.round.satisfies(is_full=request.is_full, is_abridged=request.is_abridged) for part in self._running
+        )
         return not is_busy and len(self._running) < MAX_RUNNING_ROUNDS
 
-    def _announce(self, requester: NodeId, *, is_full: bool) -> None:
+    def _announce(self, requester: NodeId, request: _Request) -> None:
         """Begin a comparison round at the commit index, inviting the requester and all members that can take part."""
         core = self.driver.core
         assert core.leader is not None, "only the leader begins a round"
@@ -385,7 +423,8 @@ class Comparisons:
         announced = Round(
             round_id=f"{self.run_id}-{self._last_begun}",
             index=core.commit_index,
-            is_full=is_full,
+            is_full=request.is_full,
+            is_abridged=request.is_abridged,
             configuration=Configuration(voters=core.configuration.voters, outgoing=core.configuration.outgoing),
             invited=tuple(sorted({self._node_id, requester, *peers})),
         )
@@ -413,8 +452,8 @@ class Comparisons:
         self._changed.set()
         self._changed = trio.Event()
 
-    async def _wait_until(self, condition: Callable[[], bool]) -> None:
-        with trio.move_on_after(self.peer_timeout_s):
+    async def _wait_until(self, condition: Callable[[], bool], *, is_abridged: bool = False) -> None:
+        with trio.move_on_after(self._peer_timeout_s(is_abridged=is_abridged)):
             while not condition():
                 await self._changed.wait()
 
@@ -446,6 +485,8 @@ class Comparisons:
             return None
         started_s = self.environment.timer_s()
         try:
+            if part.round.is_abridged and self.application.bulk is not None:
+                return self.application.bulk.open_abridged(machine, next(self._sample_turns))
             return machine.open_snapshot(verify=part.round.is_full)
         except self.application.storage_errors as error:
             if self.application.is_damage(error):
@@ -471,7 +512,7 @@ class Comparisons:
 
         try:
             part.state = await run_until_stalled(opened, progress, MIN_PEER_TIMEOUT_S)
-            if part.state is None:
+            if part.state is None or part.round.is_abridged:
                 await self.read(part)
             else:
                 await self.export(part)
@@ -497,10 +538,8 @@ class Comparisons:
         reading = Reading(is_damaged=part.damage is not None)
         if part.state is not None:
             reading = await self.run_blocking(self._digest, part, part.state, write)
-            if part.round.is_full and reading.digest is not None:
-                self._export_s = 0.0  # the state may have shrunk
-                self._full_exports_s.append(part.duration_s)
-            self.note_export(part.duration_s)
+            is_full = part.round.is_full and reading.digest is not None
+            self.note_export(part.duration_s, is_full=is_full, is_abridged=part.round.is_abridged)
             if write is None:
                 self._counters.seconds += part.duration_s
 
@@ -508,7 +547,7 @@ class Comparisons:
         if reading.digest is None and not reading.is_damaged:
             return
 
-        await self._wait_until(partial(part.is_final, self._node_id))
+        await self._wait_until(partial(part.is_final, self._node_id), is_abridged=part.round.is_abridged)
         part.was_read = True
         part.result = part.tally.result(self._node_id)
         self._counters.rounds += 1
@@ -518,7 +557,7 @@ class Comparisons:
         concluded = self._last_concluded if part.damage is None else self._last_concluded_full
         if part.number > concluded:
             self._last_concluded = max(self._last_concluded, part.number)
-            if part.round.is_full:
+            if part.round.is_full and not part.round.is_abridged:
                 self._last_concluded_full = part.number
             self._conclude(part)
 

@@ -52,6 +52,10 @@ RESEND_S = 1.0
 
 POLL_S = 0.05
 
+MAX_EXTRA_WAIT_S = 300.0
+"""A peer verifies its whole snapshot before the first chunk, and a node without a state cannot tell how long that
+takes. So it waits longer after each timeout, by up to this much."""
+
 NO_STATE = (
     "its snapshot and its state are lost, and it waits for a peer's. If no peer has one, put the snapshot back, or "
     "stop all nodes and run `telegraft recover`, or recover() if they are embedded "
@@ -115,6 +119,7 @@ class Rebuilder:
         self._outvoted: Participation | None = None  # the round of a snapshot that is to be fetched instead
         self._has_diverged = Wakeup()
         self._source: NodeId | None = None  # of the snapshot that is being fetched
+        self._extra_wait_s = 0.0
         self._send_chunk, self._chunks = trio.open_memory_channel[_Chunk](1)
         self._fetches: dict[NodeId, _Fetch] = {}
         self._has_fetches = Wakeup()
@@ -275,8 +280,8 @@ class Rebuilder:
     async def _fetch(self, source: NodeId, index: int) -> Base | None:
         """Download a snapshot at ``index`` or later from ``source``. Return its log position, or None on failure."""
         request = _Fetch(index, 0, self._lacks_state)
-        deadline = trio.current_time() + self.comparisons.peer_timeout_s
-        while trio.current_time() < deadline:
+        progressed_s = trio.current_time()
+        while trio.current_time() < progressed_s + self.comparisons.peer_timeout_s + self._extra_wait_s:
             self.notify(source, FETCH_KIND, msgspec.msgpack.encode(request))
             chunk = await self._next_chunk(request)
             if chunk is None:
@@ -286,11 +291,14 @@ class Rebuilder:
                 self._incoming.store, chunk.base, chunk.offset, chunk.data, chunk.total_bytes
             )
             if stored.complete:
+                self._extra_wait_s = 0.0
                 return chunk.base
             if not stored.bytes:
                 return None  # it arrived damaged
             request = _Fetch(chunk.base.index, stored.bytes, request.accepts_stored)
-            deadline = trio.current_time() + self.comparisons.peer_timeout_s
+            progressed_s = trio.current_time()
+
+        self._extra_wait_s = min(2 * self._extra_wait_s + RESEND_S, MAX_EXTRA_WAIT_S)
         return None
 
     async def _next_chunk(self, request: _Fetch) -> _Chunk | None:

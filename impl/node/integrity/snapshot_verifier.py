@@ -239,6 +239,22 @@ class SnapshotVerifier:
             snapshot = target.save(base, write_to, check)
         return Written(snapshot, state_differs)
 
+    async def matches_replay(self, state: SnapshotSource, previous: Snapshot | None) -> bool:
+        """Return whether an abridged view of the live state equals a replay from ``previous``. Writes no snapshot."""
+        assert self.application.bulk is not None
+        replay = self.application.bulk.replay_abridged
+        index = state.applied_index
+        blocks = self._blocks(previous.base) if previous else None
+        first = previous.base.index + 1 if previous else 1
+        entries = self._entries(first, index, self.log.slice(1, index))
+
+        def compare() -> bool:
+            live = self._export_live(state)
+            with replay(blocks, entries, index, self._step) as replayed:
+                return self._export(replayed.state) == live
+
+        return await self._run(state, compare)
+
     def _blocks(self, base: Base) -> Iterator[bytes]:
         try:
             yield from self.store.open(base)

@@ -23,9 +23,12 @@ class Round(msgspec.Struct, frozen=True, array_like=True):
     is_full: bool  # members also verify what snapshots omit, such as indexes
     configuration: Configuration  # only its voters
     invited: tuple[NodeId, ...]  # the members that the leader could reach
+    is_abridged: bool = False  # a full round that omits the ``Bulk`` of the state, and so gives no snapshot
 
-    def satisfies(self, *, is_full: bool) -> bool:
-        """Return whether this round does all that a request asks for. A full round satisfies any."""
+    def satisfies(self, *, is_full: bool, is_abridged: bool = False) -> bool:
+        """Return whether this round does all that a request asks for."""
+        if self.is_abridged:
+            return is_abridged
         return self.is_full or not is_full
 
 

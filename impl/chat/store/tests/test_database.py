@@ -154,7 +154,7 @@ def test_damage_in_a_file_that_is_too_large_for_a_check_is_found_by_the_next_sna
     path.write_bytes(pages)
     with pytest.raises(StateDamaged):
         ChatStateMachine.open(path)
-    monkeypatch.setattr(database, "CHECKED_BYTES", len(pages) - 1)
+    monkeypatch.setattr(database, "CHECKED_BYTES", len(pages) // 2)
     machine = ChatStateMachine.open(path)
     with pytest.raises(sqlite3.DatabaseError) as found:
         machine.export_snapshot(lambda block: None)

@@ -14,7 +14,8 @@ from impl.node.state_machine import SnapshotAbandoned
 @pytest.fixture
 def machine(tmp_path, monkeypatch):
     """Its snapshots have a block for each row, so a query is in progress between two blocks."""
-    monkeypatch.setattr(snapshots, "ROWS_PER_FETCH", 1)
+    tables = tuple(table._replace(rows_per_fetch=1) for table in snapshots.LOGICAL_TABLES)
+    monkeypatch.setattr(snapshots, "tables_of", lambda _: tables)
     monkeypatch.setattr(snapshots, "BLOCK_BYTES", 1)
     with closing(applied(tmp_path / "chat.db", the_log())) as machine:
         yield machine

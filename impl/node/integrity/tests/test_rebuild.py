@@ -127,6 +127,14 @@ async def test_wrong_state_is_rebuilt_once_under_a_fault(fault, tmp_path, virtua
     assert len(odd.rebuilds) == 1, "a second rebuild loses the state that was set aside"
 
 
+async def test_wrong_state_is_rebuilt_although_every_peer_takes_long_to_begin_sending(tmp_path, virtual_clock):
+    async with summing(tmp_path) as (cluster, leader, odd, _):
+        cluster.set_routes(delaying(CHUNK_KIND, 2 * MIN_PEER_TIMEOUT_S))
+        odd.damage()
+        await leader.compare()
+        await until(lambda: odd.rebuilds, 40)
+
+
 async def test_peer_whose_snapshot_is_damaged_sends_a_new_one(tmp_path, virtual_clock):
     async with summing(tmp_path) as (cluster, leader, odd, other):
         for peer in (leader, other):
