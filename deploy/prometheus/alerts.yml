@@ -190,6 +190,15 @@ groups:
           summary: Searches get 503 on Telegraft node {{ $labels.instance }}
           description: The search index is too far behind. Check the node's CPU and free disk space.
 
+      - alert: TelegraftFileQuotaNearLimit
+        expr: max by (job) (telegraft_server_file_used_bytes / (telegraft_server_file_quota_bytes > 0)) > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Telegraft cluster {{ $labels.job }} has used over 90% of its quota for files
+          description: >-
+            Once it is full, new files are refused. Remove old files or raise `file_quota_mib` (see `telegraft manual chat/files`).
+
       - alert: TelegraftCertificateExpiresSoon
         expr: telegraft_server_certificate_remaining_seconds < 30 * 86400
         labels: {severity: warning}

@@ -671,3 +671,25 @@ tests:
               summary: Telegraft node a refuses connections
               description: >-
                 A connection limit was reached. Compare the open connections with their limits on the dashboard.
+
+  - name: TelegraftFileQuotaNearLimit, where another cluster has turned files off
+    interval: 10s
+    input_series:
+      - series: telegraft_server_file_used_bytes{job="telegraft", instance="a"}
+        values: 850x40 950x40
+      - series: telegraft_server_file_quota_bytes{job="telegraft", instance="a"}
+        values: 1000x81
+      - series: telegraft_server_file_used_bytes{job="telegraft-2", instance="b"}
+        values: 950x81
+      - series: telegraft_server_file_quota_bytes{job="telegraft-2", instance="b"}
+        values: 0x81
+    alert_rule_test:
+      - {alertname: TelegraftFileQuotaNearLimit, eval_time: 6m, exp_alerts: []}
+      - alertname: TelegraftFileQuotaNearLimit
+        eval_time: 13m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: telegraft}
+            exp_annotations:
+              summary: Telegraft cluster telegraft has used over 90% of its quota for files
+              description: >-
+                Once it is full, new files are refused. Remove old files or raise `file_quota_mib` (see `telegraft manual chat/files`).

@@ -79,7 +79,7 @@ def assert_demo_is_recorded(record, cwd):
 @pytest.mark.skipif(shutil.which("curl") is None, reason="the HTTP guide needs curl (Debian: apt install curl)")
 def test_requests_of_the_http_guide_get_the_shown_responses(installation, tmp_path):
     # The later pages continue the session of the first.
-    names = ("http_api", "timeline", "subscriptions", "http_protocol", "accounts")
+    names = ("http_api", "timeline", "subscriptions", "http_protocol", "files", "accounts")
     guide = "\n".join((DOCS / f"chat/{name}.md").read_text("utf-8") for name in names)
     follow(on_free_ports(guide), tmp_path, installation.variables() | {"TMPDIR": str(tmp_path)})
 

@@ -82,6 +82,8 @@ class ExistingIds(NamedTuple):
     session: list[str]  # the id of a session of the caller
     message: list[str]  # the sequence number of a message of the caller
     webhook: list[str]  # the token of a webhook
+    file: list[str]  # the id of a file that the caller has sent
+    upload: list[str]  # the id of an upload of one byte
 
     def bindings(self) -> dict[str, Any]:
         """Return the Schemathesis configuration that makes most requests use these existing names and ids."""
@@ -106,6 +108,14 @@ class ExistingIds(NamedTuple):
                 },
                 {"include-operation-id": "post_to_webhook", "parameters": {"path.token": self.webhook[0]}},
                 {"include-operation-id": "send", "parameters": {"path.chat": {"dictionary": "chat"}}},
+                {
+                    "include-operation-id": "download_file",
+                    "parameters": {"path.chat": self.chat[0], "path.file": self.file[0]},
+                },
+                {
+                    "include-operation-id": "put_chunk",
+                    "parameters": {"path.chat": self.chat[0], "path.file": self.upload[0], "path.number": 0},
+                },
                 {"include-operation-id": "close_account", "parameters": {"path.user": {"dictionary": "closed"}}},
                 {"include-operation-id": "delete_chat", "parameters": {"path.chat": {"dictionary": "deletable"}}},
                 {"include-operation-id": "leave", "parameters": {"path.chat": {"dictionary": "left"}}},
@@ -193,7 +203,7 @@ def register(url: str, name: str) -> tuple[dict[str, str], dict[str, str]]:
 
 
 def create_fixtures(url: str, name: str, caller: dict[str, str]) -> ExistingIds:
-    """Create users, chats and a message for the fuzzer's requests to refer to, and return their ids."""
+    """Create users, chats, files and a message for the fuzzer's requests to refer to, and return their ids."""
     accounts = [{"username": f"friend-{number}-of-{name}", "password": PASSWORD} for number in range(FRIENDS)]
     friends = [request_json(url, "POST", "/v1/users", caller, account)["user_id"] for account in accounts]
     chat, left, deletable = (
@@ -202,6 +212,8 @@ def create_fixtures(url: str, name: str, caller: dict[str, str]) -> ExistingIds:
     sent = request_json(url, "PUT", f"/v1/chats/{chat}/messages/first", caller, {"text": "hello"})
     session = request_json(url, "GET", "/v1/sessions", caller)["items"][0]
     webhook = request_json(url, "POST", "/v1/tokens", caller, {"label": "alerts", "scope": "webhook", "chat_id": chat})
+    file = request_json(url, "PUT", f"/v1/chats/{chat}/uploads/tea.json?send=true", caller, ["tea"])
+    upload = request_json(url, "POST", f"/v1/chats/{chat}/files", caller, {"name": "milk", "size": 1})
     return ExistingIds(
         name=[name],
         user=friends[:3],
@@ -212,6 +224,8 @@ def create_fixtures(url: str, name: str, caller: dict[str, str]) -> ExistingIds:
         session=[session["session_id"]],
         message=[str(sent["seq"])],
         webhook=[webhook["token"]],
+        file=[file["file_id"]],
+        upload=[upload["file_id"]],
     )
 
 

@@ -70,8 +70,8 @@ REJECTIONS: Mapping[str, str] = {
     "messages, and subscribe again without a position, or from position 0.",
     "no-state-machine": "Set the option state_machine on all nodes.",
     "transaction-reused": "This transaction id was already used with another body: choose a new id for a new request.",
-    "file-quota-full": "The file does not fit the cluster's quota, or files are turned off: see GET /v1/files/usage. "
-    "Delete messages with files, or ask an administrator to remove files or raise the option file_quota_mib.",
+    "file-quota-full": "The cluster's quota for files is used up or 0 (see GET /v1/files/usage), or its disk is low. "
+    "Delete messages with files, or ask an administrator to free space or raise the option file_quota_mib.",
     "too-many-uploads": f"The caller has {MAX_UPLOADS} unsent uploads. Send some, cancel some with DELETE "
     f"/v1/chats/<chat>/files/<file>, or wait {STALE_UPLOAD_MS // 60_000} minutes.",
     "no-such-file": "The caller has no such upload in this chat: it has expired, or was canceled or already sent. "

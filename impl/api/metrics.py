@@ -119,6 +119,9 @@ def _node(node: ChatStatistics, status: NodeStatus) -> Iterator[Metric]:
             node.comparisons.interval_s,
         ),
         "telegraft_server_configuration_index": ("Index of the current configuration.", raft.configuration_index),
+        "telegraft_server_files": ("Stored files and unsent uploads.", node.machine.files),
+        "telegraft_server_file_used_bytes": ("Bytes of files and uploads.", node.machine.file_bytes),
+        "telegraft_server_file_quota_bytes": ("This node's quota for files; 0 if they are off.", node.file_quota_bytes),
         "telegraft_disk_wal_bytes": ("Bytes in the segments of the log.", persistence.log.bytes),
         "telegraft_disk_state_bytes": ("Bytes of the state machine's file.", node.machine.database_bytes),
     }  # fmt: skip

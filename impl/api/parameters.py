@@ -624,6 +624,8 @@ def _chunk_number(path: Mapping[str, str]) -> int:
 def _file_name(request: Request) -> str:
     if not request.tail:
         raise invalid([("name", "missing: end the path with the file's name, as in /uploads/build.log")])
+    if len(request.tail) > limits.FILE_NAME_MAX_CHARACTERS:
+        raise invalid([("name", f"at most {limits.FILE_NAME_MAX_CHARACTERS:,} characters are allowed")])
     return clean_file_name(request.tail)
 
 
@@ -635,7 +637,12 @@ def _file_ids(query: Query) -> tuple[int, ...]:
 
 
 _CHUNK_NUMBER = _SEQ_SCHEMA | {"minimum": 0, "description": "The chunk's offset in the file divided by `chunk_bytes`."}
-_FILE_NAME = {"type": "string", "minLength": 1, "description": "The file's name. The response has it as it is stored."}
+_FILE_NAME = {
+    "type": "string",
+    "minLength": 1,
+    "maxLength": limits.FILE_NAME_MAX_CHARACTERS,
+    "description": "The file's name. The response has it as it is stored.",
+}
 _FILE_IDS = {
     "type": "string",
     "pattern": f"^{_ID}(,{_ID}){{0,{commands.MAX_REMOVALS - 1}}}$",

@@ -50,7 +50,7 @@ PATTERN_ERRORS = {
 }
 """Field pattern -> error message for a mismatch."""
 
-LONG_TEXT_ADVICE = "Send a longer text as a file: see `telegraft manual files`."
+LONG_TEXT_ADVICE = "Send a longer text as a file: see `telegraft manual chat/files`."
 
 COMPRESSIONS = {
     b"\x1f\x8b": "gzip",

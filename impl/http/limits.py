@@ -79,6 +79,9 @@ CHAT_NAME_MAX_CHARACTERS = 200
 CHAT_TOPIC_MAX_CHARACTERS = 1000
 """The length of a chat's topic: a paragraph."""
 
+FILE_NAME_MAX_CHARACTERS = 4096
+"""The length of a file's name before it is cleaned and shortened: that of the longest path."""
+
 REACTION_MAX_CHARACTERS = 32
 """The length of a reaction, in Unicode code points: a short word, or an emoji, the longest of which has 10."""
 

@@ -1,5 +1,6 @@
 """Runs real nodes behind nginx, with the shipped configuration edited as docs/operations/reverse_proxy.md says."""
 
+import os
 import re
 import socket
 import ssl
@@ -84,6 +85,8 @@ def nginx(folder, addresses, node_ca=None):
     (folder / "site.conf").write_text(site)
     paths = "".join(f"{kind}_temp_path {kind};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
     main = f"daemon off; pid pid; events {{}} http {{ access_log access.log; {paths} include site.conf; }}"
+    if os.geteuid() == 0:  # the default user of the workers could not create temporary files in the folder
+        main += " user root;"
     (folder / "nginx.conf").write_text(main)
     log = folder / "error.log"
     with running([executable, "-p", folder, "-e", "stderr", "-c", "nginx.conf"], log) as process:

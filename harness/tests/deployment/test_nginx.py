@@ -182,6 +182,23 @@ def test_requests_streams_and_sockets_work_and_survive_a_dead_node(cluster):
         assert [one.text for one in ann.read(chat).items if one.kind == "text"] == ["socket", "after", *texts]
 
 
+def test_whole_files_pass_a_dead_node_and_their_names_are_not_logged(cluster, tmp_path):
+    nodes, proxy = cluster
+    data = bytes(range(256)) * 5000
+    with SyncClient([proxy.url], tls=proxy.tls, timeout_s=30) as anyone, proxy.client() as client:
+        anyone.create_user("ann", password=PASSWORD)
+        ann = anyone.log_in("ann", PASSWORD)
+        chat = f"/v1/chats/{ann.create_chat('tea').chat_id}"
+        client.headers["Authorization"] = f"Bearer {ann.token}"
+        nodes.kill(0)
+        for sent in [client.put(f"{chat}/uploads/salaries?send=true", content=data) for _ in range(3)]:
+            assert client.get(f"{chat}/files/{sent.json()['file_id']}").content == data
+
+        assert client.put(f"{chat}/uploads/salaries", content=data * 9).json()["type"].endswith("file-too-large")
+        assert client.put("/v1/chats/1/uploads/salaries", content=data * 8).json()["reason"] == "unknown-chat"
+    assert not [log for log in tmp_path.glob("*.log") if "salaries" in log.read_text()]
+
+
 def test_one_client_cannot_use_up_the_logins_of_others(cluster):
     nodes, proxy = cluster
 

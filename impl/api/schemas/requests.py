@@ -29,6 +29,9 @@ TokenLabel = Annotated[str, Field(min_length=1, max_length=limits.LABEL_MAX_CHAR
 ChatName = Annotated[str, Field(min_length=1, max_length=limits.CHAT_NAME_MAX_CHARACTERS), CLEAN_LINE, VISIBLE]
 Topic = Annotated[str, Field(max_length=limits.CHAT_TOPIC_MAX_CHARACTERS), CLEAN_PARAGRAPH]
 DisplayName = Annotated[str, Field(max_length=limits.NAME_MAX_CHARACTERS, pattern=limits.LINE_PATTERN), CLEAN_LINE]
+FileName = Annotated[
+    str, Field(min_length=0, max_length=limits.FILE_NAME_MAX_CHARACTERS), AfterValidator(clean_file_name)
+]
 About = Annotated[str, Field(max_length=limits.ABOUT_MAX_CHARACTERS, pattern=limits.LINE_PATTERN), CLEAN_LINE]
 
 
@@ -118,12 +121,15 @@ class NewMessage(Body):
     kind: Literal["text", "reply", "edit", "react"] = Field("text", description="All but `text` need `about`.")
     about: Seq | None = Field(None, description="The message that is replied to, edited, or reacted to.")
     files: tuple[Id, ...] = Field(
-        (), max_length=MAX_FILES, description="For a text or a reply: the ids of the caller's complete uploads."
+        (),
+        min_length=0,
+        max_length=MAX_FILES,
+        description="For a text or a reply: the ids of the caller's complete uploads.",
     )
 
 
 class NewUpload(Body):
-    name: Annotated[str, AfterValidator(clean_file_name)] = Field(description="The response has it as it is stored.")
+    name: FileName = Field(description="The response has it as it is stored.")
     size: int = Field(ge=0, le=ID_MAX, description="In bytes.")
 
 

@@ -5,7 +5,16 @@ from contextlib import closing
 import msgspec
 
 from impl.api.tests.fake_service import STATUS
-from impl.chat.commands import RULES_V7, Write, encode_command, stamped, with_step_limit
+from impl.chat.commands import (
+    RULES_V7,
+    BeginUpload,
+    Write,
+    WriteInSession,
+    encode_command,
+    in_session,
+    stamped,
+    with_step_limit,
+)
 from impl.chat.search_index import SearchIndex
 from impl.chat.snowflake import TIME_SHIFT
 from impl.chat.state_machine import ChatStateMachine
@@ -22,12 +31,17 @@ class InMemoryService:
         self.index = closed_after_test(SearchIndex(None))
         self.now_ms = 1_000_000
         self.step_limit = DEFAULT_LIMITS.step_units
+        self.file_quota_bytes = 2**31
         self.consistencies = []
 
     async def execute(self, command, *, timeout_s, consistency="linearizable"):
         if not isinstance(command, Write):
             self.consistencies.append(consistency)
             return self.machine.query(command)
+        session_id, request = in_session(command)
+        if isinstance(request, BeginUpload):
+            request = msgspec.structs.replace(request, quota_bytes=self.file_quota_bytes)
+            command = WriteInSession(session_id, request) if session_id else request
         payload = encode_command(
             stamped(with_step_limit(command, self.step_limit, RULES_V7), self.now_ms << TIME_SHIFT)
         )

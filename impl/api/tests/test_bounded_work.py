@@ -10,7 +10,7 @@ import math
 from collections.abc import Awaitable, Callable
 from contextlib import asynccontextmanager
 from functools import partial
-from itertools import cycle, islice
+from itertools import cycle, islice, product
 from pathlib import Path
 from types import SimpleNamespace
 from typing import NamedTuple
@@ -69,6 +69,7 @@ GROWTH, NOISE = 1.5, 800
 KEY_VALUE_STORE = Path(__file__).parents[3] / "docs/examples/kv.py"
 PASSWORD = "plum-orbit-kettle-47"
 HINT = "give the route its most expensive request in chat_cases of impl/api/tests/test_bounded_work.py"
+CHUNK = bytes(commands.CHUNK_BYTES)
 PAGE = f"limit={limits.PAGE_MAX_ITEMS}"
 
 
@@ -107,6 +108,23 @@ async def log_in(node, user, hashed):
     return token_of(opened.session_id, secret)
 
 
+async def fill_files(node, size, owner, chat, crowd):
+    """Give each of the crowd a sent file and an upload, and the owner a file that grows with ``size``."""
+    write = partial(write_all, node)
+    begun = await write(commands.BeginUpload(user, chat, "sent", "tea.txt", 0) for user in crowd)
+    sent = [reply.file_id for reply in begun]
+    await write(commands.SendFiles(user, chat, "file", "", (file,)) for user, file in zip(crowd, sent, strict=True))
+    await write(commands.BeginUpload(user, chat, "unsent", "tea.txt", 1) for user in crowd)
+
+    chunks = 2 + size // 100
+    begun = await write(commands.BeginUpload(owner, chat, f"u{n}", "tea.bin", chunks * len(CHUNK)) for n in range(4))
+    large, complete, canceled, empty = (reply.file_id for reply in begun)
+    for file, number in product((large, complete, canceled), range(chunks)):
+        await node.execute(commands.PutChunk(owner, chat, file, number, CHUNK), timeout_s=60)
+    await write([commands.SendFiles(owner, chat, "large", "", (large,))])
+    return SimpleNamespace(sent=sent, large=large, complete=complete, canceled=canceled, empty=empty, chunks=chunks)
+
+
 async def fill(node, size, hashed):
     """Create ``size`` of everything, and return the ids and tokens that the cases need.
 
@@ -123,6 +141,7 @@ async def fill(node, size, hashed):
     await write([commands.Join(dan, quiet, "join"), *(commands.Join(user, big, "join") for user in (cid, *crowd))])
     await write(commands.Manage(ann, big, f"role{user}", "moderator", user) for user in crowd)
     await write(commands.OpenDirect(cid, f"open{user}", user) for user in crowd)
+    files = await fill_files(node, size, ann, big, crowd)
     (edited,) = await write([commands.Send(ann, big, "edited", "first version")])
     await write(commands.SendAbout(ann, big, f"edit{n}", "edit", edited.seq, "tea") for n in numbers)
     await write(commands.SendAbout(cid, big, f"reply{n}", "reply", edited.seq, "tea @ann @cid") for n in numbers)
@@ -151,7 +170,9 @@ async def fill(node, size, hashed):
     issue = commands.IssueResetCode(eve, crowd[0], digest_of("code"))
     await write([commands.WriteInSession(read_token(tokens["eve"])[0], issue)])
     places = {"big": big, "quiet": quiet, "chats": chats, "edited": edited.seq, "recent": last.message_id - 1}
-    return SimpleNamespace(**users, **places, crowd=crowd, tokens=tokens, session=spare.session_id, last_seq=last.seq)
+    return SimpleNamespace(
+        **users, **places, files=files, crowd=crowd, tokens=tokens, session=spare.session_id, last_seq=last.seq
+    )
 
 
 async def fill_plugin(node, size, hashed):
@@ -224,6 +245,7 @@ def chat_cases(data, config):
     mentions = " ".join(f"@user{n}" for n in range(50))
     longest = mentions.ljust(limits.TEXT_MAX_CHARACTERS, "!")
     new_password, member = {"new": PASSWORD[::-1]}, {"node_id": 1, "incarnation": "1", "peer": config.peer}
+    files = data.files
     credit = {"credits": limits.CREDITS_MAX}
 
     def batch(name):
@@ -315,6 +337,12 @@ def chat_cases(data, config):
             txn_id="like",
             **big,
         ),
+        case("POST /v1/chats/{chat}/files", "", {"name": "\u200d!" * 2000, "size": 2**20}, **big),
+        case("PUT /v1/chats/{chat}/files/{file}/chunks/{number}", "", CHUNK, file=files.empty, number=1, **big),
+        case("PUT /v1/chats/{chat}/messages/{txn_id}", "", {"files": [str(files.complete)]}, txn_id="files", **big),
+        case("PUT /v1/chats/{chat}/uploads/{name}", "send=true", CHUNK * files.chunks, name="a", is_large=True, **big),
+        case("GET /v1/chats/{chat}/files/{file}", file=files.large, is_large=True, **big),
+        case("GET /v1/files", PAGE, caller="eve"),
         case("POST /v1/messages", "", batch("post")),
         case("PUT /v1/chats/{chat}/marker", "", {"read": data.edited}, **big),
         case("DELETE /v1/chats/{chat}/muted", **big),
@@ -332,6 +360,8 @@ def chat_cases(data, config):
         case("POST /v1/webhooks/{token}", "", {"text": longest * 30}, token=data.tokens["webhook"]),
     ]
     deletions = [
+        case("DELETE /v1/chats/{chat}/files/{file}", file=files.canceled, is_large=True, **big),
+        case("DELETE /v1/files", "ids=" + ",".join(map(str, files.sent[: commands.MAX_REMOVALS])), caller="eve"),
         case("DELETE /v1/chats/{chat}/messages-by-seq/{seq}", caller="dan", chat=data.quiet, seq=data.last_seq),
         case("DELETE /v1/chats/{chat}/messages/{txn_id}", txn_id=data.edited, is_large=True, **big),
         case("PUT /v1/chats/{chat}/members/{user}/role", "", {"role": "owner"}, user=data.bob, **big),
@@ -384,7 +414,9 @@ async def send(one, address, token):
     async with await trio.open_tcp_stream(*parse_address(address)) as stream:
         if one.use is not None:
             return await one.use(stream, one.target, token)
-        body = b"" if one.body is None else json.dumps(one.body).encode()
+        body = b"" if one.body is None else one.body
+        if not isinstance(body, bytes):
+            body = json.dumps(body).encode()
         headers = {"Host": address} | ({"Authorization": f"Bearer {token}"} if token else {})
         answer = await PlainClient(stream).ask(request_bytes(one.route.split()[0], one.target, body, **headers))
         is_expected = answer.status == one.status if one.status else answer.status < 300
@@ -393,12 +425,12 @@ async def send(one, address, token):
 
 
 async def settle(node, subscribers):
-    """Wait for the work that a request has left behind: commits, deliveries, and the end of its subscription."""
+    """Wait for the work that a request has left behind: commits, deliveries, purges and ending subscriptions."""
     dispatcher = node.subscriptions
     await node.raft.applier.between_batches(lambda machine: machine.commit())
     while len(dispatcher._subscribers) > subscribers or dispatcher._pending or dispatcher.is_dispatching:
         await trio.sleep(0.005)
-    while dispatcher._unfollowed or node.raft.applier._futures:
+    while dispatcher._unfollowed or node.raft.applier._futures or node.raft.machine.needs_purge:
         await trio.sleep(0.005)
 
 

@@ -14,7 +14,7 @@ from impl.api.tests.subscription_server import SubscribableService, subscription
 KEPT = ("/v1/openapi.json", "/openapi.json", "/", "/page/main.js")
 """The same for everybody, until the node is of another release: a cache stores them, and asks each time."""
 
-STREAMED = ("/metrics", "/v1/cluster/snapshot")
+STREAMED = ("/metrics", "/v1/cluster/snapshot", "/v1/chats/{chat}/files/{file}")
 """Different each time, or too long to compare."""
 
 BODIES = {"post_to_webhook": b'{"text": "hello"}'}
@@ -46,7 +46,7 @@ def app(monkeypatch):
 
 
 async def check_headers(app, method, path, body, caching, *, has_etag):
-    answer = await call(app, method, path, body)
+    answer = await call(app, method, path, body, headers={"Content-Length": str(len(body))})
     assert 200 <= answer.status < 300, answer
     assert (answer.headers["cache-control"], "etag" in answer.headers) == (caching, has_etag)
     if has_etag:

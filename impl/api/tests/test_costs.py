@@ -26,6 +26,7 @@ WEBHOOK = f"/v1/webhooks/{WEBHOOK_TOKEN}"
 REVOCATIONS = ("end_session", "end_other_sessions", "set_password")
 DELETIONS = ("close_own_account", "close_account", "forget_own_messages", "forget_messages", "delete_chat")
 WRITE_UNITS = dict.fromkeys((*DELETIONS, "post_to_webhook"), 20) | dict.fromkeys(REVOCATIONS, 40)
+WRITE_UNITS |= {"put_chunk": 8, "upload_file": 8, "remove_files": 20}
 
 # Units, units per KiB of the response, and whether only two can be in flight.
 READ = (4, 1, False)
@@ -34,6 +35,7 @@ READS = {
     **dict.fromkeys(("status", "livez", "readyz"), (0, 1, False)),
     **dict.fromkeys(("compare_states", "download_snapshot"), (8000, 1, False)),
     **dict.fromkeys(("type", "custom_query"), READ),
+    "download_file": (64, 1, True),
     "metrics": LIST,
     "read": (1, 1, True),
     "timeline": (8, 2, True),

@@ -165,7 +165,7 @@ async def test_malformed_json_error_quotes_the_relevant_headers(headers, body, w
 
 
 async def test_every_field_at_fault_is_named():
-    answer = await failing("PUT", SEND, b'{"a":1,"b":2}')
+    answer = await failing("PUT", SEND, b'{"text":0,"a":1,"b":2}')
     assert [error["field"] for error in answer.json["errors"]] == ["text", "a", "b"]
 
 
@@ -254,6 +254,13 @@ REJECTED = [
     ("not-allowed", 403, "owner"),
     ("no-such-user", 404, "username"),
     ("no-such-member", 404, "GET /v1/chats/9/members"),
+    ("file-quota-full", 409, "file_quota_mib"),
+    ("too-many-uploads", 409, "cancel"),
+    ("no-such-file", 404, "Upload the file again"),
+    ("wrong-chunk", 409, "65,536"),
+    ("chunk-differs", 409, "another upload"),
+    ("incomplete-file", 409, "new transaction id"),
+    ("file-removed", 410, "author"),
 ]
 
 
@@ -267,6 +274,11 @@ async def test_a_rejection_is_a_problem_that_carries_the_whole_reply(reason, sta
         "no-such-user": ("PUT", "/v1/users/8/chat"),
         "not-allowed": ("DELETE", "/v1/chats/9/members/8"),
         "no-such-member": ("PUT", "/v1/chats/9/members/8/role", b'{"role":"owner"}'),
+        "file-quota-full": ("POST", "/v1/chats/9/files", b'{"name":"a","size":1}'),
+        "too-many-uploads": ("POST", "/v1/chats/9/files", b'{"name":"a","size":1}'),
+        "wrong-chunk": ("PUT", "/v1/chats/9/files/1/chunks/0"),
+        "chunk-differs": ("PUT", "/v1/chats/9/files/1/chunks/0"),
+        "file-removed": ("GET", "/v1/chats/9/files/1"),
     }.get(reason, ("PUT", SEND, b'{"text":"a"}'))
     answer = await call(create_app(service), *asked)
     assert answer.status == status

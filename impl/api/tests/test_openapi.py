@@ -209,7 +209,10 @@ def test_every_input_is_bounded_and_required_only_if_it_must_be():
         assert {one["name"] for one in operation["parameters"] if one["in"] == "path"} == in_path, name
         for parameter in operation["parameters"]:
             key = parameter["name"]
-            assert parameter["required"] == (key in (*in_path, "text")), (name, key)
+            assert parameter["required"] == (key in (*in_path, "text") or (name, key) == ("remove_files", "ids")), (
+                name,
+                key,
+            )
             if parameter["in"] != "header":
                 assert parameter.get("description") == parameter["schema"].get("description"), (name, key)
             if parameter["in"] != "header" and key != "token":
@@ -217,7 +220,9 @@ def test_every_input_is_bounded_and_required_only_if_it_must_be():
 
         if body := operation.get("requestBody"):
             assert body["required"], name
-            if name != "post_to_webhook":
+            if name in ("put_chunk", "upload_file"):
+                assert body["content"]["application/octet-stream"]["schema"]["format"] == "binary"
+            elif name != "post_to_webhook":
                 assert_bounded(name, body["content"]["application/json"]["schema"], needs_content=True)
 
 
@@ -249,7 +254,8 @@ def test_every_success_has_an_extensible_schema_and_links_to_the_operations_that
 
             fields = [model.get("properties", {}) for model in models]
             assert len(fields[0]) == max(map(len, fields)), name
-            ids = [f"{{{kind}}}" for kind in ("user", "chat", "session") if all(f"{kind}_id" in one for one in fields)]
+            kinds = ("user", "chat", "session", "file")
+            ids = [f"{{{kind}}}" for kind in kinds if all(f"{kind}_id" in one for one in fields)]
         assert success["links"].keys() == {other for other, path in paths.items() if any(one in path for one in ids)}
 
 

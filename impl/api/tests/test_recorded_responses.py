@@ -162,6 +162,8 @@ async def exchanges():
         rates = limited(0, refill_s, reads=(0, refill_s))
         quotas.writes.rate = rates.writes.rate
         quotas.reads.rate = rates.reads.rate
+        quotas.uploads.rate = rates.writes.rate
+        quotas.downloads.rate = rates.reads.rate
 
         stream = ScriptedStream([piece.replace(b"TAG", tag) for piece in case.pieces()])
         listener.connect(lambda: (None, stream))

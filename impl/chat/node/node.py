@@ -114,6 +114,7 @@ class ChatStatistics(NodeStatistics, frozen=True):
     subscriptions: SubscriptionStatistics
     search_backlog: int = 0  # messages that the search index lacked after its last step
     startup_rebuilds: int = 0  # 1 if the database differed from the log when this process started
+    file_quota_bytes: int = 0  # as configured
 
 
 class ChatNode:
@@ -352,6 +353,7 @@ class ChatNode:
             subscriptions=self.subscriptions.statistics(),
             search_backlog=self._search.status.backlog,
             startup_rebuilds=self._startup_rebuilds,
+            file_quota_bytes=self.config.file_quota_bytes,
         )
 
     def _combine(self, commands: Sequence[Write | BatchEntry]) -> BatchEntry:
