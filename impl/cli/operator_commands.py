@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import typer
 
-from impl.cli import auth
+from impl.cli import auth, files
 from impl.cli.help import Application, TextCommand
 from impl.cli.options import (
     DEFAULT_CLUSTER,
@@ -18,6 +18,7 @@ from impl.cli.options import (
     ClusterOption,
     ConfigOption,
     JsonOption,
+    UserOption,
     node_urls,
     operate,
     parse_chat_link,
@@ -38,6 +39,7 @@ app.add_typer(member_app, name="member")
 cluster_app = Application(help="Run a local development cluster, or check a cluster's health.")
 app.add_typer(cluster_app, name="cluster")
 app.add_typer(auth.app, name="auth")
+app.add_typer(files.app, name="files")
 
 NodeIdArgument = Annotated[int, typer.Argument(min=1, max=MAX_NODE_ID, help="The member's id.")]
 ForceOption = Annotated[
@@ -235,23 +237,40 @@ def chat(
     raise typer.Exit(command.main(node_urls(cluster, url), username, chat_id))
 
 
+def _positive(timeout_s: float) -> float:
+    if not timeout_s > 0:  # also true for NaN
+        raise typer.BadParameter("expected a positive number", param_hint="--deadline")
+    return timeout_s
+
+
+ChatArgument = Annotated[str, typer.Argument(metavar="CHAT", help="The chat's id, or a link that also names a node.")]
+RetryOption = Annotated[
+    float,
+    typer.Option("--deadline", "--timeout", metavar="SECONDS", callback=_positive, help="How long to retry a request."),
+]
+
+
 @app.command(cls=TextCommand)
 def send(
-    chat_id: Annotated[str, typer.Argument(metavar="CHAT", help="The chat's id, or a link that also names a node.")],
+    chat_id: ChatArgument,
     text: Annotated[
-        str | None, typer.Argument(metavar="TEXT", help="The message. Default, or `-`: standard input.")
+        str | None,
+        typer.Argument(metavar="TEXT", help="The message, or `-` for standard input, the default without --file."),
     ] = None,
     cluster: ClusterOption = None,
-    username: Annotated[
-        str | None, typer.Option("--user", metavar="USERNAME", help="The sender, if login is not required.")
-    ] = None,
+    username: UserOption = None,
     txn_id: Annotated[
         str | None, typer.Option("--txn-id", metavar="ID", help="Repeating the command with this id posts only once.")
     ] = None,
-    timeout_s: Annotated[
-        float, typer.Option("--deadline", "--timeout", metavar="SECONDS", help="How long to retry.")
-    ] = 10.0,
+    timeout_s: RetryOption = 10.0,
     as_json: JsonOption = False,
+    paths: Annotated[
+        list[str] | None,
+        typer.Option("--file", metavar="PATH", help="A file to attach, or `-` for standard input. Can be repeated."),
+    ] = None,
+    stdin_name: Annotated[
+        str | None, typer.Option("--name", metavar="NAME", help="The name of the file from standard input.")
+    ] = None,
 ) -> None:
     """Post a message as the user of TELEGRAFT_TOKEN, and print its sequence number.
 
@@ -260,15 +279,52 @@ def send(
     Examples:
         telegraft send 1234567 'The build passed' --txn-id build-42
         telegraft send 1234567 --user ann < notes.txt
+        telegraft send 1234567 'It failed' --file build.log --file screen.png
     """
     from impl.cli import send as command
 
-    if not timeout_s > 0:  # also true for NaN
-        raise typer.BadParameter("expected a positive number", param_hint="--deadline")
     url, number = parse_chat_link(chat_id, "CHAT")
     urls = node_urls(cluster, url)
     with sigterm_as_interrupt():
-        code = command.main(urls, number, text, username=username, txn_id=txn_id, timeout_s=timeout_s, as_json=as_json)
+        code = command.main(
+            urls,
+            number,
+            text,
+            username=username,
+            txn_id=txn_id,
+            timeout_s=timeout_s,
+            as_json=as_json,
+            paths=paths or (),
+            stdin_name=stdin_name or "",
+        )
+    raise typer.Exit(code)
+
+
+@app.command()
+def download(
+    chat_id: ChatArgument,
+    seq: Annotated[
+        int | None,
+        typer.Argument(metavar="MESSAGE", min=1, help="The message's sequence number. Default: the last with files."),
+    ] = None,
+    folder: Annotated[Path, typer.Option("--dir", metavar="DIR", help="The directory to save in.")] = Path(),
+    cluster: ClusterOption = None,
+    username: UserOption = None,
+    timeout_s: RetryOption = 10.0,
+) -> None:
+    """Save the files of a message, and print their paths. No file is overwritten.
+
+    Exit code: 0 all saved, 1 not all saved, 2 invalid input.
+
+    Examples:
+        telegraft download 1234567
+        telegraft download 1234567 42 --dir logs
+    """
+    from impl.cli import download as command
+
+    url, number = parse_chat_link(chat_id, "CHAT")
+    with sigterm_as_interrupt():
+        code = command.main(node_urls(cluster, url), number, seq, folder, username=username, timeout_s=timeout_s)
     raise typer.Exit(code)
 
 

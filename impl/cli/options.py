@@ -39,6 +39,9 @@ ConfigOption = Annotated[
     typer.Option("--config", help="The node's configuration, a TOML file. Default: only TELEGRAFT_* variables."),
 ]
 JsonOption = Annotated[bool, typer.Option("--json", help="Print the result as one JSON object on stdout.")]
+UserOption = Annotated[
+    str | None, typer.Option("--user", metavar="USERNAME", help="The user to act as, if login is not required.")
+]
 
 TOKEN_VARIABLE = "TELEGRAFT_TOKEN"
 """The token has no command-line option, because other local users can see a process's arguments."""

@@ -4,18 +4,24 @@ from __future__ import annotations
 
 import codecs
 import json
+import os
 import re
 import shlex
 import sys
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from typing import IO
 
-from impl.chat.commands import Posted
-from impl.cli.options import NO_SESSION, TOKEN_VARIABLE, token, token_encoding_problem
-from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected, TelegraftError, Unsendable
+from impl.chat.commands import MAX_FILES, Posted
+from impl.cli.user_client import check_user, open_client, report_failure
+from impl.client.errors import OutcomeUnknown, TelegraftError, Unsendable
 from impl.client.requests import checked_txn_id
 from impl.client.sync import SyncClient
 from impl.client.txn_ids import random_txn_id
 from impl.http.limits import BODY_MAX_BYTES, TEXT_MAX_CHARACTERS
-from impl.runtime.output import EXIT_CRASHED, EXIT_FAILED, EXIT_INTERRUPTED, print_confirmation, print_error
+from impl.runtime.output import EXIT_CRASHED, EXIT_INTERRUPTED, print_confirmation, print_error
+from impl.ui.files import copy_for_upload
 
 EXIT_UNKNOWN = EXIT_CRASHED
 
@@ -26,7 +32,8 @@ BYTE_ORDER_MARKS = {
     codecs.BOM_UTF16_BE: "UTF-16",
 }
 
-TOO_LONG = f"the text is longer than {TEXT_MAX_CHARACTERS:,} characters: shorten it, or send it in parts"
+AS_FILE = "attach it with `--file PATH`, or from standard input with `--file - --name NAME`"
+TOO_LONG = f"the text is longer than {TEXT_MAX_CHARACTERS:,} characters: {AS_FILE}"
 
 
 def main(
@@ -38,6 +45,8 @@ def main(
     txn_id: str | None,
     timeout_s: float,
     as_json: bool,
+    paths: Sequence[str] = (),
+    stdin_name: str = "",
 ) -> int:
     """Run ``telegraft send`` and return the exit code."""
     txn_id = random_txn_id() if txn_id is None else txn_id
@@ -47,45 +56,63 @@ def main(
             print_confirmation(json.dumps({"outcome": outcome, "txn_id": txn_id, "error": str(error)}))
 
     try:
-        _check_sender(username)
+        check_user(username)
         checked_txn_id(txn_id)
-        text = decode_text(_read_input(argument))
+        _check_paths(argument, paths, stdin_name)
+        text = _read_text(argument, paths)
     except Unsendable as error:
         print_json_error("fail", error)
         return print_error(error)
 
     retry = f"The message may have been posted. To post it exactly once, retry with --txn-id {shlex.quote(txn_id)}"
     try:
-        with SyncClient(urls, token=token(), timeout_s=timeout_s) as client:
-            posted = _sender(client, username).send(chat_id, text, txn_id=txn_id)
+        with open_client(urls, username, timeout_s) as client, _attachments(client, paths, stdin_name) as files:
+            posted = client.send(chat_id, text, files=files, txn_id=txn_id)
     except KeyboardInterrupt:
         print_json_error("unknown", "interrupted")
         return print_error(f"interrupted. {retry}", EXIT_INTERRUPTED)
     except TelegraftError as error:
         is_unknown = isinstance(error, OutcomeUnknown)
         print_json_error("unknown" if is_unknown else "fail", error)
-        return print_error(f"{error}. {retry}", EXIT_UNKNOWN) if is_unknown else _report_failure(error)
+        return print_error(f"{error}. {retry}", EXIT_UNKNOWN) if is_unknown else report_failure(error)
     print_confirmation(_json_of(posted, txn_id) if as_json else str(posted.seq))
     return 0
 
 
-def _check_sender(username: str | None) -> None:
-    if username is None and not token():
-        raise Unsendable(f"set {TOKEN_VARIABLE} to an API token, or pass --user if the cluster does not require login")
-    if username is not None and token():
-        raise Unsendable(f"both --user and {TOKEN_VARIABLE} name a sender: use only one")
-    if not (token().isascii() and token().isprintable()):
-        invalid = f"{TOKEN_VARIABLE} contains a line break or another invalid character: check how it was copied"
-        raise Unsendable(token_encoding_problem() or invalid)
+def _read_text(argument: str | None, paths: Sequence[str]) -> str:
+    """Return the message's text. With files it is optional, so that a script does not wait for standard input."""
+    if paths and not argument:
+        return ""
+    return decode_text(_read_input(argument))
 
 
-def _sender(client: SyncClient, username: str | None) -> SyncClient:
-    if username is None:
-        return client
-    user = client.find_user(username) if username.isprintable() else None
-    if user is None:
-        raise Unsendable(f"there is no user {username!r}")
-    return client.as_user(user.user_id)
+def _check_paths(argument: str | None, paths: Sequence[str], stdin_name: str) -> None:
+    if len(paths) > MAX_FILES:
+        raise Unsendable(f"a message can have at most {MAX_FILES} files: send several messages, or an archive")
+    if [argument, *paths].count("-") > 1:
+        raise Unsendable("standard input can be read only once: pass `-` as the text or as one --file")
+    if ("-" in paths) != bool(stdin_name):
+        raise Unsendable("to attach standard input, pass both `--file -` and `--name NAME`")
+    if "-" in paths and sys.stdin is None:
+        raise Unsendable("standard input is closed")
+
+
+@contextmanager
+def _attachments(client: SyncClient, paths: Sequence[str], stdin_name: str) -> Iterator[list[tuple[str, IO[bytes]]]]:
+    """Yield the names and temporary copies of the files to send."""
+    max_bytes = client.file_usage().max_file_bytes if paths else 0
+    files: list[tuple[str, IO[bytes]]] = []
+    with ExitStack() as stack:
+        for path in paths:
+            name = stdin_name if path == "-" else os.path.basename(path)
+            try:
+                source = sys.stdin.buffer if path == "-" else stack.enter_context(open(path, "rb"))
+                copy = stack.enter_context(tempfile.TemporaryFile())
+                copy_for_upload(name, source, copy, max_bytes)
+            except OSError as error:
+                raise Unsendable(f"cannot attach {path!r}: {error.strerror}") from error
+            files.append((name, copy))
+        yield files
 
 
 def _read_input(argument: str | None) -> bytes:
@@ -109,10 +136,10 @@ def decode_text(data: bytes) -> str:
     except UnicodeDecodeError as error:
         raise Unsendable(
             f"the text is not valid {encoding} at byte {error.start + 1} ({error.reason}): "
-            "it is truncated, or must be converted to UTF-8"
+            f"it is truncated, or must be converted to UTF-8. If it is not text, {AS_FILE}"
         ) from None
     if "\0" in text:
-        raise Unsendable("the text contains NUL bytes: it is binary data, or UTF-16 without a byte order mark")
+        raise Unsendable(f"the text has NUL bytes, so it is binary, or UTF-16 without a byte order mark: {AS_FILE}")
 
     text = re.sub(r"\r*\n|\r", "\n", text.lstrip("\ufeff")).rstrip("\n")
     if not text.strip():
@@ -120,16 +147,6 @@ def decode_text(data: bytes) -> str:
     if len(text) > TEXT_MAX_CHARACTERS:
         raise Unsendable(TOO_LONG)
     return text
-
-
-def _report_failure(error: TelegraftError) -> int:
-    if isinstance(error, RequestRejected) and error.reply.reason in NO_SESSION:
-        return print_error(f"{NO_SESSION[error.reply.reason]}: set {TOKEN_VARIABLE} to a valid token", EXIT_FAILED)
-    if isinstance(error, RequestInvalid) and error.status == 401:
-        return print_error(f"{error} Check {TOKEN_VARIABLE}.", EXIT_FAILED)
-    if isinstance(error, RequestRejected | NotDone):
-        return print_error(error, EXIT_FAILED)
-    return print_error(error)
 
 
 def _json_of(posted: Posted, txn_id: str) -> str:

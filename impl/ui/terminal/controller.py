@@ -21,10 +21,11 @@ import trio
 
 from impl.chat.commands import Posted, TimelineItem
 from impl.client.client import Client
-from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected, Unsendable
 from impl.http.header_formats import ID_MAX
 from impl.http.limits import TEXT_MAX_CHARACTERS
 from impl.runtime.event_loop import Wakeup
+from impl.ui.files import format_size
 from impl.ui.terminal.chat_state import PAGE, TEXTS, USER_KINDS, Chat, ChatList, subject_of
 from impl.ui.terminal.invitations import Invitations
 from impl.ui.terminal.line_editor import LineEditor, trim
@@ -32,6 +33,7 @@ from impl.ui.terminal.screen import Tab, View
 from impl.ui.terminal.scroll_position import Row, ScrollPosition
 from impl.ui.terminal.text_layout import shorten
 from impl.ui.terminal.timeline_window import TimelineWindow
+from impl.ui.terminal.transfers import Transfers, parse_path
 
 STATUS_INTERVAL_S = 2.0
 STATUS_TIMEOUT_S = 3.0
@@ -61,6 +63,7 @@ HELP = """\
 /invitations   list your invitations  /decline ID    decline one
 /reply TEXT    reply to last message  /edit TEXT     edit your last message
 /delete        delete your last one   /leave         leave this chat
+/attach PATH   send a file            /save N DIR    save [file N]
 /find WORDS    search messages        /find          next older result
 /unread        go to first unread     /read          mark this chat read
 Tab, /1, /2    switch chats           Page Up, Down  scroll
@@ -103,6 +106,14 @@ def parse_line(line: str) -> tuple[str | None, str]:
     return None, line[1:] if re.match(r"//\w", line) else line
 
 
+def _with_files(item: TimelineItem) -> str:
+    """Return a message's text, unless it only names the files, and a line for each file."""
+    lines = [f"[file {item.seq}] {file.name} ({format_size(file.size)})" for file in item.files]
+    if item.text != "\n".join(file.name for file in item.files):
+        lines.insert(0, item.text)
+    return "\n".join(lines)
+
+
 async def _wait_for_pending(is_pending: Callable[[], bool]) -> bool:
     """Wait for messages to be sent. Return False if that takes longer than ``PENDING_TIMEOUT_S``."""
     with trio.move_on_after(PENDING_TIMEOUT_S):
@@ -137,6 +148,7 @@ class Controller:
         self.line = LineEditor()
         self.has_ended = trio.Event()
         self.chats = ChatList(client, username, changed, self.notify)
+        self.transfers = Transfers(client, self.chats, changed, self.notify)
         self._invitations = Invitations(client, self.notify)
         self._client = client
         self._username = username
@@ -160,9 +172,10 @@ class Controller:
             nursery.start_soon(self._poll_status)
             nursery.start_soon(self._process_lines)
             nursery.start_soon(self._send_pending)
+            nursery.start_soon(self.transfers.run_downloads)
             nursery.start_soon(self._report_typing)
             await self.has_ended.wait()
-            await _wait_for_pending(lambda: bool(self.unsent()))
+            await _wait_for_pending(lambda: bool(self.unsent() or self.transfers.downloads))
             nursery.cancel_scope.cancel()
 
     def unsent(self) -> list[str]:
@@ -206,6 +219,11 @@ class Controller:
         name, text = parse_line(trim(self.line.text))
         return max(len(text) - TEXT_MAX_CHARACTERS, len(name or "") - TEXT_MAX_CHARACTERS, 0)
 
+    def has_long_message(self) -> bool:
+        """Return whether the input line holds a message that can only be sent as a file."""
+        name, text = parse_line(trim(self.line.text))
+        return name is None and len(text) > TEXT_MAX_CHARACTERS
+
     def on_typing(self) -> None:
         """Note a change of the input line; unless it is a command, others see a typing indicator."""
         self._has_typed.notify()
@@ -233,13 +251,19 @@ class Controller:
         name, text = parse_line(line)
         if name is not None:
             await self._command(name, text)
-            return
+        elif len(text) > TEXT_MAX_CHARACTERS:
+            await self._post(text, self.transfers.send_long_text, text)
+        else:
+            await self._post(text, self._client.send, text)
+
+    async def _post(self, shown: str, send: Callable[..., Awaitable[object]], content: object) -> None:
+        """Queue a new message for the open chat. ``send`` takes the chat's id and the content."""
         await self.chats.loaded.wait()  # the user may type before the chats are loaded
         if self.chats.open is None:
             self.notify(NO_CHAT)
         else:
             chat_id = self.chats.open.id
-            self._enqueue(chat_id, text, partial(self._client.send, chat_id, text), refers=False)
+            self._enqueue(chat_id, shown, partial(send, chat_id, content), refers=False)
 
     def _enqueue(self, chat_id: int, text: str, send: Callable[..., Awaitable[object]], *, refers: bool = True) -> None:
         self._pending.append(PendingMessage(chat_id, text, send, self.chats.restores if refers else None))
@@ -260,6 +284,8 @@ class Controller:
                 except (RequestRejected, RequestInvalid) as error:
                     self.notify(f"'{quoted}' was rejected: {error}")
                     await self.chats.update()  # the chat may be deleted, or the user removed
+                except (Unsendable, OSError) as error:
+                    self.notify(f"'{quoted}' was not sent: {error}")
                 self._pending.popleft()
                 self._changed()
 
@@ -287,6 +313,8 @@ class Controller:
             "reply": self._reply,
             "edit": self._edit,
             "delete": self._delete,
+            "attach": self._attach,
+            "save": self._save,
             "find": self._find,
             "unread": self._unread,
             "read": self._read,
@@ -365,6 +393,29 @@ class Controller:
     async def _delete(self, _rest: str) -> None:
         if last := await self._target(mine=True):
             self._enqueue(last[0], "/delete", partial(self._client.delete, *last))
+
+    async def _attach(self, path: str) -> None:
+        if path:
+            await self._post(f"/attach {path}", self.transfers.send_file, parse_path(path))
+        else:
+            self.notify("Usage: /attach PATH")
+
+    async def _save(self, rest: str) -> None:
+        """Save the files of the message with a given number, or of the last one on screen that has some."""
+        chat = self.chats.open
+        if chat is None:
+            self.notify(NO_CHAT)
+            return
+
+        items = [item for item in self._entered[0].on_screen if item.files]
+        if number := re.match(r"#?([1-9][0-9]{0,17})(?: +|$)", rest):
+            page = await self._client.timeline(chat.id, seqs=[int(number[1])])
+            items = [item for item in page.items if item.files]
+            rest = rest[number.end() :]
+        if items:
+            self.transfers.save(chat.id, items[-1].files, parse_path(rest))
+        else:
+            self.notify("No files were found. Usage: /save [N] [DIR], for the files that are marked [file N].")
 
     async def _unread(self, _rest: str) -> None:
         self._window.show_unread()
@@ -475,7 +526,7 @@ class Controller:
             tabs,
             self.line.text,
             self.line.at,
-            hint=self._input_hint(),
+            hint=self._input_hint() or self.transfers.progress,
             has_newer=self._window.has_newer,
             note=self._note(chat) if chat else "",
             problem=self._load_problem() if chat else "",
@@ -554,7 +605,9 @@ class Controller:
     def _message_text(self, item: TimelineItem) -> str:
         if item.deleted:
             return "(deleted)"
-        text = f"{item.text} (edited)" if item.edited else item.text
+        text = _with_files(item)
+        if item.edited:
+            text += " (edited)"
         if item.quote is not None:
             quoted = "(deleted)" if item.quote.deleted else shorten(item.quote.text.strip(), QUOTE_CELLS)
             separator = "\n" if "\n" in text else " "  # keeps the lines of code aligned

@@ -19,6 +19,7 @@ CONTROLS = {
     "\x05": "end",
     "\x03": "ctrl-c",
     "\x04": "ctrl-d",
+    "\x06": "send-as-file",
     "\x0b": "delete-after",
     "\x0c": "redraw",
     "\x15": "delete-before",
@@ -125,7 +126,7 @@ class LineEditor:
             case _ if key.startswith(" "):
                 self._set(before + key[1:], after)
             case "enter":
-                return self._submit()
+                return self.submit()
             case "up":
                 self._recall(self._history_position + 1)
             case "down":
@@ -154,7 +155,7 @@ class LineEditor:
         self.text = before + after
         self.at = len(before)
 
-    def _submit(self) -> str:
+    def submit(self) -> str:
         text = trim(self.text)
         if text:
             self._history = [*self._history, text][-HISTORY_LINES:]

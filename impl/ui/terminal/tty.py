@@ -52,16 +52,18 @@ async def chat(urls: list[str], username: str, chat_id: int | None) -> None:
         session = await log_in(client, username)
         try:
             with _raw_mode(sys.stdin.fileno()):
-                unsent = await _run_ui(session, username, chat_id)
-            for text in unsent:
+                controller = await _run_ui(session, username, chat_id)
+            for text in controller.unsent():
                 print(f"Possibly not sent: {text}")
+            for download in controller.transfers.downloads:
+                print(f"Not saved: {download.file.name!r}")
         finally:
             with trio.move_on_after(2, shield=True):
                 await session.log_out()
 
 
-async def _run_ui(session: Client, username: str, chat_id: int | None) -> list[str]:
-    """Run the UI until the user quits, and return the entered lines that no node has acknowledged."""
+async def _run_ui(session: Client, username: str, chat_id: int | None) -> Controller:
+    """Run the UI until the user quits, and return its controller, which knows what is unfinished."""
     changed = Wakeup()
     controller = Controller(session, username, changed.notify)
 
@@ -97,7 +99,7 @@ async def _run_ui(session: Client, username: str, chat_id: int | None) -> list[s
             nursery.start_soon(task)
         await controller.run(chat_id)
         nursery.cancel_scope.cancel()
-    return controller.unsent()
+    return controller
 
 
 def handle_key(controller: Controller, key: str) -> None:
@@ -112,9 +114,13 @@ def handle_key(controller: Controller, key: str) -> None:
         case "page-down":
             controller.scroll.move(-1)
         case "paste-too-long":
-            controller.notify(f"Nothing was pasted: the text has more than {MAX_PASTE_CHARACTERS:,} characters.")
+            too_long = f"the text has more than {MAX_PASTE_CHARACTERS:,} characters"
+            controller.notify(f"Nothing was pasted: {too_long}. Save it as a file, and /attach that.")
         case "enter" if excess := controller.excess_characters():
-            controller.notify(f"Not sent: {excess:,} characters too many. Shorten the text; Ctrl-U clears it.")
+            remedy = "Ctrl-F sends it as a file" if controller.has_long_message() else "Shorten the text"
+            controller.notify(f"Not sent: {excess:,} characters too many. {remedy}; Ctrl-U clears it.")
+        case "send-as-file" if controller.has_long_message():
+            controller.enter(controller.line.submit())
         case _:
             text = controller.line.key(key)
             controller.on_typing()

@@ -1,0 +1,46 @@
+"""``telegraft download``: saves the files of a message."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from impl.chat.commands import File
+from impl.cli.user_client import check_user, open_client, report_failure
+from impl.client.errors import RequestRejected, TelegraftError
+from impl.client.sync import SyncClient
+from impl.http.limits import PAGE_MAX_ITEMS
+from impl.runtime.output import EXIT_FAILED, print_confirmation, print_error
+
+
+def main(
+    urls: list[str], chat_id: int, seq: int | None, folder: Path, *, username: str | None, timeout_s: float
+) -> int:
+    """Run ``telegraft download`` and return the exit code."""
+    try:
+        check_user(username)
+        with open_client(urls, username, timeout_s) as client:
+            if files := _files_of(client, chat_id, seq):
+                return _save(client, chat_id, files, folder)
+    except TelegraftError as error:
+        return report_failure(error)
+    except OSError as error:
+        return print_error(f"cannot save in {folder}: {error.strerror or error}", EXIT_FAILED)
+
+    if seq is None:
+        return print_error(f"none of the last {PAGE_MAX_ITEMS} messages has files: name an older one", EXIT_FAILED)
+    return print_error(f"message {seq} has no files, was deleted, or does not exist", EXIT_FAILED)
+
+
+def _files_of(client: SyncClient, chat_id: int, seq: int | None) -> tuple[File, ...]:
+    page = client.timeline(chat_id, limit=PAGE_MAX_ITEMS) if seq is None else client.timeline(chat_id, seqs=[seq])
+    return next((item.files for item in reversed(page.items) if item.files), ())
+
+
+def _save(client: SyncClient, chat_id: int, files: tuple[File, ...], folder: Path) -> int:
+    code = 0
+    for file in files:
+        try:
+            print_confirmation(str(client.save_file(chat_id, file, folder)))
+        except RequestRejected as error:  # an administrator may have removed only this one
+            code = print_error(f"{file.name!r} was not saved: {error}", EXIT_FAILED)
+    return code

@@ -1,0 +1,194 @@
+"""``telegraft files``: shows and frees the space that files take."""
+
+from __future__ import annotations
+
+import json
+import sys
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from impl.cli.help import Application
+from impl.cli.options import ClusterOption, JsonOption, UserOption, node_urls, operate, parse_chat_link
+from impl.http.limits import PAGE_MAX_ITEMS
+from impl.runtime.output import EXIT_FAILED, print_confirmation, print_error, print_result
+
+if TYPE_CHECKING:
+    from impl.client.operator import Json, NodeApi
+
+app = Application(help="Show and free the space that the chat's files take.")
+
+PREVIEW_ROWS = 20
+
+AgeOption = Annotated[
+    int | None, typer.Option("--older-than", metavar="DAYS", min=0, max=36_500, help="Only files older than this.")
+]
+ChatOption = Annotated[str | None, typer.Option("--chat", metavar="CHAT", help="Only files in the chat with this id.")]
+AuthorOption = Annotated[
+    str | None, typer.Option("--author", metavar="USER", help="Only files from the user with this name or id.")
+]
+
+
+@app.command()
+def usage(cluster: ClusterOption = None, username: UserOption = None, as_json: JsonOption = False) -> None:
+    """Print the number and total size of the files, and the limits.
+
+    Examples:
+        telegraft files usage
+    """
+    import msgspec
+
+    from impl.cli.user_client import check_user, open_client, report_failure
+    from impl.client.errors import TelegraftError
+    from impl.client.operator import REQUEST_TIMEOUT_S
+    from impl.ui.files import format_size
+
+    try:
+        check_user(username)
+        with open_client(node_urls(cluster), username, REQUEST_TIMEOUT_S) as client:
+            space = client.file_usage()
+    except TelegraftError as error:
+        raise typer.Exit(report_failure(error)) from error
+
+    if as_json:
+        raise typer.Exit(print_result(json.dumps(msgspec.structs.asdict(space))))
+    limits = f"quota {format_size(space.quota_bytes)}, at most {format_size(space.max_file_bytes)} per file"
+    raise typer.Exit(print_result(f"{_amount(space.files, space.used_bytes)}; {limits}"))
+
+
+@app.command("list")
+def list_files(
+    cluster: ClusterOption = None,
+    age_days: AgeOption = None,
+    chat: ChatOption = None,
+    author: AuthorOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """As an administrator, list files and unsent uploads, oldest first. Only a chat's members see their names.
+
+    Examples:
+        telegraft files list --author bob
+    """
+    files = operate(cluster, Selection(frozenset(), age_days, _chat_id(chat), author).fetch)
+    raise typer.Exit(print_result(json.dumps({"items": files}) if as_json else _table(files, len(files))))
+
+
+@app.command()
+def remove(
+    file_ids: Annotated[list[int] | None, typer.Argument(metavar="ID...", help="Only files with these ids.")] = None,
+    cluster: ClusterOption = None,
+    age_days: AgeOption = None,
+    chat: ChatOption = None,
+    author: AuthorOption = None,
+    is_confirmed: Annotated[bool, typer.Option("--yes", help="Do not ask for confirmation.")] = False,
+) -> None:
+    """As an administrator, permanently erase the files that meet all conditions. Their messages stay.
+
+    Shows the files, and asks first. Without a terminal or --yes, it erases nothing and exits with 1.
+
+    Examples:
+        telegraft files remove --older-than 180
+        telegraft files remove --chat 1234567 --author build-bot --yes
+    """
+    selection = Selection(frozenset(file_ids or ()), age_days, _chat_id(chat), author)
+    if selection == Selection():
+        raise typer.BadParameter("select files by their ids, or with --older-than, --chat or --author")
+
+    files = operate(cluster, selection.fetch)
+    for file_id in sorted(selection.file_ids - {int(file["file_id"]) for file in files}):
+        print_error(f"file {file_id} does not exist, is already removed, or does not meet the conditions")
+    print_confirmation(_table(files, PREVIEW_ROWS))
+    if not files:
+        raise typer.Exit(EXIT_FAILED if file_ids else 0)
+
+    if not is_confirmed and not _ask("Erase these files permanently?"):
+        raise typer.Exit(print_error("nothing was removed; confirm, or pass --yes", EXIT_FAILED))
+    operate(cluster, lambda api: _remove(api, files))
+    print_confirmation(f"removed {_total(files)}")
+
+
+@dataclass(frozen=True)
+class Selection:
+    """The conditions that a file must meet. The defaults select all files."""
+
+    file_ids: frozenset[int] = frozenset()
+    age_days: int | None = None
+    chat_id: str | None = None
+    author: str | None = None  # a username or an id
+
+    async def fetch(self, api: NodeApi) -> list[Json]:
+        author_id = None if self.author is None else await _user_id(api, self.author)
+        files: list[Json] = []
+        cursor = ""
+        while True:
+            page = await api.request("GET", f"/v1/files?limit={PAGE_MAX_ITEMS}{cursor}", None)
+            files += [file for file in page["items"] if self._matches(file, author_id)]
+            if page["next"] is None:
+                return files
+            cursor = f"&after={page['next']}"
+
+    def _matches(self, file: Json, author_id: str | None) -> bool:
+        if self.file_ids and int(file["file_id"]) not in self.file_ids:
+            return False
+        if self.chat_id not in (None, file["chat_id"]) or author_id not in (None, file["author"]):
+            return False
+        age = datetime.now(UTC) - datetime.fromisoformat(file["created_at"])
+        return not self.age_days or age >= timedelta(days=self.age_days)
+
+
+def _chat_id(chat: str | None) -> str | None:
+    return None if chat is None else str(parse_chat_link(chat, "--chat")[1])
+
+
+async def _user_id(api: NodeApi, user: str) -> str:
+    """Resolve a username. A closed account has only its id."""
+    from urllib.parse import quote
+
+    from impl.client.operator import OperatorError
+
+    users = (await api.request("GET", f"/v1/users?username={quote(user, safe='', errors='replace')}", None))["items"]
+    if users:
+        return str(users[0]["user_id"])
+    if not user.isdecimal():
+        raise OperatorError(f"there is no user {user!r}; for a closed account, pass its id")
+    return user
+
+
+async def _remove(api: NodeApi, files: list[Json]) -> None:
+    from impl.chat.commands import MAX_REMOVALS
+
+    for start in range(0, len(files), MAX_REMOVALS):
+        ids = ",".join(file["file_id"] for file in files[start : start + MAX_REMOVALS])
+        await api.request("DELETE", f"/v1/files?ids={ids}", None)
+
+
+def _ask(question: str) -> bool:
+    return sys.stdin is not None and sys.stdin.isatty() and typer.confirm(question, err=True)
+
+
+def _table(files: list[Json], max_rows: int) -> str:
+    from impl.ui.files import format_size
+
+    if not files:
+        return "no files"
+    row = "{:<19}  {:<10}  {:>11}  {:<19}  {:>7}  {}".format
+    lines = [row("id", "created", "size", "chat", "message", "author")]
+    for file in files[:max_rows]:
+        day = file["created_at"].partition("T")[0]
+        size = format_size(file["size"])
+        lines.append(row(file["file_id"], day, size, file["chat_id"], file["seq"] or "unsent", file["author"]))
+    if len(files) > max_rows:
+        lines.append(f"and {len(files) - max_rows:,} more, which `telegraft files list` shows")
+    return "\n".join([*lines, _total(files)])
+
+
+def _total(files: list[Json]) -> str:
+    return _amount(len(files), sum(file["size"] for file in files))
+
+
+def _amount(count: int, size_bytes: int) -> str:
+    from impl.ui.files import format_size
+
+    return f"{count:,} {'file' if count == 1 else 'files'}, {format_size(size_bytes)}"
