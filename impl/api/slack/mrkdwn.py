@@ -99,6 +99,8 @@ def _reference(reference: re.Match[str]) -> str:
 
     target = reference["target"] or ""
     label = reference["label"] or ""
+    if " " in target and not target.startswith("!date^"):  # words, not an id that the label could replace
+        return reference[0]
     if target.startswith(("@", "#")):
         sigil = target[0]
         return sigil + (label or target).removeprefix(sigil)

@@ -39,6 +39,7 @@ def group(kind, *elements, **fields):
         ("log:```*a* &lt; b\nc``` done", "log:\n```\n*a* < b\nc\n```\ndone"),
         ("< http://a/ | b c > <http://a|cpu > 9, io <= 1>", "[b c](http://a/) [cpu > 9, io <= 1](http://a)"),
         ("<http://a|up -> down> <http://a?b&gt;1|>", "[up -> down](http://a) <http://a?b%3E1>"),
+        ("<!-- a | b --> <#7 failed|c>", "<!-- a | b --> <#7 failed|c>"),
         ("a```b``````c```", "a\n```\nb\n```\n```\nc\n```"),
     ],
 )

@@ -61,7 +61,7 @@ HELP = """\
 /new NAME      create a chat          /join LINK     join a chat
 /invite NAME   invite a user          /people        list the members
 /invitations   list your invitations  /decline ID    decline one
-/reply TEXT    reply to last message  /edit TEXT     edit your last message
+/reply TEXT    reply to last message  /edit TEXT     edit your last one
 /delete        delete your last one   /leave         leave this chat
 /attach PATH   send a file            /save N DIR    save [file N]
 /find WORDS    search messages        /find          next older result
