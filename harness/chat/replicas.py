@@ -1,12 +1,13 @@
-"""Checks that the replicas of a real run end up equal, and that only damaged nodes ever differed.
+"""Checks that the replicas of a real run end up equal and without deleted files, and that only damaged ones differed.
 
 Nodes repair a diverged state by themselves, which would hide the bug that caused it. So their logs are searched too.
 """
 
 from __future__ import annotations
 
+import sqlite3
 from collections.abc import Collection, Iterator, Mapping
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 
 import httpx2
@@ -14,12 +15,15 @@ import msgspec
 import trio
 
 from harness.chat.cluster import Cluster, Node
+from impl.client.client import Client
 from impl.client.connections import open_http, status_of
 from impl.node.integrity.comparison import DISPUTED, DIVERGED
 from impl.node.integrity.log_guard import LOG_DIVERGED
 from impl.runtime.supervisor import TimeLimit
+from impl.storage.initialization import STATE_FILE
 
 REPAIR_TIMEOUT_S = 30.0
+PURGE_TIMEOUT_S = 15.0
 POLL_S = 0.5
 
 
@@ -58,6 +62,40 @@ async def _obstacle(cluster: Cluster, http: httpx2.AsyncClient, administrator: M
         if (result := results[str(node_id)]) != "confirmed":
             return f"the state of node {node_id} is {result}"
     return ""
+
+
+def files_with_bytes(database: sqlite3.Connection) -> set[int]:
+    """Return the ids of the files of which a node's database has any chunk."""
+    return {file_id for (file_id,) in database.execute("SELECT DISTINCT file_id FROM file_chunks")}
+
+
+async def wait_until_purged(nodes: Collection[Node], administrator: Client, move_on_after: TimeLimit) -> str:
+    """Wait until no database has bytes of a file that is no longer listed. Describe one that does, or return "".
+
+    Raises ``sqlite3.Error`` and the client's errors.
+    """
+    for node in nodes:
+        stored = _files_on_disk(node)  # before the list, which must not lack a guest's new file
+        deleted = stored - {file.file_id async for file in administrator.iter_files()}
+        with move_on_after(PURGE_TIMEOUT_S):
+            while deleted:
+                await trio.sleep(POLL_S)
+                deleted &= _files_on_disk(node)
+        if deleted:
+            return kept_bytes_error(node.node_id, deleted)
+    return ""
+
+
+def kept_bytes_error(node_id: int, deleted: Collection[int]) -> str:
+    return (
+        f"node {node_id} still stores bytes of file {min(deleted)}, more than {PURGE_TIMEOUT_S:g} s after its deletion"
+    )
+
+
+def _files_on_disk(node: Node) -> set[int]:
+    address = (node.data_dir / STATE_FILE).resolve().as_uri()
+    with closing(sqlite3.connect(f"{address}?mode=ro", uri=True)) as database:
+        return files_with_bytes(database)
 
 
 def unexplained_divergence(nodes: Collection[Node]) -> str:

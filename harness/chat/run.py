@@ -7,6 +7,7 @@ The oracle checks the history, ``harness.chat.replay`` every request, and ``harn
 
 from __future__ import annotations
 
+import sqlite3
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
 from typing import Any
@@ -20,11 +21,12 @@ from harness.chat.demo.web_access import FaultFeed, RedirectServer
 from harness.chat.oracle.commands import COMMANDS
 from harness.chat.replay.coverage import ADMINISTRATIVE, accepted_counts, required_names
 from harness.chat.replay.recording import Recording
-from harness.chat.replicas import unexplained_divergence, wait_until_equal
+from harness.chat.replicas import unexplained_divergence, wait_until_equal, wait_until_purged
 from harness.chat.system import prepare
 from harness.chat.workloads.api_calls import CALLS, UNRECORDABLE
 from harness.chat.workloads.chat import KINDS
-from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, Service
+from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, CLIENT_ERRORS, Service
+from harness.chat.workloads.files import SMALL_QUOTA
 from harness.chat.workloads.scenarios import ADMIN
 from harness.chat.workloads.subscribers import Behavior
 from harness.chat.workloads.users import ChatUsers
@@ -161,6 +163,7 @@ class ChatRun(Run[Cluster]):
         self.fault_feed = FaultFeed()
         self.recording: Recording | None = None
         self._divergence = ""
+        self._kept_bytes = ""
         self._setup_file = folder.path / "nodes" / "setting-up"
 
     async def run_phases(self) -> None:
@@ -207,7 +210,12 @@ class ChatRun(Run[Cluster]):
     @property
     def node_options(self) -> dict[str, Any]:
         """The config keys shared by all nodes."""
-        return {"tick_ms": round(TICK_MS * self.time_scale)} | (BEHIND_PROXY if self.params.secured else {})
+        options: dict[str, Any] = {"tick_ms": round(TICK_MS * self.time_scale)}
+        if self.params.secured:
+            options |= BEHIND_PROXY
+        if not self.params.is_demo:  # whose guests need space
+            options |= SMALL_QUOTA
+        return options
 
     def _recorded_service(self, cluster: Cluster, recording: Recording) -> Service:
         urls = cluster.client_urls()
@@ -247,6 +255,8 @@ class ChatRun(Run[Cluster]):
                 serving = sorted(cluster.serving)
                 users.workload.nodes = serving
                 self.liveness = await users.check_recovery(serving) or unequal
+                if not self.liveness:
+                    await self._check_purge(cluster, service)
 
             if self.params.sessions:
                 assert self.observer is not None
@@ -266,6 +276,17 @@ class ChatRun(Run[Cluster]):
         token = self.users.scenarios.cast[ADMIN].token
         headers = {"Authorization": f"Bearer {token}"} if token else {}
         return await wait_until_equal(cluster, headers, self.machine.move_on_after)
+
+    async def _check_purge(self, cluster: Cluster, service: Service) -> None:
+        """Check that the bytes of deleted files leave the database of every running node."""
+        assert self.users.scenarios is not None
+        identity = self.users.scenarios.cast[ADMIN]
+        administrator = service.client(0).in_session(identity.token, identity.user_id)
+        nodes = [cluster.nodes[node_id] for node_id in sorted(cluster.serving)]
+        try:
+            self._kept_bytes = await wait_until_purged(nodes, administrator, self.machine.move_on_after)
+        except (sqlite3.Error, *CLIENT_ERRORS) as error:
+            self.problems.append(f"the databases could not be searched for deleted files: {error}")
 
     @asynccontextmanager
     async def serving_web_ui(self, cluster: Cluster) -> AsyncIterator[str]:
@@ -319,12 +340,17 @@ class ChatRun(Run[Cluster]):
     def findings(self, history_check: HistoryCheck) -> Findings:
         found = super().findings(history_check)
         users = self.users
-        found.workload_violations = users.violations() | {"diverged-replica": self._divergence}
+        found.workload_violations = users.violations() | {
+            "diverged-replica": self._divergence,
+            "kept-bytes": self._kept_bytes,
+        }
         if not self.params.kinds:
             found.kinds = () if history_check.coverage else KINDS
             found.workload_rows = chat_sanity_rows(users.markers.moves, users.subscribers.received_by)
         if history_check.coverage:
             found.workload_rows += coverage_rows(history_check.coverage, is_secured=self.params.secured)
+        if users.scenarios is not None:
+            found.workload_rows.append(SanityRow("files read back at the end", 1, len(users.scenarios.files_read)))
         if self.params.sessions:
             found.workload_rows += [
                 SanityRow("attempts to use a revoked session", 1, users.sessions.probes),

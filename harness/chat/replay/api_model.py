@@ -5,6 +5,7 @@ It follows ``docs/chat/http_api.md`` and shares no code with the server's, so it
 
 from __future__ import annotations
 
+import hashlib
 import json
 from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
@@ -19,10 +20,10 @@ from impl.api.openapi import OPERATIONS
 from impl.api.routing import Operation
 from impl.chat.secrets import digest_of
 from impl.chat.snowflake import unix_ms
-from impl.http.header_formats import PROBLEM_PREFIX, TXN_HEADER, USER_HEADER, read_token
+from impl.http.header_formats import BINARY_MEDIA_TYPE, PROBLEM_PREFIX, TXN_HEADER, USER_HEADER, read_token
 from impl.http.limits import PAGE_DEFAULT_ITEMS
 from spec import chat
-from spec.chat import Page, directory, search, timeline
+from spec.chat import Page, directory, file_types, files, search, service, timeline
 from spec.chat import account_types as account
 from spec.chat import user_views as views
 from spec.chat.account_types import State
@@ -69,7 +70,9 @@ def is_specified(endpoint: str) -> bool:
 
 
 def decode_body(media_type: str, body: bytes) -> Json:
-    """Decode a response in JSON or JSON Lines. Raises ``ValueError``."""
+    """Decode a response in JSON or JSON Lines, or summarize a download. Raises ``ValueError``."""
+    if media_type == BINARY_MEDIA_TYPE:
+        return {"bytes": len(body), "sha256": hashlib.sha256(body).hexdigest()}
     if "ndjson" in media_type:
         return {"records": [json.loads(line) for line in body.splitlines()]}
     decoded: Json = json.loads(body)
@@ -160,6 +163,10 @@ class Question:
         return _id(self.path["chat"])
 
     @property
+    def file(self) -> int:
+        return _id(self.path["file"])
+
+    @property
     def user(self) -> int:
         return _id(self.path["user"]) if "user" in self.path else self.actor
 
@@ -205,6 +212,9 @@ def _create_user(q: Question) -> object:
 def _send(q: Question) -> object:
     txn_id = q.path["txn_id"]
     kind = q.body.get("kind", "text")
+    if q.body.get("files"):
+        file_ids = tuple(map(_id, q.body["files"]))
+        return chat.SendFiles(q.actor, q.chat, txn_id, q.body.get("text", ""), file_ids, q.body.get("about") or 0)
     if kind == "text":
         return chat.Send(q.actor, q.chat, txn_id, q.body["text"])
     return chat.SendAbout(q.actor, q.chat, txn_id, kind, q.body["about"], q.body["text"])
@@ -221,6 +231,17 @@ def _post_to_webhook(q: Question) -> object:
         return chat.Send(q.actor, q.webhook.only_chat, q.txn, ANY)
     paragraphs = [part["text"] for part in (q.body, *q.body.get("attachments", ()))]
     return chat.Send(q.actor, q.webhook.only_chat, q.txn, "\n\n".join(paragraphs))
+
+
+def _upload_steps(q: Question) -> list[Any]:
+    """Return the commands into which a node splits a whole file. It chooses the ids, and the leader the quota."""
+    content = q.request.content
+    steps: list[Any] = [chat.BeginUpload(q.actor, q.chat, ANY, q.path["name"], len(content), quota_bytes=ANY)]
+    for number, offset in enumerate(range(0, len(content), files.CHUNK_BYTES)):
+        steps.append(file_types.PutChunk(q.actor, q.chat, ANY, number, content[offset : offset + files.CHUNK_BYTES]))
+    if q.query.get("send") == "true":
+        steps.append(chat.SendFiles(*q.on_chat, "", (ANY,)))
+    return steps
 
 
 def _is_private(q: Question) -> bool:
@@ -285,8 +306,13 @@ WRITES: dict[str, Callable[[Question], Any]] = {
     "mute": lambda q: views.SetMuted(q.actor, q.chat, True),
     "unmute": lambda q: views.SetMuted(q.actor, q.chat, False),
     "set_profile": lambda q: views.SetProfile(q.actor, q.body.get("name", ""), q.body.get("about", "")),
+    "begin_upload": lambda q: chat.BeginUpload(*q.on_chat, q.body["name"], q.body["size"], quota_bytes=ANY),
+    "put_chunk": lambda q: file_types.PutChunk(q.actor, q.chat, q.file, int(q.path["number"]), q.request.content),
+    "cancel_upload": lambda q: file_types.CancelUpload(q.actor, q.chat, q.file),
+    "upload_file": _upload_steps,
+    "remove_files": lambda q: file_types.RemoveFiles(q.actor, _ids(q.query["ids"])),
 }
-"""The command of each endpoint that writes, or the list of them for a batch."""
+"""The command of each endpoint that writes, or the list of them for a batch or a whole file."""
 
 CHECKED_PASSWORDS = {"log_in": "password", "set_password": "old", "close_own_account": "password"}
 NEW_PASSWORDS = {
@@ -301,6 +327,10 @@ NEW_PASSWORDS = {
 def commands_of(q: Question) -> list[tuple[Any, ...]]:
     """Return the commands that a write request may commit: one tuple per message of a batch, or else a single tuple."""
     command = WRITES[q.operation.endpoint](q)
+    if q.operation.endpoint == "upload_file":
+        # The last step decides, so it comes first. A failed upload is canceled only if no retry can complete it.
+        cleanup = [file_types.CancelUpload(q.actor, q.chat, ANY)] if q.txn is ANY else []
+        return [(*reversed(command), *cleanup)]
     if isinstance(command, list):  # a batch
         return [(send,) for send in command]
     if isinstance(command, chat.CreateChat) and command.private:
@@ -334,6 +364,12 @@ def response_to_write(q: Question, write: CommittedWrite) -> Json:
             expected["code"] = command.secret
         case "post_to_webhook":
             expected = {}  # the response body is not JSON
+        case "begin_upload":
+            expected |= _upload_json(reply.file_id, command)
+        case "put_chunk" | "cancel_upload":
+            expected = to_json(reply)
+        case "upload_file":
+            expected |= _whole_upload_json(q, write)
         case "open_direct":
             expected["created"] = isinstance(reply, chat.ChatCreated)
         case _ if len(q.operation.responses) > 1:  # the write may change nothing
@@ -342,28 +378,57 @@ def response_to_write(q: Question, write: CommittedWrite) -> Json:
     return expected | _NO_PROBLEM
 
 
+def _upload_json(file_id: int, begin: chat.BeginUpload) -> Json:
+    return {"file_id": str(file_id), "name": begin.name, "size": begin.size, "chunk_bytes": files.CHUNK_BYTES}
+
+
+def _whole_upload_json(q: Question, write: CommittedWrite) -> Json:
+    """Return the file in the response to a whole upload, one of whose steps has succeeded with ``write``."""
+    steps = _upload_steps(q)
+    command = write.command
+    if type(command) is not type(steps[-1]) or command._replace(proposed_id=0) != steps[-1]:
+        return {"status": "no response before the last step"}
+
+    match command:
+        case chat.SendFiles():
+            (file_id,) = command.file_ids
+        case file_types.PutChunk():
+            file_id = command.file_id
+        case _:
+            file_id = write.reply.file_id
+    return _upload_json(file_id, steps[0])
+
+
 # --- queries ---------------------------------------------------------------------------------------------------------
 
-_ID_FIELDS = frozenset({"user_id", "chat_id", "message_id", "session_id", "author", "owner", "invited_by", "next"})
+_ID_FIELDS = frozenset(
+    {"user_id", "chat_id", "message_id", "session_id", "file_id", "author", "owner", "invited_by", "next"}
+)
 _ONLY_IF_SET = ("topic", "user_id", "is_administrator")
-_EMPTY = chat.initial()
+_EMPTY = service.initial()
 
 
 def problem(name: str) -> Json:
     return {"type": PROBLEM_PREFIX + name}
 
 
-def to_json(value: Any, state: chat.State = _EMPTY) -> Any:
+def to_json(value: Any, state: State = _EMPTY) -> Any:
     """Encode a reply of the specification, or a part of one, as the API does. Ids become strings.
 
-    ``state`` supplies the clock corrections that are needed to compute when a message was sent.
+    ``state`` supplies the files of messages, and the clock corrections that are needed to compute when one was sent.
     """
     match value:
         case chat.Message():
-            return _message_json(value, chat.id_ahead_ms(state, value.message_id))
+            return _message_json(value, chat.id_ahead_ms(state.chat, value.message_id)) | _files_json(value, state)
         case timeline.TimelineItem() | timeline.Activity():
             fields = _without_unset(value._asdict(), ("about",))
-            return _fields_json(fields, state) | _time_json(value.message_id, chat.id_ahead_ms(state, value.message_id))
+            encoded = _fields_json(fields, state)
+            if isinstance(value, timeline.TimelineItem) and not value.deleted:
+                encoded |= _files_json(value, state)
+            return encoded | _time_json(value.message_id, chat.id_ahead_ms(state.chat, value.message_id))
+        case file_types.StoredFile():
+            created = _time_json(value.file_id, chat.id_ahead_ms(state.chat, value.file_id), "created_at")
+            return _fields_json(value._asdict(), state) | created
         case timeline.Timeline():
             cursors = {"position": str(value.position), "previous": value.previous or None, "next": value.next or None}
             return {"items": to_json(value.items, state), "as_of": value.as_of, **cursors}
@@ -387,7 +452,12 @@ def _without_unset(fields: Json, optional: Sequence[str]) -> Json:
     return {key: value for key, value in fields.items() if value or key not in optional}
 
 
-def _fields_json(fields: Json, state: chat.State) -> Json:
+def _files_json(message: chat.Message | timeline.TimelineItem, state: State) -> Json:
+    attached = files.files_of(state, message.message_id)
+    return {"files": to_json(attached)} if attached else {}
+
+
+def _fields_json(fields: Json, state: State) -> Json:
     return {key: _id_json(value) if key in _ID_FIELDS else to_json(value, state) for key, value in fields.items()}
 
 
@@ -405,11 +475,11 @@ def _message_json(message: chat.Message, id_ahead_ms: int) -> Json:
     return encoded | _time_json(message.message_id, id_ahead_ms)
 
 
-def _time_json(message_id: int, id_ahead_ms: int) -> Json:
-    """Return a message's time fields. It was sent ``id_ahead_ms`` before the timestamp in its id."""
+def _time_json(message_id: int, id_ahead_ms: int, key: str = "sent_at") -> Json:
+    """Return the time fields of a message or file. It was made ``id_ahead_ms`` before the timestamp in its id."""
     sent_at = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=unix_ms(message_id) - id_ahead_ms)
     encoded: Json = {"id_ahead_ms": id_ahead_ms} if id_ahead_ms else {}
-    return encoded | {"sent_at": sent_at.isoformat(timespec="milliseconds").replace("+00:00", "Z")}
+    return encoded | {key: sent_at.isoformat(timespec="milliseconds").replace("+00:00", "Z")}
 
 
 def _evaluate(q: Question, state: State, query: Any) -> Any:
@@ -421,7 +491,7 @@ def _evaluate(q: Question, state: State, query: Any) -> Any:
 
 def ask(q: Question, state: State, query: Any) -> Json:
     """Return the specification's answer to a query in the request's session."""
-    answer: Json = to_json(_evaluate(q, state, query), state.chat)
+    answer: Json = to_json(_evaluate(q, state, query), state)
     if not q.has_last_activity and isinstance(query, views.FindOwnChat | views.ListOwnChats):
         for summary in answer.get("items", [answer]):
             summary.pop("last_activity", None)
@@ -537,6 +607,27 @@ def _mentions(q: Question, state: State) -> Json:
     return ask(q, reduced, views.ListMentions(q.actor, q.before, q.limit))
 
 
+def _list_files(q: Question, state: State) -> Json:
+    return _paged(q, ask(q, state, file_types.ListFiles(q.actor, q.page_or_first)), id_key="file_id", always=True)
+
+
+def _download(q: Question, state: State) -> Json:
+    """Return the expected response to a download. A file never changes, so one state explains all of its chunks."""
+    query = file_types.ReadChunk(q.actor, q.chat, q.file, 0)
+    first = _evaluate(q, state, query)
+    if isinstance(first, chat.Rejected):
+        return ask(q, state, query)
+
+    content = first.data
+    while len(content) < first.file.size:
+        content += _evaluate(q, state, query._replace(number=len(content) // files.CHUNK_BYTES)).data
+
+    start, last = q.request.headers.get("Range", "0-").removeprefix("bytes=").split("-")
+    if int(start) >= max(len(content), 1):
+        return problem("range-not-satisfiable")
+    return decode_body(BINARY_MEDIA_TYPE, content[int(start) : int(last or len(content)) + 1])
+
+
 def _sessions(q: Question, state: State) -> Json:
     reply = _evaluate(q, state, account.ListSessions(q.actor))
     if isinstance(reply, chat.Rejected):
@@ -607,11 +698,19 @@ def _search(q: Question, state: State, earlier: Sequence[State], response: Json)
         subject = chat.chat_of(state.chat, hit.chat_id)
         message = next(message for message in subject.messages if message.message_id == hit.message_id)
         items.append(views.Found(hit.chat_id, views.as_edited(subject, message)))
-    yield to_json(views.FoundMessages(tuple(items), cursor, len(state.chat.users)), state.chat)
+    yield to_json(views.FoundMessages(tuple(items), cursor, len(state.chat.users)), state)
 
 
 def _records(kind: str, answer: Json) -> list[Json]:
     return [{"type": kind, **item} for item in answer["items"]]
+
+
+def _with_paths(message: Json) -> Json:
+    """Return a message as it is exported: each file has the path from which it can be downloaded."""
+    if "files" not in message:
+        return message
+    folder = f"/v1/chats/{message['chat_id']}/files/"
+    return message | {"files": [file | {"path": folder + file["file_id"]} for file in message["files"]]}
 
 
 def _chat_records(q: Question, state: State, exported: list[Json]) -> list[Json]:
@@ -627,7 +726,7 @@ def _chat_records(q: Question, state: State, exported: list[Json]) -> list[Json]
     authors = ask(q, state, chat.LookUpUsers(q.actor, author_ids))
 
     events = [{"chat_id": str(q.chat), **record} for record in _records("message", messages)]
-    return [{"type": "chat", **summary}, *_records("user", authors), *events]
+    return [{"type": "chat", **summary}, *_records("user", authors), *map(_with_paths, events)]
 
 
 def _account_records(q: Question, state: State, _exported: list[Json]) -> list[Json]:
@@ -638,7 +737,7 @@ def _account_records(q: Question, state: State, _exported: list[Json]) -> list[J
         *_records("session", _sessions(q, state)),
         *_records("invitation", ask(q, state, views.ListInvitations(q.actor, everything))),
         *_records("chat", ask(q, state, views.ListOwnChats(q.actor, everything))),
-        *_records("message", ask(q, state, views.ListOwnTexts(q.actor, everything))),
+        *map(_with_paths, _records("message", ask(q, state, views.ListOwnTexts(q.actor, everything)))),
     ]
 
 
@@ -723,6 +822,9 @@ QUERIES: dict[str, Callable[[Question, State], Json]] = {
     "mentions": _mentions,
     "timeline": _timeline,
     "reactions": _reactions,
+    "download_file": _download,
+    "file_usage": lambda q, state: ask(q, state, file_types.FindFileUsage(q.actor)),
+    "list_files": _list_files,
 }
 """The response of each endpoint that reads one state."""
 

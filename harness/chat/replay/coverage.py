@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, get_args
 
-from spec.chat import account_types
+from spec.chat import account_types, file_types
 
 REQUEST_TYPES: Final[dict[str, Any]] = {kind.__name__: kind for kind in get_args(account_types.Request)}
 """Every command and query, by name."""
@@ -27,6 +27,7 @@ def accepted_counts(counts: Mapping[str, Mapping[str, int]]) -> dict[str, int]:
 def required_names(*, is_secured: bool) -> list[str]:
     """Return the names of the commands and queries that must be accepted in a run."""
     exempt: list[type] = [account_types.CorrectClock]  # only after most clocks were set back
+    exempt.append(file_types.ExpireUploads)  # only after a day
     if not is_secured:  # only a cluster that requires login from its start has claims
         exempt += [account_types.AskForSessions, account_types.OfferClaim, *ADMINISTRATIVE]
     return [name for name, kind in REQUEST_TYPES.items() if kind not in exempt]

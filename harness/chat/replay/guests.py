@@ -17,7 +17,7 @@ def changed_chats(writes: Sequence[CommittedWrite]) -> set[str]:
     for write in writes:
         if isinstance(write.reply, chat.ChatCreated):
             chats.add(str(write.reply.chat_id))
-        elif write.is_effective and isinstance(write.command, chat.WriteOnChat | account.DeleteChat):
+        elif write.is_effective and isinstance(write.command, chat.WriteOnChat | chat.SendFiles | account.DeleteChat):
             chats.add(str(write.command.chat_id))
     return chats
 

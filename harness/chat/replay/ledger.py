@@ -18,16 +18,23 @@ from impl.chat.secrets import digest_of
 from impl.http import header_formats, problems
 from spec import chat
 from spec.chat import account_types as account
+from spec.chat.file_types import ExpireUploads
 from spec.chat.sessions import password_of
 
 Outcome: TypeAlias = Literal["done", "refused", "not done", "unknown"]
 
-_REFUSALS = (401, 403, 404, 409)
+_REFUSALS = (401, 403, 404, 409, 410, 416)
 """The statuses that depend on the replicated state, except for the problems in ``_GUARDS``."""
 
 _GUARDS = (problems.REACHABLE.type, problems.FOREIGN_PAGE.type, problems.CHANGE_REFUSED.type)
 
-PROPOSED_BY_NODES = (account.UseSession, account.CorrectClock, account.AskForSessions, account.OfferClaim)
+PROPOSED_BY_NODES = (
+    account.UseSession,
+    account.CorrectClock,
+    account.AskForSessions,
+    account.OfferClaim,
+    ExpireUploads,
+)
 
 _SET_A_PASSWORD = (account.Register, account.SetPassword, account.ResetPassword, account.RedeemResetCode)
 

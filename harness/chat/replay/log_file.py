@@ -15,12 +15,23 @@ from typing import Any
 import msgspec
 
 from harness.chat.replay.coverage import REQUEST_TYPES
-from harness.chat.replay.run_files import LOG_FILE, RecordWriter, UnusableFile, concealed, concealed_digest
+from harness.chat.replay.run_files import (
+    LOG_FILE,
+    RecordWriter,
+    UnusableFile,
+    concealed,
+    concealed_digest,
+    packed,
+    unpacked,
+)
 from harness.chat.replay.specified_log import LoggedCommand, commands_in
 from impl.raft.messages import Entry
 
 MAX_TEXT_BYTES = 12_000
 """A longer text is stored as its digest. Recorded clients neither send nor read one, but a bulk writer sends many."""
+
+MAX_PACKED_CHUNK = 1000
+"""A chunk that needs more characters is a guest's, and is replaced by a stand-in of the same length."""
 
 
 class CommandRecord(msgspec.Struct, omit_defaults=True):
@@ -79,7 +90,16 @@ def _stored_value(field: str, value: Any) -> Any:
         return concealed_digest(value)
     if field in ("password", "before") or (field == "text" and len(value.encode()) > MAX_TEXT_BYTES):
         return concealed(value)
+    if field == "data":
+        return _stored_chunk(value)
     return value
+
+
+def _stored_chunk(data: bytes) -> str:
+    text = packed(data)
+    if len(text) <= MAX_PACKED_CHUNK:
+        return text
+    return packed(hashlib.sha256(data).digest().ljust(len(data)))
 
 
 def commands_of(entry: EntryRecord) -> list[LoggedCommand]:
@@ -91,8 +111,10 @@ def commands_of(entry: EntryRecord) -> list[LoggedCommand]:
             raise UnusableFile(f"{LOG_FILE}, entry {entry.index}: {record.type!r} is not a command")
         try:
             unchecked = kind(**record.fields)
+            if "data" in record.fields:
+                unchecked = unchecked._replace(data=unpacked(unchecked.data))
             command = msgspec.convert(list(unchecked), kind)  # checks the types of the fields
-        except (TypeError, msgspec.ValidationError) as error:
+        except (TypeError, ValueError, msgspec.ValidationError) as error:
             raise UnusableFile(f"{LOG_FILE}, entry {entry.index}: invalid {record.type}: {error}") from None
         commands.append(LoggedCommand(record.session_id, command, record.step_limit, record.rules_version))
     return commands

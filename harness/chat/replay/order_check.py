@@ -45,6 +45,7 @@ from impl.chat.store.logical_state import NEVER_AN_ID
 from linearizability import Operation
 from spec import chat
 from spec.chat import account_types as account
+from spec.chat.file_types import ExpireUploads
 from spec.chat.sessions import USE_STEP_MS
 
 FIRST_LINE = 2
@@ -86,7 +87,7 @@ class Violation(Exception):
 
 
 class OrderCheck:
-    """One validation. After ``run``, ``coverage``, ``responses`` and ``guest_writes`` say what it covered."""
+    """One validation. After ``run``, ``coverage``, ``responses``, ``files`` and ``guest_writes`` give its extent."""
 
     def __init__(
         self,
@@ -101,6 +102,7 @@ class OrderCheck:
         """
         self.coverage = Coverage()
         self.responses = 0
+        self.files: set[int] = set()  # the ids of those that were downloaded
         self.guest_writes: list[CommittedWrite] = []
         self._tick = tick
         self._faults = faults
@@ -322,6 +324,8 @@ class OrderCheck:
             kinds.add(account.FindSession)  # a node looks a token up once, and then caches it
 
         self.responses += 1
+        if question.operation.endpoint == "download_file" and part.outcome == "done":
+            self.files.add(question.file)
         self.coverage.add(kinds, is_rejected=part.outcome == "refused", is_under_fault=self._meets_fault(part.record))
 
     def _meets_fault(self, record: RequestRecord) -> bool:
@@ -376,6 +380,8 @@ class OrderCheck:
         """Return whether a node had a reason to propose this command by itself."""
         command = write.command
         if isinstance(command, account.CorrectClock):  # the nodes' clocks are not recorded
+            return True
+        if isinstance(command, ExpireUploads):  # it drops only what is due
             return True
         if isinstance(command, account.AskForSessions):  # only a new cluster, which has assigned no id, proposes this
             return not self._log.states[write.log_index - 1].chat.last_id
@@ -497,7 +503,7 @@ def _position_of_predecessor(part: _Part) -> int:
 
 def _may_have_caused(part: _Part, write: CommittedWrite) -> bool:
     """Return whether a request may have caused a state-changing write that its response, if any, does not report."""
-    if len(part.commands) > 1:  # a private chat may be created in two steps, which a transaction id keeps unique
+    if len(part.commands) > 1:  # a private chat or a whole file takes steps, which a transaction id keeps unique
         return True
     if part.has_effect:  # a request takes effect at most once
         return False

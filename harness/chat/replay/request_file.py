@@ -9,12 +9,14 @@ import httpx2
 import msgspec
 
 from harness.chat.replay.api_model import decode_body, find_operation, is_specified
-from harness.chat.replay.run_files import concealed
+from harness.chat.replay.run_files import concealed, packed, unpacked
 from impl.client.outcomes import NOTHING_SENT
 from impl.http.header_formats import TXN_HEADER, USER_HEADER, read_token, token_of
 
 USER_AGENT = "telegraft-harness"
 """Distinguishes recorded requests from those of guests."""
+
+STORED_HEADERS = (USER_HEADER, TXN_HEADER, "Range")
 
 SECRET_KEYS = ("password", "old", "new", "code", "claim", "token")
 """The keys of request and response bodies whose values are never stored."""
@@ -33,9 +35,11 @@ class RequestRecord(msgspec.Struct, omit_defaults=True):
     response: msgspec.Raw
     status: int = 0  # 0: there was no complete response
     was_sent: bool = True
+    upload: str = ""  # the packed bytes of a file or chunk, in place of ``body``
 
     def request(self) -> httpx2.Request:
-        return httpx2.Request(self.method, self.target, headers=self.headers, content=bytes(self.body))
+        content = unpacked(self.upload) if self.upload else bytes(self.body)
+        return httpx2.Request(self.method, self.target, headers=self.headers, content=content)
 
 
 class RecordingTransport(httpx2.AsyncBaseTransport):
@@ -63,6 +67,8 @@ class RecordingTransport(httpx2.AsyncBaseTransport):
         record = self._begin(request)
         if operation.is_webhook:
             record.target = operation.path.format(token=_stand_in(path["token"]))
+        if operation.endpoint in ("put_chunk", "upload_file"):
+            record.upload = packed(request.content)
         try:
             response = await self._inner.handle_async_request(request)
             try:
@@ -81,7 +87,7 @@ class RecordingTransport(httpx2.AsyncBaseTransport):
 
     def _begin(self, request: httpx2.Request) -> RequestRecord:
         """Return the record of a request that is about to be sent, with its secrets concealed and no response yet."""
-        headers = {name: request.headers[name] for name in (USER_HEADER, TXN_HEADER) if name in request.headers}
+        headers = {name: request.headers[name] for name in STORED_HEADERS if name in request.headers}
         if authorization := request.headers.get("Authorization"):
             headers["Authorization"] = f"Bearer {_stand_in(authorization.split()[-1])}"
         return RequestRecord(
@@ -100,7 +106,7 @@ class RecordingTransport(httpx2.AsyncBaseTransport):
 
 
 def _stored_body(media_type: str, body: bytes) -> msgspec.Raw:
-    """Return a body as a JSON object without secrets. Anything but JSON becomes an empty object."""
+    """Return a body as a JSON object without secrets. Anything but JSON or a file becomes an empty object."""
     try:
         fields = dict(decode_body(media_type, body))
     except (ValueError, TypeError):

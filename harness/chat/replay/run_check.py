@@ -135,6 +135,8 @@ def _summary(check: OrderCheck) -> str:
         f"the committed log, replayed on the specification, explains {plural(check.responses, 'response')} "
         f"to {covered} of {len(counts)} commands and queries"
     )
+    if check.files:
+        text += f", with the bytes of {plural(len(check.files), 'file')}"
     if check.guest_writes:
         text += f" (not checked: {plural(len(check.guest_writes), 'write')} of unrecorded clients)"
     return text

@@ -4,13 +4,15 @@ The header names the run, and the trailer has a digest of the records. So a file
 incomplete or was changed is reported as such, and never gives the verdict valid.
 
 Neither file holds a secret. Passwords, password hashes, tokens, reset codes and claims are replaced by stand-ins that
-are equal exactly if the originals are.
+are equal exactly if the originals are. Uploads are stored compressed, and downloads as digests.
 """
 
 from __future__ import annotations
 
 import codecs
 import hashlib
+import zlib
+from base64 import b64decode, b64encode
 from pathlib import Path
 from typing import Generic, NamedTuple, TypeVar
 
@@ -30,6 +32,9 @@ VERSION = 2
 
 SECRET_CHARACTERS = 43
 """The length of a token's secret, which its stand-in must have too."""
+
+MAX_UPLOAD_BYTES = 1024 * 1024
+"""More than any recorded request or command carries."""
 
 R = TypeVar("R")
 
@@ -65,6 +70,19 @@ def concealed_digest(digest: str) -> str:
     if not digest:
         return ""
     return digest_of(digest[:SECRET_CHARACTERS])
+
+
+def packed(data: bytes) -> str:
+    """Return uploaded bytes as text. That is short for the files of recorded clients, which repeat a pattern."""
+    return b64encode(zlib.compress(data)).decode()
+
+
+def unpacked(text: str) -> bytes:
+    """Reverse ``packed``. Raises ``ValueError``."""
+    try:
+        return zlib.decompressobj().decompress(b64decode(text), MAX_UPLOAD_BYTES)
+    except zlib.error as error:
+        raise ValueError(f"the uploaded bytes are damaged ({error})") from None
 
 
 class RecordWriter:

@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from harness.chat.workloads import files
 from impl.chat import commands
 from impl.client.client import Client
 from impl.client.credentials import session_of
@@ -43,6 +44,9 @@ class Arguments:
     page: dict[str, Any]  # the keyword arguments for a query of a list, including ``consistency``
     limit: int
     get: Callable[[Client, str], Awaitable[None]]  # makes plain requests for a path, and checks the responses
+    file: int = 1
+    size: int = files.SMALL  # of that file, or of a new one
+    offset: int = 0  # of a chunk or a download
 
 
 class Call(NamedTuple):
@@ -59,6 +63,8 @@ REVOKED: Final = "revoked"
 
 CHAT: Final = "/v1/chats/{chat}"
 MESSAGE: Final = CHAT + "/messages/{txn_id:path}"
+FILE: Final = CHAT + "/files/{file}"
+UPLOAD: Final = f"PUT {CHAT}/uploads/{{name:path}}"
 TIMELINE: Final = f"GET {CHAT}/timeline"
 
 
@@ -106,6 +112,34 @@ async def _use_webhook(client: Client, a: Arguments) -> None:
     await _post_to_webhook(client, a, token)
     await client.end_session(session_of(token))
     await _post_to_webhook(client, a, token)
+
+
+def _new_content(a: Arguments) -> bytes:
+    return files.content_of(f"{a.chat} {a.text}", a.size)
+
+
+def _two_files(a: Arguments) -> list[tuple[str, bytes]]:
+    return [(files.NAME, _new_content(a)), ("empty", b"")]
+
+
+async def _begin_upload(client: Client, a: Arguments) -> object:
+    txn_id = client._txn_id(a.txn.get("txn_id"))
+    return await client._send(request_of(commands.BeginUpload(client._actor(), a.chat, txn_id, files.NAME, a.size)))
+
+
+async def _put_chunk(client: Client, a: Arguments) -> object:
+    data = files.content_of(f"{a.file} {a.word}", a.size)[a.offset : a.offset + commands.CHUNK_BYTES]
+    number = a.offset // commands.CHUNK_BYTES
+    return await client._send(request_of(commands.PutChunk(client._actor(), a.chat, a.file, number, data)))
+
+
+async def _send_upload(client: Client, a: Arguments) -> object:
+    txn_id = client._txn_id(a.txn.get("txn_id"))
+    return await client._send(request_of(commands.SendFiles(client._actor(), a.chat, txn_id, "", (a.file,))))
+
+
+async def _cancel_upload(client: Client, a: Arguments) -> object:
+    return await client._send(request_of(commands.CancelUpload(client._actor(), a.chat, a.file)))
 
 
 DRAWN_CALLS: Final[dict[str, Call]] = {
@@ -202,7 +236,23 @@ DRAWN_CALLS: Final[dict[str, Call]] = {
 }
 """The calls from which every seed of the simulation draws. Another row would change the plans of all seeds."""
 
-ADDED_CALLS: Final[dict[str, Call]] = {}
+ADDED_CALLS: Final[dict[str, Call]] = {
+    "send_files": Call(f"POST {CHAT}/files", lambda c, a: c.send(a.chat, a.text, files=_two_files(a), **a.txn), "read"),
+    "reply_files": Call(f"POST {CHAT}/files", lambda c, a: c.reply(a.chat, a.seq, files=_two_files(a), **a.txn)),
+    "begin_upload": Call(f"POST {CHAT}/files", _begin_upload),
+    "put_chunk": Call(f"PUT {FILE}/chunks/{{number}}", _put_chunk),
+    "send_upload": Call(f"PUT {MESSAGE}", _send_upload, "download"),
+    "cancel_upload": Call(f"DELETE {FILE}", _cancel_upload, "file_usage"),
+    "upload_whole": Call(UPLOAD, lambda c, a: files.upload_whole(c, a.chat, _new_content(a), sends=False)),
+    "send_whole": Call(
+        UPLOAD, lambda c, a: files.upload_whole(c, a.chat, _new_content(a), sends=True, **a.txn), "download"
+    ),
+    "download": Call(f"GET {FILE}", lambda c, a: files.download_from(c, a.chat, a.file, a.offset)),
+    "download_all": Call(f"GET {CHAT}/messages", lambda c, a: files.download_all(c, a.chat)),
+    "file_usage": Call("GET /v1/files/usage", lambda c, _: c.file_usage()),
+    "list_files": Call("GET /v1/files", lambda c, a: a.get(c, f"/v1/files?limit={a.limit}")),
+    "remove_files": Call("DELETE /v1/files", lambda c, a: c.remove_files([a.file]), "download"),
+}
 """The calls of later routes. Real runs make them like the others, and so do simulations beyond the gate's seeds."""
 
 CALLS: Final = DRAWN_CALLS | ADDED_CALLS

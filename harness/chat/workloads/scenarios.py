@@ -7,7 +7,7 @@ scenarios run concurrently and repeatedly, with the same three users, and insert
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from random import Random
@@ -19,11 +19,13 @@ import trio
 from harness.chat.workloads.api_calls import ALL_CALLS, Arguments
 from harness.chat.workloads.chat import NO_SUCH_CHAT, NO_SUCH_USER
 from harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, Service
+from harness.chat.workloads.files import LARGEST, THREE_CHUNKS, TWO_CHUNKS, Uploaded, download_all
 from harness.chat.workloads.sessions import ADMINISTRATOR
 from harness.chat.workloads.websocket_client import credential_headers
 from harness.randomness import substream
 from harness.run.recorded_calls import RETRY_PAUSE_S, SetUpFailed
 from impl.chat import commands
+from impl.chat.commands import CHUNK_BYTES
 from impl.client.client import Client
 from impl.client.credentials import session_of
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
@@ -56,7 +58,7 @@ TOKEN_S: Final = 600
 
 
 class Step(NamedTuple):
-    """A call of ``ALL_CALLS`` about the scenario's newest chat, and about ``user``."""
+    """A call of ``ALL_CALLS`` about the scenario's newest chat and file, and about ``user``."""
 
     actor: str
     call: str
@@ -147,6 +149,32 @@ _SCRIPTED: Final[Mapping[str, Sequence[Step]]] = {
         *_calls(SLEEPER, "me"),
         *_calls(OWNER, "sessions"),
     ],
+    "files": [  # its chats stay, for ``read_files``
+        *_calls(OWNER, "create_chat", "send_files", size=TWO_CHUNKS),
+        *_calls(MEMBER, "join"),
+        Step(OWNER, "send_whole", arguments={"size": THREE_CHUNKS}, posts="photo"),
+        *_calls(OTHER, "download", "join", "download", "leave", "download", offset=CHUNK_BYTES + 7),
+        *_calls(OWNER, "edit", about="photo"),
+        *_calls(MEMBER, "download_all", "search", "mentions"),
+        *_calls(OWNER, "remove"),
+        *_calls(MEMBER, "download"),
+        *_calls(OWNER, "reply_files", "delete", "download", "upload_whole", "send_upload", about="photo"),
+        *_calls(ADMIN, "remove_files"),
+        *_calls(OWNER, "download", "timeline", "export_chat"),
+    ],
+    "uploads": [
+        *_calls(OWNER, "create_chat"),
+        *_calls(OTHER, "join", "begin_upload", "put_chunk", "send_upload", size=TWO_CHUNKS, offset=CHUNK_BYTES),
+        *_calls(OTHER, "put_chunk"),  # too short
+        *_calls(OTHER, "put_chunk", "download", size=TWO_CHUNKS),
+        *_calls(OWNER, "send_upload"),
+        *_calls(OTHER, "put_chunk", "send_upload", "cancel_upload", "download", size=TWO_CHUNKS, word="other bytes"),
+        *_calls(OTHER, *["begin_upload"] * 4, size=LARGEST),
+        *_calls(ADMIN, "list_files"),
+        *_calls(OTHER, "send_whole", "forget_own", "download", "file_usage", size=0),
+        *_calls(OWNER, "upload_whole", "cancel_upload", "put_chunk", "send_upload", "upload_whole"),
+        *_calls(OWNER, "send_whole", "delete_chat", "download", "file_usage", size=CHUNK_BYTES),
+    ],
 }
 
 LEFT_TO_VISITORS: Final = (
@@ -182,14 +210,26 @@ NOBODY: Final = Identity(int(NO_SUCH_USER))
 
 
 class Scenarios:
-    """The scenarios of one run. Call ``set_up``, ``run`` and ``stop``, and ``finish`` after all faults have healed."""
+    """A run's scenarios. Call ``set_up``, ``run`` and ``stop``, and after the faults ``finish`` and ``read_files``."""
 
-    def __init__(self, service: Service, seed: int, *, needs_login: bool) -> None:
+    def __init__(
+        self,
+        service: Service,
+        seed: int,
+        *,
+        needs_login: bool,
+        names: Collection[str] = SCENARIOS,
+        step_pause_s: float = STEP_PAUSE_S,
+    ) -> None:
         self.service = service
         self.needs_login = needs_login
+        self.step_pause_s = step_pause_s
         self.cast: dict[str, Identity] = {}
         self.sleepers: list[Identity] = []
-        self._players = [_Player(self, name, substream(seed, "scenario", name)) for name in SCENARIOS]
+        self.chats_with_files: set[int] = set()
+        self.files_read: set[int] = set()  # by ``read_files``
+        self._names = names
+        self._players = [_Player(self, name, substream(seed, "scenario", name)) for name in names]
         self._playing = trio.CancelScope()
 
     async def set_up(self) -> None:
@@ -209,7 +249,8 @@ class Scenarios:
             if self.needs_login:
                 self.cast[ADMIN] = await self._log_in(ADMINISTRATOR)
 
-            for _ in range(SLEEPING_TOKENS):
+            actors = {step.actor for name in self._names for step in SCENARIOS[name]}
+            for _ in range(SLEEPING_TOKENS if SLEEPER in actors else 0):
                 token = await _acting(client, owner).make_token(SLEEPER)
                 self.sleepers.append(owner._replace(token=token))
         except CLIENT_ERRORS as error:
@@ -236,6 +277,23 @@ class Scenarios:
         with suppress(*CLIENT_ERRORS):
             await _acting(self.service.client(0), self.cast[ADMIN]).set_registration(True)
 
+    async def read_files(self, nodes: Collection[int]) -> None:
+        """Download the files of all rounds from each of these nodes. The caller must limit the time."""
+        for chat in sorted(self.chats_with_files):
+            for node in sorted(nodes):
+                await self._read_files_of(chat, self.service.through[node])
+
+    async def _read_files_of(self, chat: int, client: Client) -> None:
+        readers = [self.cast[name] for name in CAST]  # a random call may have ended any membership
+        while readers:
+            try:
+                self.files_read.update(await download_all(_acting(client, readers[0]), chat))
+                return
+            except RequestRejected:
+                del readers[0]
+            except (NotDone, RequestInvalid):
+                await trio.sleep(RETRY_PAUSE_S)
+
 
 class _Player:
     """Makes the calls of one scenario, and remembers the objects that they create."""
@@ -249,6 +307,7 @@ class _Player:
         self._created: dict[str, Identity] = {}
         self._username = name
         self._chat = int(NO_SUCH_CHAT)
+        self._file = 1
         self._seqs: dict[str, int] = {}  # of the newest chat's messages, by name
 
     async def repeat(self) -> None:
@@ -258,7 +317,7 @@ class _Player:
             if position == 0:
                 await trio.sleep(rounds * ROUND_PAUSE_S)
             else:
-                await trio.sleep(rng.uniform(0, 2 * STEP_PAUSE_S))
+                await trio.sleep(rng.uniform(0, 2 * self._scenarios.step_pause_s))
             if rounds and rng.random() < RANDOM_CALL_SHARE:
                 await self._try_on_any_node(self._random_step())
 
@@ -326,6 +385,7 @@ class _Player:
             page={"after": None, "limit": None},
             limit=self._rng.choice((2, 20, 250)),
             get=self._get,
+            file=self._file,
         )
         return replace(usual, **overrides)
 
@@ -336,6 +396,13 @@ class _Player:
         except (RequestInvalid, RequestRejected):
             return
 
+        if step.call in ("send_files", "reply_files", "send_upload", "send_whole"):
+            self._scenarios.chats_with_files.add(arguments.chat)
+        elif step.call == "delete_chat":
+            self._scenarios.chats_with_files.discard(arguments.chat)
+
+        if isinstance(result, commands.UploadBegun | Uploaded):
+            self._file = result.file_id
         match result:
             case commands.UserCreated():
                 self._username = arguments.word
@@ -348,7 +415,7 @@ class _Player:
             case commands.ChatCreated():
                 self._chat = result.chat_id
                 self._seqs.clear()
-            case commands.Posted() if step.posts:
+            case commands.Posted() | Uploaded() if step.posts:
                 self._seqs[step.posts] = result.seq
 
     async def _get(self, client: Client, path: str) -> None:

@@ -375,7 +375,7 @@ def _is_in_log(message: Message, log: Sequence[Message]) -> bool:
         return True
     if message.kind not in DELETABLE_KINDS:
         return False
-    return logged == msgspec.structs.replace(message, text=without_text(message.kind, message.text))
+    return logged == msgspec.structs.replace(message, text=without_text(message.kind, message.text), files=())
 
 
 def delivery_error(received: Sequence[Event], user_id: int, logs: Logs, position: int = 0) -> str:

@@ -8,7 +8,7 @@ token, and the headers of plain HTTP requests.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 
 import trio
@@ -18,7 +18,7 @@ from harness.chat.workloads.client_calls import CLIENT_ERRORS, Service
 from harness.chat.workloads.deletions import DeletionLog, Deletions, Pausable
 from harness.chat.workloads.read_markers import MarkerCaller, MarkerLog
 from harness.chat.workloads.revoked_subscribers import subscribers_of
-from harness.chat.workloads.scenarios import Scenarios
+from harness.chat.workloads.scenarios import SCENARIOS, STEP_PAUSE_S, Scenarios
 from harness.chat.workloads.sessions import Accounts, SessionCaller, SessionLog, require_login
 from harness.chat.workloads.subscribers import Behavior, Subscribers
 from harness.chat.workloads.subscription import Observer, ignore
@@ -93,11 +93,17 @@ class ChatUsers:
         self.visitors = Visitors(self.service, rng, weights, rate, before_unrecordable)
         await self.visitors.set_up(self._recorder, needs_login=self._params.secured)
 
-    async def add_scenarios(self) -> None:
+    async def add_scenarios(self, names: Collection[str] = SCENARIOS, step_pause_s: float = STEP_PAUSE_S) -> None:
         """After ``set_up``, add the scenarios to the run. Raises ``SetUpFailed``."""
         with self._move_on_after(SET_UP_TIMEOUT_S):
             await self.workload.open_directory()
-            self.scenarios = Scenarios(self.service, self._params.seed, needs_login=self._params.secured)
+            self.scenarios = Scenarios(
+                self.service,
+                self._params.seed,
+                needs_login=self._params.secured,
+                names=names,
+                step_pause_s=step_pause_s,
+            )
             await self.scenarios.set_up()
             return
         raise SetUpFailed(f"the users of the scenarios could not be created within {SET_UP_TIMEOUT_S:g} s")
@@ -148,9 +154,9 @@ class ChatUsers:
 
         nursery.start_soon(run)
 
-    async def check_recovery(self, members: Iterable[int]) -> str:
-        """After all faults have healed, check that the cluster serves, that these nodes list the read markers, and that
-        the subscribers catch up. Return an error message, or an empty string."""
+    async def check_recovery(self, members: Collection[int]) -> str:
+        """After all faults have healed, check that the cluster serves, that these nodes list the read markers and serve
+        the files, and that the subscribers catch up. Return an error message, or an empty string."""
         self._announce("healed; waiting for progress")
         no_progress = await self.workload.wait_for_progress()
 
@@ -170,6 +176,10 @@ class ChatUsers:
         if self.scenarios is not None:
             with self._move_on_after(FINAL_READ_TIMEOUT_S):  # the verdict names what was left out
                 await self.scenarios.finish()
+            with self._move_on_after(FINAL_READ_TIMEOUT_S) as scope:
+                await self.scenarios.read_files(members)
+            if scope.cancelled_caught:
+                return f"the files could not be downloaded from every node within {FINAL_READ_TIMEOUT_S:g} s"
         if self.visitors is not None:
             await self.visitors.finish()
         return ""

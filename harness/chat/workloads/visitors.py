@@ -30,6 +30,7 @@ from harness.chat.workloads.api_calls import (
 )
 from harness.chat.workloads.chat import NO_SUCH_USER
 from harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, Service
+from harness.chat.workloads.files import SIZES, Uploaded
 from harness.chat.workloads.sessions import ADMINISTRATOR
 from harness.chat.workloads.websocket_client import credential_headers
 from harness.run.recorded_calls import SetUpFailed
@@ -145,6 +146,7 @@ class Visitors:
         self._unanswered = rng.sample([*weights], len(weights))  # the calls that have not had a response yet
         self._visitors: list[Visitor] = []
         self._lengths: dict[int, int] = {}  # of all chats that they ever had
+        self._files: dict[int, int] = {}  # by chat, the id of its newest file
         self._needs_login = False
         self._bodies: dict[str, bytes] = {}  # by ETag
         self._calling = trio.CancelScope()
@@ -456,6 +458,8 @@ class Visitors:
             page={"after": after, "limit": limit, "consistency": consistency},
             limit=rng.choice((1, 2, 3, 250)),
             get=self._get,
+            file=self._files.get(chat, 1),
+            size=SIZES[self._lengths.get(chat, 0) % len(SIZES)],  # a random choice would change every saved plan
         )
 
     async def _call(self, name: str, visitor: Visitor, client: Client, arguments: Arguments) -> None:
@@ -499,6 +503,8 @@ class Visitors:
                     visitor.chats.append(chat)
                 elif name in ("send", "reply"):
                     visitor.texts[chat] = result.seq
+            case commands.UploadBegun() | Uploaded():
+                self._files[chat] = result.file_id
             case str():
                 visitor.tokens.append(result)
             case None if name == "set_password":

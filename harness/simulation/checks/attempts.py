@@ -57,7 +57,15 @@ COVERAGE = (
 POLL_S = 0.1
 """How often an open attempt is examined for a response that is overdue."""
 
-_MULTI_STEP = {"create_chat", "search", *api_model.EXPORTS, *api_model.CHECKED_PASSWORDS, *api_model.NEW_PASSWORDS}
+_MULTI_STEP = {
+    "create_chat",
+    "search",
+    "upload_file",
+    "download_file",
+    *api_model.EXPORTS,
+    *api_model.CHECKED_PASSWORDS,
+    *api_model.NEW_PASSWORDS,
+}
 """The endpoints that take several steps, each with its own timeout."""
 
 _DELETIONS = {
@@ -138,7 +146,7 @@ def _is_declared(operation: Operation, status: int, problem_type: str | None) ->
     """Return whether the API's description allows this response."""
     if status == 504 and operation.endpoint == "custom_query":
         return False  # a query has no effect that could be unknown
-    if status in (operation.status, 304):
+    if status in (operation.status, 304) or (status == 206 and operation.has_ranges):
         return True
     declared = {(kind.status, kind.type) for kind in operation.problems}
     return (status, problem_type) in declared
@@ -218,7 +226,7 @@ class AttemptChecker:
             sock = attempt.socket
             attempt.socket = None
             media_type = response.headers.get("Content-Type", "")
-            if "json" in media_type:
+            if "json" in media_type or operation.endpoint == "download_file":
                 try:
                     body = api_model.decode_body(media_type, await response.aread())
                 finally:

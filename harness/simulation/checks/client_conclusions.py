@@ -16,6 +16,7 @@ from impl.chat import commands
 from impl.client.client import Client
 from impl.client.errors import NotDone, RequestInvalid, RequestRejected
 from impl.client.retry_loop import SendOutcome
+from spec.chat import SendFiles
 
 COALESCED = "sends coalesced by the client"
 COVERAGE = (COALESCED,)
@@ -52,7 +53,8 @@ class _ConclusionCheck:
         txn_id = getattr(command, "txn_id", options.get("txn_id"))
         self._calls[txn_id] += 1
         own: list[AttemptPart] = []
-        token = ON_ATTEMPT.set(partial(self._note_attempt, own))
+        note = _note_message_with_files if options.get("files") else self._note_attempt
+        token = ON_ATTEMPT.set(partial(note, own))
         try:
             result = await operation(*arguments, **options)
         except (NotDone, RequestInvalid, RequestRejected) as error:
@@ -114,6 +116,11 @@ class _ConclusionCheck:
     def _fail(self, text: str, *parts: AttemptPart) -> None:
         evidence = tuple(part.event for part in dict.fromkeys(parts))
         self._journal.fail("client-conclusion", f"the client reports {text}", evidence)
+
+
+def _note_message_with_files(own: list[AttemptPart], parts: list[AttemptPart]) -> None:
+    """Keep only the attempts to post the message. The result of a send says nothing about its uploads."""
+    own += [part for part in parts if part.commands and isinstance(part.commands[0], SendFiles)]
 
 
 def _denies_effect(result: object, part: AttemptPart) -> bool:

@@ -11,14 +11,18 @@ from typing import Any
 
 from harness.chat.replay.differences import contrast, shortened
 from harness.chat.replay.specified_log import CommittedWrite, SpecifiedLog, commands_in, execute
+from harness.chat.replicas import PURGE_TIMEOUT_S, files_with_bytes, kept_bytes_error
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Event, Journal
+from harness.simulation.runtime.scheduler import wait_out
 from impl.raft import Core
 from impl.raft.events import Effects
 from impl.raft.messages import Entry
 from model_checks.conformance.chat_lockstep import LogicalState, implemented_state, specified_state, to_spec
 from spec import chat
 from spec.chat.account_types import State
+from spec.chat.file_types import File
+from spec.chat.files import files_of
 
 
 def entries_between(process: NodeProcess, first: int, last: int) -> list[Entry]:
@@ -45,6 +49,8 @@ class CommittedLog(SpecifiedLog):
         super().__init__()
         self.is_specified = is_specified
         self.entries: list[Entry] = []
+        self.sent_files: dict[int, tuple[File, ...]] = {}
+        """By message id, also for messages that were deleted since."""
         self.on_write: list[Callable[[CommittedWrite], None]] = []
         """Observers of each command, when the first node applies it."""
         self.requests_for: Callable[[Sequence[CommittedWrite]], Sequence[Event]] = lambda _: ()
@@ -169,6 +175,8 @@ class CommittedLog(SpecifiedLog):
         self.entries.append(entry)
         self._specified_replies[entry.index] = writes
         for write in writes:
+            if isinstance(write.command, chat.SendFiles) and write.is_effective:
+                self.sent_files[write.reply.message_id] = files_of(self.states[-1], write.reply.message_id)
             for observe in self.on_write:
                 observe(write)
 
@@ -187,6 +195,16 @@ class CommittedLog(SpecifiedLog):
             if actual != expected:
                 text, causes = self.explain(actual, expected, index, specified_state)
                 self._fail("specified-state", node_id, f"ends at entry {index}", f"stores {text}", causes)
+            if kept := await wait_out(partial(self._unpurged_files, node_id), PURGE_TIMEOUT_S):
+                self._journal.fail("kept-bytes", kept_bytes_error(node_id, kept))
+
+    def _unpurged_files(self, node_id: int) -> set[int]:
+        """Return the ids of the files that have bytes in a node's database, but none in the specification."""
+        process = self._cluster.machines[node_id].process
+        assert process is not None
+        machine = process.state_machine
+        state = self.states[min(machine.applied_index, self.last_index)]
+        return files_with_bytes(machine.database.conn) - {file.file_id for file in state.files if file.chunks}
 
     def _specified_state(self, index: int, _last_index: int) -> LogicalState:
         """Return the database content that the specification expects after entry ``index``.

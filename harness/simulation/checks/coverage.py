@@ -24,7 +24,7 @@ from harness.simulation.checks import (
     timestamps,
     traces,
 )
-from harness.simulation.cluster import dense_actions, nemesis, plugin_clients
+from harness.simulation.cluster import clients, dense_actions, nemesis, plugin_clients
 from harness.simulation.cluster.client_mix import route_events
 from harness.simulation.cluster.faults import FAULT_KINDS, PLUGIN_KINDS
 from harness.simulation.workloads.api import catalog
@@ -66,6 +66,7 @@ def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
         *membership.COVERAGE,
         *repairs.COVERAGE,
         *dense_actions.COVERAGE,
+        clients.FILES_READ,
         recovery.VERIFIED,
         plugin_clients.KILLED,
     )

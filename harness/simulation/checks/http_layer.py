@@ -122,7 +122,9 @@ class HttpLayerCheck:
         if served.question.operation.admin_only or served.endpoint in ("cluster_health", "readyz"):
             return True  # these do not go through the chat service; see ``operator_responses``
         if status == 504:  # also if only the first steps of a write have taken effect
-            return bool(served.outcomes(OutcomeUnknown, commands.DoneInPart, commands.ChatCreated))
+            return bool(
+                served.outcomes(OutcomeUnknown, commands.DoneInPart, commands.ChatCreated, commands.UploadBegun)
+            )
 
         reason = share.get("reason")
         if any(error.reason == reason for error in served.outcomes(NotDone)):

@@ -28,7 +28,8 @@ def held_for_requests(process: NodeProcess) -> dict[str, int]:
     raft = process.node.raft
     reported = process.node.statistics()
     http = process.server.counters
-    quotas = (process.server.quotas.writes.statistics(), process.server.quotas.reads.statistics())
+    limits = process.server.quotas
+    quotas = [quota.statistics() for quota in (limits.writes, limits.reads, limits.uploads, limits.downloads)]
 
     # Count the HTTP clients that are still connected. An idle socket becomes readable when its client closes it.
     sockets = process.machine.cluster.network.connections_of(process.host)

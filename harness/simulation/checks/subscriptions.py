@@ -35,6 +35,7 @@ from harness.simulation.runtime.network import Socket
 from harness.simulation.runtime.scheduler import wait_out
 from impl.api.error_mapping import REJECTIONS
 from impl.api.quotas import quota_key
+from impl.chat.commands import Message
 from impl.chat.subscriptions import presence
 from impl.chat.subscriptions.dispatcher import IDLE_CHECK_S
 from impl.chat.subscriptions.subscriber import ChatPresence, Gap
@@ -44,7 +45,7 @@ from impl.raft import Core
 from impl.storage.incarnation_file import is_same_directory
 from model_checks.conformance.chat_lockstep import to_spec
 from spec.chat import State as ChatState
-from spec.chat import affected_members, chat_of, id_ahead_ms, user_exists
+from spec.chat import affected_members, chat_of, id_ahead_ms, is_deleted, user_exists
 from spec.chat import subscriptions as spec
 from spec.chat.account_types import State
 from spec.chat.sessions import open_session
@@ -326,6 +327,8 @@ class SubscriptionChecks:
             self._check_message(watch, spec.Event(event.chat_id, to_spec(event.message)))
             if event.message.id_ahead_ms != id_ahead_ms(self._log.states[-1].chat, event.message.message_id):
                 self._fail(watch, "wrong-delivery", f"receives message {event.message.seq} with the wrong time")
+            if not self._has_right_files(event.message):
+                self._fail(watch, "wrong-delivery", f"receives message {event.message.seq} with the wrong files")
 
         if page.is_all or page.position != watch.position:
             self._check_nothing_skipped(watch, page)
@@ -348,6 +351,11 @@ class SubscriptionChecks:
         if not self._advance(watch, is_complete):
             claim = f"is told that nothing is left {'after' if page.is_all else 'up to'} {shortened(page.position)}"
             self._fail(watch, "wrong-delivery", f"{claim}, which is wrong at {shortened(watch.position)}")
+
+    def _has_right_files(self, message: Message) -> bool:
+        """Return whether a message lists the files that it was sent with, or none if it is deleted."""
+        sent = () if is_deleted(to_spec(message)) else self._log.sent_files.get(message.message_id, ())
+        return bool(to_spec(message.files) == sent)
 
     def _check_message(self, watch: _Watch, event: spec.Event) -> None:
         """Check that a delivered message is the next one that the subscriber should get, and move past it."""

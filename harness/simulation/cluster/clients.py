@@ -48,6 +48,11 @@ class Timeouts(NamedTuple):
 HEALTHY_TIMEOUTS_S = Timeouts(attempt_s=5.0, operation_s=10.0)
 """The attempt and operation timeouts before and after the faults, because a plan's may be too short to succeed."""
 
+SCENARIO_PAUSE_S = 0.03
+"""The mean pause between the steps of a scenario. A plan is much shorter than a real run."""
+
+FILES_READ = "file read back at the end"
+
 
 class Clients:
     """The client side of one run. Call ``set_up``, ``run`` and ``stop``, ``check_recovery``, then ``check_history``."""
@@ -203,6 +208,8 @@ class ChatClients(Clients):
             self.users.workload.mix = self._plan.mix
         if self._plan.visits:
             await self.users.add_visitors(self._plan.visits, self._plan.visit_rate, self.end_history)
+        if self._plan.scenarios:
+            await self.users.add_scenarios(self._plan.scenarios, SCENARIO_PAUSE_S)
         self.workload = self.users.workload
 
         self._follow_nodes()
@@ -246,6 +253,8 @@ class ChatClients(Clients):
         self._report_violations()
         self._connect(self._members(), HEALTHY_TIMEOUTS_S)
         liveness_problem = await self.users.check_recovery(self.service.urls)
+        if self.users.scenarios is not None:
+            self._journal.coverage[FILES_READ] += len(self.users.scenarios.files_read)
         if self._plan.auth != "header" and not liveness_problem:
             await self.users.close_accounts(1, self._dispensable_followers())
 

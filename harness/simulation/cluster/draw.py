@@ -14,7 +14,19 @@ from harness.randomness import substream
 from harness.simulation.cluster.client_mix import draw_added_calls, draw_key_value_clients
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.service.plans import draw_embedded, draw_service_plan
-from harness.simulation.themes import aimed, api, busy, connections, disks, general, operations, raft, repair, storm
+from harness.simulation.themes import (
+    aimed,
+    api,
+    busy,
+    connections,
+    disks,
+    files,
+    general,
+    operations,
+    raft,
+    repair,
+    storm,
+)
 from harness.simulation.themes.state import draw_database
 
 THEMES: dict[str, Callable[[int, int], Plan]] = {
@@ -45,10 +57,12 @@ THEMES: dict[str, Callable[[int, int], Plan]] = {
     "embedded": draw_embedded,
     # damage amid all of that
     "repair": repair.draw_repair,
+    # files, amid the faults of other themes
+    "files": files.draw_files,
 }
 """Each function takes the seed and its *turn*: the number of lower seeds that have the same theme."""
 
-CYCLE = (*THEMES, "busy", "busy", "mixed", "busy", "busy")
+CYCLE = (*THEMES, "busy", "mixed", "busy", "busy")
 """The theme of a seed, by its remainder. Two general themes come more than once."""
 
 ALL_THEMES = THEMES | {"aimed": aimed.draw_aimed}

@@ -86,6 +86,8 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     visit_rate: float = 2.0
     tour_rounds: int = 0
     """The number of rounds of calls of all kinds that the visitors make without pauses, even past the plan's end."""
+    scenarios: tuple[str, ...] = ()
+    """The keys of ``harness.chat.workloads.scenarios.SCENARIOS`` that are played during the faults and after them."""
     probes: int = 0
     """The number of requests at the end that probe the API's validation."""
     workloads: dict[str, int] = {}

@@ -17,6 +17,7 @@ import httpx2
 
 from harness.chat.replay.differences import shortened
 from harness.chat.workloads.client_calls import Service
+from harness.chat.workloads.files import LARGEST
 from harness.simulation.checks.api_contract import conforms, described, header_errors, resolved
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Plan
@@ -75,6 +76,8 @@ RULES: dict[str, list[Probe]] = {
     "set_profile": [_invalid("body", "", {field: "a\nb"}, field) for field in ("name", "about")],
     "send": [
         *_probes("body", "", MALFORMED, 400),
+        *(_invalid("body", "", body, "text") for body in ({}, {"text": ""})),
+        _invalid("body", "", {"text": "a", "kind": "edit", "about": 1, "files": ["1"]}, "files"),
         _invalid("body", "", {"text": "a", "about": 1}, "about"),
         _invalid("body", "", {"text": "a", "kind": "edit"}, "about"),
         _invalid("body", "", {"text": "a" * 33, "kind": "react", "about": 1}, "text", "32"),
@@ -97,6 +100,8 @@ RULES: dict[str, list[Probe]] = {
         Probe("body", "", b'{"messages":[{"chat_id":"1","txn_id":"a","text":"a","text":"b"}]}', 400),
         Probe("body", "", json.dumps({"messages": [MESSAGE]}).encode().ljust(131073), 413),
     ],
+    "begin_upload": [Probe("body", "", {"name": "a", "size": LARGEST + 1}, 413, (str(LARGEST),))],
+    "put_chunk": [Probe("body", "", bytes(65537), 413)],
     "read": [
         Probe("query", "other", 1, 400, ("other", "limit")),
         Probe("query", "limit", [1, 1], 400, ("limit",)),
@@ -215,13 +220,15 @@ def _schemas(operation: Operation) -> Iterator[tuple[str, str, Any]]:
     for parameter in described(operation)["parameters"]:
         if parameter["in"] != "header" or "pattern" in parameter["schema"]:
             yield parameter["in"], parameter["name"], parameter["schema"]
-    if body := described(operation).get("requestBody"):
-        yield "body", "", body["content"]["application/json"]["schema"]
+    if operation.request is not None:
+        yield "body", "", described(operation)["requestBody"]["content"]["application/json"]["schema"]
 
 
 def _rejection_status(operation: Operation, where: str, schema: Any, value: Any) -> int:
     """Return the HTTP status with which a node must reject ``value``, which violates ``schema``."""
     is_numeric_id = where == "path" and not conforms("a", schema)
+    if is_numeric_id and conforms(0, schema):
+        return 409  # the number of a chunk
     if is_numeric_id:
         return 404
     if where == "body" and len(json.dumps(value)) > operation.body_max_bytes:
@@ -236,8 +243,10 @@ def _may_send_as_valid(operation: Operation, where: str, name: str, value: Any) 
     """
     if operation.admin_only or operation.endpoint in ("events", "socket", "close_own_account") or name == "username":
         return False
-    if operation.endpoint == "send" and where == "body" and len(value) > 1:
+    if operation.endpoint == "send" and where == "body" and (len(value) > 1 or not value.get("text")):
         return False  # a message's optional fields depend on each other
+    if operation.endpoint == "begin_upload" and where == "body" and value["size"] > LARGEST:
+        return False
     needs_chat = isinstance(value, dict) and value.get("scope") == "webhook"
     return not needs_chat
 
@@ -288,10 +297,10 @@ def _valid_request(operation: Operation, chat_id: int, user_id: int) -> dict[str
 
     The parts that have only one value, such as the body, keep it under the name "".
     """
-    body = b""
+    body: Any = b""
     for where, _, schema in _schemas(operation):
         if where == "body":
-            body = _valid_value(schema)
+            body = {"text": "a"} if operation.endpoint == "send" else _valid_value(schema)
 
     return {
         "method": {"": operation.method},

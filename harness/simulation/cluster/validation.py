@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from harness.chat.workloads.chat import MIX
+from harness.chat.workloads.scenarios import SCENARIOS
 from harness.run.params import MAX_CLIENTS, MAX_DURATION_S, MAX_NODES
 from harness.simulation.cluster.dense_actions import ALL_ACTIONS
 from harness.simulation.cluster.faults import FAULT_KINDS
@@ -49,6 +50,7 @@ def check_plan(plan: Plan) -> None:
         _check_names("bug", [plan.bug], BUGS)
     limits_of(plan.limits)  # raises for an unknown limit
     _check_names("workload", runnable(plan.workloads), WORKLOADS)
+    _check_names("scenario", plan.scenarios, SCENARIOS)
     _check_names("action", plan.mix, MIX)
     _check_names("option", plan.options, [name for name in NodeConfig.model_fields if name not in FIXED_OPTIONS])
     NodeConfig.model_validate(FIXED_OPTIONS | plan.options, context={})  # ignores environment variables, as a run does

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from harness.simulation.workloads import raft
 from harness.simulation.workloads.api.catalog import API_WORKLOADS
+from harness.simulation.workloads.expiry import abandon_uploads
 from harness.simulation.workloads.snapshots.contents import compare_contents
 from harness.simulation.workloads.workload import WorkloadKinds
 
@@ -14,4 +15,5 @@ WORKLOADS: WorkloadKinds = {
     "snapshot-contents": compare_contents,
     # the API
     **API_WORKLOADS,
+    "upload-expiry": abandon_uploads,
 }

@@ -20,7 +20,7 @@ from harness.simulation.runtime.scheduler import VirtualClock, run_deterministic
 from impl.api.app import create_app
 from impl.api.tests.fake_service import FakeCluster
 from impl.api.tests.in_memory_service import InMemoryService
-from impl.chat.commands import AskForSessions, CorrectClock, OfferClaim
+from impl.chat.commands import AskForSessions, CorrectClock, ExpireUploads, OfferClaim
 from impl.chat.rules.accounts import USE_STEP_MS
 from impl.chat.secrets import digest_of
 from impl.client.client import Client
@@ -93,7 +93,9 @@ async def play_scenarios(run):
     await scenarios.set_up()
     run.node.now_ms += USE_STEP_MS
     await run.node.execute(CorrectClock(ahead_ms=60_000), timeout_s=1)
+    await run.node.execute(ExpireUploads(), timeout_s=1)
     await scenarios.finish()
+    await scenarios.read_files(URLS)
 
 
 def checked(folder):

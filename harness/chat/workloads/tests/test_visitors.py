@@ -75,7 +75,8 @@ async def test_each_call_requests_the_route_that_it_names():
     for name, row in CALLS.items():
         requested.clear()
         await call(name, respond)
-        pattern = re.sub(r"\{\w+\}", "[0-9]+", row.route).replace("{txn_id:path}", ".+")
+        pattern = re.sub(r"\{\w+\}", "[0-9]+", row.route)
+        pattern = re.sub(r"\{\w+:path\}", ".+", pattern)
         assert re.fullmatch(pattern, requested[0]), name
 
 

@@ -1,0 +1,46 @@
+"""Draws the plans in which files are uploaded, downloaded and deleted. They borrow the faults of other themes."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from harness.chat.workloads.files import SMALL_QUOTA
+from harness.simulation.cluster.plan import Plan
+from harness.simulation.themes.api import SLOW_TICKS
+from harness.simulation.themes.busy import draw_busy
+from harness.simulation.themes.general import draw_mixed
+from harness.simulation.themes.repair import draw_repair
+from harness.simulation.themes.state import draw_database
+from harness.simulation.workloads.expiry import LIFETIME_HOURS
+
+MAX_ACTIONS_PER_S = 15
+"""Of all recorded clients together, which leaves the CPU time to the files."""
+
+
+def draw_expiry(seed: int, _turn: int) -> Plan:
+    """Return a plan in which a day passes, so that uploads expire."""
+    return Plan(
+        seed=seed,
+        duration_s=0.1,
+        voters=1,
+        options=SLOW_TICKS,
+        limits={"log_time_check_s": 0.5, "step_units": 1},
+        clients=1,
+        workloads={"upload-expiry": LIFETIME_HOURS + 1},
+    )
+
+
+BASES = (draw_busy, draw_mixed, draw_expiry, draw_busy, draw_database, draw_mixed, draw_repair)
+
+
+def draw_files(seed: int, turn: int) -> Plan:
+    rounds, position = divmod(turn, len(BASES))
+    plan = BASES[position](seed, rounds)
+    if plan.service:  # embedded nodes have no chat
+        plan = draw_busy(seed, rounds)
+    return replace(
+        plan,
+        options=plan.options | SMALL_QUOTA,
+        rate_per_client=min(plan.rate_per_client, round(MAX_ACTIONS_PER_S / plan.clients, 2)),
+        scenarios=("files", "uploads"),
+    )
