@@ -119,7 +119,7 @@ def test_every_declared_body_fits_its_command_and_its_endpoint():
             if route.body and operation:
                 keys = operation.request.model_fields.keys() if operation.request else ()
                 require("impl/api/schemas/requests.py", f"the body of {operation} needs", route.body.keys() - keys)
-                require(DECLARING, f"{command.__name__} needs", {*route.body.values()} - {*command.__struct_fields__})
+                require(DECLARING, f"{command.__name__} needs", {*route.body.values()} - {*vars(command)})
 
 
 def test_every_command_is_used_by_the_client():

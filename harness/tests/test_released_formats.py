@@ -266,7 +266,7 @@ def test_the_migration_can_be_interrupted_at_any_statement(released: Path, tmp_p
         assert contents(ChatStateMachine.open(path, origin)) == wanted
     schemas = [schema for number, schema in ADDITIONS.items() if number > format_of(released)]
     if format_of(released) in (6, 7):  # they have the older triggers for reactions
-        schemas.append(REPLACEMENTS[8])
+        schemas.insert(0, REPLACEMENTS[8])
     steps = [step for schema in schemas for step in (*schema, None)]
     assert [event.get("creating") for event in events] == steps
     assert len(copies) > 2 * sum(map(bool, steps))

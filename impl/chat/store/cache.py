@@ -131,7 +131,6 @@ class TableCache:
         self.users: dict[int, User] = {}
         self._pages_characters = 0  # of the cached pages, timeline items and users
 
-        self.batch_bytes = 0  # the size of the last batch's entries
         self.have_files_changed = False  # since the state machine last read their totals
 
         # Loaded for the current batch.
@@ -444,7 +443,6 @@ class TableCache:
 
         ``size_bytes`` is the total size of the entries' payloads. Raises ``sqlite3.Error``.
         """
-        self.batch_bytes = size_bytes
         self._buffered_bytes += size_bytes
         is_full = self._buffered_writes() >= self.limits.max_buffered_responses
         if is_full or self._buffered_bytes >= self.limits.max_buffered_bytes:

@@ -20,7 +20,7 @@ from impl.chat.node.data_directory import DATABASE, is_disk_full
 from impl.chat.out_of_process.proxy import StateMachineProxy
 from impl.chat.recovery import LogExtent, applied_in, open_or_rebuild
 from impl.chat.search_index import SearchIndex
-from impl.chat.state_machine import ChatStateMachine
+from impl.chat.state_machine import BYTES_PER_WRITE, ChatStateMachine
 from impl.chat.store.database import StateUnusable, is_corruption
 from impl.chat.tests.failing_process import FailingProcess
 from impl.chat.tests.failures import DEATH, Failures, FileOperations
@@ -334,10 +334,15 @@ class Replica:
         assert machine.claim == state.claim
         assert machine.offered_claims == state.offered_claims
 
-        uncommitted = self.history.replies[self.committed_index + 1 : machine.applied_index + 1]
-        assert machine.uncommitted == sum(max(len(replies), 1) for replies in uncommitted)
+        uncommitted = range(self.committed_index + 1, machine.applied_index + 1)
+        assert machine.uncommitted == sum(map(self._writes_in, uncommitted))
         if self.inner is not None:
             self.inner.check_invariants()
+
+    def _writes_in(self, index):
+        payload = self.history.entries[index].payload
+        writes = len(self.history.replies[index]) if is_batch_entry(payload) else len(payload) // BYTES_PER_WRITE
+        return max(writes, 1)
 
     def compare_state(self):
         """Compare all tables with the specification, and the statistics with the files and the calls so far."""

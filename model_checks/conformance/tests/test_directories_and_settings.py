@@ -7,6 +7,7 @@ from contextlib import closing
 import pytest
 
 from impl.chat.store import database, snapshots
+from impl.runtime.formats import CHAT_VERSIONS
 from model_checks.conformance.tests.lockstep_program import ThreeUsers
 from spec import chat as spec
 from spec.chat import account_types as accounts
@@ -153,4 +154,4 @@ def test_code_without_an_issuer_ends_with_any_demotion_under_the_current_rules(d
         is_earlier = demoted_under == spec.RULES_V6
         assert both.redeems("code") == is_earlier
         version = database.read_pragma(both.lockstep.machine.database.conn, "user_version")
-        assert version == (database.FORMAT_5_USER_VERSION if is_earlier else database.LATEST_VERSION)
+        assert version == CHAT_VERSIONS[5 if is_earlier else 6].database

@@ -66,9 +66,19 @@ async def test_low_disk_refuses_only_new_uploads(tmp_path, virtual_clock, monkey
 async def test_no_command_for_files_enters_the_log_beside_an_earlier_release(tmp_path, virtual_clock, monkeypatch):
     introduce = Node.introduce
     schema = CHAT_VERSIONS[8].commands
-    monkeypatch.setattr(Node, "introduce", lambda *of: msgspec.structs.replace(introduce(*of), schema=schema))
-    async with chatting(tmp_path, 2) as chat:
-        for node in chat.cluster.nodes.values():
+    async with chatting(tmp_path) as chat:
+        earlier, upgraded = chat.followers
+
+        def announce(node, peer):
+            hello = introduce(node, peer)
+            return msgspec.structs.replace(hello, schema=schema) if node.config.node_id == earlier else hello
+
+        monkeypatch.setattr(Node, "introduce", announce)
+        await chat.cluster.stop(earlier)
+        await chat.cluster.start(earlier)
+        await chat.cluster.settled()
+
+        for node in (chat.leader, chat.cluster.nodes[upgraded]):
             for write in (
                 BeginUpload(chat.user, chat.chat, "t", "a", 1),
                 PutChunk(chat.user, chat.chat, 1, 0, b"a"),
@@ -77,7 +87,7 @@ async def test_no_command_for_files_enters_the_log_beside_an_earlier_release(tmp
                 commands.RemoveFiles(chat.user, (1,)),
                 commands.ExpireUploads(),
             ):
-                with pytest.raises(NotDone, match=f"node {chat.followers[0]} .* does not support files: upgrade"):
+                with pytest.raises(NotDone, match=f"node {earlier} .* does not support files: upgrade"):
                     await ask(node, write)
         await chat.post()
         assert max(entries_after(chat.leader, 0)) <= schema
