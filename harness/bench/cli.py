@@ -38,6 +38,9 @@ MAX_SECONDS = 3600.0
 MAX_CLIENTS = 10_000
 """More clients than a node accepts connections."""
 
+MAX_FILES_MIB = 2000
+"""Just under the default quota."""
+
 PROGRESS_S = 0.5
 
 Quick = Annotated[bool, typer.Option("--quick", help="Run a short version; the results are only indicative.")]
@@ -82,7 +85,7 @@ class CheckPart(enum.StrEnum):
 
 class _Commands(PlainGroup):
     sections: ClassVar = {
-        "A cluster": "load compare peers growth",
+        "A cluster": "load compare peers growth files",
         "Components": "core client model check harness",
     }
 
@@ -623,6 +626,39 @@ def growth_command(
 
         growth.measure(plan, Path(folder), report)
     show(Table((), (), [f"in all: {summary(figures)}"]), json, figures_document(figures, sizes=sizes, quick=quick))
+
+
+@bench_app.command("files")
+def files_command(
+    mib: Annotated[
+        int, typer.Option("--mib", min=1, max=MAX_FILES_MIB, help="The least MiB of files to store.")
+    ] = 1024,
+    seconds: Seconds = 20.0,
+    rounds: Rounds = 7,
+    baseline: Baseline = None,
+    json: JsonOption = False,
+    directory: Directory = None,
+) -> None:
+    """Fill three nodes with files, and measure transfers, disk use, RSS and the effect on messages.
+
+    Ten users upload files of 1 MiB without pause, through all nodes. In each round, others send 50 messages per second,
+    first alone and then beside the uploads. At the end, one user downloads and verifies every file. With --baseline,
+    plain sends on the filled cluster are compared with those on an empty one. All options of the nodes have their
+    defaults. The run needs up to 15 times the size of the files in disk space.
+
+    Examples:
+        telegraft bench files --mib 100 --rounds 2 --duration 5
+        telegraft bench files --baseline old/bin/telegraft
+    """
+    from harness.bench import files
+    from impl.client.errors import TelegraftError
+
+    require_disk(directory)
+    require_baseline(baseline)
+    plan = files.Plan(mib=mib, rounds=rounds, seconds=seconds, baseline=baseline, directory=directory)
+    with exit_on_error(TelegraftError):
+        figures = files.measure(plan, log)
+    show_figures(figures, json)
 
 
 @bench_app.command("model")

@@ -15,7 +15,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager
 from functools import partial
 from http.client import HTTPConnection
 from itertools import accumulate, count, product
@@ -29,7 +29,7 @@ import trio
 from harness.bench.framework import BenchmarkError, Figure, interleave, timed
 from harness.bench.load.cluster import THIS_RELEASE, discover, fetch, run_telegraft, running, version_of
 from harness.bench.load.generator import Address
-from harness.bench.processes import cpu_time_s, peak_rss_mb, suspended, total_s, wait_until_idle
+from harness.bench.processes import cpu_time_s, disk_bytes, peak_rss_mb, suspended, total_s, wait_until_idle
 from harness.chat.cluster import Cluster, Node, prepare_direct, prepare_node, url
 from harness.cluster.node import HOST
 from harness.cluster.ports import free_ports
@@ -196,7 +196,7 @@ def measure(plan: Plan, folder: Path, report: Callable[[int, list[Figure]], None
             cpu_s += _cpu_s_once_idle(nodes)
 
             sent = population.sent
-            disk = _disk_bytes(leader.data_dir)
+            disk = disk_bytes(leader.data_dir)
             cpu_us = cpu_s / sent * 1e6
             ratio = cpu_us / first_us if first_us else math.nan
             first_us = first_us or cpu_us
@@ -324,11 +324,3 @@ def _cpu_s_once_idle(nodes: Sequence[Node]) -> float:
 
 def _peak_rss_mb(node: Node) -> float:
     return peak_rss_mb(node) or math.nan
-
-
-def _disk_bytes(folder: Path) -> int:
-    total = 0
-    for path in folder.rglob("*"):
-        with suppress(FileNotFoundError):  # the node is running
-            total += path.stat().st_size
-    return total

@@ -37,6 +37,15 @@ def peak_rss_mb(node: SupervisedNode) -> float | None:
     return None
 
 
+def disk_bytes(folder: Path) -> int:
+    """Return the total size of the files in a folder."""
+    total = 0
+    for path in folder.rglob("*"):
+        with suppress(FileNotFoundError):  # the node is running
+            total += path.stat().st_size
+    return total
+
+
 def wait_until_idle(read_cpu_s: Callable[[], Sequence[float | None]], idle_s: float) -> Sequence[float | None]:
     """Wait until the nodes have been idle for ``idle_s``, and return their CPU times from before that period.
 
