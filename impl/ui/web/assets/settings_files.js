@@ -92,7 +92,7 @@ function showFiles(context) {
     const created = new Date(file.created_at);
     const chat = chats.chats.get(file.chat_id);
     const title = `${formatSize(file.size)} from ${chats.nameOf(file.author)}`;
-    const details = [`${formatDay(created)}, ${formatTime(created)}`, chat && isolate(chat.name), !file.seq && "not sent yet"];
+    const details = [`${formatDay(created)}, ${formatTime(created)}`, chat && isolate(chat.name), !file.seq && "unsent"];
     const onclick = async () => {
       if (!(await confirmAction(`Remove ${title}?`, { note: CONSEQUENCE, action: "Remove", submit: () => remove(context, [file]) }))) return;
       list.status.focus({ preventScroll: true }); // the button is about to disappear
