@@ -113,8 +113,9 @@ def check_changes(before: State, after: State, changes: list[Change]) -> None:
     """Check what subscribers are told about one write."""
     events = tuple((event.chat_id, to_spec(event.message)) for change in changes for event in change.events)
     expect("the events for subscribers", _new_messages(before, after), events)
-    check_dates(after.chat, changes)
-    check_files(after, changes)
+    messages = [event.message for change in changes for event in change.events]
+    check_dates(after.chat, messages)
+    check_files(after, messages)
 
     old = _memberships(before)
     new = _memberships(after)
