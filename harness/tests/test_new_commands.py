@@ -8,9 +8,12 @@ from harness.tests.new_commands import unless_commands_are_new
 from harness.tests.test_completeness import ROUTES, SERVED, require
 from harness.tools.released_commands import released_version
 from impl.api.error_mapping import REJECTIONS, rejection
-from impl.chat.commands import DECLARATIONS, Rejected
+from impl.chat.commands import DECLARATIONS, ReadChunk, Rejected, RemoveFiles
 from impl.chat.rules.dispatch import HANDLERS
 from model_checks.conformance.chat_rules.check import SIZES, check, parts_of
+
+NEVER_SERVED = {ReadChunk: {"wrong-chunk"}, RemoveFiles: {"not-allowed"}}
+"""Rejections that no caller sees: the endpoints answer a wrong range with 416, and too many ids with 422."""
 
 
 def noting_rejections(reasons, handler, *arguments):
@@ -36,5 +39,6 @@ def test_new_commands_agree_with_the_specification_in_every_branch_and_declare_t
     for command, reasons in rejections.items():
         require("impl/api/error_mapping.py", "add to REJECTIONS", reasons - REJECTIONS.keys())
         declared = {kind for route in ROUTES[command] for kind in SERVED[route].problems}
-        missing = [reason for reason in reasons if rejection(Rejected(reason, 0), None).kind not in declared]
+        served = reasons - NEVER_SERVED.get(command, set())
+        missing = [reason for reason in served if rejection(Rejected(reason, 0), None).kind not in declared]
         require("impl/api/endpoints", f"add to the problems of the endpoint for {command.__name__}:", missing)
