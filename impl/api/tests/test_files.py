@@ -381,6 +381,7 @@ async def test_message_lists_its_files_wherever_it_appears_until_it_is_deleted(a
         bob = {"Telegraft_User": chat.service.bob}
         events = Events(chat.connect())
         await events.listen("/v1/events", chat.service.ann)
+        await events.next()  # the position
         socket = Socket(chat.connect())
         await socket.open(chat.service.ann)
         await socket.send_json({"credits": 1})
