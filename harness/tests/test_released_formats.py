@@ -21,6 +21,7 @@ that were made private with more members than one step handles, which gives them
 ``retries``, writes with their stored responses, and ``later_writes``, which use stored tokens, codes and invitations.
 """
 
+import hashlib
 import json
 import shutil
 import sqlite3
@@ -115,6 +116,8 @@ async def wrong_responses(node: ChatNode, expected, requests) -> list[str]:
         answer = await call(app, method, request["path"], sent, user=request.get("user"), headers=headers)
         if answer.status != request["status"] or ("body" in request and not includes(answer.json, request["body"])):
             found.append(f"{request}: {answer.status} {answer.body}")
+        elif "sha256" in request and hashlib.sha256(answer.body).hexdigest() != request["sha256"]:
+            found.append(f"{request}: other bytes")
     return found
 
 

@@ -276,12 +276,12 @@ def replayed(
             copy = ChatStateMachine(Database(prepared.database, execute_plugins=False), None, origin)
         else:
             file = cleanup.enter_context(closing(RealDisk().open_file(prepared.path)))
-            entries = _writing_back(file, entries)
             database = open_database(prepared.path, origin, check=False, connect=connect)
             cleanup.callback(database.conn.close)
             # The copy need not survive a crash, and its syncs would delay those of a running node's log.
             database.conn.execute("PRAGMA synchronous = OFF")
             database.conn.execute("PRAGMA journal_mode = MEMORY")
+            entries = _writing_back(file, database.conn, entries)
             copy = ChatStateMachine(database, prepared.path, origin)
         cleanup.callback(copy.close)
         copy.plugin = plugin
@@ -302,14 +302,15 @@ def replayed(
         yield copy
 
 
-def _writing_back(file: DiskFile, entries: Iterable[Entry]) -> Iterator[Entry]:
-    """Yield the entries, and start writing ``file`` to disk after every ``WRITE_BACK_BYTES`` of them."""
+def _writing_back(file: DiskFile, connection: sqlite3.Connection, entries: Iterable[Entry]) -> Iterator[Entry]:
+    """Yield the entries, and after every ``WRITE_BACK_BYTES`` start writing ``file`` to disk and empty its cache."""
     size_bytes = 0
     for entry in entries:
         yield entry
         size_bytes += len(entry.payload)
         if size_bytes >= WRITE_BACK_BYTES:
             file.write_back()
+            connection.execute("PRAGMA shrink_memory")  # chunks would fill it with pages that are never read
             size_bytes = 0
 
 

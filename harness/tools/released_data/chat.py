@@ -5,18 +5,22 @@ Nodes 2 and 3 end with each feature both in a snapshot and in the log after it. 
 
 from __future__ import annotations
 
+import hashlib
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 from harness.tools.released_data.cluster import NODES, POLL_S, TIMEOUT_S, Cluster
+from impl.chat.commands import CHUNK_BYTES
 from impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE
 from impl.http.header_formats import SNAPSHOT_INDEX_HEADER
 
 PASSWORD = "only for recorded data"
 REGULARS = ("ann", "bob", "cid")
 CONCURRENT_MESSAGES = 12
+LARGE_FILE = b"\xef\xbb\xbf" + bytes(range(256)) * (CHUNK_BYTES // 256)
+"""Has a byte order mark, and two chunks."""
 
 
 class Recording:
@@ -27,6 +31,7 @@ class Recording:
         self.users: dict[str, int] = {}
         self.tokens: dict[str, str] = {}
         self.reads: list[tuple[str, str]] = []  # tokens and paths, to request at the end
+        self.downloads: list[dict[str, Any]] = []
         self.retries: list[dict[str, Any]] = []
         self.later_writes: list[dict[str, Any]] = []
 
@@ -58,6 +63,15 @@ class Recording:
         """Leave a write for a later release."""
         method, path = route.split()
         self.later_writes.append({"token": token, "method": method, "path": path, "sent": sent, "status": status})
+
+    def upload(self, token: str, chat: str, name: str, content: bytes, *, missing_bytes: int = 0) -> str:
+        """Upload a file, or its first chunks, to the chat with this path. Return its id."""
+        begun = self.write(token, f"POST {chat}/files", {"name": name, "size": len(content) + missing_bytes})
+        for number, offset in enumerate(range(0, len(content), CHUNK_BYTES)):
+            path = f"{chat}/files/{begun['file_id']}/chunks/{number}"
+            chunk = content[offset : offset + CHUNK_BYTES]
+            self.cluster.request(1, "PUT", path, content=chunk, headers=self.headers(token)).raise_for_status()
+        return str(begun["file_id"])
 
     def register(self, name: str) -> int:
         login = {"username": name, "password": PASSWORD}
@@ -134,7 +148,37 @@ def _plug_in(api: Recording, phase: str) -> None:
     api.write("ann", "POST /v1/state-machine/commands", {"command": {"compare": phase, "with": None, "set": [1, "é"]}})
 
 
-FEATURES = (_conversation, _invitations_and_bans, _tokens, _reset_code, _plug_in)
+def _files(api: Recording, phase: str) -> None:
+    if api.cluster.format < 9:
+        return
+    chat = f"/v1/chats/{api.open_chat(f'photos {phase}')}"
+    contents = {"Beet 🌱.bin": LARGE_FILE, "empty": b""}
+    kept = {api.upload("bob", chat, name, content): content for name, content in contents.items()}
+    seq = api.call("bob", f"PUT {chat}/messages/kept", {"files": list(reversed(kept))})["seq"]
+    for file_id, content in kept.items():
+        digest = hashlib.sha256(content).hexdigest()
+        api.downloads.append({"token": "cid", "path": f"{chat}/files/{file_id}", "status": 200, "sha256": digest})
+
+    removed = api.upload("bob", chat, "removed.txt", b"slugs")
+    api.call("bob", f"PUT {chat}/messages/removed", {"kind": "reply", "about": seq, "text": "see", "files": [removed]})
+    api.call("ann", f"DELETE /v1/files?ids={removed}")
+    api.downloads.append({"token": "cid", "path": f"{chat}/files/{removed}", "status": 410})
+
+    deleted = api.upload("bob", chat, "deleted.txt", b"weeds")
+    message = api.call("bob", f"PUT {chat}/messages/deleted", {"files": [deleted]})
+    api.write("bob", f"DELETE {chat}/messages/{message['seq']}")
+    api.downloads.append({"token": "cid", "path": f"{chat}/files/{deleted}", "status": 404})
+
+    canceled = api.upload("bob", chat, "canceled.txt", b"hail")
+    api.call("bob", f"DELETE {chat}/files/{canceled}")
+    unsent = api.upload("bob", chat, "unsent.txt", b"peas")
+    incomplete = api.upload("bob", chat, "incomplete.bin", LARGE_FILE[:CHUNK_BYTES], missing_bytes=1)
+    for file_id, status in ((canceled, 404), (unsent, 201), (incomplete, 409)):
+        api.later("bob", f"PUT {chat}/messages/{file_id}", {"files": [file_id]}, status=status)
+    api.reads += [("cid", f"{chat}/messages"), ("cid", f"{chat}/timeline"), ("ann", "/v1/files")]
+
+
+FEATURES = (_conversation, _invitations_and_bans, _tokens, _reset_code, _plug_in, _files)
 """Add what a new format stores here, for ``api.cluster.format`` from that one on."""
 
 
@@ -175,6 +219,9 @@ def _answers(api: Recording, hall_id: str) -> dict[str, Any]:
     sessions = [[int(item["session_id"]), item["label"]] for item in api.call("ann", "GET /v1/sessions")["items"]]
     lists = ("users/me/chats", "users/me/invitations", "users/me/mentions", "directory/chats", "directory/users")
     reads = api.reads + [("bob", f"/v1/{path}") for path in (*lists, "administrators", "search?text=beans")]
+    requests = [
+        {"token": token, "path": path, "status": 200, "body": api.call(token, f"GET {path}")} for token, path in reads
+    ]
     return {
         "login_required": True,
         "users": api.users,
@@ -182,10 +229,7 @@ def _answers(api: Recording, hall_id: str) -> dict[str, Any]:
         "sessions": {"ann": sessions},
         "chats": {hall_id: {"name": "hall", "members": [api.users[user] for user in REGULARS], "messages": messages}},
         "rows": api.call("ann", "POST /v1/state-machine/queries", {"query": {"list": ""}})["reply"],
-        "requests": [
-            {"token": token, "path": path, "status": 200, "body": api.call(token, f"GET {path}")}
-            for token, path in reads
-        ],
+        "requests": requests + api.downloads,
         "retries": api.retries,
         "later_writes": api.later_writes,
     }
