@@ -23,6 +23,9 @@ from impl.client.errors import Unsendable
 READER_RETURN_S = 30.0
 """The interval at which a client's reads return to its first reader, if a failure has moved them."""
 
+SILENT_NODE_S = 10.0
+"""How long a client stays with a working node rather than return to a leader at which an attempt timed out."""
+
 
 class NodeSelector:
     """Chooses which of a cluster's node URLs a client tries next. ``current`` is the one to try first."""
@@ -42,6 +45,17 @@ class NodeSelector:
         if not self.urls:
             raise Unsendable("a client needs the URL of at least one node, such as http://127.0.0.1:8101")
         self.current = self.urls[0]
+        self._silent_until: dict[str, float] = {}
+
+    def record_timeout(self, url: str, now: float) -> None:
+        self._silent_until[url] = now + SILENT_NODE_S
+
+    def record_reply(self, url: str, leader: str | None, now: float) -> None:
+        """Select the leader that the node at ``url`` has reported, or else that node."""
+        if leader is None or now < self._silent_until.get(leader, now):  # perhaps only this client cannot reach it
+            self.current = url
+        else:
+            self.current = leader
 
     def id_of(self, url: str) -> int:
         """Return the id of the node at a URL; 0 if unknown."""

@@ -46,10 +46,9 @@ class Request(NamedTuple):
     send: commands.Send | None = None  # the message, if the request may join a batch
     is_new_route: bool = False  # nodes of the previous release lack it
     txn_id: str | None = None  # for errors; None for a batch
+    is_chunk: bool = False  # of an upload
     is_continuing: bool = False  # part of a transfer that has already had its turn in the client's queue
-    receive: Callable[[HttpResponse], Awaitable[Any]] | None = (
-        None  # reads the body as a stream, in place of ``decode``
-    )
+    receive: Callable[[HttpResponse], Awaitable[Any]] | None = None  # streams the body, in place of ``decode``
     is_resumable: bool = False  # another node can take over if the stream stalls
 
 
@@ -67,7 +66,9 @@ def request_of(command: Command, consistency: Consistency = "linearizable") -> R
         fields |= {"kind": command.kind, "file_ids": [str(file_id) for file_id in command.file_ids]}
     request = build_request(type(command), fields.get("actor"), fields | {"consistency": consistency})
     if type(command) is commands.PutChunk:
-        return request._replace(body=command.data, headers={"Content-Type": "application/octet-stream"})
+        return request._replace(
+            body=command.data, headers={"Content-Type": header_formats.BINARY_MEDIA_TYPE}, is_chunk=True
+        )
     return request._replace(send=command) if type(command) is commands.Send else request
 
 

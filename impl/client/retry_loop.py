@@ -188,6 +188,7 @@ class _Call:
     request: Request
     began_s: float
     deadline: float
+    attempt_timeout_s: float
     lane: Queue
     only: str | None  # the only URL to try
 
@@ -330,7 +331,7 @@ class RetryingClient:
                 raise _queue_timeout(request)
             if request.send is None:  # the coalescer does the same
                 await self._scheduler.checkpoint()  # starting the other tasks of a burst may outlast an attempt
-            return await self._retry(_Call(request, began_s, deadline, ticket.queue, only))
+            return await self._retry(_Call(request, began_s, deadline, self._attempt_timeout_s, ticket.queue, only))
 
     async def _wait_for_slot(self, ticket: Ticket, deadline: float) -> bool:
         """Return whether the ticket got its slot in time for an attempt."""
@@ -374,13 +375,19 @@ class RetryingClient:
             is_hidden = maybe_applied and hides_outcome(attempt.value, has_txn_id=request.has_txn_id)
             if attempt.outcome is AttemptOutcome.REPLY and not is_hidden:
                 if only is None:
-                    nodes.current = leader if leader is not None and follows_leader else target
+                    nodes.record_reply(target, leader if follows_leader else None, self._scheduler.now())
                 if maybe_applied:
                     attempt = attempt._replace(follows_unknown=True)
                 return attempt, attempts, node
 
             failures = failures or Failures()
-            failures.add(target, attempt, is_cut_short=left_s < self._attempt_timeout_s)
+            is_cut_short = left_s < self._attempt_timeout_s or self._scheduler.now() >= deadline
+            failures.add(target, attempt, is_cut_short=is_cut_short)
+            if attempt.timed_out and not is_cut_short:
+                nodes.record_timeout(target, self._scheduler.now())
+                if request.is_chunk:  # the link may be too slow for it
+                    call.attempt_timeout_s *= 2
+
             urls = [only] if only else nodes.urls
             is_invalid = attempt.outcome is AttemptOutcome.INVALID or failures.need_https(urls)
             if is_hidden or is_invalid:
@@ -454,7 +461,7 @@ class RetryingClient:
 
             requests = take_requests()
             self._calls.get().count_attempts(len(requests))
-            result = await self._exchange(url, requests, min(now + self._attempt_timeout_s, call.deadline))
+            result = await self._exchange(url, requests, min(now + call.attempt_timeout_s, call.deadline))
             if result.attempt.wait_s and request.send is not None and len(requests) == 1:
                 # This lane is too wide to let each of its calls find that out.
                 call.lane.paused_until = self._scheduler.now() + result.attempt.wait_s

@@ -70,7 +70,8 @@ def test_every_result_type_is_exported():
 def test_every_paged_method_has_an_iterator():
     renamed = {"read": "messages", "roles": "moderators"}
     paged = [name for name, method in METHODS.items() if "limit" in inspect.signature(method).parameters]
-    assert {f"iter_{renamed.get(name, name)}" for name in paged} == {name for name in METHODS if "iter_" in name}
+    iterators = {name for name in METHODS if "iter_" in name} - {"iter_files"}  # which has no method for one page
+    assert {f"iter_{renamed.get(name, name)}" for name in paged} == iterators
 
 
 @unless_commands_are_new(pytest.mark.long)
@@ -85,7 +86,7 @@ async def test_iterators_yield_every_item_once_at_any_page_size():
             await ann.invite(chat, (await ann.create_user(name + "i", password="a long password")).user_id)
             await ann.ban(chat, (await ann.create_user(name + "b", password="a long password")).user_id)
             await bob.invite((await bob.create_chat(name)).chat_id, service.ann)
-            await bob.send(chat, "tea @ann")
+            await bob.send(chat, "tea @ann", files=[(name, b"tea")])
             await bob.react(chat, seq, name)
         await ann.create_chat("second")
 
