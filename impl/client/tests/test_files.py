@@ -60,7 +60,7 @@ async def joined(pieces):
 
 
 @pytest.fixture
-async def cluster(autojump_clock):
+async def cluster():
     service = SubscribableService()
     await service.begin()
     return Cluster(service)
@@ -94,7 +94,7 @@ def test_every_kind_of_source_comes_back_unchanged(backend, nodes, tmp_path, mon
 
 @pytest.mark.parametrize("fault", ["cancellation", "outage", "lost response"])
 @pytest.mark.parametrize("step", range(1, REQUESTS + 1))
-async def test_repeat_after_a_fault_at_any_request_posts_once_and_leaks_nothing(cluster, fault, step):
+async def test_repeat_after_a_fault_at_any_request_posts_once_and_leaks_nothing(cluster, fault, step, autojump_clock):
     async def failing(request):
         if len(cluster.requests) > step and fault == "outage":
             await trio.sleep_forever()
@@ -121,7 +121,7 @@ async def test_repeat_after_a_fault_at_any_request_posts_once_and_leaks_nothing(
     await cluster.assert_holds(FILES)
 
 
-async def test_message_that_arrives_after_its_send_gave_up_still_has_its_files(cluster):
+async def test_message_that_arrives_after_its_send_gave_up_still_has_its_files(cluster, autojump_clock):
     async def delaying(request):
         if "/messages/" in request.url.path:
             await trio.sleep_forever()
@@ -205,7 +205,7 @@ async def test_unusable_files_are_explained_before_any_request(cluster, tmp_path
     assert cluster.requests == []
 
 
-async def test_concurrent_sends_on_a_slow_link_outlast_the_timeout_and_stay_below_the_limit(cluster):
+async def test_concurrent_sends_on_a_slow_link_outlast_the_timeout_and_stay_below_the_limit(cluster, autojump_clock):
     async def slow(request):
         await trio.sleep(3 if "/chunks/" in request.url.path else 0)
         return await cluster.serve(request)
@@ -240,7 +240,9 @@ async def test_commands_for_files_can_be_executed(cluster):
 
 
 @pytest.mark.parametrize("ignores_range", [False, True])
-async def test_cut_download_resumes_at_another_node_or_fails_without_a_file(cluster, ignores_range, tmp_path):
+async def test_cut_download_resumes_at_another_node_or_fails_without_a_file(
+    cluster, ignores_range, tmp_path, autojump_clock
+):
     async def cutting(request):
         if ignores_range:
             del request.headers["Range"]
