@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from impl.api.app import create_app
-from impl.api.endpoints import exports
+from impl.api.endpoints import base, exports
 from impl.api.quotas import Quotas
 from impl.api.tests.asgi import call
 from impl.api.tests.subscription_server import SubscribableService
@@ -28,7 +28,7 @@ SECRET = "s" * 43
 @pytest.fixture(autouse=True)
 def small_pages(monkeypatch):
     monkeypatch.setattr(exports, "PAGE_ITEMS", 3)
-    monkeypatch.setattr(exports, "RETRY_AFTER_S", 0)
+    monkeypatch.setattr(base, "RETRY_AFTER_S", 0)
 
 
 @asynccontextmanager
