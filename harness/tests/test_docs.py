@@ -33,7 +33,7 @@ OTHER_VARIABLES = {TOKEN_VARIABLE, URL_VARIABLE, CA_VARIABLE, CERTIFICATE_VARIAB
 """The environment variables that do not set an option of a node."""
 
 OTHER_PROGRAMS = re.compile(
-    r"\b(python|pip|pytest|make|chrome|chromium|curl|jq|java|elle-cli|dask|docker|kubectl|systemctl|useradd)\b.*"
+    r"\b(python|pip|pytest|make|chrome|chromium|curl|jq|tsc|java|elle-cli|dask|docker|kubectl|systemctl|useradd)\b.*"
 )
 """The rest of such a line has the flags of that program."""
 
