@@ -1,6 +1,9 @@
 """A run notices replicas that differ, also if the nodes have repaired them."""
 
 import json
+import sqlite3
+from contextlib import closing
+from types import SimpleNamespace
 
 import httpx2
 import pytest
@@ -8,6 +11,7 @@ import trio
 
 from harness.chat import replicas
 from harness.chat.cluster import prepare_direct
+from impl.storage.initialization import STATE_FILE
 
 
 @pytest.mark.parametrize(
@@ -49,3 +53,17 @@ async def test_the_final_comparison_waits_for_a_repair(last, problem, tmp_path, 
     )
     found = await replicas.wait_until_equal(prepare_direct(tmp_path, nodes=3, name="tested"), {}, trio.move_on_after)
     assert found.partition(": ")[2] == problem
+
+
+@pytest.mark.parametrize(("listed", "error"), [((7, 8), ""), ((7,), "node 1 still stores bytes of file 8")])
+async def test_only_bytes_of_an_unlisted_file_are_reported(listed, error, tmp_path, autojump_clock):
+    with closing(sqlite3.connect(tmp_path / STATE_FILE)) as database:
+        database.execute("CREATE TABLE file_chunks AS SELECT 7 AS file_id UNION SELECT 8")
+
+    async def iter_files():
+        for file_id in listed:
+            yield SimpleNamespace(file_id=file_id)
+
+    node = SimpleNamespace(node_id=1, data_dir=tmp_path)
+    reported = await replicas.wait_until_purged([node], SimpleNamespace(iter_files=iter_files), trio.move_on_after)
+    assert reported.partition(",")[0] == error

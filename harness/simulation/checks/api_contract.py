@@ -144,5 +144,6 @@ def header_errors(request: httpx2.Request, response: httpx2.Response) -> Iterato
         yield "is a stream, but has a length or lets a proxy buffer it"
     if request.method == "GET" and media_type == "application/json" and "ETag" not in headers:
         yield "has no ETag"
-    if response.status_code in (408, 413) and headers.get("Connection") != "close":
+    only_announces_size = request.method == "POST" and request.url.path.endswith("/files")
+    if response.status_code in (408, 413) and not only_announces_size and headers.get("Connection") != "close":
         yield "keeps a connection open whose request may be incomplete"

@@ -195,13 +195,20 @@ class CommittedLog(SpecifiedLog):
             if actual != expected:
                 text, causes = self.explain(actual, expected, index, specified_state)
                 self._fail("specified-state", node_id, f"ends at entry {index}", f"stores {text}", causes)
+
+    async def check_purge(self) -> None:
+        """Check that the bytes of deleted files leave the database of each running node."""
+        if not self.is_specified:
+            return
+        for node_id in self._cluster.nodes:
             if kept := await wait_out(partial(self._unpurged_files, node_id), PURGE_TIMEOUT_S):
                 self._journal.fail("kept-bytes", kept_bytes_error(node_id, kept))
 
     def _unpurged_files(self, node_id: int) -> set[int]:
         """Return the ids of the files that have bytes in a node's database, but none in the specification."""
         process = self._cluster.machines[node_id].process
-        assert process is not None
+        if process is None:
+            return set()
         machine = process.state_machine
         state = self.states[min(machine.applied_index, self.last_index)]
         return files_with_bytes(machine.database.conn) - {file.file_id for file in state.files if file.chunks}

@@ -198,6 +198,7 @@ class Simulation:
 
     async def _check_at_rest(self) -> None:
         """Run the checks that need a healthy cluster without clients."""
+        await self.log.check_purge()  # first, because a digest commits without waking the node's purge
         await self._raft.check_final_states()
         await self.log.check_final_states()
         self.attempts.count_unknown_outcomes()

@@ -8,6 +8,9 @@ from msgspec.structs import replace
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.core.seed_search import first_found, seeds_from
+from harness.simulation.themes.files import draw_expiry
+from harness.simulation.workloads.expiry import EXPIRED
+from impl.chat.node import maintenance
 from model_checks.mutants import injected
 from model_checks.mutants.node import BUGS
 from model_checks.mutants.storage import NEVER_SYNCED
@@ -32,18 +35,23 @@ HUNG_DISK = Plan(
     faults=(Fault("hung-disk", 0.3, 1.5),),
 )
 POWER_LOSS = Plan(seed=0, duration_s=1.0, voters=1, rate_per_client=15.0, faults=(Fault("power-loss", 0.8, 0.1),))
+FILES = Plan(seed=0, duration_s=0.1, voters=1, clients=1, scenarios=("files",))
+UPLOADS = replace(FILES, scenarios=("uploads",))
 
 CAUGHT = (
     (BUGS["stale-read"], ISOLATED_LEADERS, "stale-read|linearizability"),
     (BUGS["early-ack"], ISOLATED_LEADERS, "uncommitted-write|write-response|linearizability"),
     (BUGS["no-dedupe"], SLOW_LOG, "specified-reply|linearizability"),
     (BUGS["definite-failure-of-a-write-in-the-log"], HUNG_DISK, "false-not-done|client-conclusion"),
+    (BUGS["missing-chunk"], UPLOADS, "specified-reply|logged-error"),
+    (BUGS["file-after-removal"], FILES, "stale-read"),
+    (BUGS["kept-bytes"], UPLOADS, "kept-bytes"),
     (NEVER_SYNCED, POWER_LOSS, "unexpected-exit|log-durability|linearizability"),
 )
 """Each bug, a plan that exposes it, and the properties that may reveal it."""
 
 
-@pytest.mark.nightly_except("no-dedupe", "definite-failure", "log-never-synced")
+@pytest.mark.nightly_except("no-dedupe", "definite-failure", "log-never-synced", "kept-bytes")
 @pytest.mark.parametrize(("bug", "plan", "properties"), CAUGHT, ids=[bug.name for bug, *_ in CAUGHT])
 def test_plan_fails_with_the_injected_bug_and_passes_without_it(bug, plan, properties):
     def failing(seed):
@@ -53,3 +61,12 @@ def test_plan_fails_with_the_injected_bug_and_passes_without_it(bug, plan, prope
     with injected(bug):
         found = first_found(seeds_from(0), failing)
     assert run_plan(found).failure is None
+
+
+def test_abandoned_uploads_are_reported_only_if_they_never_expire(monkeypatch):
+    outcome = run_plan(draw_expiry(0, 0))
+    assert outcome.failure is None
+    assert outcome.coverage[EXPIRED]
+
+    monkeypatch.setattr(maintenance, "UPLOAD_LIFETIME_MS", 2 * maintenance.UPLOAD_LIFETIME_MS)
+    assert run_plan(draw_expiry(0, 0)).failure.property == "kept-upload"

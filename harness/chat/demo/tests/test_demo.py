@@ -60,6 +60,7 @@ def test_each_injected_bug_is_found_within_three_seeds(tmp_path: Path, bug: str)
         code, record = demo(tmp_path, "--seed", str(seed), "--duration", "15", "--bug", bug, "--no-report")
         if code == 1:
             side_checks = "session [0-9]+ was used|chat [0-9]+ was delivered|received message [0-9]+ of chat [0-9]+"
+            side_checks += "|still stores bytes of file"
             is_replayed = record["evidence"] or record["class"] == "unrequested-write"
             assert 1 <= len(record["core"]) <= 4 or is_replayed or re.search(side_checks, record["reason"])
             return
