@@ -170,6 +170,7 @@ def _set_results(members: Sequence[_Member], result: Result) -> None:
         if len(members) > 1 and is_refused:
             member.result = None
         elif len(members) > 1 and attempt.outcome is AttemptOutcome.REPLY:
-            member.result = result._replace(attempt=outcomes.of_response(member.request, *attempt.value[position]))
+            own = outcomes.of_response(member.request, *attempt.value[position])
+            member.result = Result(own, result.leader, result.url)
         else:
             member.result = result

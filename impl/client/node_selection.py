@@ -12,7 +12,7 @@ A client with *readers* has a second selector for reads, which lists the readers
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from random import Random
 from urllib.parse import urlsplit
 
@@ -50,12 +50,11 @@ class NodeSelector:
     def record_timeout(self, url: str, now: float) -> None:
         self._silent_until[url] = now + SILENT_NODE_S
 
-    def record_reply(self, url: str, leader: str | None, now: float) -> None:
+    def record_reply(self, url: str, leader: str | None, now: Callable[[], float]) -> None:
         """Select the leader that the node at ``url`` has reported, or else that node."""
-        if leader is None or now < self._silent_until.get(leader, now):  # perhaps only this client cannot reach it
-            self.current = url
-        else:
-            self.current = leader
+        self.current = leader or url
+        if leader in self._silent_until and now() < self._silent_until[leader]:
+            self.current = url  # perhaps only this client cannot reach the leader
 
     def id_of(self, url: str) -> int:
         """Return the id of the node at a URL; 0 if unknown."""

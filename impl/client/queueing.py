@@ -11,7 +11,7 @@ import threading
 from collections import OrderedDict
 from collections.abc import Hashable
 from typing import Self
-from weakref import WeakSet
+from weakref import ref
 
 from impl.client.scheduling import Latch, Scheduler
 
@@ -21,7 +21,7 @@ class Queue:
 
     def __init__(self, slots: int) -> None:
         self._slots = slots
-        self._holders: WeakSet[Ticket] = WeakSet()  # weak, so that Ctrl-C during ``remove`` loses no slot for good
+        self._holders: set[ref[Ticket]] = set()  # weak, so that Ctrl-C during ``remove`` loses no slot for good
         self._continuing: OrderedDict[Ticket, Latch] = OrderedDict()
         self._starting: OrderedDict[Ticket, Latch] = OrderedDict()
         self.progressed_at = -math.inf
@@ -33,7 +33,7 @@ class Queue:
         """Give the ticket a slot, or return a latch that is set when it gets one."""
         self._admit()
         if len(self._holders) < self._slots:
-            self._holders.add(ticket)
+            self._holders.add(ref(ticket, self._holders.discard))
             return None
         latch = scheduler.new_latch()
         waiting = self._continuing if is_continuing else self._starting
@@ -43,11 +43,11 @@ class Queue:
     def remove(self, ticket: Ticket) -> None:
         self._continuing.pop(ticket, None)
         self._starting.pop(ticket, None)
-        self._holders.discard(ticket)
+        self._holders.discard(ref(ticket))
         self._admit()
 
     def holds(self, ticket: Ticket) -> bool:
-        return ticket in self._holders
+        return ref(ticket) in self._holders
 
     def is_idle(self) -> bool:
         return not self._holders
@@ -55,7 +55,7 @@ class Queue:
     def _admit(self) -> None:
         while (waiting := self._continuing or self._starting) and len(self._holders) < self._slots:
             ticket, latch = waiting.popitem(last=False)
-            self._holders.add(ticket)
+            self._holders.add(ref(ticket, self._holders.discard))
             latch.set()
 
 

@@ -359,7 +359,6 @@ class RetryingClient:
         target = only or nodes.current
 
         while True:
-            left_s = deadline - self._scheduler.now()
             result = await self._attempt(call, target, is_retry=attempts > 0)
             if result is QUEUE_TIMEOUT:  # which says nothing about the node
                 if failures is None:
@@ -375,15 +374,15 @@ class RetryingClient:
             is_hidden = maybe_applied and hides_outcome(attempt.value, has_txn_id=request.has_txn_id)
             if attempt.outcome is AttemptOutcome.REPLY and not is_hidden:
                 if only is None:
-                    nodes.record_reply(target, leader if follows_leader else None, self._scheduler.now())
+                    nodes.record_reply(target, leader if follows_leader else None, self._scheduler.now)
                 if maybe_applied:
                     attempt = attempt._replace(follows_unknown=True)
                 return attempt, attempts, node
 
             failures = failures or Failures()
-            is_cut_short = left_s < self._attempt_timeout_s or self._scheduler.now() >= deadline
-            failures.add(target, attempt, is_cut_short=is_cut_short)
-            if attempt.timed_out and not is_cut_short:
+            left_s = deadline - self._scheduler.now()
+            failures.add(target, attempt, is_cut_short=left_s < self._attempt_timeout_s)
+            if attempt.timed_out and left_s > ATTEMPT_MIN_S:
                 nodes.record_timeout(target, self._scheduler.now())
                 if request.is_chunk:  # the link may be too slow for it
                     call.attempt_timeout_s *= 2
