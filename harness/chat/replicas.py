@@ -5,10 +5,12 @@ Nodes repair a diverged state by themselves, which would hide the bug that cause
 
 from __future__ import annotations
 
+import shutil
 import sqlite3
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import closing, suppress
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import httpx2
 import msgspec
@@ -25,6 +27,7 @@ from impl.storage.initialization import STATE_FILE
 REPAIR_TIMEOUT_S = 30.0
 PURGE_TIMEOUT_S = 15.0
 POLL_S = 0.5
+COPY_RETRIES = 5
 
 
 class _LoggedAlarm(msgspec.Struct):
@@ -72,15 +75,15 @@ def files_with_bytes(database: sqlite3.Connection) -> set[int]:
 async def wait_until_purged(nodes: Collection[Node], administrator: Client, move_on_after: TimeLimit) -> str:
     """Wait until no database has bytes of a file that is no longer listed. Describe one that does, or return "".
 
-    Raises ``sqlite3.Error`` and the client's errors.
+    Raises ``sqlite3.Error``, ``OSError`` and the client's errors.
     """
     for node in nodes:
-        stored = _files_on_disk(node)  # before the list, which must not lack a guest's new file
+        stored = await _files_on_disk(node)  # before the list, which must not lack a guest's new file
         deleted = stored - {file.file_id async for file in administrator.iter_files()}
         with move_on_after(PURGE_TIMEOUT_S):
             while deleted:
                 await trio.sleep(POLL_S)
-                deleted &= _files_on_disk(node)
+                deleted &= await _files_on_disk(node)
         if deleted:
             return kept_bytes_error(node.node_id, deleted)
     return ""
@@ -92,10 +95,22 @@ def kept_bytes_error(node_id: int, deleted: Collection[int]) -> str:
     )
 
 
-def _files_on_disk(node: Node) -> set[int]:
-    address = (node.data_dir / STATE_FILE).resolve().as_uri()
-    with closing(sqlite3.connect(f"{address}?mode=ro", uri=True)) as database:
-        return files_with_bytes(database)
+async def _files_on_disk(node: Node) -> set[int]:
+    for _ in range(COPY_RETRIES):
+        with suppress(sqlite3.Error, OSError):  # a checkpoint can tear the copy
+            return _files_in_copy(node)
+        await trio.sleep(POLL_S)
+    return _files_in_copy(node)
+
+
+def _files_in_copy(node: Node) -> set[int]:
+    """Read a copy of a running node's database, because the node locks the original."""
+    with TemporaryDirectory(dir=node.data_dir.parent) as folder:
+        shutil.copy(node.data_dir / STATE_FILE, folder)
+        with suppress(FileNotFoundError):
+            shutil.copy(node.data_dir / f"{STATE_FILE}-wal", folder)
+        with closing(sqlite3.connect(Path(folder, STATE_FILE))) as database:
+            return files_with_bytes(database)
 
 
 def unexplained_divergence(nodes: Collection[Node]) -> str:

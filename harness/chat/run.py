@@ -285,7 +285,7 @@ class ChatRun(Run[Cluster]):
         nodes = [cluster.nodes[node_id] for node_id in sorted(cluster.serving)]
         try:
             self._kept_bytes = await wait_until_purged(nodes, administrator, self.machine.move_on_after)
-        except (sqlite3.Error, *CLIENT_ERRORS) as error:
+        except (sqlite3.Error, OSError, *CLIENT_ERRORS) as error:
             self.problems.append(f"the databases could not be searched for deleted files: {error}")
 
     @asynccontextmanager

@@ -241,7 +241,7 @@ ADDED_CALLS: Final[dict[str, Call]] = {
     "reply_files": Call(f"POST {CHAT}/files", lambda c, a: c.reply(a.chat, a.seq, files=_two_files(a), **a.txn)),
     "begin_upload": Call(f"POST {CHAT}/files", _begin_upload),
     "put_chunk": Call(f"PUT {FILE}/chunks/{{number}}", _put_chunk),
-    "send_upload": Call(f"PUT {MESSAGE}", _send_upload, "download"),
+    "send_upload": Call(f"PUT {MESSAGE}", _send_upload, "timeline"),
     "cancel_upload": Call(f"DELETE {FILE}", _cancel_upload, "file_usage"),
     "upload_whole": Call(UPLOAD, lambda c, a: files.upload_whole(c, a.chat, _new_content(a), sends=False)),
     "send_whole": Call(

@@ -165,6 +165,7 @@ _SCRIPTED: Final[Mapping[str, Sequence[Step]]] = {
     "uploads": [
         *_calls(OWNER, "create_chat"),
         *_calls(OTHER, "join", "begin_upload", "put_chunk", "send_upload", size=TWO_CHUNKS, offset=CHUNK_BYTES),
+        *_calls(OTHER, "begin_upload", "put_chunk", size=TWO_CHUNKS, offset=CHUNK_BYTES),
         *_calls(OTHER, "put_chunk"),  # too short
         *_calls(OTHER, "put_chunk", "download", size=TWO_CHUNKS),
         *_calls(OWNER, "send_upload"),

@@ -245,8 +245,8 @@ def _may_send_as_valid(operation: Operation, where: str, name: str, value: Any) 
         return False
     if operation.endpoint == "send" and where == "body" and (len(value) > 1 or not value.get("text")):
         return False  # a message's optional fields depend on each other
-    if operation.endpoint == "begin_upload" and where == "body" and value["size"] > LARGEST:
-        return False
+    if operation.endpoint == "begin_upload" and where == "body":
+        return bool(value["size"] <= LARGEST)
     needs_chat = isinstance(value, dict) and value.get("scope") == "webhook"
     return not needs_chat
 

@@ -19,7 +19,6 @@ pytestmark = pytest.mark.long
 
 
 async def play(run):
-    run.node.machine.checks_invariants = False  # as in a real run; they would find a bug before the replay
     run.node.file_quota_bytes = SMALL_QUOTA["file_quota_mib"] * 2**20
     scenarios = Scenarios(run.service, 0, needs_login=False, names=("files", "uploads"))
     await scenarios.set_up()
