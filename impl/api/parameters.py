@@ -623,7 +623,7 @@ def _chunk_number(path: Mapping[str, str]) -> int:
 
 def _file_name(request: Request) -> str:
     if not request.tail:
-        raise invalid([("name", "missing: end the path with the file's name, as in /uploads/build.log")])
+        raise invalid([("name", "missing: end the path with a name of at least 1 character, as in /uploads/build.log")])
     if len(request.tail) > limits.FILE_NAME_MAX_CHARACTERS:
         raise invalid([("name", f"at most {limits.FILE_NAME_MAX_CHARACTERS:,} characters are allowed")])
     return clean_file_name(request.tail)

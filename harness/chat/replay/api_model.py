@@ -20,6 +20,7 @@ from impl.api.openapi import OPERATIONS
 from impl.api.routing import Operation
 from impl.chat.secrets import digest_of
 from impl.chat.snowflake import unix_ms
+from impl.chat.text import MAX_FILE_NAME_BYTES
 from impl.http.header_formats import BINARY_MEDIA_TYPE, PROBLEM_PREFIX, TXN_HEADER, USER_HEADER, read_token
 from impl.http.limits import PAGE_DEFAULT_ITEMS
 from spec import chat
@@ -233,10 +234,17 @@ def _post_to_webhook(q: Question) -> object:
     return chat.Send(q.actor, q.webhook.only_chat, q.txn, "\n\n".join(paragraphs))
 
 
+def _begin_upload(q: Question, txn_id: str, name: str, size: int) -> object:
+    """Return the command that begins an upload. The server sets the quota, and replaces an empty or long name."""
+    if not 0 < len(name.encode()) <= MAX_FILE_NAME_BYTES:
+        name = ANY
+    return chat.BeginUpload(q.actor, q.chat, txn_id, name, size, quota_bytes=ANY)
+
+
 def _upload_steps(q: Question) -> list[Any]:
-    """Return the commands into which a node splits a whole file. It chooses the ids, and the leader the quota."""
+    """Return the commands into which a node splits a whole file. It chooses the upload's ids."""
     content = q.request.content
-    steps: list[Any] = [chat.BeginUpload(q.actor, q.chat, ANY, q.path["name"], len(content), quota_bytes=ANY)]
+    steps: list[Any] = [_begin_upload(q, ANY, q.path["name"], len(content))]
     for number, offset in enumerate(range(0, len(content), files.CHUNK_BYTES)):
         steps.append(file_types.PutChunk(q.actor, q.chat, ANY, number, content[offset : offset + files.CHUNK_BYTES]))
     if q.query.get("send") == "true":
@@ -306,7 +314,7 @@ WRITES: dict[str, Callable[[Question], Any]] = {
     "mute": lambda q: views.SetMuted(q.actor, q.chat, True),
     "unmute": lambda q: views.SetMuted(q.actor, q.chat, False),
     "set_profile": lambda q: views.SetProfile(q.actor, q.body.get("name", ""), q.body.get("about", "")),
-    "begin_upload": lambda q: chat.BeginUpload(*q.on_chat, q.body["name"], q.body["size"], quota_bytes=ANY),
+    "begin_upload": lambda q: _begin_upload(q, q.txn, q.body["name"], q.body["size"]),
     "put_chunk": lambda q: file_types.PutChunk(q.actor, q.chat, q.file, int(q.path["number"]), q.request.content),
     "cancel_upload": lambda q: file_types.CancelUpload(q.actor, q.chat, q.file),
     "upload_file": _upload_steps,
