@@ -48,8 +48,8 @@ class Timeouts(NamedTuple):
 HEALTHY_TIMEOUTS_S = Timeouts(attempt_s=5.0, operation_s=10.0)
 """The attempt and operation timeouts before and after the faults, because a plan's may be too short to succeed."""
 
-SCENARIO_PAUSE_S = 0.03
-"""The mean pause between the steps of a scenario. A plan is much shorter than a real run."""
+SCENARIO_STEPS = 100
+"""About the most steps that a scenario takes during a plan, however long that is."""
 
 FILES_READ = "file read back at the end"
 
@@ -209,7 +209,7 @@ class ChatClients(Clients):
         if self._plan.visits:
             await self.users.add_visitors(self._plan.visits, self._plan.visit_rate, self.end_history)
         if self._plan.scenarios:
-            await self.users.add_scenarios(self._plan.scenarios, SCENARIO_PAUSE_S)
+            await self.users.add_scenarios(self._plan.scenarios, self._plan.duration_s / SCENARIO_STEPS)
         self.workload = self.users.workload
 
         self._follow_nodes()

@@ -16,6 +16,12 @@ from harness.simulation.workloads.expiry import LIFETIME_HOURS
 MAX_ACTIONS_PER_S = 15
 """Of all recorded clients together, which leaves the CPU time to the files."""
 
+WINDOW_BYTES = 256 * 1024
+MIN_ATTEMPT_TIMEOUT_S = 0.7
+MIN_SNAPSHOT_ENTRIES = 30
+TINY_SIZES = ("snapshot_bytes", "snapshot_chunk_bytes", "snapshot_block_bytes", "backup_piece_bytes")
+"""Other themes choose these for a state of a few kilobytes. With files, copies and retries would take minutes."""
+
 
 def draw_expiry(seed: int, _turn: int) -> Plan:
     """Return a plan in which a day passes, so that uploads expire."""
@@ -38,9 +44,16 @@ def draw_files(seed: int, turn: int) -> Plan:
     plan = BASES[position](seed, rounds)
     if plan.service:  # embedded nodes have no chat
         plan = draw_busy(seed, rounds)
+
+    options = {name: value for name, value in plan.options.items() if name not in TINY_SIZES}
+    options["snapshot_entries"] = max(options.get("snapshot_entries", 0), MIN_SNAPSHOT_ENTRIES)
     return replace(
         plan,
-        options=plan.options | SMALL_QUOTA,
+        options=options | SMALL_QUOTA,
+        limits={name: value for name, value in plan.limits.items() if name not in TINY_SIZES},
+        window_bytes=WINDOW_BYTES,
+        attempt_timeout_s=max(plan.attempt_timeout_s, MIN_ATTEMPT_TIMEOUT_S),
+        operation_timeout_s=max(plan.operation_timeout_s, 2 * MIN_ATTEMPT_TIMEOUT_S),
         rate_per_client=min(plan.rate_per_client, round(MAX_ACTIONS_PER_S / plan.clients, 2)),
         scenarios=("files", "uploads"),
     )
