@@ -13,7 +13,6 @@ receivers:
         # If the URL's certificate is from `telegraft certs`:
         # http_config: {tls_config: {ca_file: /etc/prometheus/ca.pem}}
         title: "{{ .GroupLabels.alertname }}"
-        fallback: "{{ .GroupLabels.alertname }}"  # it is posted too, unless it repeats the title
         text: |-
           {{ range .Alerts.Firing }}*Firing ({{ .Labels.severity }}):* {{ .Annotations.summary }}
           {{ .Annotations.description }}

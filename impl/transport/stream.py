@@ -22,6 +22,7 @@ from contextlib import suppress
 import trio
 
 from impl.runtime.direct_socket import direct_socket
+from impl.runtime.event_loop import give_way
 from impl.transport.tls.certificates import describe_ssl_error
 from impl.transport.tls.session import Session
 
@@ -37,6 +38,9 @@ connection and could lose that data."""
 
 LINGER_SILENCE_S = 5.0
 """The pause in the input that ends a longer wait of that kind."""
+
+LINGER_MAX_BYTES = 256 * 1024 * 1024
+"""The most input that such a wait discards."""
 
 HANDSHAKE_RECORD = b"\x16"
 """The first byte of a TLS stream. No HTTP request or valid peer frame starts with it."""
@@ -266,8 +270,12 @@ class DirectStream(trio.abc.AsyncResource):
                 await self._send_piece()
             if isinstance(self._inner, trio.abc.HalfCloseableStream):
                 await self._inner.send_eof()
-            while await self._receive_raw():
+
+            left_bytes = LINGER_MAX_BYTES
+            while left_bytes > 0 and (size_bytes := len(await self._receive_raw())):
+                left_bytes -= size_bytes
                 linger.deadline = min(trio.current_time() + LINGER_SILENCE_S, latest)
+                await give_way()
 
     async def aclose(self) -> None:
         """Close the connection. The kernel still sends what it has taken. If any data is unsent, so is the closure

@@ -150,14 +150,16 @@ async def test_client_that_reads_only_after_sending_slowly_gets_the_refusal(auto
         assert (problem_of(answer), answer.headers["connection"]) == ("file-too-large", "close")
 
 
-async def test_refused_body_that_never_ends_loses_its_connection(autojump_clock):
+@pytest.mark.parametrize(("piece_bytes", "pause_s"), [(1, 1), (CHUNK_BYTES, 0.001)], ids=["slow", "fast"])
+async def test_refused_body_that_never_ends_loses_its_connection(autojump_clock, piece_bytes, pause_s, monkeypatch):
+    monkeypatch.setattr("impl.transport.stream.LINGER_MAX_BYTES", MIB)
     async with serving() as chat:
         stream = chat.connect()
         await stream.send_all(chat.request("PUT", UPLOAD_AND_SEND, Content_Length=11 * MIB))
         with pytest.raises(trio.BrokenResourceError):  # noqa: PT012
             for _ in range(60):
-                await stream.send_all(b"x")
-                await trio.sleep(1)
+                await stream.send_all(bytes(piece_bytes))
+                await trio.sleep(pause_s)
 
 
 @pytest.mark.parametrize("framing", [b"", b"Transfer-Encoding: chunked\r\n"])
