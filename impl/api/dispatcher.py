@@ -26,7 +26,7 @@ from impl.api.auth.sessions import Authenticator, Caller
 from impl.api.binding import Binding, Bindings
 from impl.api.common_headers import CACHING_LINES, CommonHeaders, client_request_id
 from impl.api.endpoints.base import Context
-from impl.api.endpoints.webhooks import WEBHOOK_ALIAS
+from impl.api.endpoints.webhooks import WEBHOOK_ALIAS, webhook_token
 from impl.api.parameters import client_address, socket_authorization
 from impl.api.quotas import Turn
 from impl.api.rate_limiter import Key
@@ -169,13 +169,11 @@ class RequestDispatcher(Application):
 
         # Parsing the body can be expensive, so it counts as work in flight too.
         try:
-            if operation.request is not None:
-                content = content.removeprefix(codecs.BOM_UTF8)  # as RFC 8259, section 8.1, allows
-                if operation.to_json is not None:
-                    content = operation.to_json(content, head.value_of("Content-Type", ""))
-                arguments.append(parse_body(head, content, operation.request))
-            elif body_kind == "raw":
+            if operation.takes_bytes:
                 arguments.append(content)
+            elif operation.request is not None:
+                content = content.removeprefix(codecs.BOM_UTF8)  # as RFC 8259, section 8.1, allows
+                arguments.append(parse_body(head, content, operation.request))
             service = self._service if caller is None else caller.service
             endpoints = operation.group(service, context, turn, context.request_timeout_s - turn.waited_s)
             call = operation.function(endpoints, *arguments)
@@ -207,7 +205,7 @@ class RequestDispatcher(Application):
         """Return the caller of a webhook, a WebSocket or an operator's request, if it has a token."""
         operation = binding.operation
         if operation.is_webhook:
-            return await self._authenticator.authenticate_webhook(binding.path["token"])
+            return await self._authenticator.authenticate_webhook(webhook_token(binding.path["token"], head))
 
         tokens = summary.authorization
         if operation.is_socket:

@@ -222,6 +222,9 @@ HasTxnHeader = Annotated[
 ]
 """Whether the client chose that id."""
 
+RequestHead = Annotated[Head, Parameter(lambda request: request.head, (), ())]
+"""For an endpoint that parses its own body."""
+
 # --- the query ---------------------------------------------------------------------------------------------------
 
 

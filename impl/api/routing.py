@@ -9,7 +9,8 @@ type is the response model or a union of them; a method that encodes its own res
 dispatcher and the OpenAPI document both follow these declarations, so every route is documented. Every route also has a
 cost (``impl.api.costs``), which the dispatcher enforces.
 
-A ``body`` that is not JSON has the type ``bytes``, or ``BodyStream`` if the method reads it piece by piece.
+A ``body`` that is not JSON has the type ``bytes``, or ``BodyStream`` if the method reads it piece by piece. A method
+that parses its own JSON takes ``Annotated[bytes, Model]``.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass, field
 from inspect import cleandoc
-from typing import Any, Literal, NamedTuple, TypeVar, get_args, get_type_hints
+from typing import Annotated, Any, Literal, NamedTuple, TypeVar, get_args, get_origin, get_type_hints
 
 from pydantic import BaseModel
 
@@ -81,7 +82,6 @@ class Operation:
     body_max_bytes: int = BODY_MAX_BYTES
     body_timeout_s: float = BODY_TIMEOUT_S  # for a stream, of each read
     too_large_advice: str = ""  # what to do about a body over the limit
-    to_json: Callable[[bytes, str], bytes] | None = None  # converts a body, given its Content-Type
     is_webhook: bool = False  # the token is in the path
     is_public: bool = False  # needs no authentication
     admin_only: bool = False  # requires an administrator, once one exists
@@ -99,6 +99,7 @@ class Operation:
     summary: str = field(init=False)
     description: str = field(init=False)
     body_kind: BodyKind = field(init=False)
+    takes_bytes: bool = field(init=False)  # the method gets the body unparsed
     request: type[BaseModel] | None = field(init=False)  # the model of a JSON body
     responses: tuple[type[BaseModel], ...] = field(init=False)
     arguments: dict[str, Parameter] = field(init=False)
@@ -127,6 +128,9 @@ class Operation:
         self.summary, _, self.description = cleandoc(endpoint.__doc__ or "").partition("\n\n")
         assert "body" not in list(hints)[:-1], "the body must be the last argument"
         body = hints.pop("body", None)
+        self.takes_bytes = bytes in (body, *get_args(body))
+        if get_origin(body) is Annotated:
+            _, body = get_args(body)
         self.body_kind = _BODY_KINDS.get(body, "json")
         self.request = body if self.body_kind == "json" else None
 

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from bisect import bisect_right
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from itertools import accumulate
 from typing import TypeVar
 
 import msgspec
@@ -15,13 +13,13 @@ import trio
 
 from impl.api import error_mapping, schemas
 from impl.api.auth.passwords import NORMALIZED_SINCE, Passwords
-from impl.api.costs import JOB_STEP, Cost, text_cost
+from impl.api.costs import JOB_STEP, Cost
 from impl.api.quotas import Quotas, Turn
 from impl.api.rate_limiter import RateLimiter
 from impl.api.routing import operations_of
-from impl.chat.commands import RULES_V7, Command, DoneInPart, ForgetTexts, Page, Reply, Send
+from impl.chat.commands import RULES_V7, Command, DoneInPart, ForgetTexts, Page, Reply
 from impl.chat.commands.replies import masks_stored_response
-from impl.chat.service import ChatService, Outcome, execute_many
+from impl.chat.service import ChatService
 from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.http.limits import LOGIN_LIMIT_PER_ACCOUNT, LOGIN_LIMIT_PER_ADDRESS, RETRY_AFTER_S
 from impl.http.problems import TOO_MANY_WRITES, Problem
@@ -174,42 +172,6 @@ class EndpointGroup(msgspec.Struct):
         except (NotDone, Problem) as error:
             raise OutcomeUnknown(f"a part of the work is done; repeat the request to finish it ({error})") from error
         return reply
-
-    async def _execute_in_slices(self, sends: Sequence[Send]) -> list[Outcome]:
-        """Execute a batch as several log entries of bounded cost, and return the outcome of each message.
-
-        Splitting the batch lets other users' writes run in between.
-        """
-        quotas = self._context.quotas
-        began_s = current_time() - self._turn.waited_s
-        # ``cost_before[i]`` is the total cost of ``sends[:i]``.
-        cost_before = list(accumulate([text_cost(send.text) for send in sends], initial=0))
-        outcomes: list[Outcome] = []
-        timeout_s = self._request_timeout_s
-        pacer = EntryPacer()
-
-        while len(outcomes) < len(sends):
-            begin = len(outcomes)
-            affordable_end = bisect_right(cost_before, cost_before[begin] + quotas.max_entry_cost) - 1
-            end = max(affordable_end, begin + 1)  # a single message may exceed the limit
-            proposed_s = current_time()
-            outcomes += await execute_many(self._service, sends[begin:end], timeout_s=timeout_s)
-            if end == len(sends):
-                break
-            await pacer.pause(current_time() - proposed_s)
-
-            # Give up after a failure, because later messages must not overtake one that may still commit. Also give up
-            # when time is short, so that the client learns of the progress before it times out.
-            taken_s = current_time() - began_s
-            timeout_s = self._context.request_timeout_s - taken_s
-            failure = next((outcome for outcome in outcomes[begin:] if isinstance(outcome, Exception)), None)
-            if failure is not None or taken_s > quotas.wait_s:
-                if not isinstance(failure, NotDone):
-                    failure = NotDone(
-                        reasons.OVERLOADED, "earlier messages of the batch took too long; send this one again"
-                    )
-                outcomes += [failure] * (len(sends) - end)
-        return outcomes
 
     async def _encode_list(self, empty: schemas.Body, items: Sequence[Item], encode: Callable[[Item], bytes]) -> bytes:
         """Encode a response with a long list as JSON, and let other tasks run between batches of items.

@@ -6,6 +6,9 @@ Each endpoint receives validated parameters, executes a command and converts the
 
 from __future__ import annotations
 
+from bisect import bisect_right
+from collections.abc import Sequence
+from itertools import accumulate
 from operator import attrgetter
 from typing import Annotated
 
@@ -36,7 +39,10 @@ from impl.chat.service import Outcome, execute_many
 from impl.http import header_formats, problems
 from impl.http.limits import BATCH_MAX_BYTES
 from impl.http.problems import Problem
+from impl.node import reasons
 from impl.node.service import Consistency, NotDone, OutcomeUnknown
+from impl.runtime.event_loop import current_time
+from impl.runtime.steps import EntryPacer
 
 ChatChange = schemas.MembershipChanged | schemas.MembershipUnchanged
 
@@ -398,6 +404,42 @@ class ChatEndpoints(EndpointGroup):
         if isinstance(outcomes[0], NotDone) and all(isinstance(outcome, NotDone) for outcome in outcomes):
             raise outcomes[0]  # cheaper under overload than encoding each error
         return schemas.sent_batch(map(_outcome, sends, outcomes))
+
+    async def _execute_in_slices(self, sends: Sequence[commands.Send]) -> list[Outcome]:
+        """Execute a batch as several log entries of bounded cost, and return the outcome of each message.
+
+        Splitting the batch lets other users' writes run in between.
+        """
+        quotas = self._context.quotas
+        began_s = current_time() - self._turn.waited_s
+        # ``cost_before[i]`` is the total cost of ``sends[:i]``.
+        cost_before = list(accumulate([costs.text_cost(send.text) for send in sends], initial=0))
+        outcomes: list[Outcome] = []
+        timeout_s = self._request_timeout_s
+        pacer = EntryPacer()
+
+        while len(outcomes) < len(sends):
+            begin = len(outcomes)
+            affordable_end = bisect_right(cost_before, cost_before[begin] + quotas.max_entry_cost) - 1
+            end = max(affordable_end, begin + 1)  # a single message may exceed the limit
+            proposed_s = current_time()
+            outcomes += await execute_many(self._service, sends[begin:end], timeout_s=timeout_s)
+            if end == len(sends):
+                break
+            await pacer.pause(current_time() - proposed_s)
+
+            # Give up after a failure, because later messages must not overtake one that may still commit. Also give up
+            # when time is short, so that the client learns of the progress before it times out.
+            taken_s = current_time() - began_s
+            timeout_s = self._context.request_timeout_s - taken_s
+            failure = next((outcome for outcome in outcomes[begin:] if isinstance(outcome, Exception)), None)
+            if failure is not None or taken_s > quotas.wait_s:
+                if not isinstance(failure, NotDone):
+                    failure = NotDone(
+                        reasons.OVERLOADED, "earlier messages of the batch took too long; send this one again"
+                    )
+                outcomes += [failure] * (len(sends) - end)
+        return outcomes
 
     async def _change(self, command: commands.WriteOnChat) -> commands.Posted | commands.Unchanged:
         reply = await self._run(command)

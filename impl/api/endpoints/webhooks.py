@@ -4,21 +4,22 @@ from __future__ import annotations
 
 import hashlib
 import re
-from typing import Final
+from typing import Annotated, Final
 
 import trio
 
 from impl.api import costs
-from impl.api.endpoints.base import EndpointGroup, expect
-from impl.api.parameters import HeaderTxnId, Webhook
+from impl.api.endpoints.base import EndpointGroup
+from impl.api.parameters import HeaderTxnId, RequestHead, Webhook
 from impl.api.routing import Operation
 from impl.api.slack.layout import message_text
 from impl.api.slack.mrkdwn import count_markers
-from impl.api.slack.payload import SlackPayload, strict_json
+from impl.api.slack.payload import SlackPayload, parse_payload
 from impl.api.slack.splitting import split
 from impl.chat import commands
 from impl.http import problems
 from impl.http.limits import BATCH_MAX_BYTES
+from impl.http.parser import Head
 from impl.node import reasons
 from impl.node.service import NotDone, OutcomeUnknown
 
@@ -29,6 +30,11 @@ WEBHOOK_ALIAS: Final = re.compile(r"/v1/webhooks/(?:hooks|notify)/(?P<token>[^/]
 """The clients of Mattermost and of Apprise's API insert a segment before the token."""
 
 
+def webhook_token(segment: str, head: Head) -> str:
+    """Return the token, given the last segment of the path. Version 2 of Apprise's API moves it to a header."""
+    return head.value_of("X-Apprise-Config-ID", "") if segment == "notify" else segment
+
+
 class WebhookEndpoints(EndpointGroup):
     @Operation(
         "POST",
@@ -36,57 +42,50 @@ class WebhookEndpoints(EndpointGroup):
         problems=(problems.NOT_A_MEMBER, problems.UNKNOWN_CHAT),
         media_type="text/plain",
         body_max_bytes=BATCH_MAX_BYTES,
-        to_json=strict_json,
         is_webhook=True,
         cost=costs.WEBHOOK,
     )
-    async def post_to_webhook(self, webhook: Webhook, txn_id: HeaderTxnId, body: SlackPayload) -> bytes:
+    async def post_to_webhook(
+        self, webhook: Webhook, txn_id: HeaderTxnId, head: RequestHead, body: Annotated[bytes, SlackPayload]
+    ) -> bytes:
         """Post a message in Slack's format to a webhook's chat. The response is `ok`.
 
         The body may also be a form, with the fields or with the JSON in `payload`. A long text becomes several
         messages.
         """
-        texts = await self._translate(body)
+        texts = await self._translate(head, body)
         if not texts:
             raise problems.invalid([("text", "the message is empty: send text, blocks or attachments")])
         markers = sum(count_markers(text) + text.count("\n") for text in texts)
         self._turn.raise_to(costs.batch_cost(texts) + markers // MARKERS_PER_UNIT)
 
         actor, chat = webhook
-        sends = [commands.Send(actor, chat, _part_txn_id(txn_id, number), text) for number, text in enumerate(texts)]
-        if len(sends) == 1:
-            await self._execute(sends[0], commands.Posted)
-        else:
-            await self._post_parts(sends)
+        first, *rest = (commands.Send(actor, chat, _part_txn_id(txn_id, at), text) for at, text in enumerate(texts))
+        await self._execute(first, commands.Posted)
+        try:
+            for send in rest:  # a batch would go on after the part that reveals a reused transaction id
+                await self._execute(send, commands.Posted)
+        except NotDone as error:
+            raise OutcomeUnknown(f"only a part of the text is posted; repeat the request ({error})") from error
         return b"ok"  # senders compare it with Slack's response
 
-    async def _post_parts(self, sends: list[commands.Send]) -> None:
-        """Post the parts of a long text as a batch. Raises the first failure unless all are posted."""
-        outcomes = await self._execute_in_slices(sends)
-        for send, outcome in zip(sends, outcomes, strict=True):
-            if isinstance(outcome, NotDone) and not all(isinstance(other, NotDone) for other in outcomes):
-                raise OutcomeUnknown(f"only a part of the text is posted; repeat the request ({outcome})")
-            if isinstance(outcome, Exception):
-                raise outcome
-            expect(send, outcome, commands.Posted)
+    async def _translate(self, head: Head, body: bytes) -> list[str]:
+        """Convert a body to the texts of messages, and deduct the time taken from the request's timeout.
 
-    async def _translate(self, payload: SlackPayload) -> list[str]:
-        """Convert a payload to the texts of messages, and deduct the time taken from the request's timeout.
-
-        This runs on a thread, because dense markup takes tens of milliseconds. Raises ``NotDone`` on timeout.
+        This runs on a thread, because a dense body takes tens of milliseconds. Raises ``Problem`` (400 or 422), and
+        ``NotDone`` on timeout.
         """
         began_s = trio.current_time()
         with trio.move_on_after(self._request_timeout_s):
-            texts: list[str] = await self._context.markdown_thread(_texts_of, payload)
+            texts: list[str] = await self._context.markdown_thread(_texts_of, head, body)
             self._request_timeout_s -= trio.current_time() - began_s
             if self._request_timeout_s > 0:
                 return texts
         raise NotDone(reasons.OVERLOADED, "the node is busy formatting other texts")
 
 
-def _texts_of(payload: SlackPayload) -> list[str]:
-    fields = vars(payload) | (payload.model_extra or {})  # ``dict(payload)`` would call a field named "keys"
-    return split(message_text(fields))
+def _texts_of(head: Head, body: bytes) -> list[str]:
+    return split(message_text(parse_payload(head, body)))
 
 
 def _part_txn_id(txn_id: str, number: int) -> str:

@@ -19,7 +19,7 @@ MIN_SATURATION: Final = 0.08
 """A paler color counts as gray."""
 
 _NAMES: Final = {
-    **dict.fromkeys(("red", "danger", "failure", "attention"), RED),
+    **dict.fromkeys(("red", "danger", "failure", "error", "attention"), RED),
     **dict.fromkeys(("yellow", "warning"), YELLOW),
     **dict.fromkeys(("green", "good", "success"), GREEN),
     **dict.fromkeys(("blue", "info", "accent"), BLUE),

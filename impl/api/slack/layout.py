@@ -2,7 +2,7 @@
 
 No text is lost, because the reader removes each value from the payload as it formats it, and then lists whatever is
 left. An unknown key, an unexpected type or an exceeded limit thus only costs formatting. Rejecting the payload would
-lose an alert, because senders do not retry a 4xx. Only settings and repetitions are removed without being shown.
+lose an alert, because senders do not retry a 4xx. Only settings, credentials and repetitions are left out.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import re
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any, Final, TypeAlias
 
-from impl.api.slack import charsets, colors, mrkdwn
+from impl.api.slack import charsets, colors, credentials, mrkdwn
 
 Element: TypeAlias = dict[str, Any]
 
@@ -23,19 +23,24 @@ MAX_MARKERS: Final = 6000
 
 MAX_INDENT: Final = 6
 
-CREDENTIALS: Final = frozenset({"token", "access_token", "api_key", "apikey", "secret", "password"})
 CARD_SETTINGS: Final = frozenset(
     {"channel", "username", "as_user", "thread_ts", "ts", "callback_id", "response_type", "attachment_type", "tts"}
     | {"icon", "icon_emoji", "icon_url", "avatar_url", "author_icon", "footer_icon", "thumb_url", "activityImage"}
     | {"mrkdwn", "mrkdwn_in", "markdown", "parse", "link_names", "unfurl_links", "unfurl_media"}
-    | {"replace_original", "delete_original", "@type", "@context", "contentType"}
+    | {"replace_original", "delete_original", "reply_broadcast", "@type", "@context", "contentType"}
 )
 BLOCK_SETTINGS: Final = frozenset(
     {"type", "block_id", "action_id", "emoji", "verbatim", "indent", "border", "icon_url", "short", "inline"}
     | {"unicode", "@type", "$schema", "wrap", "spacing", "separator", "isSubtle"}
+    | {"expand", "accessibility_label", "image_width", "image_height", "image_bytes", "thumbnail_url", "skin_tone"}
 )
+CONTROLS: Final = ("confirm", "placeholder", "options", "option_groups", "initial_option", "initial_options")
+"""The dialogs and menus of interactive elements, which work only in Slack."""
+
 _SETTINGS_BY_TYPE: Final = {
     "button": ("name", "value", "style"),
+    "select": ("name", "data_source"),
+    "date": ("timestamp", "format"),
     "rich_text_list": ("style", "offset"),
     "AdaptiveCard": ("version",),
     "TextBlock": ("size", "weight", "style"),
@@ -73,15 +78,16 @@ class _Reader:
     def __init__(self) -> None:
         self._elements_left = MAX_ELEMENTS
         self._markers_left = MAX_MARKERS
+        self._lead_words: set[str] = set()  # of the text above the attachments
 
     def message(self, payload: Element) -> str:
-        _take_settings(payload, CREDENTIALS)
+        _drop_copied_fallback(payload)
         settings = _take_settings(payload, CARD_SETTINGS)
         symbol = _take_color(payload) or _take_severity(payload)
-        paragraphs = [
-            self._card(payload, is_plain=settings.get("mrkdwn") is False),
-            *map(self._attachment, self._elements(payload, "attachments", "embeds", "sections", "files")),
-        ]
+        lead = self._card(payload, is_plain=settings.get("mrkdwn") is False)
+        self._lead_words = _words(lead)
+        attachments = self._elements(payload, "attachments", "embeds", "sections", "files")
+        paragraphs = [lead, *map(self._attachment, attachments)]
 
         rest = self._rest(payload)
         if rest and not any(paragraphs):  # in an unknown format, a key such as ``username`` may be content
@@ -95,25 +101,37 @@ class _Reader:
 
     def _card(self, card: Element, *, is_plain: bool = False) -> str:
         """Translate the fields that a payload shares with its attachments."""
+        url = _take(card, "title_link", "url")
         head = [
             self._mrkdwn(_take(card, "pretext")),
             self._link(_take(card, "author_name"), _take(card, "author_link")),
-            self._styled(self._link(_take(card, "title", "activityTitle"), _take(card, "title_link", "url")), "**"),
+            self._styled(self._link(_take(card, "title", "activityTitle"), url), "**"),
         ]
         text = _take(card, "text")
         text = self._escaped(mrkdwn.decode_entities(text)) if is_plain else self._mrkdwn(text)
         bodies = [mrkdwn.with_links(_take(card, key)) for key in ("message", "body", "content", "description")]
         fields = [*map(self._field, self._elements(card, "fields", "facts"))]
         blocks = self._children(card, ("blocks", "content"))
-        main = _joined("\n", [*head, _unless_repeated(text, blocks), *bodies, *fields, blocks])
+        main = _joined("\n", [*head, self._unless_repeated(text, blocks), *bodies, *fields, blocks])
 
-        fallback = self._mrkdwn(_take(card, "fallback", "summary"))
+        fallback = _take(card, "fallback", "summary")
+        if (
+            (text or fields) and "://" in url and url in fallback
+        ):  # Alertmanager and GitLab reword the card around its link
+            fallback = ""
         foot = [
             self._link("", _take(card, "image_url")),
             self._children(card, ("actions",)),
             self._mrkdwn(_take(card, "footer")) or self._children(card, ("footer",)),
         ]
-        return _joined("\n", [main, _unless_repeated(fallback, main), *foot])
+        return _joined("\n", [main, self._unless_repeated(self._mrkdwn(fallback), main), *foot])
+
+    def _unless_repeated(self, summary: str, content: str) -> str:
+        """Return a summary, or nothing if the content that it stands for and the leading text have all of its words."""
+        if not summary or not content:
+            return summary
+        words = _words(summary)
+        return "" if words and words - _words(content) <= self._lead_words else summary
 
     def _field(self, field: Element) -> str:
         _take_settings(field, BLOCK_SETTINGS)
@@ -153,6 +171,10 @@ class _Reader:
             return self._rest(block)
 
         kind = _take(block, "type")
+        if kind.endswith(("button", "select", "overflow", "picker")):
+            for key in CONTROLS:
+                block.pop(key, None)
+
         symbol = _take_color(block)
         text = self._content(kind, block, depth)
         _take_settings(block, BLOCK_SETTINGS.union(_SETTINGS_BY_TYPE.get(kind, ())))
@@ -198,6 +220,7 @@ class _Reader:
         kind = _take(span, "type")
         styles = _take_styles(span)
         if kind in _NAMES:
+            _take_settings(span, _SETTINGS_BY_TYPE.get(kind, ()))
             field, template = _NAMES[kind]
             return template.format(_take(span, field))
 
@@ -218,7 +241,7 @@ class _Reader:
         lines = _outline(value)
         if isinstance(value, dict):
             value.clear()
-        return self._plain("\n".join(lines)) if lines else ""
+        return self._plain(credentials.redacted("\n".join(lines))) if lines else ""
 
     def _link(self, label: str, url: str) -> str:
         return mrkdwn.link(self._plain(label).strip(), url)
@@ -296,7 +319,16 @@ def _take_severity(payload: Element) -> str:
         del payload["type"]
     if symbol and payload.get("version") in ("1.0", "1.1"):
         del payload["version"]
+    if symbol and payload.get("format") in ("text", "markdown", "html"):
+        del payload["format"]
     return symbol
+
+
+def _drop_copied_fallback(payload: Element) -> None:
+    """Remove a payload's ``fallback`` if its first attachment has the same one."""
+    match payload:
+        case {"fallback": fallback, "attachments": [{"fallback": copy}, *_]} if fallback == copy:
+            del payload["fallback"]
 
 
 def _code_span(span: Element) -> str:
@@ -310,7 +342,7 @@ def _is_flat(value: Any) -> bool:
 
 
 def _outline(value: Any, indent: int = 0) -> list[str]:
-    """Return all non-empty values as indented lines of ``key: value``. The JSON parser has limited the depth."""
+    """Return non-empty values, but no credentials, as lines of ``key: value``. The parser has limited the depth."""
     margin = " " * min(indent, MAX_INDENT)
     if _is_flat(value):
         items = value if isinstance(value, list) else [value]
@@ -321,6 +353,8 @@ def _outline(value: Any, indent: int = 0) -> list[str]:
 
     lines = []
     for key, item in value.items():
+        if credentials.is_credential(key):
+            continue
         label = key.strip()
         if _is_flat(item):
             lines += [margin + _joined(": ", [label, line]) for line in _outline(item)]
@@ -329,13 +363,8 @@ def _outline(value: Any, indent: int = 0) -> list[str]:
     return lines
 
 
-def _unless_repeated(summary: str, shown: str) -> str:
-    """Return a summary, or nothing if ``shown`` has all of its words in the same order."""
-    if not summary or not shown:
-        return summary
-    words = _WORD.findall(summary)
-    remaining = iter(_WORD.findall(shown))
-    return "" if words and all(word in remaining for word in words) else summary
+def _words(text: str) -> set[str]:
+    return {word[0] for word in _WORD.finditer(text.casefold())}
 
 
 def _marked(symbol: str, text: str) -> str:

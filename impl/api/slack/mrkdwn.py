@@ -21,11 +21,13 @@ _CODE_OR_REFERENCE: Final = re.compile(
     | < [ ]* (?P<url>(?i:https?://|mailto:)[^<>|\n]*)
       (?: \| (?P<caption>(?: [^<>] | <(?==?[ ]?\d) | (?<=[ ])>(?==?[ ]?\d) | (?<=[ ]-)>(?=[ ]) )*) )? >
     | < (?P<target>[^<>|\n]+) (?:\|(?P<label>[^<>]*))? >
+    | [<`]  # each match lets the event loop's thread run
     """,
     re.VERBOSE,
 )
 _CODE_URL_OR_RUN: Final = re.compile(
     rf"`[^`\n]+`|://[^\s<>\[\]`]*[^\s<>\[\]`*_~.,;:!?)]|(?P<run>{emphasis.RUN.pattern})"
+    r"|[^`:*_~\\]+|(?s:.)"  # a long search without a match would keep the GIL from the event loop
 )
 _URL_DELIMITER: Final = re.compile(r"[\s()<>`\\]|&[lg]t;")
 _LINK: Final = re.compile(rf"(?:\]\(|<)(?:{SAFE_URL.pattern})", re.IGNORECASE)

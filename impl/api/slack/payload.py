@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import codecs
 import json
 import re
 from collections.abc import Iterator
@@ -12,8 +13,10 @@ from xml.etree import ElementTree
 
 from pydantic import ConfigDict, Field
 
+from impl.api.request_body import parse_body
 from impl.api.schemas import Body
 from impl.api.slack import charsets
+from impl.http.parser import Head
 from impl.http.problems import MALFORMED_JSON, Problem
 
 Pair: TypeAlias = tuple[str, Any]
@@ -39,7 +42,14 @@ class SlackPayload(Body):
     attachments: list[Any] | None = Field(None, description="Slack's secondary attachments.")
 
 
-def strict_json(body: bytes, content_type: str) -> bytes:
+def parse_payload(head: Head, body: bytes) -> dict[str, Any]:
+    """Return all fields of a body. Raises ``Problem`` (400 or 422)."""
+    content = _strict_json(body.removeprefix(codecs.BOM_UTF8), head.value_of("Content-Type", ""))
+    payload: SlackPayload = parse_body(head, content, SlackPayload)
+    return vars(payload) | (payload.model_extra or {})  # ``dict(payload)`` would call a field named "keys"
+
+
+def _strict_json(body: bytes, content_type: str) -> bytes:
     """Convert JSON, a form or Apprise's XML to JSON in UTF-8, without the flaws of JSON that a script has pasted
     together: raw line breaks, repeated keys and halves of surrogate pairs. Raises ``Problem`` (400).
 
@@ -62,7 +72,8 @@ def _parse(body: bytes, content_type: str) -> Any:
 
 
 def _json(data: bytes, content_type: str) -> Any:
-    return json.loads(charsets.decode(data, content_type), strict=False, object_pairs_hook=_object)
+    # A decimal stays as it was written: 1.10 may be a version, and converting large exponents is slow.
+    return json.loads(charsets.decode(data, content_type), strict=False, parse_float=str, object_pairs_hook=_object)
 
 
 def _object(pairs: list[Pair]) -> dict[str, Any]:

@@ -162,8 +162,8 @@ def test_attachments_show_their_parts_in_order(attachments):
 
 def test_text_and_fallback_are_left_out_only_if_they_are_repeated():
     blocks = [typed("mrkdwn", "*db* is down, web is up")]
-    assert text_of(text="db is down!", blocks=blocks) == "**db** is down, web is up"
-    assert text_of(text="web is down", blocks=blocks) == "web is down\n**db** is down, web is up"
+    assert text_of(text="Down: DB!", blocks=blocks) == "**db** is down, web is up"
+    assert text_of(text="web is slow", blocks=blocks) == "web is slow\n**db** is down, web is up"
     assert text_of(attachments=[{"title": "db", "title_link": URL, "fallback": f"db | {URL}"}]) == f"**[db]({URL})**"
     assert text_of(attachments=[{"text": "db", "fallback": "db failed"}]) == "db\ndb failed"
 

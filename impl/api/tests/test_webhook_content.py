@@ -106,7 +106,33 @@ ADAPTIVE_CARD = {
     ],
     "actions": [{"type": "Action.OpenUrl", "title": "Open", "url": URL}],
 }
+LINKED = {"color": "danger", "title": "Down", "title_link": URL}
+HEADING = f"{RED} **[Down]({URL})**"
+FIELDS = [{"title": "Project", "value": "shop", "short": True}]
+REWORDED = f"<https://ci.test|shop>: Pipeline <{URL}|#7> of branch main by ann"
+BUTTON = {"type": "button", "text": {"type": "plain_text", "text": "Visit"}, "value": "a", "url": URL}
+MENU = {"type": "static_select", "placeholder": {"text": "Assign"}, "options": [{"text": "ann", "value": "1"}]}
 SENDERS = {
+    "Alertmanager with a custom title": (
+        {"attachments": [LINKED | {"text": "a", "fallback": f"[FIRING:1] (db) | {URL}", "mrkdwn_in": ["text"]}]},
+        f"{HEADING}\na",
+    ),
+    "Sentry's plugin": (
+        {"attachments": [LINKED | {"color": "error", "fallback": "[shop] Down", "fields": FIELDS}]},
+        f"{HEADING}\n**Project**: shop",
+    ),
+    "GitLab's pipelines": (
+        {"text": "", "fallback": REWORDED, "attachments": [LINKED | {"fallback": REWORDED, "fields": FIELDS, "ts": 1}]},
+        f"{HEADING}\n**Project**: shop",
+    ),
+    "Uptime Kuma as Slack": (
+        {"text": "db", "attachments": [{"color": "#e01e5a", "blocks": [{"type": "actions", "elements": [BUTTON]}]}]},
+        f"db\n\n{RED} [Visit]({URL})",
+    ),
+    "an interactive app": (
+        {"text": "db", "attachments": [{"fallback": "db", "blocks": [BUTTON | {"confirm": {"text": "Sure?"}}, MENU]}]},
+        f"db\n\n[Visit]({URL})",
+    ),
     "Apprise": (
         {"version": "1.0", "title": "Backup", "message": "disk full", "attachments": [], "type": "failure"},
         f"{RED} **Backup**\ndisk full",
@@ -145,6 +171,23 @@ SENDERS = {
     ),
     "a script": ({"event": "locked out", "username": "bob", "token": "a"}, "event: locked out\nusername: bob"),
 }
+
+
+@pytest.mark.parametrize(
+    "secret",
+    [
+        *({key: "hunter2"} for key in ("password", "pushToken", "X-API-Key", "basic_auth_pass", "CLIENT_SECRET")),
+        {"credentials": {"ann": "hunter2"}},
+        {"database": "postgres://ann:hunter2@db/shop"},
+        {"headers": '{"Authorization": "Bearer hunter2"}'},
+        {"target": f"https://chat.test/v1/webhooks/{WEBHOOK_TOKEN}hunter2"},
+    ],
+)
+async def test_credential_in_an_unknown_field_at_any_depth_is_not_posted(secret):
+    fields = secret | {"tokens_left": 5}
+    _, (text,) = await post(json.dumps(fields | {"a": [{"b": fields}], "attachments": [fields], "blocks": [fields]}))
+    assert "hunter2" not in text
+    assert text.count("tokens_left: 5") == 4
 
 
 @pytest.mark.parametrize("sender", SENDERS)

@@ -14,7 +14,6 @@ from impl.api.app import create_app
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import WEBHOOK_TOKEN, FakeService
 from impl.api.tests.in_memory_service import InMemoryService
-from impl.chat.commands import Posted
 from impl.http.redaction import redacted_target
 from impl.node import reasons
 from impl.node.environment import Environment
@@ -71,6 +70,7 @@ async def test_bodies_as_tools_encode_them_are_posted(team):
         b'{"text":"a &amp; *b*","mrkdwn":false}': "a & \\*b*",
         b'{"text":"up","channel":"#other","username":"bob","blocks":null}': "up",
         b'{"text":"a","text":"b","keys":"c"}': "b\n\nkeys: c\ntext: a",
+        b'{"release":1.10,"size":1e999}': "release: 1.10\nsize: 1e999",
         b"text=R&D is down": "R\n\nD is down",
         multipart(b'name="payload"; filename="a.json"\r\n\r\n' + TEXT): "up",
         multipart(b"name=text\r\nContent-Type: text/plain; charset=koi8-r\r\n\r\n\xc4\xc1"): "да",
@@ -134,11 +134,14 @@ async def test_longest_text_is_posted_whole_and_once_when_it_is_retried(team):
 
 @pytest.mark.parametrize(("posted", "status"), [(0, 503), (1, 504), (2, 200)])
 async def test_long_text_is_acknowledged_only_if_every_part_is_posted(posted, status):
-    async def execute_many(sends, timeout_s):
-        return [Posted(1, 1, 1)] * posted + [NotDone(reasons.OVERLOADED, "busy")] * (len(sends) - posted)
+    async def execute_until_busy(command, **options):
+        if len(service.commands) > posted:  # the first command looks up the token
+            raise NotDone(reasons.OVERLOADED, "busy")
+        return await execute(command, **options)
 
     service = FakeService()
-    service.execute_many = execute_many
+    execute = service.execute
+    service.execute = execute_until_busy
     body = json.dumps({"text": "a" * 5000}).encode()
     assert (await call(create_app(service), "POST", f"/v1/webhooks/{WEBHOOK_TOKEN}", body)).status == status
 
@@ -155,6 +158,29 @@ async def test_the_translation_counts_toward_the_timeout(takes_s, status, timeou
     with trio.fail_after(5):
         assert (await call(app, "POST", f"/v1/webhooks/{WEBHOOK_TOKEN}", TEXT)).status == status
     assert service.timeouts_s[1:] == timeouts_s  # after the lookup of the token
+
+
+async def test_body_is_not_parsed_while_the_thread_is_busy(autojump_clock):
+    async def never_run(*_):
+        await trio.sleep_forever()
+
+    app = create_app(FakeService(), environment=Environment(thread_pool=lambda _: never_run))
+    assert (await call(app, "POST", f"/v1/webhooks/{WEBHOOK_TOKEN}", b"{")).status == 503
+
+
+@pytest.mark.parametrize("length", [10, 5000], ids=["first part differs", "second part differs"])
+async def test_key_that_is_reused_for_a_longer_text_posts_none_of_it(team, length):
+    await team.post(b"text=" + b"a" * length, {"Idempotency-Key": "a"})
+    answer = await team.post(b"text=" + b"a" * 13_000, {"Idempotency-Key": "a"})
+    assert answer.json["reason"] == "transaction-reused"
+    assert "".join(await team.texts()) == "a" * length
+
+
+async def test_header_of_apprise_posts_only_with_the_token_of_a_webhook(team):
+    body = b"title=Backup&body=done&type=success&format=text"
+    for token in ("", (await team.make_token("post"))["token"], team.webhook["token"]):
+        await call(team.app, "POST", "/v1/webhooks/notify", body, user=None, headers={"X-Apprise-Config-ID": token})
+    assert await team.texts() == ["🟢 **Backup**\ndone"]
 
 
 async def test_equal_posts_are_merged_only_by_an_idempotency_key(team):
