@@ -421,7 +421,7 @@ async def test_request_that_cannot_be_served_is_told_what_to_do(autojump_clock):
             ("PUT", "messages/m", {"files": ["1"] * 11}, 422, "at most 10"),
             ("PUT", "messages/m", {"text": "x" * 4001}, 422, "as a file"),
             ("PUT", "messages/m", {"text": "x" * 100_000}, 413, "as a file"),
-            ("PUT", "uploads/", b"x", 422, "file's name"),
+            ("PUT", "uploads/", b"x", 422, "end the path with a name"),
             ("PUT", f"{sent}/chunks/0", DATA, 413, "Split"),
             ("PUT", f"{sent}/chunks/-1", b"x", 409, "0, 1, 2"),
             ("PUT", f"{sent}/chunks/{2**63 - 1}", b"x", 409, "from 0"),
