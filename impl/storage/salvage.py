@@ -1,18 +1,19 @@
 """Reads what is intact in a damaged log. Read-only; ``impl.node.integrity`` acts on the result.
 
 Every valid header and frame is used, also after the damage. A lost frame may have replaced earlier entries, so each
-gap starts a new *run* of entries. Takes memory for all entries of the log.
+gap starts a new *run* of entries. Memory holds one segment and an index, through which entries are read again.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from functools import partial
 from itertools import zip_longest
 from pathlib import Path
 
 from impl.raft.configuration import configuration_of
-from impl.raft.messages import Base, Entry, HardState
+from impl.raft.messages import CONFIGURATION, Base, Entry, HardState
 from impl.storage.codec import (
     FORMAT_VERSION,
     FRAME_HEADER_BYTES,
@@ -29,10 +30,54 @@ from impl.storage.codec import (
 from impl.storage.disk import Disk
 from impl.storage.errors import FormatTooNew, FormatTooOld, WrongIdentity, disk_operation
 from impl.storage.identity import Identity
-from impl.storage.recovery import end_of_data
+from impl.storage.recovery import end_of_data, read_extent
+from impl.storage.segments import Extent
 from impl.storage.spans import Position, Span, spans_of
 from impl.storage.sync_marker import read_sync_marker
 from impl.storage.torn_write import is_torn
+
+EXTENT_BYTES = 256 * 1024
+"""Adjacent frames share an item of the index until it covers this much."""
+
+
+class _Run:
+    """The places, terms and configurations of consecutive entries."""
+
+    def __init__(self, first: Position) -> None:
+        self.first = first
+        self.extents: list[Extent] = []
+        self.term_starts: dict[int, int] = {}
+        self.configuration_entries: list[Entry] = []
+        self._open_end: tuple[str, int] | None = None  # the segment and offset at which the last extent can grow
+
+    @property
+    def last(self) -> Position:
+        return Position(next(reversed(self.term_starts)), self.extents[-1].last_index)
+
+    def add(self, name: str, frame: Frame, entries: Sequence[Entry]) -> None:
+        """Append the entries of a frame of the segment ``name``."""
+        if self._open_end != (name, frame.offset):
+            self.extents.append(Extent(name, frame.offset, frame.end, entries[0].index, entries[-1].index))
+        extent = self.extents[-1]
+        extent.end = frame.end
+        extent.last_index = entries[-1].index
+        self._open_end = (name, frame.end) if extent.end - extent.offset < EXTENT_BYTES else None
+
+        for entry in entries:
+            self.term_starts.setdefault(entry.term, entry.index)
+            if entry.kind == CONFIGURATION:
+                self.configuration_entries.append(entry)
+
+    def cut_after(self, index: int) -> None:
+        """Drop the entries after ``index``, which must not precede the first."""
+        if index >= self.extents[-1].last_index:
+            return
+        while self.extents[-1].first_index > index:
+            self.extents.pop()
+        self.extents[-1].last_index = index
+        self._open_end = None
+        self.term_starts = {term: first for term, first in self.term_starts.items() if first <= index}
+        self.configuration_entries = [entry for entry in self.configuration_entries if entry.index <= index]
 
 
 class Salvage:
@@ -51,11 +96,13 @@ class Salvage:
         """Whether the log has lost its end, and with it any number of frames."""
         self.lost_end = Position()
         """Where the log ended before it lost its last frames, if that is known."""
-        self._runs: list[list[Entry]] = []
+        self._runs: list[_Run] = []
         self._header_end = Position()  # of the log before the last intact header
         self._is_after_gap = True
         self._base: Base | None = None  # the current one, unless a gap has followed it
-        self._terms_before: dict[tuple[int, int], int] = {}  # by the index and term of an entry that follows a base
+        self._terms_before: dict[Position, int] = {}  # of each entry that follows a base
+        self._disk = disk
+        self._directory = directory
         self._identity = identity
         self._seed = frame_seed(identity)
         self._sequence = 1
@@ -77,7 +124,7 @@ class Salvage:
     def _read_segment(self, path: Path, data: bytes, end_sequence: float) -> None:
         offset, size_bytes = self._read_header(path, data)
         while (frame := find_frame(self._seed, data, offset, self._sequence)) and frame.sequence < end_sequence:
-            self._read_frame(frame)
+            self._read_frame(path.name, frame)
             offset = frame.end
         if end_sequence < math.inf:
             return
@@ -115,7 +162,7 @@ class Salvage:
         self._link_run_to_base()
         return offset, header.size_bytes
 
-    def _read_frame(self, frame: Frame) -> None:
+    def _read_frame(self, name: str, frame: Frame) -> None:
         if (frame.sequence, frame.previous_crc) != (self._sequence, self._crc):
             self._note_gap()
         self._sequence = frame.sequence + 1
@@ -132,9 +179,9 @@ class Salvage:
             self._end_at(record.base.index)
         if record.entries:
             self._end_at(record.entries[0].index - 1)
-            if self._is_after_gap or not self._runs or self._runs[-1][-1].index != self.last_index:
-                self._runs.append([])
-            self._runs[-1] += record.entries
+            if self._is_after_gap or not self._runs or self._runs[-1].last.log_index != self.last_index:
+                self._runs.append(_Run(Position.of(record.entries[0])))
+            self._runs[-1].add(name, frame, record.entries)
             self._is_after_gap = False
             self.last_index = record.entries[-1].index
         self._link_run_to_base()
@@ -142,9 +189,9 @@ class Salvage:
     def _link_run_to_base(self) -> None:
         """If the current run begins right after the current base, record the term that precedes it."""
         if self._base is not None and self._runs and not self._is_after_gap:
-            first = self._runs[-1][0]
-            if first.index == self._base.index + 1:
-                self._terms_before[first.index, first.term] = self._base.term
+            first = self._runs[-1].first
+            if first.log_index == self._base.index + 1:
+                self._terms_before[first] = self._base.term
 
     def _note_gap(self) -> None:
         self._base = None
@@ -163,11 +210,11 @@ class Salvage:
 
     def _end_at(self, index: int) -> None:
         """Record that the log ended at ``index`` at this point, and drop the entries that it no longer had."""
-        while self._runs and self._runs[-1][0].index > index:
+        while self._runs and self._runs[-1].first.log_index > index:
             self._runs.pop()
             self._is_after_gap = True
         for run in self._runs[-1:]:
-            del run[index + 1 - run[0].index :]
+            run.cut_after(index)
         if index < self._header_end.log_index:
             self._header_end = Position()
         self.last_index = index
@@ -180,15 +227,21 @@ class Salvage:
 
     def last_position(self) -> Position:
         """Return the last entry that the intact parts hold or mention."""
-        ends: list[Base | Entry] = [*self.bases, *(run[-1] for run in self._runs[-1:])]
-        return max([self._header_end, *map(Position.of, ends)])
+        return max([self._header_end, *map(Position.of, self.bases), *(run.last for run in self._runs[-1:])])
 
     def spans(self) -> list[Span]:
-        """Return the intact entries."""
+        """Return the intact entries. They can be read as long as the segments stay in place."""
         spans: list[Span] = []
         for run in self._runs:
-            spans += spans_of(run, self._terms_before.get((run[0].index, run[0].term)))
+            previous_term = self._terms_before.get(run.first)
+            spans += spans_of(run.term_starts, run.last.log_index, previous_term, partial(self._read_entries, run))
         return spans
+
+    def _read_entries(self, run: _Run, first: int, last: int) -> Iterator[Entry]:
+        for extent in run.extents:
+            if extent.first_index <= last and first <= extent.last_index:
+                entries = read_extent(self._disk, self._directory, self._seed, extent)
+                yield from (entry for entry in entries if first <= entry.index <= last)
 
     def initial_base(self) -> Base | None:
         """Return the base of the empty log, if the initial members are still recorded."""
@@ -201,7 +254,7 @@ class Salvage:
         bases = (base for base in (known, *self.bases) if base.configuration_index <= index)
         configurations = {base.configuration_index: base.configuration for base in bases}
         for run in self._runs:
-            for entry in run:
+            for entry in run.configuration_entries:
                 if entry.index <= index and (configuration := configuration_of(entry)):
                     configurations[entry.index] = configuration
         latest = max(configurations)

@@ -7,8 +7,8 @@ can be followed back from any entry, through the pieces of several damaged logs.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import groupby
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import pairwise
 from typing import NamedTuple
 
 from impl.raft.messages import Base, Entry
@@ -39,15 +39,13 @@ class Span(NamedTuple):
         return Position(self.term, self.last)
 
 
-def spans_of(entries: Sequence[Entry], previous_term: int | None) -> Iterator[Span]:
-    """Split consecutive entries by term."""
-
-    def read(first: int, last: int) -> Sequence[Entry]:
-        return entries[first - entries[0].index : last + 1 - entries[0].index]
-
-    for term, group in groupby(entries, lambda entry: entry.term):
-        indexes = [entry.index for entry in group]
-        yield Span(term, indexes[0], indexes[-1], previous_term, read)
+def spans_of(
+    term_starts: Mapping[int, int], last: int, previous_term: int | None, read: Callable[[int, int], Iterable[Entry]]
+) -> Iterator[Span]:
+    """Split consecutive entries that end at ``last`` by term. ``term_starts`` has each term's first index, in order."""
+    bounds = pairwise([*term_starts.values(), last + 1])
+    for term, (first, end) in zip(term_starts, bounds, strict=True):
+        yield Span(term, first, end - 1, previous_term, read)
         previous_term = term
 
 

@@ -2,7 +2,7 @@
 
 It uses the startup recovery code but repairs nothing: torn tails and temporary files stay. It holds the directory lock
 unless the file system is read-only or full. Only one log segment and one snapshot block are in memory at a time. For a
-corrupt log, the segments are listed up to the corruption, and all intact entries are loaded to find the best copy.
+corrupt log, the segments are listed up to the corruption, and all intact entries are indexed to find the best copy.
 
 Without write access, the chat database is read without its journal, so the applied index may be lower than at startup.
 """

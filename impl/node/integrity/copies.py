@@ -100,7 +100,7 @@ def ranked_copies(states: Iterable[StoredState], spans: Sequence[Span], *, is_st
 class Inventory:
     """All that one data directory holds. The caller must hold its lock. Raises ``StorageError``.
 
-    The entries of an intact log are read when they are needed. Those of a damaged one are kept in memory.
+    Entries are read from the segments when they are needed.
     """
 
     def __init__(

@@ -144,9 +144,8 @@ class LogRepair:
             incarnation.save(incarnation.stored)  # shows that the old segments were not left by a fence
 
         folder = folder_for_segments(disk, directory)
-        entries = list(copy.entries())
         replace_log(
-            disk, directory, self._identity, hard_state, base, entries, segment_bytes=self._limits.segment_bytes
+            disk, directory, self._identity, hard_state, base, copy.entries(), segment_bytes=self._limits.segment_bytes
         )
         log.warning(
             log_events.DAMAGED_LOG_REPLACED, damage=_summary(damage), last_index=copy.end.log_index, kept_in=str(folder)

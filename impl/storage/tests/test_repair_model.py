@@ -275,14 +275,25 @@ def test_log_that_ends_before_the_database_fences_a_member_and_stops_a_sole_vote
 
 @pytest.mark.parametrize(
     ("role", "kind"),
-    [("member", ERROR), ("member", REORDERING), ("member", POWER_LOSS), ("sole voter", NO_SPACE), ("sole voter", KILL)],
+    [
+        ("member", ERROR),
+        ("member", REORDERING),
+        ("member", POWER_LOSS),
+        ("member", NO_SPACE),
+        ("sole voter", NO_SPACE),
+        ("sole voter", KILL),
+    ],
 )
-def test_repair_ends_with_the_same_log_after_a_fault_at_any_call(role, kind):
+def test_repair_ends_with_the_same_log_after_a_fault_at_any_call(role, kind, monkeypatch):
+    monkeypatch.setattr(log_replacement, "FRAME_BYTES", 0)
     history = History(role, THREE_SEGMENTS[:4])
+    history.limits = Limits(segment_bytes=100)  # so that the new log has several
     repair = partial(history.check_repair, [("flip", 0, 30)])
     expected = history.durable_state(repair())
+    assert len(read_segments(history.host.files())) > 2 or not expected.entries
     for history.host.faults in at_every_call(kind):
         assert history.durable_state(repair()) == expected
+        assert not any(name.startswith(log_replacement.STAGED_PREFIX) for name in history.host.files())
 
 
 @pytest.mark.parametrize("marker", [None, b"", b"\xff" * 12])

@@ -1,10 +1,13 @@
 """Intact entries of a damaged log are kept if anything intact links them to the snapshot."""
 
+import tracemalloc
 from contextlib import closing
+
+import pytest
 
 from impl.raft.messages import Base, Entry, HardState
 from impl.storage.disk import RealDisk
-from impl.storage.log_replacement import segment_names
+from impl.storage.log_replacement import replace_log, segment_names
 from impl.storage.salvage import Salvage
 from impl.storage.spans import Position, longest_log
 from impl.storage.tests.crash_checks import IDENTITY
@@ -28,4 +31,30 @@ def test_later_segment_header_links_entries_to_a_base_whose_frame_is_lost(tmp_pa
         assert lost in content
         (tmp_path / name).write_bytes(content.replace(lost, bytes(len(lost))))
     (span,) = longest_log(Position.of(base), Salvage(disk, tmp_path, names, IDENTITY).spans(), is_strict=True)
-    assert span.read(span.first, span.last) == [intact]
+    assert list(span.read(span.first, span.last)) == [intact]
+
+
+@pytest.mark.long
+def test_long_log_is_salvaged_replaced_and_opened_in_the_memory_of_a_few_segments(tmp_path):
+    disk = RealDisk()
+    segment_bytes = 512 * 1024
+    payload = b"x" * 65536
+    entries = [Entry(index, 1 + index // 50, payload) for index in range(1, 201)]
+    wal, _ = Wal.open(disk, tmp_path, IDENTITY, format_new=True, segment_bytes=segment_bytes)
+    with closing(wal):
+        for entry in entries:
+            wal.append(HardState(entry.term), [entry])
+
+    tracemalloc.start()
+    try:
+        salvage = Salvage(disk, tmp_path, segment_names(disk, tmp_path), IDENTITY)
+        salvaged = (entry for span in salvage.spans() for entry in span.read(span.first, span.last))
+        replace_log(disk, tmp_path, IDENTITY, salvage.hard_state, Base(), salvaged, segment_bytes=segment_bytes)
+        wal, _ = Wal.open(disk, tmp_path, IDENTITY, max_memory_bytes=segment_bytes)
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+
+    with closing(wal):
+        assert all(wal.read(entry.index, entry.index) == (entry,) for entry in entries)
+    assert peak_bytes < 10 * segment_bytes

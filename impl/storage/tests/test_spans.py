@@ -19,8 +19,18 @@ def leaders_logs(draw):
     return logs[1:]
 
 
+def spans_in(piece):
+    def read(first, last):
+        return [entry for entry in piece if first <= entry.index <= last]
+
+    term_starts = {}
+    for entry in piece:
+        term_starts.setdefault(entry.term, entry.index)
+    return spans_of(term_starts, piece[-1].index, None, read)
+
+
 def joined(start, pieces):
-    spans = [span for piece in pieces for span in spans_of(piece, None)]
+    spans = [span for piece in pieces if piece for span in spans_in(piece)]
     return [entry for span in longest_log(start, spans, is_strict=True) for entry in span.read(span.first, span.last)]
 
 
