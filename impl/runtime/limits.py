@@ -126,7 +126,7 @@ class Limits:
     # --- the chat's database ------------------------------------------------------------------------------------------
 
     startup_check_bytes: int = 16 * 1024 * 1024
-    """The largest database, and log since the snapshot, that a starting node compares: seconds of work at most.
+    """The largest database that a starting node compares, and half the longest log since the snapshot: seconds of work.
     The bytes of files do not count."""
     max_compared_file_bytes: int = 4 * 1024 * 1024
     """With more bytes in files, periodic comparisons are abridged, and verify only a sample of them each time."""

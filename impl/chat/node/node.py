@@ -52,6 +52,7 @@ from impl.chat.node.data_directory import DATABASE, is_disk_full, open_configure
 from impl.chat.node.file_quota import FileQuota
 from impl.chat.node.id_clock import IdClock
 from impl.chat.node.large_queries import MAY_BE_LARGE, LargeQueries
+from impl.chat.node.log_shortener import LogShortener
 from impl.chat.node.maintenance import (
     LogEraser,
     advance_log_time,
@@ -189,6 +190,7 @@ class ChatNode:
         self._search = SearchWorker(raft.applier, environment)
         self._erasure = LogEraser(raft, self._id_clock.applied_ms, self._search.erase_before)
         self._file_quota: FileQuota = FileQuota(raft, environment.free_bytes)
+        self._log_shortener = LogShortener(raft)
         self._purge_wakeup = Wakeup()
         self._chunks = ChunkWindow(raft, CHUNK_KIND, self._versions.check)
         self._large_queries = LargeQueries(raft, environment.thread_pool(1))
@@ -234,6 +236,7 @@ class ChatNode:
             partial(advance_log_time, raft, self._id_clock.applied_ms),
             partial(run_checkpoints, raft, self._on_commit),
             partial(purge_files, raft, self._purge_wakeup),
+            self._log_shortener.run,
             self._search.run,
             self._stop_process_on_exit,
         ]
@@ -258,6 +261,7 @@ class ChatNode:
 
     def _on_commit(self) -> None:
         self._search.notify()
+        self._log_shortener.notify()
         if self.raft.machine.needs_purge:
             self._purge_wakeup.notify()
 

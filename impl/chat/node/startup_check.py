@@ -2,15 +2,18 @@
 
 Those files have checksums, so this needs no peer. A larger database is compared with the peers once the node runs.
 The bytes of files do not count: beyond the limit, only the abridged state (``impl.chat.store.abridged``) is compared.
+``impl.chat.node.log_shortener`` keeps the log short enough although files postpone snapshots.
 """
 
 from __future__ import annotations
 
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator
-from typing import TypeVar
+from contextlib import suppress
+from typing import Final, TypeVar
 
 from impl.chat.commands import PutChunk, in_session
+from impl.chat.commands.batch_entry import is_batch_entry
 from impl.chat.recovery import verify
 from impl.chat.state_machine import ChatStateMachine, writes_of
 from impl.chat.store import abridged
@@ -18,10 +21,14 @@ from impl.chat.store.database import is_corruption, used_bytes
 from impl.chat.store.logical_state import UnusableEntry
 from impl.chat.store.snapshots import SnapshotUnusable, abridge
 from impl.node.data_directory import OpenDirectory
+from impl.node.state_machine import SnapshotSource
 from impl.raft.messages import NORMAL, Entry
 from impl.storage.codec import FRAME_HEADER_BYTES
 from impl.storage.errors import LogDamaged
 from impl.storage.wal import Wal
+
+LOG_MARGIN: Final = 2
+"""The log may reach this multiple of the limit, because it grows further while a snapshot is taken."""
 
 T = TypeVar("T")
 
@@ -64,7 +71,7 @@ def differences(opened: OpenDirectory[ChatStateMachine], limit_bytes: int) -> li
 
         entries = _entries(opened.wal, first_index, machine.applied_index)
         if log_bytes > limit_bytes:
-            entries = _limited(entries, _abridged_bytes, limit_bytes)
+            entries = _limited(entries, abridged_bytes, LOG_MARGIN * limit_bytes)
         if blocks is not None and snapshot_bytes > limit_bytes:
             blocks = _limited(abridge(blocks), len, limit_bytes)
         return verify(connection, machine.origin, blocks, entries, is_abridged=is_abridged)
@@ -72,6 +79,21 @@ def differences(opened: OpenDirectory[ChatStateMachine], limit_bytes: int) -> li
         return []
     except (LogDamaged, SnapshotUnusable, UnusableEntry, ValueError, OSError, sqlite3.Error):
         return []  # the state cannot be rebuilt either, so the database is the best copy that this node has
+
+
+def export_fits(state: SnapshotSource, limit_bytes: int) -> bool:
+    """Return whether the export of a state fits the limit. Reads no more than that, and raises as the export does."""
+    size_bytes = 0
+
+    def count(block: bytes) -> None:
+        nonlocal size_bytes
+        size_bytes += len(block)
+        if size_bytes > limit_bytes:
+            raise _TooLarge
+
+    with suppress(_TooLarge):
+        state.write_to(count)
+    return size_bytes <= limit_bytes
 
 
 def _limited(items: Iterable[T], size_of: Callable[[T], int], limit_bytes: int) -> Iterator[T]:
@@ -84,9 +106,10 @@ def _limited(items: Iterable[T], size_of: Callable[[T], int], limit_bytes: int) 
         yield item
 
 
-def _abridged_bytes(entry: Entry) -> int:
+def abridged_bytes(entry: Entry) -> int:
     """Return about the space that an entry takes in the log, or 0 for a chunk."""
-    commands = writes_of(entry).commands if entry.payload and entry.kind == NORMAL else ()
+    is_single_write = entry.payload and entry.kind == NORMAL and not is_batch_entry(entry.payload)
+    commands = writes_of(entry).commands if is_single_write else ()  # a chunk never shares its entry
     for command in commands:
         _, request = in_session(command)
         if isinstance(request, PutChunk):

@@ -40,11 +40,11 @@ _DROP_BYTES: Final = """
 
 
 def fits(connection: sqlite3.Connection, limit_bytes: int) -> bool:
-    """Return whether a database has chunks, and its abridged state fits the limit. Reads no more than that.
+    """Return whether a database has files or chunks, and its abridged state fits the limit. Reads no more than that.
 
     This measures rows, because not every build of SQLite can tell which pages belong to a table.
     """
-    if not connection.execute("SELECT 1 FROM file_chunks LIMIT 1").fetchall():
+    if not connection.execute("SELECT 1 FROM files UNION ALL SELECT 1 FROM file_chunks LIMIT 1").fetchall():
         return False
 
     size_bytes = 0

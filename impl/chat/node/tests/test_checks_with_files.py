@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from impl.chat import recovery
-from impl.chat.commands import CHUNK_BYTES, BeginUpload, Posted, PutChunk, ReadChunk, RemoveFiles, SendFiles
+from impl.chat.commands import CHUNK_BYTES, BeginUpload, Posted, PutChunk, ReadChunk, RemoveFiles, Send, SendFiles
 from impl.chat.node.tests.sole_voter import LIMITS, TICKS, sole_voter
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store import abridged, database, snapshots
@@ -97,6 +97,47 @@ async def test_start_finds_a_damaged_message_without_copying_files(store_file, t
         assert node.statistics().startup_rebuilds == 1
         assert TEXT in await chat.texts(node)
     assert max(copied_bytes) < FILE_BYTES // 2
+
+
+async def lengthen_log(chat, size_bytes):
+    """Repeat a write, which leaves the state as it is."""
+    text = "x" * 3000
+    for _ in range(size_bytes // len(text)):
+        await chat.cluster.commit(Send(chat.user, chat.chat, "t-repeated", text))
+
+
+@pytest.mark.parametrize(("is_removed", "chat_process"), [(True, "none"), (False, "child")])
+async def test_start_finds_a_damaged_message_although_files_postpone_snapshots(
+    is_removed, chat_process, tmp_path, virtual_clock
+):
+    limit_bytes = 100_000
+    options = {"snapshot_bytes": limit_bytes, "chat_process": chat_process}
+    async with sole_voter(tmp_path, options, **SMALL | {"startup_check_bytes": limit_bytes}) as (machine, chat):
+        await send_and_commit(chat)
+        file_id = await in_log(chat)
+        assert await machine.raft.snapshotter.take()
+        if is_removed:
+            await chat.cluster.commit(RemoveFiles(chat.user, (file_id,)))
+        for _ in range(4):  # restarts do not reset the count
+            await machine.stop()
+            await chat.cluster.start(1)
+            await lengthen_log(chat, limit_bytes * 3 // 4)
+            await trio.sleep(1)
+
+        await machine.stop()
+        flip(machine.database)
+        node = await chat.cluster.start(1)
+        assert node.statistics().startup_rebuilds == 1
+
+
+async def test_neither_chunks_nor_the_log_of_a_large_state_cause_a_snapshot(tmp_path, virtual_clock):
+    async with sole_voter(tmp_path, **SMALL | {"startup_check_bytes": 20_000}) as (machine, chat):
+        await in_log(chat)
+        await trio.sleep(1)
+        for _ in range(20):
+            await chat.post("x" * 4000)
+        await trio.sleep(1)
+        assert machine.raft.snapshotter.statistics().taken == 0
 
 
 @pytest.mark.parametrize("store_file", [in_log, in_free_pages])
