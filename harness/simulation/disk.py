@@ -516,6 +516,9 @@ class SimulatedFile:
             file.change(_Write(0, bytes(min(size_bytes, len(file.current)))))
         file.change(_Allocate(size_bytes))
 
+    def write_ahead(self, offset: int, size_bytes: int) -> None:
+        """Do nothing: no crash could tell the new zeros from the old."""
+
     def write_back(self) -> None:
         """Do nothing: any unsynced write may survive a crash anyway."""
 

@@ -211,6 +211,9 @@ class FailingFile:
     def allocate(self, size_bytes: int) -> None:
         self._disk.call("allocate", self.path, self._file.allocate, size_bytes)
 
+    def write_ahead(self, offset: int, size_bytes: int) -> None:
+        self._file.write_ahead(offset, size_bytes)
+
     def write_back(self) -> None:
         self._file.write_back()
 

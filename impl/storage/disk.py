@@ -35,7 +35,7 @@ from impl.storage.errors import is_out_of_space
 FILE_MODE = 0o600
 DIRECTORY_MODE = 0o700
 
-_ZEROS_BYTES = 128 * 1024
+ZEROS_BYTES = 128 * 1024
 """The size of the writes that fill a new file. Linux caches the file in units of this size (folios), and each later
 write and sync visits all blocks of its unit: with 1 MiB, a small one takes a fifth more CPU time."""
 
@@ -74,10 +74,14 @@ class DiskFile(Protocol):
         ...
 
     def allocate(self, size_bytes: int) -> None:
-        """Fill an empty file with zeros, so that later writes need no more space and ``sync`` writes only data.
+        """Extend an empty file with zeros, and reserve their space, so that later writes need no more.
 
-        Not durable yet. On a full disk this fails after writing an unknown number of zeros.
+        Not durable yet. On a full disk this fails after adding an unknown number of zeros.
         """
+        ...
+
+    def write_ahead(self, offset: int, size_bytes: int) -> None:
+        """Hint that this allocated part, which must hold only zeros, is about to get many small writes. Never fails."""
         ...
 
     def write_back(self) -> None:
@@ -206,10 +210,15 @@ class RealFile:
     def allocate(self, size_bytes: int) -> None:
         if hasattr(os, "posix_fallocate"):  # reserves all the space, or fails before anything is written
             os.posix_fallocate(self._descriptor, 0, size_bytes)
-        # The first write to a merely reserved block changes metadata, which fdatasync would then have to flush. Writing
-        # the zeros now avoids that.
-        for offset in range(0, size_bytes, _ZEROS_BYTES):
-            self.write(offset, bytes(min(_ZEROS_BYTES, size_bytes - offset)))
+            return
+        for offset in range(0, size_bytes, ZEROS_BYTES):
+            self.write(offset, bytes(min(ZEROS_BYTES, size_bytes - offset)))
+
+    def write_ahead(self, offset: int, size_bytes: int) -> None:
+        # The first write to a merely reserved block changes metadata, which fdatasync has to flush. With the zeros
+        # written now, one sync does that for all of these blocks.
+        with suppress(OSError):
+            os.pwrite(self._descriptor, bytes(size_bytes), offset)
 
     def write_back(self) -> None:
         with suppress(AttributeError):  # only Linux has the call; ``sync`` reports the errors of the writes

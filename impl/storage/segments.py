@@ -1,6 +1,6 @@
 """Create the log's segment files and track when they can be removed.
 
-A segment is created as a draft (a temporary file): zero-filled to its full size, given its header, synced, and only
+A segment is created as a draft (a temporary file): allocated to its full size, given its header, synced, and only
 then renamed. So a named segment is always complete, and a full disk fails only the draft. Later writes need no more
 space, except on copy-on-write file systems (see ``reserved_space``).
 

@@ -162,7 +162,7 @@ def test_a_holder_that_wrote_no_text_is_shown_as_it_is(tmp_path):
 
 @pytest.mark.parametrize("size_bytes", [1, 2**17, 2**18 + 5])
 @pytest.mark.parametrize("can_reserve", [True, False])
-def test_an_allocation_writes_each_zero_once(tmp_path, monkeypatch, size_bytes, can_reserve):
+def test_an_allocation_writes_each_zero_once_unless_it_can_reserve_the_space(tmp_path, monkeypatch, size_bytes, can_reserve):
     monkeypatch.setattr(os, "pwrite", Mock(wraps=os.pwrite))
     if not can_reserve:
         monkeypatch.delattr(os, "posix_fallocate", raising=False)
@@ -171,7 +171,7 @@ def test_an_allocation_writes_each_zero_once(tmp_path, monkeypatch, size_bytes, 
 
     sizes = [len(call.args[1]) for call in os.pwrite.call_args_list]
     assert all(sizes)
-    assert sum(sizes) == size_bytes
+    assert sum(sizes) == (0 if hasattr(os, "posix_fallocate") else size_bytes)
     assert (tmp_path / "file").read_bytes() == bytes(size_bytes)
 
 
