@@ -9,11 +9,14 @@ import sys
 import threading
 from contextlib import closing, nullcontext
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import Mock, create_autospec
 
 import pytest
 
-from impl.storage.disk import FREE_STEP_BYTES, AlreadyLocked, RealDisk, sync_output_directory
+from impl.raft.messages import Entry, HardState
+from impl.storage.disk import FREE_STEP_BYTES, ZEROS_BYTES, AlreadyLocked, RealDisk, RealFile, sync_output_directory
+from impl.storage.tests.crash_checks import IDENTITY
+from impl.storage.wal import Wal
 
 
 def test_a_read_ahead_error_is_raised_by_the_read(tmp_path: Path) -> None:
@@ -162,7 +165,9 @@ def test_a_holder_that_wrote_no_text_is_shown_as_it_is(tmp_path):
 
 @pytest.mark.parametrize("size_bytes", [1, 2**17, 2**18 + 5])
 @pytest.mark.parametrize("can_reserve", [True, False])
-def test_an_allocation_writes_each_zero_once_unless_it_can_reserve_the_space(tmp_path, monkeypatch, size_bytes, can_reserve):
+def test_an_allocation_writes_each_zero_once_unless_it_can_reserve_the_space(
+    tmp_path, monkeypatch, size_bytes, can_reserve
+):
     monkeypatch.setattr(os, "pwrite", Mock(wraps=os.pwrite))
     if not can_reserve:
         monkeypatch.delattr(os, "posix_fallocate", raising=False)
@@ -245,3 +250,24 @@ def test_removed_file_stays_whole_for_another_name_and_for_a_reader(tmp_path: Pa
     with link.open("rb") as reader:
         RealDisk().remove(link)
         assert reader.seek(0, os.SEEK_END) == 3 * FREE_STEP_BYTES
+
+
+@pytest.mark.long
+def test_zeros_ahead_of_the_frames_are_few_at_a_time_and_change_no_entry(tmp_path, monkeypatch):
+    monkeypatch.setattr(
+        RealFile, "write_ahead", create_autospec(RealFile.write_ahead, side_effect=RealFile.write_ahead)
+    )
+    segment_bytes = 5 * ZEROS_BYTES + 1
+    sizes = [1, 100, ZEROS_BYTES, 1, 3 * ZEROS_BYTES, 100, ZEROS_BYTES - 200]
+    entries = []
+    for _ in range(4):
+        wal, found = Wal.open(RealDisk(), tmp_path, IDENTITY, segment_bytes=segment_bytes, format_new=not entries)
+        with closing(wal):
+            assert (found.entries, found.torn_bytes) == (entries, 0)
+            for size in sizes:
+                entries.append(Entry(len(entries) + 1, 1, b"x" * size))
+                wal.append(HardState(1), entries[-1:])
+
+    assert ZEROS_BYTES <= max(call.args[2] for call in RealFile.write_ahead.call_args_list) <= 2 * ZEROS_BYTES
+    assert RealFile.write_ahead.call_count < len(entries)
+    assert {path.stat().st_size for path in tmp_path.glob("*.segment")} == {segment_bytes}
