@@ -18,7 +18,7 @@ from typing import NamedTuple, TypeAlias
 
 from impl.chat.commands import Rejected
 from impl.client import outcomes
-from impl.client.connections import MAX_CALLS
+from impl.client.connections import MAX_SLOW_CALLS
 from impl.client.outcomes import Attempt, AttemptOutcome
 from impl.client.requests import Request
 from impl.client.scheduling import Latch, Scheduler
@@ -164,7 +164,7 @@ class SendCoalescer:
 def _set_results(members: Sequence[_Member], result: Result) -> None:
     attempt = result.attempt
     # Under a rate limit, single sends get through sooner than a batch. But many take longer than the shortest wait.
-    should_split = attempt.wait_s > RETRY_AFTER_S or (attempt.wait_s and len(members) <= MAX_CALLS)
+    should_split = attempt.wait_s > RETRY_AFTER_S or (attempt.wait_s and len(members) <= MAX_SLOW_CALLS)
     is_refused = attempt.outcome is AttemptOutcome.INVALID or should_split or isinstance(attempt.value, Rejected)
     for position, member in enumerate(members):
         if len(members) > 1 and is_refused:

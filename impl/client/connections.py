@@ -13,7 +13,11 @@ import os
 import re
 import socket
 import ssl
-from typing import TypeVar
+import time
+from collections import deque
+from collections.abc import AsyncIterator, Callable
+from functools import partial
+from typing import NamedTuple, TypeAlias, TypeVar
 
 import httpx2
 import msgspec
@@ -21,18 +25,24 @@ import msgspec
 from impl.node.service import NodeStatus
 from impl.transport.tls.certificates import describe_ssl_error
 
-MAX_CALLS = 16
-"""The calls of one kind that a caller has in progress. More would only wait at the node, and time out there."""
+MAX_CALLS = 100
+"""The calls of one kind that a caller has in progress. A distant node needs many to stay busy."""
 
-MAX_REQUESTS = 2 * MAX_CALLS
-"""The requests that a client has in flight for all its callers. As many again may be downloads and exports."""
+MAX_REQUESTS = 128
+"""The requests that a client has in flight for all its callers, apart from files. As many again may be exports."""
+
+MAX_SLOW_CALLS = 16
+"""The limit for calls that keep a node or the link busy. More would only wait there, and time out."""
+
+MAX_TRANSFERS = 2 * MAX_SLOW_CALLS
+"""The downloads that a client has in flight for all its callers. It uploads as many chunks."""
 
 MAX_IDLE_CONNECTIONS = MAX_REQUESTS
 
-LIMITS = httpx2.Limits(max_connections=None, max_keepalive_connections=MAX_IDLE_CONNECTIONS, keepalive_expiry=10.0)
-"""One client's connection pool limits, across all nodes. Idle connections close before the server's 30 s timeout,
-because a request sent just as the server closes one has an unknown outcome. Nothing waits in the pool, because a
-timeout there would look like a node's failure."""
+MAX_IDLE_S = 10.0
+"""Less than the server's 30 s, because a request sent just as the server closes a connection has an unknown outcome."""
+
+LIMITS = httpx2.Limits(max_keepalive_connections=MAX_IDLE_CONNECTIONS, keepalive_expiry=MAX_IDLE_S)
 
 E = TypeVar("E", bound=BaseException)
 
@@ -135,27 +145,85 @@ def needs_https(status: int, body: bytes) -> bool:
     return status == 400 and _PLAIN_HTTP_REJECTION.search(body) is not None
 
 
+_Origin: TypeAlias = tuple[str, bytes, int | None]
+
+
+class _Idle(NamedTuple):
+    origin: _Origin
+    connection: httpx2.AsyncHTTPTransport
+    since_s: float
+
+
 class Transport(httpx2.AsyncBaseTransport):
-    """An HTTP transport that sets up TLS at the first HTTPS request."""
+    """An HTTP transport that sets up TLS at the first HTTPS request, and in which no request waits for another.
+
+    The HTTP library's pool examines all its connections for every request. So each connection has a pool of its own,
+    which reconnects when necessary.
+    """
 
     def __init__(self, tls: ssl.SSLContext | None = None) -> None:
         """Use ``tls`` for HTTPS, or by default the context from the environment variables."""
         self._tls = tls
-        self._plain = httpx2.AsyncHTTPTransport(verify=_WITHOUT_CERTIFICATES, limits=LIMITS, trust_env=False)
-        self._secure: httpx2.AsyncHTTPTransport | None = None
+        self._connections: set[httpx2.AsyncHTTPTransport] = set()
+        self._idle: deque[_Idle] = deque()  # the most recently used first
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
-        if request.url.scheme != "https":
-            return await self._plain.handle_async_request(request)
-        if self._secure is None:
-            verify = self._tls or https_context()
-            self._secure = httpx2.AsyncHTTPTransport(verify=verify, limits=LIMITS, trust_env=False)
-        return await self._secure.handle_async_request(request)
+        await self._close_surplus()
+        url = request.url
+        origin = url.scheme, url.raw_host, url.port
+        connection = self._take_idle(origin) or self._create(url.scheme)
+        self._connections.add(connection)
+        try:
+            response = await connection.handle_async_request(request)
+        except BaseException:
+            self._release(origin, connection)
+            raise
+        assert isinstance(response.stream, httpx2.AsyncByteStream)
+        response.stream = _ReleasingStream(response.stream, partial(self._release, origin, connection))
+        return response
+
+    def _take_idle(self, origin: _Origin) -> httpx2.AsyncHTTPTransport | None:
+        for position, idle in enumerate(self._idle):
+            if idle.origin == origin:
+                del self._idle[position]
+                return idle.connection
+        return None
+
+    def _create(self, scheme: str) -> httpx2.AsyncHTTPTransport:
+        if scheme == "https" and self._tls is None:
+            self._tls = https_context()
+        return httpx2.AsyncHTTPTransport(verify=self._tls or _WITHOUT_CERTIFICATES, limits=LIMITS, trust_env=False)
+
+    def _release(self, origin: _Origin, connection: httpx2.AsyncHTTPTransport) -> None:
+        self._idle.appendleft(_Idle(origin, connection, time.monotonic()))
+
+    async def _close_surplus(self) -> None:
+        idle = self._idle
+        while idle and (len(idle) > MAX_IDLE_CONNECTIONS or time.monotonic() - idle[-1].since_s > MAX_IDLE_S):
+            connection = idle.pop().connection
+            self._connections.discard(connection)
+            await connection.aclose()
 
     async def aclose(self) -> None:
-        await self._plain.aclose()
-        if self._secure is not None:
-            await self._secure.aclose()
+        while self._connections:
+            await self._connections.pop().aclose()
+
+
+class _ReleasingStream(httpx2.AsyncByteStream):
+    """A response body that releases its connection when it is closed."""
+
+    def __init__(self, stream: httpx2.AsyncByteStream, release: Callable[[], None]) -> None:
+        self._stream = stream
+        self._release = release
+
+    def __aiter__(self) -> AsyncIterator[bytes]:
+        return aiter(self._stream)
+
+    async def aclose(self) -> None:
+        try:
+            await self._stream.aclose()
+        finally:
+            self._release()
 
 
 def open_http(

@@ -33,6 +33,7 @@ def ranges(fetch: Callable[[Request], Awaitable[Chunk]], query: ReadChunk) -> Pa
     async def fetch_at(offset: int) -> tuple[bytes, int | None]:
         request = _range_request(query, offset, RANGE_BYTES, may_be_short=True)
         part = await fetch(request._replace(is_continuing=offset > 0))
+        assert part.data or not part.file.size  # every range advances, so the download ends
         end = offset + len(part.data)
         return part.data, end if end < part.file.size else None
 

@@ -107,7 +107,6 @@ class _LoopConnections(threading.local):
     """The connections of the calling thread's event loop, which no other loop can use."""
 
     transport: Transport | None = None
-    subscriptions: Transport  # apart, because each request takes time for every connection in its pool
     loop: asyncio.AbstractEventLoop | None = None
 
 
@@ -119,16 +118,15 @@ class AsyncHttp:
         self._tls = tls
         self._own = _LoopConnections()
 
-    def _transport(self, *, is_subscription: bool = False) -> httpx2.AsyncBaseTransport:
+    def _transport(self) -> httpx2.AsyncBaseTransport:
         if self._given is not None:
             return self._given
         own = self._own
         loop = asyncio_loop()
         if own.transport is None or loop is not own.loop:  # a program may call ``asyncio.run`` repeatedly
             own.transport = Transport(self._tls)
-            own.subscriptions = Transport(self._tls)
             own.loop = loop
-        return own.subscriptions if is_subscription else own.transport
+        return own.transport
 
     async def send(self, request: HttpRequest) -> HttpResponse:
         with anyio.CancelScope(deadline=request.deadline):
@@ -156,7 +154,7 @@ class AsyncHttp:
         )
         prepared.read()  # sets ``content``, which a given transport may use
 
-        response = await self._transport(is_subscription=request.is_subscription).handle_async_request(prepared)
+        response = await self._transport().handle_async_request(prepared)
         headers = by_name(response.headers.raw)
         if request.is_streamed and response.status_code in STREAMED_STATUSES:
             return HttpResponse(response.status_code, headers, b"", _AsyncBody(response))
@@ -169,8 +167,6 @@ class AsyncHttp:
 
     async def aclose(self) -> None:
         await self._transport().aclose()
-        if self._given is None:
-            await self._transport(is_subscription=True).aclose()
 
 
 class _AsyncBody:

@@ -17,7 +17,7 @@ import msgspec
 import trio
 
 from impl.client.connections import (
-    MAX_CALLS,
+    MAX_SLOW_CALLS,
     USE_CLIENT_PORT,
     USE_HTTPS,
     decode_status,
@@ -178,7 +178,7 @@ class NodeApi:
         timeout_s: float | None = None,
     ) -> httpx2.Response:
         # Reads have their own queue, so that they pass changes that wait for a leader.
-        with self._queues.ticket((self.urls, method), MAX_CALLS) as ticket:
+        with self._queues.ticket((self.urls, method), MAX_SLOW_CALLS) as ticket:
             await ticket.wait_until(math.inf)
             return await self._retry(method, path, body, headers, timeout_s)
 

@@ -16,10 +16,30 @@ from weakref import ref
 from impl.client.scheduling import Latch, Scheduler
 
 
-class Queue:
-    """The holders of a fixed number of slots, and those who wait for one."""
+class Window:
+    """A number of slots that falls to its minimum after a timeout, and grows again while responses are prompt."""
 
-    def __init__(self, slots: int) -> None:
+    def __init__(self, minimum: int, maximum: int) -> None:
+        self._minimum = minimum
+        self._maximum = maximum
+        self._slots: float = maximum
+
+    def __int__(self) -> int:
+        return int(self._slots)
+
+    def record_timeout(self) -> None:
+        self._slots = self._minimum
+
+    def record_response(self, taken_s: float, timeout_s: float) -> None:
+        # The window grows by half in a round trip, so the next responses still arrive within the timeout.
+        if taken_s <= timeout_s / 2:
+            self._slots = min(self._slots + 0.5, self._maximum)
+
+
+class Queue:
+    """The holders of a limited number of slots, and those who wait for one."""
+
+    def __init__(self, slots: int | Window) -> None:
         self._slots = slots
         self._holders: set[ref[Ticket]] = set()  # weak, so that Ctrl-C during ``remove`` loses no slot for good
         self._continuing: OrderedDict[Ticket, Latch] = OrderedDict()
@@ -32,7 +52,7 @@ class Queue:
     def add(self, ticket: Ticket, scheduler: Scheduler, *, is_continuing: bool) -> Latch | None:
         """Give the ticket a slot, or return a latch that is set when it gets one."""
         self._admit()
-        if len(self._holders) < self._slots:
+        if len(self._holders) < int(self._slots):
             self._holders.add(ref(ticket, self._holders.discard))
             return None
         latch = scheduler.new_latch()
@@ -53,7 +73,7 @@ class Queue:
         return not self._holders
 
     def _admit(self) -> None:
-        while (waiting := self._continuing or self._starting) and len(self._holders) < self._slots:
+        while (waiting := self._continuing or self._starting) and len(self._holders) < int(self._slots):
             ticket, latch = waiting.popitem(last=False)
             self._holders.add(ref(ticket, self._holders.discard))
             latch.set()
@@ -68,7 +88,7 @@ class Queues:
         self._lock = threading.RLock()  # never held while waiting; reentrant for signal handlers
         self._is_changing = False
 
-    def ticket(self, key: Hashable, slots: int, *, is_continuing: bool = False) -> Ticket:
+    def ticket(self, key: Hashable, slots: int | Window, *, is_continuing: bool = False) -> Ticket:
         """Return a ticket for one of ``slots`` slots. With ``is_continuing`` it is for work that has already had its
         turn, such as a retry, and precedes the tickets for new work."""
         key = key, self._scheduler.event_loop()  # tasks of different event loops cannot wait for each other
@@ -103,7 +123,7 @@ class Queues:
 class Ticket:
     """A place in a queue, and later a slot, for the duration of a ``with`` block."""
 
-    def __init__(self, queues: Queues, key: Hashable, slots: int, is_continuing: bool) -> None:
+    def __init__(self, queues: Queues, key: Hashable, slots: int | Window, is_continuing: bool) -> None:
         self._queues = queues
         self.key = key
         self.slots = slots

@@ -18,9 +18,10 @@ would exceed the deadline. It ignores the header on a 503, because the header co
 a fraction of one.
 
 *Queues.* A call first waits in its *lane*, behind the calls of the same caller and kind, and keeps that slot through
-its retries. So only a few calls of a burst meet a rate limit or a failed node, and they hold up no other lane. Each
+its retries. So only the head of a burst meets a rate limit or a failed node, and it holds up no other lane. Each
 attempt then waits for one of the client's connections. Both waits count toward the call's deadline, but the attempt's
-timeout starts, and its node is chosen, only afterwards.
+timeout starts, and its node is chosen, only afterwards. After a timeout the client uses fewer connections, in case its
+own requests have overloaded the node.
 
 *Batches.* The response to ``send_many`` holds an outcome for each message. Messages that failed or have an unknown
 outcome are retried together, in order and with their original transaction ids. Concurrent single sends
@@ -62,7 +63,7 @@ from impl.chat.commands import (
 from impl.chat.commands.replies import hides_outcome, masks_stored_response
 from impl.client import outcomes
 from impl.client.coalescing import QUEUE_TIMEOUT, Result, SendCoalescer
-from impl.client.connections import MAX_CALLS, MAX_REQUESTS
+from impl.client.connections import MAX_CALLS, MAX_REQUESTS, MAX_SLOW_CALLS, MAX_TRANSFERS
 from impl.client.credentials import Credentials, trimmed, user_header
 from impl.client.downloads import chunk_request
 from impl.client.errors import ClientClosed, NotDone, OutcomeUnknown, RequestInvalid, RequestRejected, Unsendable
@@ -71,7 +72,7 @@ from impl.client.failures import Failures
 from impl.client.forks import ProcessLocal
 from impl.client.node_selection import NodeSelector, ReaderSelector
 from impl.client.outcomes import Attempt, AttemptOutcome
-from impl.client.queueing import Queue, Queues, Ticket
+from impl.client.queueing import Queue, Queues, Ticket, Window
 from impl.client.requests import Request, request_of, requests_of_many
 from impl.client.scheduling import AsyncScheduler, Scheduler
 from impl.client.txn_ids import TxnIds
@@ -85,6 +86,14 @@ Executable: TypeAlias = ChatCommand | FileTransaction | FileWrite | FileQuery
 
 MAX_SENDS = 2 * BATCH_MAX_MESSAGES
 """The plain sends that a caller has in progress: one batch fills while another is in flight."""
+
+_LANE_SLOTS = {
+    "read": MAX_CALLS,
+    "write": MAX_CALLS,
+    "export": MAX_CALLS,
+    "send": MAX_SENDS,
+    "download": MAX_SLOW_CALLS,
+}
 
 CALL_TIMEOUT_S = 10.0
 """The default timeout of a call: long enough for several elections."""
@@ -242,6 +251,7 @@ class RetryingClient:
         self._calls = ProcessLocal(CallCounters)
         self._coalescer = ProcessLocal(partial(SendCoalescer, self._scheduler))
         self._queues = ProcessLocal(partial(Queues, self._scheduler))
+        self._window = Window(MAX_SLOW_CALLS, MAX_REQUESTS)
         self._rng = rng or random.SystemRandom()
         self._txn_ids = TxnIds(self._rng)
         self._readers = ReaderSelector(readers, self._nodes.urls, self._rng) if readers else None
@@ -324,11 +334,11 @@ class RetryingClient:
         """Wait for a slot in the request's lane, and then make the attempts. ``only`` restricts them to one URL."""
         began_s = self._scheduler.now()
         deadline = began_s + timeout_s
-        slots = MAX_CALLS if request.send is None else MAX_SENDS
-        lane = self.token or request.actor, _kind_of(request), only
-        with self._queues.get().ticket(lane, slots, is_continuing=request.is_continuing) as ticket:
+        kind = _kind_of(request)
+        lane = self.token or request.actor, kind, only
+        with self._queues.get().ticket(lane, _LANE_SLOTS[kind], is_continuing=request.is_continuing) as ticket:
             if ticket.was_queued and not await self._wait_for_slot(ticket, deadline):
-                raise _queue_timeout(request)
+                raise queue_timeout(request)
             if request.send is None:  # the coalescer does the same
                 await self._scheduler.checkpoint()  # starting the other tasks of a burst may outlast an attempt
             return await self._retry(_Call(request, began_s, deadline, self._attempt_timeout_s, ticket.queue, only))
@@ -362,7 +372,7 @@ class RetryingClient:
             result = await self._attempt(call, target, is_retry=attempts > 0)
             if result is QUEUE_TIMEOUT:  # which says nothing about the node
                 if failures is None:
-                    raise _queue_timeout(request)
+                    raise queue_timeout(request)
                 break
 
             attempts += 1
@@ -447,8 +457,8 @@ class RetryingClient:
     ) -> Result:
         """Wait for a connection, and then make one HTTP request."""
         request = call.request
-        pool = "requests" if request.receive is None else "streams"  # a stream can take long
-        with self._queues.get().ticket(pool, MAX_REQUESTS, is_continuing=is_retry or request.is_continuing) as ticket:
+        pool, slots = self._pool_of(call)
+        with self._queues.get().ticket(pool, slots, is_continuing=is_retry or request.is_continuing) as ticket:
             if ticket.was_queued:
                 if not await self._wait_for_slot(ticket, call.deadline):
                     return QUEUE_TIMEOUT
@@ -461,10 +471,31 @@ class RetryingClient:
             requests = take_requests()
             self._calls.get().count_attempts(len(requests))
             result = await self._exchange(url, requests, min(now + call.attempt_timeout_s, call.deadline))
+            if slots is self._window:
+                self._adapt_window(result.attempt, self._scheduler.now() - now)
             if result.attempt.wait_s and request.send is not None and len(requests) == 1:
                 # This lane is too wide to let each of its calls find that out.
                 call.lane.paused_until = self._scheduler.now() + result.attempt.wait_s
             return result
+
+    def _pool_of(self, call: _Call) -> tuple[str, int | Window]:
+        """Return the name and the number of the connections that a call may use. Calls that can take long in a
+        working cluster have their own, so that they hold up no others."""
+        if call.request.is_chunk:
+            return "chunks", MAX_TRANSFERS
+        if call.request.is_resumable:
+            return "downloads", MAX_TRANSFERS
+        if call.request.receive is not None:
+            return "exports", MAX_REQUESTS
+        if call.only is not None:
+            return call.only, MAX_REQUESTS
+        return "requests", self._window
+
+    def _adapt_window(self, attempt: Attempt, taken_s: float) -> None:
+        if attempt.timed_out:
+            self._window.record_timeout()
+        elif attempt.outcome is AttemptOutcome.REPLY:
+            self._window.record_response(taken_s, self._attempt_timeout_s)
 
     async def _exchange(self, url: str, requests: Sequence[Request], deadline: float) -> Result:
         """Make one HTTP request: the given one, or the batch for several sends."""
@@ -575,11 +606,11 @@ def _kind_of(request: Request) -> str:
     if request.send is not None:
         return "send"
     if request.receive is not None:
-        return "stream"
+        return "download" if request.is_resumable else "export"
     return "write" if request.is_write else "read"
 
 
-def _queue_timeout(request: Request) -> NotDone:
+def queue_timeout(request: Request) -> NotDone:
     attempt = QUEUE_TIMEOUT.attempt
     return NotDone(attempt.reason, attempt.detail, attempts=0, node=0, txn_id=request.txn_id)
 

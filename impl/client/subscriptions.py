@@ -42,8 +42,8 @@ _ServerEvent: TypeAlias = tuple[str, int, bytes]
 class StreamSource(NamedTuple):
     """The client functions and settings that a subscription needs."""
 
-    open: Callable[[str, Request], Awaitable[HttpResponse]]
-    """Sends a request to the node at a URL and returns a streaming response."""
+    open: Callable[[str, Request, float], Awaitable[HttpResponse]]
+    """Sends a request to the node at a URL and returns a streaming response. Waits for its turn until a deadline."""
     missed: Callable[[int], Awaitable[Missed]]
     """Returns a page of the messages after a position."""
     pause: Callable[[int, float], Awaitable[bool]]
@@ -67,7 +67,7 @@ async def open_stream(
         attempts += 1
         url = next(urls)
         try:
-            response = await source.open(url, request)
+            response = await source.open(url, request, deadline)
             if response.stream is not None:
                 return url, response.stream
             attempt = outcomes.of_response(request, response.status, response.body)

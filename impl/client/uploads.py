@@ -5,7 +5,8 @@ derived from the message's, and the repeat finds the same uploads, or the files 
 chunks again, which completes them, or proves that the content is the same.
 
 A send that fails cancels its uploads, while their stored responses remain. So the derived ids include the number of a
-*round*, and a repeat passes over the rounds that earlier sends have spent.
+*round*, and a repeat passes over the rounds that earlier sends have spent. A rejected upload is final for the message's
+transaction id, like any rejected write.
 """
 
 from __future__ import annotations
@@ -23,7 +24,6 @@ from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestR
 from impl.client.file_sources import ChunkReader
 from impl.client.requests import Request, request_of
 from impl.client.scheduling import Scheduler
-from impl.http.header_formats import ID_MAX
 
 MAX_CONCURRENT_SENDS = commands.MAX_UPLOADS // commands.MAX_FILES - 1
 """Of one user. This leaves room for a message from another program."""
@@ -46,16 +46,16 @@ class FileSender:
         files: Sequence[ChunkReader],
         on_progress: OnProgress | None,
         *,
-        call_id: str,
+        is_repeatable: bool,
         send: Callable[[Request, float | None], Awaitable[Any]],
         scheduler: Scheduler,
     ) -> None:
-        """``message`` has no file ids yet. ``call_id`` is unique, and is the message's transaction id unless the
-        program chose one. ``send`` makes a request with retries, within a timeout or the client's default."""
+        """``message`` has no file ids yet. ``is_repeatable`` says that the program chose its transaction id.
+        ``send`` makes a request with retries, within a timeout or the client's default."""
         self._message = message
         self._files = files
         self._on_progress = on_progress
-        self._call_id = call_id
+        self._is_repeatable = is_repeatable
         self._send = send
         self._scheduler = scheduler
         self._file_ids: list[int] = []  # of this round
@@ -83,16 +83,16 @@ class FileSender:
             return False
         if isinstance(error, TelegraftError):
             return isinstance(error, OutcomeUnknown)
-        return self._message.txn_id != self._call_id
+        return self._is_repeatable
 
     async def _execute(self, command: commands.Command, timeout_s: float | None = None) -> Any:
         # A rejected retry of a chunk is conclusive here, because the first attempt's effect no longer matters.
         request = request_of(command)._replace(has_txn_id=True, is_continuing=True)
         return await self._send(request, timeout_s)
 
-    def _derived_id(self, round_number: int, step: int | str) -> str:
+    def _derived_id(self, round_number: int, position: int) -> str:
         digest = hashlib.blake2b(self._message.txn_id.encode(), digest_size=16).hexdigest()
-        return f"upload-{digest}-{round_number}-{step}"
+        return f"upload-{digest}-{round_number}-{position}"
 
     async def _upload(self) -> None:
         try:
@@ -100,6 +100,12 @@ class FileSender:
                 if await self._begin(round_number) and await self._put_chunks():
                     return
                 await self._cancel()
+        except RequestRejected as error:
+            # An earlier send may have succeeded before the user lost access. Only the message's response shows that.
+            has_begun = len(self._file_ids) == len(self._files)
+            if has_begun and error.reply.reason in ("not-a-member", "unknown-chat"):
+                return
+            raise
         except OutcomeUnknown as error:
             detail = f"an upload did not finish, so the message was not sent: {error}"
             raise NotDone("timeout", detail, attempts=error.attempts, node=error.node) from error
@@ -118,26 +124,12 @@ class FileSender:
                 raise
             except RequestRejected as error:
                 self._unanswered = None
-                if _is_reuse(error) or await self._was_rejected_before(round_number):
+                if _is_reuse(error):
                     return False
                 raise
             self._file_ids.append(begun.file_id)
             self._unanswered = None
         return True
-
-    async def _was_rejected_before(self, round_number: int) -> bool:
-        """Return whether an earlier send has reported this round's rejection, whose cause may be gone by now.
-
-        A stored response looks like a new one. So each send that gets the rejection tries to be the first to use one
-        more transaction id, for a write that cannot have an effect: a reply to a message that does not exist.
-        """
-        txn_id = self._derived_id(round_number, "rejected")
-        claim = commands.SendAbout(self._message.actor, self._message.chat_id, txn_id, "reply", ID_MAX, self._call_id)
-        try:
-            await self._execute(claim)
-        except RequestRejected as error:
-            return _is_reuse(error)
-        return False
 
     async def _put_chunks(self) -> bool:
         """Put every chunk. Return False if the round is spent."""

@@ -136,7 +136,7 @@ async def test_message_that_arrives_after_its_send_gave_up_still_has_its_files(c
     await cluster.assert_holds(FILES)
 
 
-async def test_repeat_after_a_full_quota_succeeds_once_there_is_room(cluster):
+async def test_rejection_for_a_full_quota_is_final_for_its_transaction_id(cluster):
     cluster.service.file_quota_bytes = len(DATA) - 1
     for _ in range(2):
         with pytest.raises(RequestRejected, match="file-quota-full"):
@@ -144,8 +144,21 @@ async def test_repeat_after_a_full_quota_succeeds_once_there_is_room(cluster):
         await cluster.assert_holds([])
 
     cluster.service.file_quota_bytes = len(DATA)
-    assert await cluster.send(txn_id="x") == await cluster.send(txn_id="x")
+    with pytest.raises(RequestRejected, match="file-quota-full"):
+        await cluster.send(txn_id="x")
+    await cluster.send(txn_id="y")
     await cluster.assert_holds(FILES)
+
+
+async def test_repeat_after_leaving_the_chat_gets_the_first_result(cluster):
+    posted = await cluster.send(txn_id="x")
+    await cluster.ann.leave(cluster.chat)
+    assert await cluster.send(txn_id="x") == posted
+
+
+async def test_send_whose_user_leaves_during_the_upload_is_rejected(cluster):
+    with pytest.raises(RequestRejected, match="not-a-member"):
+        await cluster.send(on_progress=lambda *_: cluster.ann.leave(cluster.chat))
 
 
 async def test_repeat_after_the_message_was_deleted_gets_the_first_result(cluster):
