@@ -58,6 +58,7 @@ ERRORS = {
     "close": CallErrors((LATE,)),  # the descriptor is released in any case
     # These are hints, which never fail.
     "read_ahead": CallErrors(),
+    "write_ahead": CallErrors(),
     "write_back": CallErrors(),
 }
 """The errors of each method of ``Disk`` and ``DiskFile``. ``create`` is ``open_file`` of a new file."""

@@ -154,6 +154,23 @@ def test_check_of_the_chat_rules_loads(shell):
     shell.run("model chat --size none", exit_code=2, error="deep")
 
 
+@pytest.mark.smoke("download", "files usage", "files list", "files remove")
+def test_file_is_sent_downloaded_and_removed(shell):
+    url = shell.configure("node", 1)
+    shell.environment = {**shell.environment, "TELEGRAFT_URL": url}
+    shell.run("init --config node.toml")
+    shell.start("node --config node.toml")
+    with SyncClient([url], timeout_s=TIMEOUT_S) as client:
+        chat = client.as_user(client.create_user("ann").user_id).create_chat("tea").chat_id
+
+    shell.run(f"send {chat} --user ann --file node.toml")
+    shell.run(f"download {chat} --user ann --dir saved")
+    assert (shell.folder / "saved/node.toml").read_bytes() == (shell.folder / "node.toml").read_bytes()
+    assert str(chat) in shell.run("files list")
+    shell.run(f"files remove --chat {chat} --yes")
+    assert shell.json("files usage")["used_bytes"] == 0
+
+
 @pytest.mark.smoke("manual")
 def test_manual_prints_an_installed_page(shell):
     assert shell.run("manual operations/recovery") == (DOCS / "operations/recovery.md").read_text()
@@ -234,6 +251,15 @@ def test_growth_benchmark_measures_a_new_node_and_a_backup(shell):
     found = shell.json("bench growth --quick --messages 300")
     assert found["sizes"] == [300]
     assert {"300 messages: new node", "300 messages: backup"} < {figure["name"] for figure in found["figures"]}
+
+
+@pytest.mark.nightly
+@pytest.mark.smoke("bench files")
+def test_benchmark_of_files_stores_and_downloads_them(shell):
+    found = shell.json("bench files --mib 25 --rounds 1 --duration 0.2")
+    figures = {figure["name"]: figure for figure in found["figures"]}
+    assert figures["disk per node"]["detail"] == "for 25 MiB of files"
+    assert figures["download, 1 user"]["value"] > 0
 
 
 @pytest.mark.nightly

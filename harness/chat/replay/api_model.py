@@ -337,7 +337,8 @@ def commands_of(q: Question) -> list[tuple[Any, ...]]:
     command = WRITES[q.operation.endpoint](q)
     if q.operation.endpoint == "upload_file":
         # The last step decides, so it comes first. A failed upload is canceled only if no retry can complete it.
-        cleanup = [file_types.CancelUpload(q.actor, q.chat, ANY)] if q.txn is ANY else []
+        cancel = file_types.CancelUpload(q.actor, q.chat, ANY)
+        cleanup = [cancel] if q.txn is ANY else []
         return [(*reversed(command), *cleanup)]
     if isinstance(command, list):  # a batch
         return [(send,) for send in command]

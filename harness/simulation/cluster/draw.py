@@ -58,7 +58,7 @@ THEMES: dict[str, Callable[[int, int], Plan]] = {
     # damage amid all of that
     "repair": repair.draw_repair,
     # files, amid the faults of other themes
-    "files": files.draw_files,
+    "attachments": files.draw_files,
 }
 """Each function takes the seed and its *turn*: the number of lower seeds that have the same theme."""
 

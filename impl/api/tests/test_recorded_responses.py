@@ -24,6 +24,7 @@ from impl.api.tests.limited_api import limited
 from impl.api.tests.subscription_server import SubscribableService
 from impl.chat import commands
 from impl.chat.secrets import digest_of
+from impl.http.limits import CHUNK_TIMEOUT_S
 from impl.http.server import serve_on
 from impl.http.tests.memory_net import MemoryListener
 from impl.node.environment import Environment
@@ -105,7 +106,9 @@ class ScriptedStream:
         if self._pieces:
             return self._pieces.pop(0)
         if not self.written or self.written.startswith(b"HTTP/1.1 101 "):
-            await trio.sleep(15)  # longer than the server waits for a body
+            await trio.sleep(15)  # longer than the server waits for any body but a file's
+        if not self.written:
+            await trio.sleep(CHUNK_TIMEOUT_S)
         return b""
 
     async def send_all(self, data):
@@ -168,6 +171,9 @@ async def exchanges():
         stream = ScriptedStream([piece.replace(b"TAG", tag) for piece in case.pieces()])
         listener.connect(lambda: (None, stream))
         await trio.sleep(20)
+        if not stream.written:
+            await trio.sleep(CHUNK_TIMEOUT_S)
+        assert stream.written, case
         return stream.written
 
     results = {}

@@ -36,7 +36,9 @@ class ChunkWindow:
         self._unapplied_chunks = trio.Semaphore(self._limits.max_chunks_in_flight)
         self._next_start_s = -math.inf
 
-        self._kind: RequestKind[Write, Reply] = replace(node.writes.kind, number=kind, execute=self._write, submit=None)
+        self._kind: RequestKind[Write, Reply] = replace(
+            node.writes.kind, number=kind, execute=self.write_chunk, submit=None
+        )
         node.requests.register(self._kind)
 
     async def execute(self, chunk: Write, deadline: float) -> Reply:
@@ -46,7 +48,7 @@ class ChunkWindow:
             self._node.alarms.check_in_service()
             return await self._node.requests.run_on_leader(self._kind, chunk, deadline)
 
-    async def _write(self, chunk: Write, deadline: float) -> Reply:
+    async def write_chunk(self, chunk: Write, deadline: float) -> Reply:
         """On the leader, make one attempt to commit a chunk."""
         async with self._place_in(self._unapplied_chunks, deadline):
             start_s = max(self._next_start_s, trio.current_time())
