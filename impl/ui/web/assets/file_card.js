@@ -14,6 +14,7 @@ const IMAGE_NAME = /\.(a?png|jpe?g|jfif|gif|webp)$/i;
 const TEXT_NAME = /\.(txt|log|out|err|md|rst|csv|tsv|jsonl?|ya?ml|toml|ini|cfg|conf|diff|patch|sql|sh|py|js|ts|go|rs|java|rb|c|h|cpp)$/i;
 const TEXT_BYTES = 2048;
 const TEXT_LINES = 5;
+const TERMINAL_CODES = /\x1b\[[0-?]*[ -/]*[@-~]?|\x1b\(.|[\x01-\x08\x0b\x0c\x0e-\x1f\x7f]/g; // such as the colors of a build log
 const RETRY_MS = 5000;
 const NO_PREVIEW = "No preview. Download the file to open it.";
 
@@ -21,6 +22,11 @@ function previewKindOf({ name, size }) {
   if (!size) return null;
   if (IMAGE_NAME.test(name) && size <= MAX_IMAGE_BYTES) return "image";
   return TEXT_NAME.test(name) ? "text" : null;
+}
+
+export function firstLines(text) {
+  const plain = text.replace(TERMINAL_CODES, "");
+  return plain.replace(/^\s*[\r\n]/, "").split(/\r*\n|\r/, TEXT_LINES);
 }
 
 export class FileCard {
@@ -75,7 +81,7 @@ export class FileCard {
     const start = await fetchFile(this.cluster, this.path, Math.min(this.file.size, TEXT_BYTES), { signal });
     const text = await start.text();
     if (signal.aborted) return;
-    this.setPreview(text.includes("\0") ? { note: NO_PREVIEW } : { lines: text.split(/\r?\n/, TEXT_LINES) });
+    this.setPreview(text.includes("\0") ? { note: NO_PREVIEW } : { lines: firstLines(text) });
   }
 
   async handleFailure(error) {

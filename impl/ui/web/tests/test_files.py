@@ -44,7 +44,7 @@ def headers_of(width, height):
 
 @pytest.fixture(scope="module")
 def page():
-    return Engine("image_header.js", "file_input.js", "transfers.js", "message_text.js")
+    return Engine("image_header.js", "file_card.js", "file_input.js", "transfers.js", "message_text.js")
 
 
 def type_of(page, content):
@@ -74,6 +74,14 @@ def test_documents_and_truncated_headers_are_not_images(page):
 )
 def test_text_beside_an_image_is_pasted_unless_it_names_the_file(page, text, is_text):
     assert page.call("file_input.isTextPaste", text, [{"name": "a b.png", "type": "image/png"}]) is is_text
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["a\r\n b", "a\r b", "a\r\r\n b", "\n \n\n\n\na\n b", "\x1b[1;31ma\x1b(B\x1b[m\n\x1b[?25l b\a", "a\n b\x1b[3"],
+)
+def test_a_text_preview_omits_terminal_codes_and_leading_blank_lines(page, text):
+    assert page.call("file_card.firstLines", text) == ["a", " b"]
 
 
 def test_stalled_transfers_leave_connections_for_messages_and_for_the_other_direction(page):
