@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 
-from impl.chat.commands import File
+from impl.chat.commands import File, TimelineItem
 from impl.cli.user_client import check_user, open_client, report_failure
 from impl.client.errors import RequestRejected, TelegraftError
 from impl.client.sync import SyncClient
@@ -19,21 +20,24 @@ def main(
     try:
         check_user(username)
         with open_client(urls, username, timeout_s) as client:
-            if files := _files_of(client, chat_id, seq):
+            items = _candidates(client, chat_id, seq)
+            if files := next((item.files for item in reversed(items) if item.files), ()):
                 return _save(client, chat_id, files, folder)
     except TelegraftError as error:
         return report_failure(error)
     except OSError as error:
         return print_error(f"cannot save in {folder}: {error.strerror or error}", EXIT_FAILED)
 
-    if seq is None:
-        return print_error(f"none of the last {PAGE_MAX_ITEMS} messages has files: name an older one", EXIT_FAILED)
-    return print_error(f"message {seq} has no files, was deleted, or does not exist", EXIT_FAILED)
+    if seq is not None:
+        return print_error(f"message {seq} has no files, was deleted, or does not exist", EXIT_FAILED)
+    if items and items[0].seq > 1:
+        return print_error(f"none of the last {len(items)} messages has files: name an older one", EXIT_FAILED)
+    return print_error("this chat has no files", EXIT_FAILED)
 
 
-def _files_of(client: SyncClient, chat_id: int, seq: int | None) -> tuple[File, ...]:
+def _candidates(client: SyncClient, chat_id: int, seq: int | None) -> Sequence[TimelineItem]:
     page = client.timeline(chat_id, limit=PAGE_MAX_ITEMS) if seq is None else client.timeline(chat_id, seqs=[seq])
-    return next((item.files for item in reversed(page.items) if item.files), ())
+    return page.items
 
 
 def _save(client: SyncClient, chat_id: int, files: tuple[File, ...], folder: Path) -> int:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from impl.cli.help import Application
-from impl.cli.options import ClusterOption, JsonOption, UserOption, node_urls, operate, parse_chat_link
+from impl.cli.options import ClusterOption, JsonOption, UserOption, node_urls, operate, parse_chat_link, token
 from impl.http.limits import PAGE_MAX_ITEMS
 from impl.runtime.output import EXIT_FAILED, print_confirmation, print_error, print_result
 
@@ -55,6 +55,8 @@ def usage(cluster: ClusterOption = None, username: UserOption = None, as_json: J
     if as_json:
         raise typer.Exit(print_result(json.dumps(msgspec.structs.asdict(space))))
     limits = f"quota {format_size(space.quota_bytes)}, at most {format_size(space.max_file_bytes)} per file"
+    if not space.quota_bytes:
+        limits = "new files are turned off, because file_quota_mib is 0"
     raise typer.Exit(print_result(f"{_amount(space.files, space.used_bytes)}; {limits}"))
 
 
@@ -72,7 +74,9 @@ def list_files(
         telegraft files list --author bob
     """
     files = operate(cluster, Selection(frozenset(), age_days, _chat_id(chat), author).fetch)
-    raise typer.Exit(print_result(json.dumps({"items": files}) if as_json else _table(files, len(files))))
+    if as_json:
+        raise typer.Exit(print_result(json.dumps({"items": files})))
+    raise typer.Exit(print_result(operate(cluster, lambda api: _table(api, files, len(files)))))
 
 
 @app.command()
@@ -99,7 +103,7 @@ def remove(
     files = operate(cluster, selection.fetch)
     for file_id in sorted(selection.file_ids - {int(file["file_id"]) for file in files}):
         print_error(f"file {file_id} does not exist, is already removed, or does not meet the conditions")
-    print_confirmation(_table(files, PREVIEW_ROWS))
+    print_confirmation(operate(cluster, lambda api: _table(api, files, PREVIEW_ROWS)))
     if not files:
         raise typer.Exit(EXIT_FAILED if file_ids else 0)
 
@@ -168,17 +172,33 @@ def _ask(question: str) -> bool:
     return sys.stdin is not None and sys.stdin.isatty() and typer.confirm(question, err=True)
 
 
-def _table(files: list[Json], max_rows: int) -> str:
+async def _usernames(api: NodeApi, user_ids: list[str]) -> dict[str, str]:
+    """Return usernames by id. A closed account has none, and only a user can look them up."""
+    if not token():
+        return {}
+
+    names: dict[str, str] = {}
+    for start in range(0, len(user_ids), PAGE_MAX_ITEMS):
+        ids = ",".join(user_ids[start : start + PAGE_MAX_ITEMS])
+        page = await api.request("GET", f"/v1/users?ids={ids}", None)
+        names |= {user["user_id"]: user["username"] for user in page["items"]}
+    return names
+
+
+async def _table(api: NodeApi, files: list[Json], max_rows: int) -> str:
     from impl.ui.files import format_size
 
     if not files:
         return "no files"
+    names = await _usernames(api, sorted({file["author"] for file in files[:max_rows]}))
+
     row = "{:<19}  {:<10}  {:>11}  {:<19}  {:>7}  {}".format
     lines = [row("id", "created", "size", "chat", "message", "author")]
     for file in files[:max_rows]:
         day = file["created_at"].partition("T")[0]
         size = format_size(file["size"])
-        lines.append(row(file["file_id"], day, size, file["chat_id"], file["seq"] or "unsent", file["author"]))
+        author = names.get(file["author"], file["author"])
+        lines.append(row(file["file_id"], day, size, file["chat_id"], file["seq"] or "unsent", author))
     if len(files) > max_rows:
         lines.append(f"and {len(files) - max_rows:,} more, which `telegraft files list` shows")
     return "\n".join([*lines, _total(files)])

@@ -21,7 +21,7 @@ from impl.client.sync import SyncClient
 from impl.client.txn_ids import random_txn_id
 from impl.http.limits import BODY_MAX_BYTES, TEXT_MAX_CHARACTERS
 from impl.runtime.output import EXIT_CRASHED, EXIT_INTERRUPTED, print_confirmation, print_error
-from impl.ui.files import copy_for_upload
+from impl.ui.files import copy_for_upload, explain_full_quota
 
 EXIT_UNKNOWN = EXIT_CRASHED
 
@@ -95,12 +95,25 @@ def _check_paths(argument: str | None, paths: Sequence[str], stdin_name: str) ->
         raise Unsendable("to attach standard input, pass both `--file -` and `--name NAME`")
     if "-" in paths and sys.stdin is None:
         raise Unsendable("standard input is closed")
+    if paths and argument and _is_unattached_file(argument, paths):  # as when the shell expands `--file *.log`
+        raise Unsendable(
+            f"the file {argument!r} would be the message's text: put --file before each file, "
+            "or pass `-` and write this text to standard input"
+        )
+
+
+def _is_unattached_file(argument: str, paths: Sequence[str]) -> bool:
+    return argument != "-" and os.path.isfile(argument) and os.path.abspath(argument) not in map(os.path.abspath, paths)
 
 
 @contextmanager
 def _attachments(client: SyncClient, paths: Sequence[str], stdin_name: str) -> Iterator[list[tuple[str, IO[bytes]]]]:
     """Yield the names and temporary copies of the files to send."""
-    max_bytes = client.file_usage().max_file_bytes if paths else 0
+    if not paths:
+        yield []
+        return
+
+    usage = client.file_usage()
     files: list[tuple[str, IO[bytes]]] = []
     with ExitStack() as stack:
         for path in paths:
@@ -108,11 +121,12 @@ def _attachments(client: SyncClient, paths: Sequence[str], stdin_name: str) -> I
             try:
                 source = sys.stdin.buffer if path == "-" else stack.enter_context(open(path, "rb"))
                 copy = stack.enter_context(tempfile.TemporaryFile())
-                copy_for_upload(name, source, copy, max_bytes)
+                copy_for_upload(name, source, copy, usage.max_file_bytes)
             except OSError as error:
                 raise Unsendable(f"cannot attach {path!r}: {error.strerror}") from error
             files.append((name, copy))
-        yield files
+        with explain_full_quota(usage.used_bytes, usage.quota_bytes):
+            yield files
 
 
 def _read_input(argument: str | None) -> bytes:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import IO, Final
 
 from impl.chat.commands import CHUNK_BYTES
-from impl.client.errors import Unsendable
+from impl.client.errors import RequestRejected, Unsendable
 
 _UNITS: Final = (("GiB", 2**30), ("MiB", 2**20), ("KiB", 2**10))
 
@@ -27,3 +29,22 @@ def copy_for_upload(name: str, source: IO[bytes], copy: IO[bytes], max_bytes: in
         if copy.tell() > max_bytes:
             raise Unsendable(f"{name!r} is larger than the limit of {format_size(max_bytes)}: compress or split it")
     copy.flush()
+
+
+@contextmanager
+def explain_full_quota(used_bytes: int, quota_bytes: int) -> Iterator[None]:
+    """Reword a refusal for lack of space, because a node gives the same one if files are turned off."""
+    try:
+        yield
+    except RequestRejected as error:
+        if error.reply.reason != "file-quota-full":
+            raise
+        detail = "Files are turned off on this server. Send a link, or ask an administrator to raise file_quota_mib."
+        if quota_bytes:
+            detail = (
+                f"The server's quota or disk has no room; files use {format_size(used_bytes)} of "
+                f"{format_size(quota_bytes)}. Delete messages with files, or ask an administrator to free space."
+            )
+        raise RequestRejected(
+            error.reply, attempts=error.attempts, node=error.node, detail=detail, txn_id=error.txn_id
+        ) from error

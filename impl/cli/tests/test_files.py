@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 from typer.testing import CliRunner
 
+from impl.api.app import create_app
 from impl.chat import commands
 from impl.cli import files
 from impl.cli.app import app
@@ -30,7 +31,8 @@ def team(tmp_path, monkeypatch):
 
     monkeypatch.chdir(tmp_path)
     with threaded_nodes() as nodes, SyncClient(nodes.urls, user_id=nodes.service.ann) as ann:
-        yield SimpleNamespace(run=run, ann=ann, bob=ann.as_user(nodes.service.bob), chat=nodes.chat, texts=nodes.texts)
+        bob = ann.as_user(nodes.service.bob)
+        yield SimpleNamespace(run=run, ann=ann, bob=bob, chat=nodes.chat, texts=nodes.texts, service=nodes.service)
 
 
 def test_files_from_a_post_token_are_posted_once_and_come_back_unchanged(team):
@@ -47,14 +49,16 @@ def test_files_from_a_post_token_are_posted_once_and_come_back_unchanged(team):
 
 def test_text_beside_files_is_read_from_standard_input_only_on_request(team):
     Path("a").touch()
-    for text in ("", "-", "typed"):
+    for text in ("", "-", "typed", "./a"):
         team.run(f"send CHAT {text} --user ann --file a", stdin="piped")
-    assert team.texts() == ["a", "piped", "typed"]
+    assert team.texts() == ["a", "piped", "typed", "./a"]
 
 
 def test_unusable_file_is_named_before_anything_is_uploaded(team):
     Path("a").touch()
+    Path("b").touch()
     causes = {
+        "--file a b": "'b' would be the message's text",
         "--file a --file missing": "'missing': No such file",
         "--file .": "Is a directory",
         "--file a --file /dev/zero": "larger than the limit of 10.0 MiB",
@@ -112,3 +116,26 @@ def test_removal_by_age_spares_newer_files(team, monkeypatch):
     for days, remaining in ((3, 1), (2, 0)):
         assert team.run(f"files remove --older-than {days} --yes").exit_code == 0
         assert team.ann.file_usage().files == remaining
+
+
+def test_download_from_a_chat_without_files_does_not_suggest_older_messages(team):
+    assert "this chat has no files" in team.run("download CHAT --user bob").stderr
+
+
+def test_list_names_the_authors(team):
+    for author in (team.ann, team.bob):
+        author.send(team.chat, files=[("a", b"1")])
+    team.ann.create_user("cat", password="a long password")
+    token = team.ann.log_in("cat", "a long password").token
+    rows = team.run("files list", token).stdout.splitlines()[1:-1]
+    assert [row.split()[-1] for row in rows] == ["ann", "bob"]
+
+
+@pytest.mark.parametrize(("quota_mib", "cause"), [(0, "turned off"), (1, "0 B of 1.0 MiB")])
+def test_refusal_tells_a_full_quota_from_files_that_are_off(request, monkeypatch, quota_mib, cause):
+    monkeypatch.setitem(create_app.__kwdefaults__, "file_quota_mib", quota_mib)
+    team = request.getfixturevalue("team")
+    team.service.file_quota_bytes = quota_mib * 2**20
+    result = team.run("send CHAT --user ann --file - --name a", stdin=bytes(2**21))
+    assert result.exit_code == 1
+    assert cause in result.stderr

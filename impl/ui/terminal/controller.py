@@ -27,6 +27,7 @@ from impl.http.limits import TEXT_MAX_CHARACTERS
 from impl.runtime.event_loop import Wakeup
 from impl.ui.files import format_size
 from impl.ui.terminal.chat_state import PAGE, TEXTS, USER_KINDS, Chat, ChatList, subject_of
+from impl.ui.terminal.error_text import describe_error
 from impl.ui.terminal.invitations import Invitations
 from impl.ui.terminal.line_editor import LineEditor, trim
 from impl.ui.terminal.screen import Tab, View
@@ -282,10 +283,10 @@ class Controller:
                     elif not await self.chats.retry_unless_restored(one.restores, send):
                         self.notify(f"'{quoted}' was dropped: the message that it refers to may be lost.")
                 except (RequestRejected, RequestInvalid) as error:
-                    self.notify(f"'{quoted}' was rejected: {error}")
+                    self.notify(f"'{quoted}' was rejected: {describe_error(error)}")
                     await self.chats.update()  # the chat may be deleted, or the user removed
                 except (Unsendable, OSError) as error:
-                    self.notify(f"'{quoted}' was not sent: {error}")
+                    self.notify(f"'{quoted}' was not sent: {describe_error(error)}")
                 self._pending.popleft()
                 self._changed()
 
@@ -330,7 +331,7 @@ class Controller:
         except OutcomeUnknown as error:
             self.notify(f"/{name} may have been executed: {error}")
         except (RequestRejected, RequestInvalid) as error:
-            self.notify(f"/{name} was rejected: {error}")
+            self.notify(f"/{name} was rejected: {describe_error(error)}")
 
     async def _help(self, _rest: str) -> None:
         for line in HELP.splitlines():

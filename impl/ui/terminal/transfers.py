@@ -19,8 +19,9 @@ from impl.chat.commands import File, Posted
 from impl.client.client import Client
 from impl.client.errors import TelegraftError, Unsendable
 from impl.runtime.event_loop import Wakeup
-from impl.ui.files import copy_for_upload, format_size
+from impl.ui.files import copy_for_upload, explain_full_quota, format_size
 from impl.ui.terminal.chat_state import ChatList
+from impl.ui.terminal.error_text import describe_error
 from impl.ui.terminal.text_layout import shorten
 
 NAME_CELLS = 24
@@ -68,10 +69,13 @@ class Transfers:
         usage = await self._chats.retry(self._client.file_usage)
         with tempfile.TemporaryFile() as copy:
             await trio.to_thread.run_sync(_copy_regular_file, path, copy, usage.max_file_bytes, abandon_on_cancel=True)
-            return await self._send(chat_id, path.name, copy, txn_id)
+            with explain_full_quota(usage.used_bytes, usage.quota_bytes):
+                return await self._send(chat_id, path.name, copy, txn_id)
 
     async def send_long_text(self, chat_id: int, text: str, *, txn_id: str) -> Posted:
-        return await self._send(chat_id, LONG_TEXT_NAME, text.encode(), txn_id)
+        usage = await self._chats.retry(self._client.file_usage)
+        with explain_full_quota(usage.used_bytes, usage.quota_bytes):
+            return await self._send(chat_id, LONG_TEXT_NAME, text.encode(), txn_id)
 
     async def _send(self, chat_id: int, name: str, content: bytes | IO[bytes], txn_id: str) -> Posted:
         show = partial(self._show_upload, name)
@@ -100,7 +104,7 @@ class Transfers:
                     path = await self._chats.retry(self._client.save_file, chat_id, file, folder.absolute())
                     self._notify(f"Saved {path}")
                 except (TelegraftError, OSError) as error:
-                    self._notify(f"{file.name} was not saved: {error}")
+                    self._notify(f"{file.name} was not saved: {describe_error(error)}")
                 self.downloads.popleft()
 
 

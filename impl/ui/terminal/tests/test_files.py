@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 import trio
 
+from impl.api.app import create_app
 from impl.client.client import Client
 from impl.ui.terminal.tests.people import bob_in_two_chats
 from impl.ui.terminal.transfers import parse_path
@@ -70,6 +71,7 @@ async def test_unusable_path_is_reported_and_holds_up_nothing():
             bob.types(line)
         await bob.waits_until(lambda screen: screen.count("was not sent") == 3 and not bob.controller.unsent())
         assert (await bob.service.log())[-1].text == "hello"
+        assert "was not sent: No such file" in bob.screen()
 
 
 async def test_overlong_text_is_sent_as_a_file_on_request():
@@ -82,3 +84,14 @@ async def test_overlong_text_is_sent_as_a_file_on_request():
         await bob.sees("[file 3] message.txt")
         (file,) = (await ann.timeline(tea)).items[-1].files
         assert [piece async for piece in ann.download(tea, file)] == [text.encode()]
+
+
+@pytest.mark.parametrize("line", ["/attach a", "x" * 4001], ids=["file", "text"])
+async def test_refusal_says_in_plain_words_that_files_are_off(tmp_path, monkeypatch, line):
+    monkeypatch.setitem(create_app.__kwdefaults__, "file_quota_mib", 0)
+    (tmp_path / "a").write_text("1")
+    async with bob_in_two_chats() as (_, bob, _, _):
+        bob.service.file_quota_bytes = 0
+        bob.controller.enter(line)
+        await bob.sees("was rejected")
+        assert "rejected: Files are turned off" in " ".join(bob.screen().split())
