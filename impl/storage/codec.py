@@ -38,7 +38,7 @@ from impl.storage.identity import Identity
 FORMAT_VERSION = formats.LOG_SEGMENT
 
 SEGMENT_MAGIC = b"TELEGRFT"
-FRAME_MAGIC = b"\xf5Tg"  # 0xf5 is never part of UTF-8 text, so chat messages do not look like frames
+FRAME_MAGIC = b"\xf5Tg"  # never part of UTF-8 text, and escaped in files, so nothing in a chat looks like a frame
 
 RECORD = 1  # the only kind of frame so far
 

@@ -150,9 +150,20 @@ def schema_of(command: Command) -> int:
     return version
 
 
+_ESCAPED_SINCE = 8
+_MAGIC_PREFIX = b"\xf5T"
+_ESCAPED_PREFIX = b"\xf5T_"
+"""The repair of a log searches it for ``impl.storage.codec.FRAME_MAGIC``. No text has those bytes, but a file could
+imitate a whole frame. So they are broken up in the commands of this schema version and later ones."""
+
+
 def encode_command(command: Command) -> bytes:
     """Encode a command as the payload of a log entry: one byte of schema version, then msgpack."""
-    return bytes((schema_of(command),)) + _encoder.encode(command)
+    version = schema_of(command)
+    body = _encoder.encode(command)
+    if version >= _ESCAPED_SINCE:
+        body = body.replace(_MAGIC_PREFIX, _ESCAPED_PREFIX)
+    return bytes((version,)) + body
 
 
 def decode_command(payload: bytes) -> Command:
@@ -163,7 +174,10 @@ def decode_command(payload: bytes) -> Command:
             f"log entry has schema version {version}, but this release supports versions up to {SCHEMA_VERSION}: "
             "run the release that wrote it, or a newer one"
         )
-    return _command_decoder.decode(payload[1:])
+    body = payload[1:]
+    if payload[0] >= _ESCAPED_SINCE:
+        body = body.replace(_ESCAPED_PREFIX, _MAGIC_PREFIX)
+    return _command_decoder.decode(body)
 
 
 encode_reply: Callable[[Reply], bytes] = _encoder.encode
