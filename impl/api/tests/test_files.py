@@ -170,6 +170,13 @@ async def test_upload_without_a_length_is_told_how_to_send_one(autojump_clock, f
         assert (answer.status, "--data-binary" in answer.json["detail"]) == (411, True)
 
 
+async def test_upload_of_a_form_is_refused_instead_of_storing_its_envelope(autojump_clock):
+    async with serving() as chat:
+        request = chat.request("PUT", UPLOAD_AND_SEND, Content_Type="Multipart/Form-Data; boundary=x")
+        answer = await PlainClient(chat.connect()).ask(request)
+        assert (answer.status, "-T FILE" in answer.json["detail"]) == (400, True)
+
+
 async def test_upload_on_a_slow_link_succeeds(autojump_clock):
     async with serving() as chat:
         file_id = (await chat.ask("POST", "files", {"name": "a", "size": CHUNK_BYTES})).json["file_id"]
