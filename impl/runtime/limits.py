@@ -64,8 +64,8 @@ class Limits:
     """A queued write is rejected after this long. Below the client library's timeout of 2 s per attempt."""
     max_chunks_in_flight: int = 2
     """The chunks of uploads that a node has forwarded, and that a leader has not applied: 0.1 s at 10 Mbit/s."""
-    chunk_interval_s: float = 1 / 80
-    """The least time between two chunks in the log, which limits all uploads together to 5 MiB/s."""
+    paced_upload_bytes_per_s: int = 1536 * 1024
+    """The rate of all uploads together while the leader has other requests (``impl.chat.node.chunk_window``)."""
     max_group_bytes: int = 2 * 1024 * 1024
     """Payload limit per proposal and per group commit: enough to share an fsync, well below the log's frame limit."""
     max_inbox: int = 4096

@@ -25,7 +25,7 @@ HARMLESS: dict[str, tuple[float, ...]] = {
     "max_unapplied_entries": (1, 3),
     "max_unapplied_bytes": (1, 300),
     "max_chunks_in_flight": (1,),
-    "chunk_interval_s": (0.0,),
+    "paced_upload_bytes_per_s": (1024 * 1024,),
     "max_group_bytes": (1, 200),
     "max_inbox": (1, 4),
     "max_apply_entries": (1, 3),

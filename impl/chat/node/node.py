@@ -46,7 +46,7 @@ from impl.chat.commands import (
 from impl.chat.commands.batch_entry import BATCH_SCHEMA, BatchEntry, can_batch, decode_batch, encode_batch
 from impl.chat.commands.replies import hides_outcome, masks_stored_response
 from impl.chat.node.auth_bootstrap import AuthBootstrap
-from impl.chat.node.chunk_window import ChunkWindow
+from impl.chat.node.chunk_window import UPLOAD_COMMANDS, ChunkWindow
 from impl.chat.node.claims import Claims
 from impl.chat.node.data_directory import DATABASE, is_disk_full, open_configured
 from impl.chat.node.file_quota import FileQuota
@@ -192,7 +192,7 @@ class ChatNode:
         self._file_quota: FileQuota = FileQuota(raft, environment.free_bytes)
         self._log_shortener = LogShortener(raft)
         self._purge_wakeup = Wakeup()
-        self._chunks = ChunkWindow(raft, CHUNK_KIND, self._versions.check)
+        self._chunks: ChunkWindow = ChunkWindow(raft, CHUNK_KIND, self._versions.check)
         self._large_queries = LargeQueries(raft, environment.thread_pool(1))
         self._batches = RequestKind(
             BATCH_KIND,
@@ -289,13 +289,15 @@ class ChatNode:
 
         This method is not ``async``, which saves a coroutine per request. ``ChatService.execute`` lists the errors.
         """
-        deadline = current_time() + timeout_s
+        now_s = current_time()
+        deadline = now_s + timeout_s
         if is_write(command):
             write = command.command if type(command) is WriteInSession else command
             if type(write) is PutChunk:
                 return self._chunks.execute(command, deadline)
             return self.raft.execute(command, deadline)
 
+        self._chunks.make_way(now_s)
         query: Any = command
         in_session = isinstance(query, QueryInSession)
         request = query.command if in_session else query
@@ -370,6 +372,9 @@ class ChatNode:
         self._auth.check(command)
         self._versions.check(command)
         proposed_id = self._stamper.stamp(command)
+        write = command.command if type(command) is WriteInSession else command
+        if type(write) not in UPLOAD_COMMANDS:
+            self._chunks.make_way(current_time())
 
         if not isinstance(command, BatchEntry):
             # The entry records the quota, the work limit and the version of the rules, so that all nodes apply it

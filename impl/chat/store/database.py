@@ -670,6 +670,7 @@ class Checkpoints:
         self._begun = 0  # the number of commits that have begun
         self._committed = 0  # the value of ``_begun`` at the last successful commit
         self._begun_at_checkpoint = 0  # the value of ``_begun`` when the last checkpoint ended
+        self._has_chunks = False  # whether the last commit stored any
         self.is_suspended = False
         """While set, only ``truncate`` makes checkpoints."""
 
@@ -680,14 +681,17 @@ class Checkpoints:
     def commit_begins(self) -> None:
         self._begun += 1
 
-    def committed(self) -> None:
+    def committed(self, *, has_chunks: bool = False) -> None:
         assert self._begun > self._committed, "a commit is announced before it runs"
         self._committed = self._begun
+        self._has_chunks = has_chunks
 
     def is_due(self, wal_bytes: int, limits: Limits = DEFAULT_LIMITS) -> bool:
         if self.is_suspended:
             return False
-        return wal_bytes >= limits.checkpoint_bytes and self._committed > self._begun_at_checkpoint
+        # Waiting saves work only for pages that are written repeatedly, and a large sync delays those of the log.
+        due_bytes = limits.checkpoint_bytes // 4 if self._has_chunks else limits.checkpoint_bytes
+        return wal_bytes >= due_bytes and self._committed > self._begun_at_checkpoint
 
     def run(self) -> None:
         """Run a checkpoint if there is something to copy. Thread-safe. Raises ``sqlite3.Error``."""

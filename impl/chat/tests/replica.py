@@ -20,7 +20,7 @@ from impl.chat.node.data_directory import DATABASE, is_disk_full
 from impl.chat.out_of_process.proxy import StateMachineProxy
 from impl.chat.recovery import LogExtent, applied_in, open_or_rebuild
 from impl.chat.search_index import SearchIndex
-from impl.chat.state_machine import BYTES_PER_WRITE, ChatStateMachine
+from impl.chat.state_machine import LARGE_ENTRY_BYTES, LARGE_ENTRY_WRITES, ChatStateMachine
 from impl.chat.store.database import StateUnusable, is_corruption
 from impl.chat.tests.failing_process import FailingProcess
 from impl.chat.tests.failures import DEATH, Failures, FileOperations
@@ -341,7 +341,8 @@ class Replica:
 
     def _writes_in(self, index):
         payload = self.history.entries[index].payload
-        writes = len(self.history.replies[index]) if is_batch_entry(payload) else len(payload) // BYTES_PER_WRITE
+        weight = len(payload) // LARGE_ENTRY_BYTES * LARGE_ENTRY_WRITES
+        writes = len(self.history.replies[index]) if is_batch_entry(payload) else weight
         return max(writes, 1)
 
     def compare_state(self):

@@ -4,6 +4,7 @@ import pytest
 import trio
 
 from impl.chat.commands import CHUNK_BYTES, BeginUpload, Granted, PutChunk
+from impl.chat.node.chunk_window import PACING_S
 from impl.node import reasons
 from impl.node.service import NotDone
 from impl.node.tests.chatting import chatting
@@ -62,3 +63,18 @@ async def test_chunk_that_times_out_while_waiting_is_not_done_and_frees_its_plac
         async with trio.open_nursery() as nursery:
             outcomes = await start_chunks(chat, nursery, timeout_s=3.0)
         assert {type(outcome) for outcome in outcomes} == {Granted}
+
+
+@pytest.mark.parametrize("other_request", [None, "send", "read"])
+async def test_chunks_are_paced_only_after_another_request(tmp_path, virtual_clock, other_request):
+    async with chatting(tmp_path, 1) as chat:
+        await trio.sleep(PACING_S)
+        if other_request == "send":
+            await chat.post()
+        if other_request == "read":
+            await chat.texts(chat.leader)
+
+        async with trio.open_nursery() as nursery:
+            outcomes = await start_chunks(chat, nursery, timeout_s=3.0)
+            await trio.sleep(CHUNKS / 2 * CHUNK_BYTES / chat.leader.raft.limits.paced_upload_bytes_per_s)
+            assert len(outcomes) == pytest.approx(CHUNKS / 2 if other_request else CHUNKS, abs=1)
