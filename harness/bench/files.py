@@ -38,7 +38,7 @@ MAX_P99_RATIO = 3.0
 MIN_SEND_RATIO = 0.95
 
 SENDS = (Load("send", 1), Load("send", 64))
-SEND_ROUNDS = 3
+SEND_ROUNDS = 4
 """The comparisons with a baseline for each round of uploads. Their turns are short, and vary more."""
 SEND_TURN_S = 1.5
 WARM_UP_S = 0.3

@@ -227,7 +227,8 @@ def test_a_database_opens_with_all_rows_and_stays_in_its_format(name: str, versi
         listed = machine.database.conn.execute("SELECT chat_id FROM open_chats").fetchall()
         assert listed == machine.database.conn.execute(is_open).fetchall() != []
         assert machine.database.conn.execute("PRAGMA user_version").fetchone() == (version,)
-    assert [event.get("creating") for event in events] == [*FORMAT_5_SCHEMA, None, *FORMAT_6_SCHEMA, None]
+    created = [event.get("creating") for event in events]
+    assert created == [*FORMAT_5_SCHEMA, None, *FORMAT_6_SCHEMA, None, "files", None]
 
 
 @pytest.mark.nightly_except("format_1", "format_7")

@@ -168,7 +168,7 @@ def test_file_is_sent_downloaded_and_removed(shell):
     assert (shell.folder / "saved/node.toml").read_bytes() == (shell.folder / "node.toml").read_bytes()
     assert str(chat) in shell.run("files list")
     shell.run(f"files remove --chat {chat} --yes")
-    assert shell.json("files usage")["used_bytes"] == 0
+    assert shell.json("files usage --user ann")["used_bytes"] == 0
 
 
 @pytest.mark.smoke("manual")

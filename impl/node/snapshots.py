@@ -161,8 +161,7 @@ class Snapshotter:
         self._counted_index = self._applier.applied_index  # the applier's index is ahead while a batch is on the worker
         self._entries_since = self._counted_index - self._newest_index
         self._bytes_since = self._log_reader.bytes_between(self._newest_index + 1, self._counted_index)
-        self._audited_entries = 0  # these two totals at the last audit
-        self._audited_bytes = 0
+        self._schedule_audit(0, 0)
         self._due = trio.Event()
         self._taking = trio.Lock()
         self._requests = 0  # tasks that wait for the next comparison to write a snapshot
@@ -231,11 +230,13 @@ class Snapshotter:
         if self._is_due() or self._is_audit_due():
             self._due.set()
 
+    def _schedule_audit(self, audited_entries: int, audited_bytes: int) -> None:
+        """Set when to audit next. Each audit replays the whole log, so doubling keeps the cost per entry constant."""
+        self._audit_entries = audited_entries + max(audited_entries, self._config.snapshot_entries)
+        self._audit_bytes = audited_bytes + max(audited_bytes, self._config.snapshot_bytes)
+
     def _is_audit_due(self) -> bool:
-        """Return whether to audit. Each audit replays the whole log, so doubling keeps the cost per entry constant."""
-        due_entries = self._audited_entries + max(self._audited_entries, self._config.snapshot_entries)
-        due_bytes = self._audited_bytes + max(self._audited_bytes, self._config.snapshot_bytes)
-        has_grown = self._entries_since >= due_entries or self._bytes_since >= due_bytes
+        has_grown = self._entries_since >= self._audit_entries or self._bytes_since >= self._audit_bytes
         return has_grown and self._verifier.application.has_bulk
 
     def _is_due(self, share: float = 1.0) -> bool:
@@ -288,8 +289,7 @@ class Snapshotter:
 
     async def _audit(self) -> None:
         """Unless peers confirm the state, check it against a replay. In any doubt, a snapshot decides and repairs."""
-        self._audited_entries = self._entries_since
-        self._audited_bytes = self._bytes_since
+        self._schedule_audit(self._entries_since, self._bytes_since)
         if not self._needs_confirmation and not await self._matches_replay():
             await self._take_alone(self._store)
 
@@ -621,8 +621,7 @@ class Snapshotter:
         self._transfers.reverify_all()
         self._entries_since = max(self._counted_index - snapshot.base.index, 0)
         self._bytes_since = 0
-        self._audited_entries = 0
-        self._audited_bytes = 0
+        self._schedule_audit(0, 0)
 
     async def remove_older(self) -> None:
         """Remove the snapshots that are older than both the newest snapshot and every snapshot that is being read."""

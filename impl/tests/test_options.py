@@ -40,6 +40,8 @@ OPTIONS = {
     "snapshot_bytes": (1_000_000, 2_000),
     "keep_entries": (5, 50),
     "erase_hours": (720, 0),
+    "max_file_mib": (10, 1),
+    "file_quota_mib": (2048, 0),
     "check_invariants": (True, False),
     "allowed_origins": ((), ("http://chat.corp",)),
     "state_machine": (None, KV),

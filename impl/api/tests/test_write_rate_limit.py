@@ -38,7 +38,10 @@ async def test_each_user_has_one_limit_for_writes(autojump_clock):
 @pytest.mark.long
 async def test_every_operation_that_is_described_as_limited_counts(autojump_clock):
     service = FakeService()
-    app = create_app(service, cluster=FakeCluster(), quotas=limited(0, 1.0, reads=(0, 60.0)))
+    quotas = limited(0, 1.0, reads=(0, 60.0))
+    quotas.uploads.rate = quotas.writes.rate
+    quotas.downloads.rate = quotas.reads.rate
+    app = create_app(service, cluster=FakeCluster(), quotas=quotas)
     for operation in LIMITED:
         target, body, headers = minimal_request(operation, 8, 9)
         assert (await call(app, operation.method, target, body, headers=headers)).status == 429, operation.endpoint

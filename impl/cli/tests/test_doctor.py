@@ -223,7 +223,7 @@ import os, sys
 from impl.chat import recovery
 from impl.cli.app import app
 
-recovery._compare = lambda ours, second: os.kill(os.getpid(), int(sys.argv[2]))
+recovery._compare = lambda ours, second, is_abridged: os.kill(os.getpid(), int(sys.argv[2]))
 app(["doctor", sys.argv[1], "--compare-state"])
 """
 

@@ -56,7 +56,9 @@ def test_every_option_is_among_the_compared_operations():
 def change_file(disk, root, operation, name, offset, data):
     with closing(disk.open_file(root / name, create=operation == "create")) as file:
         if operation == "allocate":
+            file.truncate(0)  # only an empty file may be allocated
             file.allocate(len(data))
+            file.write_ahead(0, len(data))
         elif operation == "truncate":
             file.truncate(offset)
         else:

@@ -11,7 +11,7 @@ from harness.chat.cluster import ENTRIES_SUFFIX
 from harness.chat.node_main import copy_entries
 from harness.chat.replay.recording import Recording
 from harness.chat.workloads.client_calls import PASSWORD, Service
-from harness.chat.workloads.scenarios import Scenarios
+from harness.chat.workloads.scenarios import SCENARIOS, Scenarios
 from harness.chat.workloads.sessions import ADMINISTRATOR
 from harness.run.checker_process import check_history
 from harness.run.recorded_calls import RecordedCaller
@@ -88,8 +88,8 @@ def record(folder, script, *, needs_login=False):
         recorder.end()
 
 
-async def play_scenarios(run):
-    scenarios = Scenarios(run.service, 0, needs_login=run.node.machine.needs_sessions)
+async def play_scenarios(run, names=SCENARIOS):
+    scenarios = Scenarios(run.service, 0, needs_login=run.node.machine.needs_sessions, names=names)
     await scenarios.set_up()
     run.node.now_ms += USE_STEP_MS
     await run.node.execute(CorrectClock(ahead_ms=60_000), timeout_s=1)

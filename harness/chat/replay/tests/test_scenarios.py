@@ -1,6 +1,7 @@
 """The scenarios reach every command and query of the specification, and expose bugs in them."""
 
 import re
+from functools import partial
 from typing import get_args
 
 import pytest
@@ -100,8 +101,10 @@ def test_evicted_states_are_replayed_with_the_same_result(tmp_path, monkeypatch)
     ],
 )
 def test_injected_bug_is_invalid_with_its_cause_and_two_requests(tmp_path, bug, explanation):
+    # The scenarios are interleaved, so each additional one changes which request shows a bug first.
+    names = [name for name in SCENARIOS if name not in ("files", "uploads")]
     with injected(BUGS[bug]):
-        record(tmp_path, play_scenarios)
+        record(tmp_path, partial(play_scenarios, names=names))
     result = checked(tmp_path)
     assert result.verdict == "invalid"
     assert re.search(explanation, result.reason)
@@ -127,7 +130,7 @@ def test_write_that_loses_its_session_is_explained_as_such(tmp_path):
 
 @pytest.mark.long
 def test_webhook_that_drops_its_attachments_is_invalid(tmp_path, monkeypatch):
-    monkeypatch.setattr(webhooks, "message_text", lambda payload: payload.text)
+    monkeypatch.setattr(webhooks, "message_text", lambda payload: payload["text"])
     record(tmp_path, play_scenarios)
     assert checked(tmp_path).verdict == "invalid"
 

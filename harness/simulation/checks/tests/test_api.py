@@ -65,7 +65,7 @@ HTTP_BUGS = {
     "service-call: private twice": (routes.read_lists, ChatEndpoints.create_chat, "as_of == 1", "True"),
     "service-call: cursor": (routes.change_chat, AccountEndpoints.forget_own_messages, "actor, 0", "actor, 1"),
     "token-cache: no expiry": (pressure.read_too_much, Authenticator.cached, "current_time()", "0"),
-    "export: no retry": (pressure.interrupt_exports, ExportEndpoints._page, "= PAGE_RETRIES", "= 0"),
+    "export: no retry": (pressure.interrupt_exports, ExportEndpoints._page, "PAGE_RETRIES", "0"),
 }
 
 
