@@ -103,6 +103,8 @@ def test_evicted_states_are_replayed_with_the_same_result(tmp_path, monkeypatch)
 def test_injected_bug_is_invalid_with_its_cause_and_two_requests(tmp_path, bug, explanation):
     # The scenarios are interleaved, so each additional one changes which request shows a bug first.
     names = [name for name in SCENARIOS if name not in ("files", "uploads")]
+    if bug == "ignored-ban":
+        names = ["admission"]  # others ban too
     with injected(BUGS[bug]):
         record(tmp_path, partial(play_scenarios, names=names))
     result = checked(tmp_path)
