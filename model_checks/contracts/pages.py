@@ -24,6 +24,8 @@ class FakeStateMachine:
 
     def execute(self, statement: str, parameters: tuple[int, int, int]) -> list[tuple[object, ...]]:
         """Emulate the SQL query for a page of messages: ``seq > after ORDER BY seq LIMIT limit``."""
+        if "FROM files" in statement:
+            return []  # the messages have none
         _, after, limit = parameters
         assert limit >= 0  # SQLite treats a negative limit as no limit
         rows = [(seq, seq, "text", 1, "txn", "") for seq in range(1, LENGTH + 1) if after < seq]
