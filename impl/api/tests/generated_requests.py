@@ -1,7 +1,7 @@
 """Generates valid and invalid HTTP requests for every operation, from a fixed seed."""
 
-import gzip
 import json
+import zlib
 from dataclasses import dataclass, field, replace
 from random import Random
 
@@ -107,7 +107,7 @@ FIELD_VALUES = [
 BODY_EDITS = [
     lambda body: b"\xef\xbb\xbf" + body,
     lambda body: body.decode("latin-1").encode("utf-16"),
-    lambda body: gzip.compress(body, 0, mtime=0),
+    lambda body: zlib.compress(body, 0, wbits=31),  # gzip, whose own module's header depends on the Python version
     lambda body: body[:-1] + b"," + body[1:],
     lambda body: body.replace(b'"text"', rb'"t\u0065xt" : "\\", "text"'),
     lambda body: body.replace(b'"k"', rb'"k", "text": "\u003A"'),
