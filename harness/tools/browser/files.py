@@ -147,7 +147,8 @@ class FileSession:
 
     def check_failover(self) -> None:
         """A pasted image of several chunks reaches a second user intact while the leader is killed in mid-upload."""
-        ann, bob = self.ann, self.bob
+        ann = self.ann
+        bob = self.bob
         ann.page.route("**/chunks/4", lambda route: None)  # held until the route is removed
         with ann.page.expect_request("**/chunks/4"):
             ann.paste_image()
@@ -170,7 +171,8 @@ class FileSession:
 
     def check_deletion(self) -> None:
         """Deleting a message closes its image and revokes its URLs."""
-        ann, bob = self.ann, self.bob
+        ann = self.ann
+        bob = self.bob
         bob.press("View image.png")
         self.screenshot(bob.page, "files_viewer")
         ann.page.focus("article:has(.file)")
@@ -183,7 +185,8 @@ class FileSession:
 
     def check_inert_files(self) -> None:
         """HTML and SVG files and names stay inert, and download unchanged."""
-        ann, bob = self.ann, self.bob
+        ann = self.ann
+        bob = self.bob
         files = {"page.html": PAGE, "logo.svg": DRAWING, "logo.png": DRAWING, "empty.txt": b""}
         files[MARKUP_NAME] = b"\xef\xbb\xbf" + PAGE
         ann.pick(files)
@@ -201,7 +204,8 @@ class FileSession:
 
     def check_reload(self) -> None:
         """A reply keeps its files across reloads before and after Send, and their previews move nothing."""
-        ann, bob = self.ann, self.bob
+        ann = self.ann
+        bob = self.bob
         files = {f"a.{kind}": base64.b64decode(ann.page.evaluate(DRAW, f"image/{kind}")) for kind in ("jpeg", "webp")}
         ann.page.route(CHUNKS, lambda route: route.abort())
         ann.pick(files)
@@ -227,7 +231,8 @@ class FileSession:
 
     def check_long_text(self) -> None:
         """Copied cells are pasted as text, and an overlong text arrives as a file even if its upload expires."""
-        ann, bob = self.ann, self.bob
+        ann = self.ann
+        bob = self.bob
         cells = "".join(f"{number}\tgrüner Tee\t🍵\n" for number in range(400))
         ann.paste_image(cells)
         ann.press("Attach the text as a file")
@@ -273,7 +278,8 @@ class FileSession:
 
     def check_removal(self) -> None:
         """An administrator frees space, and the files are then shown as removed."""
-        ann, bob = self.ann, self.bob
+        ann = self.ann
+        bob = self.bob
         ann.open_settings("Administration")
         ann.press("Become administrator")
         ann.confirm()
