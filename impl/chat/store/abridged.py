@@ -16,17 +16,14 @@ from typing import Final
 import msgspec
 
 from impl.chat.store import files
-from impl.chat.store.logical_state import ADDED_TABLES, LOGICAL_TABLES, rows_of
-
-CHUNKS: Final = ADDED_TABLES[-1]
-assert CHUNKS.name == "file_chunks", "a reader of the abridged state can stop at the first chunk of a snapshot"
+from impl.chat.store.logical_state import BEFORE_CHUNKS, CHUNKS, rows_of
 
 CHUNK_KEYS: Final = CHUNKS._replace(
     columns=("file_id", "number"), rows=msgspec.msgpack.Decoder(list[tuple[int, int]]), rows_per_fetch=1024
 )
 """Reading these takes only the table's index."""
 
-TABLES: Final = (*LOGICAL_TABLES, *ADDED_TABLES[:-1], CHUNK_KEYS)
+TABLES: Final = (*BEFORE_CHUNKS, CHUNK_KEYS)
 
 SAMPLE_CHUNKS: Final = 64
 """The chunks that an abridged export verifies: a few milliseconds of work."""

@@ -41,6 +41,7 @@ from typing import Final, NamedTuple, TypeAlias
 from sqlite_utils import Database
 
 from impl.chat.store import abridged, derived, epochs, files, mentions
+from impl.chat.store.logical_state import CHUNKS
 from impl.chat.store.migration import ADDITIONS, migrate
 from impl.runtime import formats
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
@@ -509,7 +510,7 @@ def _findings(connection: sqlite3.Connection, check: str, *, is_abridged: bool) 
     arguments = [str(MAX_FINDINGS)]
     if is_abridged:
         select = "SELECT quote(name) FROM sqlite_schema WHERE type = 'table' AND name != ?"
-        arguments = [name for (name,) in connection.execute(select, (abridged.CHUNKS.name,))]
+        arguments = [name for (name,) in connection.execute(select, (CHUNKS.name,))]
         arguments.append("sqlite_schema")  # includes the list of free pages
 
     lines = [line for argument in arguments for (line,) in connection.execute(f"PRAGMA {check}({argument})")]

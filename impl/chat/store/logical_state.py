@@ -134,8 +134,13 @@ ADDED_TABLES: Final = (
 """Tables added by later releases; append new ones at the end. While they are empty, digests and snapshots equal those
 of earlier releases, whose nodes may be in the same cluster."""
 
+CHUNKS: Final = next(table for table in ADDED_TABLES if table.name == "file_chunks")
+"""In digests and snapshots it follows the last table in use, so that a reader can stop before the bytes of files."""
+
+BEFORE_CHUNKS: Final = tuple(table for table in (*LOGICAL_TABLES, *ADDED_TABLES) if table is not CHUNKS)
+
 ALWAYS_IN_FORMAT_2: Final = 6
-"""The number of these tables that every format 2 state includes. Later ones count only up to the last non-empty one, so
+"""The number of added tables that every format 2 state includes. Later ones count only up to the last non-empty one, so
 that adding a table does not change existing digests."""
 
 
@@ -144,14 +149,16 @@ def tables_of(connection: sqlite3.Connection) -> tuple[LogicalTable, ...]:
 
     Empty tables at the end of the list are left out, so that the result matches that of releases which lack them.
     """
-    last_used = 0
-    for number, table in enumerate(ADDED_TABLES, start=1):
-        if connection.execute(f"SELECT 1 FROM {table.name} WHERE {table.condition} LIMIT 1").fetchall():
-            last_used = number
+    tables: tuple[LogicalTable, ...] = LOGICAL_TABLES
+    for count in range(len(BEFORE_CHUNKS), len(LOGICAL_TABLES), -1):
+        if _has_rows(connection, BEFORE_CHUNKS[count - 1]):
+            tables = BEFORE_CHUNKS[: max(count, len(LOGICAL_TABLES) + ALWAYS_IN_FORMAT_2)]
+            break
+    return (*tables, CHUNKS) if _has_rows(connection, CHUNKS) else tables
 
-    if not last_used:
-        return LOGICAL_TABLES
-    return (*LOGICAL_TABLES, *ADDED_TABLES[: max(last_used, ALWAYS_IN_FORMAT_2)])
+
+def _has_rows(connection: sqlite3.Connection, table: LogicalTable) -> bool:
+    return bool(connection.execute(f"SELECT 1 FROM {table.name} WHERE {table.condition} LIMIT 1").fetchall())
 
 
 class Rows(NamedTuple):

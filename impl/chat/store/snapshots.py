@@ -9,6 +9,8 @@
     keys    = like rows, with only the keys of the chunks; they precede the chunks, and are not in the digest
     footer  = Footer: the row count of each table, and the digest of the logical state
 
+The chunks come last, and take the number after the last other table in use.
+
 Every replica writes the same bytes for the same index, and neither side holds more than one block in memory. The block
 checksums are written only for nodes of release 0.1.0, which verify them; the enclosing file
 (``impl.storage.snapshot_file``) detects corruption. A release reads earlier format versions and refuses later ones.
@@ -53,7 +55,8 @@ from impl.chat.store.database import (
     update_user_version,
 )
 from impl.chat.store.logical_state import (
-    ADDED_TABLES,
+    BEFORE_CHUNKS,
+    CHUNKS,
     END_OF_TABLE,
     LOGICAL_TABLES,
     RETENTION_MS,
@@ -236,17 +239,24 @@ def rename_cluster(chunks: Iterable[bytes], origin: Origin, cluster: str) -> Ite
 
 def abridge(chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Yield the blocks of a snapshot's abridged state, and read no further. Raises ``SnapshotUnusable``."""
-    chunks_number = bytes((abridged.TABLES.index(abridged.CHUNK_KEYS),))
-    for block in read_blocks(chunks):
-        if block.kind == ROWS and block.content[:1] == chunks_number:
-            return
+    for block in _before_chunks(read_blocks(chunks)):
         yield encode_block(block.kind, block.content)
+
+
+def _before_chunks(blocks: Iterable[Block]) -> Iterator[Block]:
+    has_keys = False
+    for block in blocks:
+        if block.kind == KEYS:
+            has_keys = True
+        elif has_keys:
+            return
+        yield block
 
 
 def read_rows(chunks: Iterable[bytes], names: Collection[str]) -> Iterator[tuple[str, list[Any]]]:
     """Yield the rows that a snapshot has in some tables, each with its table's name. Raises ``SnapshotUnusable``."""
-    by_number = {bytes((number,)): table.name for number, table in enumerate((*LOGICAL_TABLES, *ADDED_TABLES))}
-    for block in read_blocks(chunks):
+    by_number = {bytes((number,)): table.name for number, table in enumerate(BEFORE_CHUNKS)}
+    for block in _before_chunks(read_blocks(chunks)):
         name = by_number.get(bytes(block.content[:1]), "")
         if block.kind == ROWS and name in names:
             with _decoding(f"the rows in {block.location} cannot be read"):
@@ -261,7 +271,7 @@ def _header_version(tables: tuple[LogicalTable, ...]) -> int:
     """Return the oldest version that can hold these tables, so that as many releases as possible read the snapshot."""
     if tables == LOGICAL_TABLES:
         return SNAPSHOT_FORMAT
-    needed_format = FORMAT_BY_TABLE.get(tables[-1].name, 2)
+    needed_format = max(FORMAT_BY_TABLE.get(table.name, 2) for table in tables)
     return formats.CHAT_VERSIONS[needed_format].snapshot
 
 
@@ -357,7 +367,7 @@ class StateSnapshot:
             digest = begin_digest(self.progress)
             row_counts = []
             for table_number, table in enumerate(self._tables):
-                if table is abridged.CHUNKS:
+                if table is CHUNKS:
                     yield from self._key_blocks(table_number)
                     if self._sample is not None:
                         return
@@ -410,7 +420,7 @@ class StateSnapshot:
             yield _encode_rows_block(KEYS, table_number, rows)
 
         if self._sample is not None:
-            for _ in self._fetch_rows(abridged.CHUNKS, abridged.select_sample(count, self._sample)):
+            for _ in self._fetch_rows(CHUNKS, abridged.select_sample(count, self._sample)):
                 pass
 
     def _row_blocks(self, table: LogicalTable) -> Iterator[Rows]:
@@ -450,7 +460,7 @@ class StateSnapshot:
                 fetched = self._cursor.fetchmany(table.rows_per_fetch)
             if not fetched:
                 return
-            if table is abridged.CHUNKS:
+            if table is CHUNKS:
                 for row in fetched:
                     files.check_chunk(*row)
             yield encode_rows(fetched)
@@ -688,8 +698,8 @@ def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origi
     with _storing("the header"):
         connection.execute(SAVE_PROGRESS, progress)
 
-    tables = (*LOGICAL_TABLES, *ADDED_TABLES) if header.format > SNAPSHOT_FORMAT else LOGICAL_TABLES
-    inserts = [Insert(f"{table.name} ({', '.join(table.columns)})", len(table.columns)) for table in tables]
+    tables = (*BEFORE_CHUNKS, CHUNKS) if header.format > SNAPSHOT_FORMAT else LOGICAL_TABLES
+    inserts = {table.name: Insert(f"{table.name} ({', '.join(table.columns)})", len(table.columns)) for table in tables}
     counts = [0] * len(tables)
     digest = begin_digest(progress)
     table_number = 0
@@ -703,11 +713,13 @@ def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origi
             footer = decode_footer(block)
             continue
         if block.kind == KEYS:
+            chunks_number = _table_number(block, KEYS, allowed=range(table_number + 1, len(tables)))
+            tables = (*tables[:chunks_number], tables[-1])  # the tables in between are empty
             if is_hollow:
                 abridged.add_empty_chunks(connection, _decode_rows(block, abridged.CHUNK_KEYS, after=()))
             continue
 
-        next_number = _table_number(block, allowed=range(table_number, len(tables)))
+        next_number = _table_number(block, ROWS, allowed=range(table_number, len(tables)))
         if next_number > table_number:
             digest.update(END_OF_TABLE * (next_number - table_number))  # an empty table has no block
             table_number = next_number
@@ -716,7 +728,7 @@ def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origi
         table = tables[table_number]
         rows = _decode_rows(block, table, after=last_row)
         with _storing(block.location):
-            inserts[table_number](connection, rows)
+            inserts[table.name](connection, rows)
             if table.name == "messages":  # mentions need the table ``users``, which is already loaded
                 derived.add(connection, rows)
 
@@ -743,9 +755,9 @@ def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origi
     return footer.digest
 
 
-def _table_number(block: Block, *, allowed: range) -> int:
+def _table_number(block: Block, kind: int, *, allowed: range) -> int:
     """Return the number of the table whose rows a block holds. Raises ``SnapshotUnusable``."""
-    if block.kind != ROWS or not block.content or block.content[0] not in allowed:
+    if block.kind != kind or not block.content or block.content[0] not in allowed:
         raise SnapshotUnusable(f"{block.location} is out of order: fetch the snapshot again")
     return block.content[0]
 
