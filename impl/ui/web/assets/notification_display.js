@@ -1,0 +1,79 @@
+// Shows and withdraws the page's notifications. They go through the service worker's registration where there is one:
+// phones allow no other way, and a push can then replace them.
+
+import { claimAlert, forgetAlerts, fragmentFor, optionsFor, titleFor } from "./notification_content.js";
+
+const shownWithoutWorker = new Map(); // by chat id
+let lastChange = Promise.resolve();
+
+/** Run changes one at a time, so that a withdrawal cannot overtake the notification that it is meant for. */
+function inOrder(change) {
+  lastChange = lastChange.then(change, change);
+  return lastChange;
+}
+
+/** Return the service worker's registration, or null while it has no active worker. */
+export async function activeRegistration() {
+  const registration = await globalThis.navigator?.serviceWorker?.getRegistration().catch(() => null);
+  return registration?.active ? registration : null;
+}
+
+/**
+ * Show {user_id, chat_id, message_id, seq, title, body} in place of its chat's notification. Do nothing if a tab or a
+ * push has already shown this message. A click opens the message.
+ */
+export function showNotification(payload) {
+  return inOrder(async () => {
+    if (!(await claimAlert(payload))) return;
+    const registration = await activeRegistration();
+    if (!registration?.showNotification) return showWithoutWorker(payload);
+    await registration.showNotification(titleFor(payload), optionsFor(payload)).catch(() => showWithoutWorker(payload));
+  });
+}
+
+function showWithoutWorker(payload) {
+  let notification;
+  try {
+    notification = new Notification(titleFor(payload), optionsFor(payload));
+  } catch (error) {
+    if (error instanceof TypeError) return; // on a phone
+    throw error;
+  }
+  notification.onclick = () => {
+    focus();
+    openFragment(fragmentFor(payload));
+    notification.close();
+  };
+  shownWithoutWorker.set(payload.chat_id, notification);
+}
+
+/** Follow a notification's link, also if the URL has it already and the user has scrolled away. */
+export function openFragment(fragment) {
+  if (location.hash === fragment) dispatchEvent(new Event("hashchange"));
+  else location.hash = fragment;
+}
+
+/** Close a chat's notification, whichever tab or push has shown it. */
+export function withdrawNotification(chatId) {
+  return inOrder(() => {
+    shownWithoutWorker.get(chatId)?.close();
+    shownWithoutWorker.delete(chatId);
+    return closeInWorker({ tag: chatId });
+  });
+}
+
+/** Leave nothing of a session's notifications to the next user of this browser. */
+export function withdrawAllNotifications() {
+  return inOrder(async () => {
+    for (const notification of shownWithoutWorker.values()) notification.close();
+    shownWithoutWorker.clear();
+    await closeInWorker({});
+    await forgetAlerts();
+  });
+}
+
+async function closeInWorker(filter) {
+  const registration = await activeRegistration();
+  const shown = await registration?.getNotifications?.(filter).catch(() => []);
+  for (const notification of shown ?? []) notification.close();
+}
