@@ -1,6 +1,6 @@
 // One chat: connects its summary and its events to its header, its messages, its read marker and its input field.
 
-import { ChatHeader, entryOf } from "./chat_header.js";
+import { ChatHeader } from "./chat_header.js";
 import { ChatMembers } from "./chat_members.js";
 import { coalesced, isChatLost, sleep } from "./cluster.js";
 import { Composer } from "./composer.js";
@@ -71,11 +71,6 @@ export class Chat {
   /** Whether the user sees new messages as they arrive. */
   get isShown() {
     return this.list.isVisible && this.list.isAtEnd;
-  }
-
-  /** Return the chat's entry in the list. */
-  entry() {
-    return entryOf(this);
   }
 
   // --- Navigation ---

@@ -1,4 +1,4 @@
-// A chat's header and its entry in the list. ``chat.item`` is the chat's latest summary.
+// A chat's header. ``chat.item`` is the chat's latest summary.
 
 import { showChatMenu } from "./chat_menu.js";
 import { showMembers } from "./members_dialog.js";
@@ -42,7 +42,7 @@ export class ChatHeader {
   }
 }
 
-function nameOf(chat) {
+export function nameOf(chat) {
   return chat.other ? [chat.name] : [chat.item.private && privateMark(), isolate(chat.name)];
 }
 
@@ -57,17 +57,4 @@ export function formatCount(count) {
 export function countBadge(count) {
   const text = formatCount(count);
   return count > 0 && badge(`${text} new`, text);
-}
-
-/** Return a chat's entry in the list. */
-export function entryOf(chat) {
-  const { muted } = chat.item;
-  return h(
-    "a",
-    { href: `#${chat.id}`, id: `chat-${chat.id}`, className: muted ? "is-muted" : null, "aria-current": chat.chats.open === chat ? "page" : null },
-    h("span", { className: "name" }, nameOf(chat), chat.other && chat.othersWho("here").length > 0 && h("span", { className: "online", role: "img", "aria-label": "online" })),
-    muted && icon("muted", "muted"),
-    chat.marker.mentions > 0 && badge("mentions you", "@"),
-    countBadge(chat.marker.unread),
-  );
 }

@@ -1,20 +1,18 @@
 // The user's chats: the sidebar, and the chat or page that is open beside it.
 
 import { Chat } from "./chat.js";
-import { countBadge } from "./chat_header.js";
 import { EventStream } from "./event_stream.js";
 import { Invitations } from "./invitations.js";
 import { ListRefresher, POLL_MS } from "./list_refresher.js";
 import { Notifications, titleOf } from "./notifications.js";
 import { Outbox } from "./outbox.js";
 import { PAGES, outsiderPage, pageOf, startPage } from "./pages.js";
+import { Sidebar } from "./sidebar.js";
 import { UserNames } from "./user_names.js";
 import { NoResponse, isChatLost } from "./cluster.js";
-import { h, isolate, reuseIfEqual, setChildren, showToast } from "./dom.js";
-import { icon } from "./icons.js";
+import { h, isolate, showToast } from "./dom.js";
 import { namesIn } from "./mentions.js";
-import { searchResults } from "./found_messages.js";
-import { showAccount } from "./account_dialog.js";
+import { currentRoute } from "./routes.js";
 import { showNewChat } from "./new_chat_dialog.js";
 
 const MAX_RECENT = 8; // chats that keep their messages, so that they open at once and also offline
@@ -25,6 +23,7 @@ export class ChatList {
     this.me = session;
     this.chats = new Map(); // by id
     this.recent = []; // the chats opened last, newest first
+    this.followed = null; // the URL fragment that the open chat has acted on
     this.isDisconnected = false;
     this.presence = new Map(); // present and typing users, by chat id
     this.stream = new EventStream(cluster, {
@@ -46,7 +45,9 @@ export class ChatList {
     this.refresher = new ListRefresher(this.stream);
     this.invitations = new Invitations(this);
     this.notifications = new Notifications(this, signal);
-    this.build(logOut);
+    this.sidebar = new Sidebar(this, logOut);
+    this.pane = h("section", { className: "pane" });
+    this.element = h("main", { className: "chats" }, this.sidebar.element, this.pane);
     const changed = (chatId, refusal) => {
       const chat = this.chats.get(chatId);
       chat?.list.draw();
@@ -54,7 +55,8 @@ export class ChatList {
       else if (refusal && !chat?.isShown) showToast(refusal.message); // its row is off screen
     };
     this.outbox = new Outbox(cluster, session.user_id, changed, this.stream);
-    addEventListener("keydown", (event) => this.key(event), { signal });
+    addEventListener("keydown", (event) => this.sidebar.key(event), { signal });
+    addEventListener("popstate", () => location.hash === this.followed && this.goTo(location.hash), { signal }); // the same URL again
     addEventListener("focus", () => this.draw(), { signal });
     const viewChanged = () => this.open?.list.viewChanged();
     document.addEventListener("visibilitychange", viewChanged, { signal });
@@ -64,60 +66,21 @@ export class ChatList {
     this.stream.start();
   }
 
-  build(logOut) {
-    this.noChats = h("p", { className: "empty" }, "Loading chats …");
-    this.list = h("nav", { "aria-label": "Chats" }, this.noChats);
-    this.shortcuts = h("nav", { className: "shortcuts", "aria-label": "Pages" });
-    this.lines = new WeakMap(); // list elements by chat or page
-    this.state = h("p", { className: "state", role: "status" });
-    this.words = h("input", { type: "search", placeholder: "Search", "aria-label": "Search messages", dir: "auto", oninput: () => this.words.value || this.search() });
-    this.results = null; // shown in place of the chats until the search field is empty
-    this.pane = h("section", { className: "pane" });
-    this.element = h(
-      "main",
-      { className: "chats" },
-      h(
-        "aside",
-        null,
-        h(
-          "header",
-          null,
-          h("h1", null, "Chats"),
-          h("button", { className: "plain", onclick: () => this.create(), title: "New chat", "aria-label": "New chat" }, "+"),
-        ),
-        this.state,
-        h("form", { role: "search", onsubmit: (event) => (event.preventDefault(), this.search()) }, this.words),
-        this.shortcuts,
-        this.invitations.element,
-        this.list,
-        this.notifications.offer,
-        h(
-          "footer",
-          null,
-          h("button", { className: "plain me", title: "Settings", onclick: () => showAccount(this, logOut) }, icon("settings", "Settings"), " ", this.me.username),
-          h("a", { href: "#nodes" }, "Nodes"),
-          h("button", { className: "plain", onclick: () => logOut() }, "Log out"),
-        ),
-      ),
-      this.pane,
-    );
-  }
-
   stop() {
-    for (const part of [this.stream, this.outbox, this.refresher, this.notifications, this.results, this.pageList]) part?.stop();
+    for (const part of [this.stream, this.outbox, this.refresher, this.notifications, this.sidebar, this.pageList]) part?.stop();
     this.recent[0]?.close();
     clearInterval(this.polling);
     document.title = titleOf([], 0);
   }
 
   get open() {
-    return this.chats.get(location.hash.slice(1));
+    return this.chats.get(currentRoute().name);
   }
 
   setConnected(isConnected) {
     if (this.isDisconnected === !isConnected) return;
     this.isDisconnected = !isConnected;
-    this.state.textContent = isConnected ? "" : "Connecting …";
+    this.sidebar.setConnected(isConnected);
     this.open?.list.drawStatus(); // a narrow screen hides the sidebar
   }
 
@@ -131,7 +94,7 @@ export class ChatList {
       if (chat?.marker.needsNewerThan(item)) this.refresher.soon();
     }
     for (const chat of this.chats.values()) if (!ids.has(chat.id)) this.removeIfLost(chat);
-    this.noChats.textContent = "No chats yet. Browse the open ones, or press + to create one.";
+    this.sidebar.setLoaded();
     this.draw();
     this.route();
   }
@@ -151,14 +114,6 @@ export class ChatList {
     this.draw();
   }
 
-  search() {
-    const text = this.words.value.trim();
-    this.results?.stop();
-    this.results = text ? searchResults(this, text) : null;
-    this.draw();
-    return this.results?.reload();
-  }
-
   onMessage(item) {
     const chat = this.chats.get(item.chat_id);
     chat?.receive(item);
@@ -171,26 +126,29 @@ export class ChatList {
 
   draw() {
     if (this.stream.ended.signal.aborted) return;
-    const chats = [...this.chats.values()].sort((a, b) => (b.newestId > a.newestId ? 1 : -1));
-    const entries = chats.length ? chats.map((chat) => reuseIfEqual(this.lines, chat, chat.entry())) : [this.noChats];
-    setChildren(this.list, this.results ? [this.results.element] : entries);
-    const counts = { mentions: chats.reduce((sum, chat) => sum + chat.marker.mentions, 0) };
-    setChildren(this.shortcuts, Object.entries(PAGES).map(([name, page]) => reuseIfEqual(this.lines, page, this.shortcut(name, counts[name]))));
+    const chats = [...this.chats.values()];
+    this.sidebar.draw();
     document.title = titleOf(chats, this.invitations.items.length);
     if (chats.some((chat) => chat.marker.unread || chat.marker.mentions)) this.refresher.poll();
     if (this.open?.isShown) this.notifications.withdraw(this.open);
   }
 
-  shortcut(name, count) {
-    const properties = { href: `#${name}`, id: `page-${name}`, "aria-current": this.shown === name ? "page" : null };
-    return h("a", properties, icon(name), h("span", { className: "name" }, PAGES[name].title), countBadge(count));
-  }
-
   // --- Navigation ---
 
-  /** Show the chat or page named in the URL, joining the chat if needed. */
+  /** Follow a link such as ``messageLink`` returns, even if it is the current URL. */
+  goTo(fragment) {
+    this.followed = null;
+    if (location.hash === fragment) this.route();
+    else location.hash = fragment;
+  }
+
+  /** Show the message, chat or page named in the URL, joining the chat if needed. */
   async route() {
-    const [name, chat] = [location.hash.slice(1), this.open];
+    const { name, seq } = currentRoute();
+    const chat = this.open;
+    if (seq && this.followed !== location.hash) chat?.find(seq);
+    this.followed = chat ? location.hash : null;
+
     if (this.shown === (chat ?? name)) return;
     this.shown = chat ?? name;
     this.pageList?.stop();
@@ -238,7 +196,7 @@ export class ChatList {
   /** Become a member of a chat, and open it. */
   async join(id) {
     await this.enter(id);
-    location.hash = id;
+    if (currentRoute().name !== id) location.hash = id; // keeps a link to a message
   }
 
   async openDirect(userId) {
@@ -254,16 +212,5 @@ export class ChatList {
   /** Return a user's name. Chats are redrawn when missing names arrive. */
   nameOf(id) {
     return this.names.get(id);
-  }
-
-  /** Switch to the previous or next chat on Alt+arrow. */
-  key(event) {
-    const step = { ArrowUp: -1, ArrowDown: 1 }[event.key];
-    if (!event.altKey || !step || document.querySelector("dialog[open]")) return;
-    event.preventDefault();
-    const links = [...this.list.querySelectorAll("a")];
-    const at = links.findIndex((link) => link.getAttribute("aria-current"));
-    const from = step < 0 ? Math.max(at, 0) : at; // with no chat open, Up leads to the last one
-    links.at((from + step) % links.length)?.click();
   }
 }

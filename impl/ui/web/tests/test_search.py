@@ -10,10 +10,10 @@ SEARCH = """() => {
   const session = { user_id: "7", username: "ann" };
   globalThis.shown = new chat_list.ChatList(new cluster.Cluster("http://a"), session, {});
   shown.updateList([]);
-  shown.words.value = "tea";
-  shown.search().catch(() => {});
+  shown.sidebar.words.value = "tea";
+  shown.sidebar.search().catch(() => {});
 }"""
-NOTE = "() => shown.list.all.find((one) => one.tag === 'p').textContent"
+NOTE = "() => shown.sidebar.list.all.find((one) => one.tag === 'p').textContent"
 
 
 class Node:
@@ -60,7 +60,7 @@ def test_the_progress_stays_when_the_request_gives_up(page):
 @pytest.mark.long
 def test_the_progress_does_not_replace_the_chats_once_the_field_is_empty(page):
     page.run(1000)
-    page.call("() => { shown.words.value = ''; shown.search(); }")
+    page.call("() => { shown.sidebar.words.value = ''; shown.sidebar.search(); }")
     page.run(5000)
     assert page.call(NOTE).startswith("No chats yet")
 
@@ -83,13 +83,13 @@ def searched(pages):
 
     node = FakeNode(listed(1))
     node.routes["GET /v1/search"] = search
-    node.do("all.words.value = 'tea'; all.search()")
+    node.do("all.sidebar.words.value = 'tea'; all.sidebar.search()")
     return node
 
 
 @pytest.mark.long
 def test_results_after_empty_and_short_pages_are_shown_with_their_authors():
-    text = searched([[], [entry(1, "green tea")], [], [entry(2, "black tea", author="9")]]).text("all.list")
+    text = searched([[], [entry(1, "green tea")], [], [entry(2, "black tea", author="9")]]).text("all.sidebar.list")
     assert [part for part in ("bob in tea", "green tea", "cy in tea", "black tea") if part not in text] == []
     assert "No results" not in text
 
@@ -97,19 +97,19 @@ def test_results_after_empty_and_short_pages_are_shown_with_their_authors():
 @pytest.mark.long
 def test_a_long_search_pauses_without_claiming_that_nothing_matches():
     node = searched([[]] * 60 + [[entry(1, "green tea")]])
-    assert node.text("all.list") == "Nothing so far.Show more"
+    assert node.text("all.sidebar.list") == "Nothing so far.Show more"
     node.click("Show more")
-    assert "green tea" in node.text("all.list")
+    assert "green tea" in node.text("all.sidebar.list")
 
 
 def test_the_title_is_updated_while_results_are_shown():
     node = searched([[]])
     node.receive(entry(2, "@ann"))
-    assert (node.title, node.text("all.list")) == ("(1) Telegraft", "No results.")
+    assert (node.title, node.text("all.sidebar.list")) == ("(1) Telegraft", "No results.")
 
 
 def test_a_search_without_words_is_explained_and_offers_no_retry(node, page):
     node.response = {"status": 422, "content": {"errors": [{"field": "text", "detail": "send 1 to 32 words"}]}}
     page.run(5000)
     assert page.call(NOTE).startswith("Search for a few words")
-    assert page.call("() => shown.results.more.hidden")
+    assert page.call("() => shown.sidebar.results.more.hidden")

@@ -178,7 +178,10 @@ def test_a_list_of_chats_that_has_not_loaded_does_not_claim_to_be_empty():
     page.call(OPEN)
     page.run(1000)
     page.call("() => all.draw()")
-    assert page.call("() => [all.state.textContent, all.list.textContent]") == ["Connecting …", "Loading chats …"]
+    assert page.call("() => [all.sidebar.state.textContent, all.sidebar.list.textContent]") == [
+        "Connecting …",
+        "Loading chats …",
+    ]
 
 
 def test_only_the_last_eight_chats_keep_their_rows():

@@ -1,0 +1,14 @@
+// The URL's fragment names a page (#people), a chat (#CHAT_ID) or a message (#CHAT_ID/SEQ).
+
+const IN_CHAT = /^(\d+)\/(\d*)/;
+
+/** Return the ``name`` of the page or the id of the chat, and the message's ``seq`` or 0. */
+export function currentRoute() {
+  const fragment = location.hash.slice(1);
+  const [, name = fragment, seq = 0] = IN_CHAT.exec(fragment) ?? [];
+  return { name, seq: Math.min(Number(seq), Number.MAX_SAFE_INTEGER) };
+}
+
+export function messageLink(chatId, seq) {
+  return `#${chatId}/${seq}`;
+}
