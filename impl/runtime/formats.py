@@ -27,7 +27,7 @@ CHAT_VERSIONS: Final = {
     6: ChatVersions(database=8, snapshot=7, commands=7),  # offered claims, clock corrections, narrow token scopes
     7: ChatVersions(database=8, snapshot=7, commands=7),  # unchanged
     8: ChatVersions(database=8, snapshot=7, commands=7),  # the time of the last scrub, which earlier releases ignore
-    9: ChatVersions(database=9, snapshot=8, commands=8),  # files
+    9: ChatVersions(database=9, snapshot=8, commands=8),  # files, bots, notification levels, push, join links
 }
 """By format."""
 

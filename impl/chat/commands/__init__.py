@@ -21,8 +21,17 @@ from impl.chat.commands.replies import *
 Transaction: TypeAlias = ChatWrite | FileTransaction | CustomCommand
 """Commands with a transaction id, whose response is stored for retries."""
 
-PlainWrite: TypeAlias = Transaction | AccountWrite | PersonalWrite | FileWrite
-PlainQuery: TypeAlias = ChatQuery | AccountQuery | PersonalQuery | DirectoryQuery | FileQuery | CustomQueries
+PlainWrite: TypeAlias = Transaction | AccountWrite | PersonalWrite | FileWrite | PushWrite | JoinLinkWrite
+PlainQuery: TypeAlias = (
+    ChatQuery
+    | AccountQuery
+    | PersonalQuery
+    | DirectoryQuery
+    | FileQuery
+    | CustomQueries
+    | ListPushSubscriptions
+    | JoinLinkQuery
+)
 
 
 class WriteInSession(msgspec.Struct, frozen=True, array_like=True, tag=22):

@@ -44,6 +44,7 @@ class Message(msgspec.Struct, frozen=True, cache_hash=True, array_like=True, omi
     id_ahead_ms: int = 0  # how far the time in the id is ahead of ``sent_at``; 0 unless a clock was set back
     about: int = 0  # the sequence number of the message that this one refers to; 0 if there is none
     files: tuple[File, ...] = ()  # in the sender's order; empty once the message is deleted
+    bot: str = ""  # the label of the webhook that sent it, whose creator is ``author``; empty for a user's message
 
     @property
     def sent_at(self) -> datetime:
@@ -237,6 +238,7 @@ class Quote(msgspec.Struct, frozen=True, array_like=True, gc=False):
     author: int
     text: str
     deleted: bool
+    bot: str = ""  # as in ``Message``
 
 
 class Reaction(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -265,6 +267,7 @@ class TimelineItem(msgspec.Struct, frozen=True, cache_hash=True, array_like=True
     about: int = 0  # in a reply, the sequence number of the message to which it refers
     id_ahead_ms: int = 0  # as in ``Message``
     files: tuple[File, ...] = ()  # as in ``Message``
+    bot: str = ""  # as in ``Message``
 
     @property
     def sent_at(self) -> datetime:
@@ -299,7 +302,7 @@ class ReactionEntries(msgspec.Struct, frozen=True, array_like=True, tag=111):
 
 
 class Activity(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The newest item of a chat's timeline. ``message_id`` orders the activity of different chats."""
+    """The place and time of an item of a chat's timeline. ``message_id`` orders the items of different chats."""
 
     seq: int
     message_id: int
@@ -318,13 +321,16 @@ class OwnChat(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=81):
     name: str
     as_of: int  # the sequence number of the chat's last message
     read: int  # the sequence number of the read marker, or 0 if the user has read nothing
-    unread: int  # texts and replies of others after the marker, except deleted ones; at most 100
+    unread: int  # texts and replies of others and of bots after the marker, except deleted ones; at most 100
     mentions: int = 0  # messages after the marker that mention the user
     topic: str = ""
     user_id: int = 0  # the other user of a direct chat; 0 in other chats
     private: bool = False  # also true for a direct chat
     muted: bool = False
-    last_activity: Activity | None = None  # None from a node of an earlier release
+    last_activity: Activity | None = None  # the timeline's newest item; None from a node of an earlier release
+    notify: str = "addressed"  # which messages notify the user: "all", "addressed" or "none"
+    notifications: int = 0  # messages after the marker that notify the user; at most 100
+    last_notification: Activity | None = None  # the newest of them
 
 
 class OpenChat(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -423,7 +429,7 @@ class Missed(msgspec.Struct, frozen=True, array_like=True, tag=40):
 
 
 class Granted(msgspec.Struct, frozen=True, array_like=True, tag=53):
-    """The reply to a successful ``SetProfile``, ``SetMuted`` or ``MaySearch``."""
+    """The reply to a successful request that has no result, such as ``SetProfile`` or ``SetMuted``."""
 
     as_of: int
 
@@ -494,6 +500,55 @@ class StoredFiles(msgspec.Struct, frozen=True, array_like=True, tag=123):
     items: tuple[StoredFile, ...]
 
 
+class PushSubscription(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """Where and how to reach the browser of a login session. ``SubscribePush`` describes the strings."""
+
+    session_id: int
+    user_id: int
+    endpoint: str
+    p256dh: str
+    auth: str
+    server_key: str
+    position: int  # no message up to this id needs a push
+
+
+class PushSubscriptions(msgspec.Struct, frozen=True, array_like=True, tag=130):
+    items: tuple[PushSubscription, ...]  # ascending by session id
+
+
+class JoinLinkCreated(msgspec.Struct, frozen=True, array_like=True, tag=140):
+    link_id: int
+
+
+class JoinLink(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A join link, without its secret."""
+
+    link_id: int
+    issuer: int  # the user id of the administrator who created it
+    label: str
+    chat_ids: tuple[int, ...]
+    left_ms: int  # the log time until it expires
+    uses: int  # the number of users who registered with it
+
+
+class JoinLinks(msgspec.Struct, frozen=True, array_like=True, tag=141):
+    items: tuple[JoinLink, ...]  # ascending by id
+
+
+class LinkedChat(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A chat that the user of a join link joins."""
+
+    chat_id: int
+    name: str
+
+
+class JoinOffer(msgspec.Struct, frozen=True, array_like=True, tag=142):
+    """What a join link offers to the person who opens it."""
+
+    invited_by: str  # the username of its issuer
+    chats: tuple[LinkedChat, ...]
+
+
 REASONS = (
     "unknown-user",
     "unknown-chat",
@@ -528,6 +583,8 @@ ACCOUNT_REASONS = (
     "wrong-claim",
     "registration-closed",
     "wrong-reset-code",
+    "invalid-join-link",
+    "too-many-links",
 )
 
 CUSTOM_REASONS = ("no-state-machine",)
@@ -568,4 +625,8 @@ Reply: TypeAlias = (
     | Chunk
     | FileUsage
     | StoredFiles
+    | PushSubscriptions
+    | JoinLinkCreated
+    | JoinLinks
+    | JoinOffer
 )

@@ -26,3 +26,5 @@ from impl.chat.commands.declarations.user_views import *
 from impl.chat.commands.declarations.directory import *
 from impl.chat.commands.declarations.files import *
 from impl.chat.commands.declarations.plugin import *
+from impl.chat.commands.declarations.push import *
+from impl.chat.commands.declarations.join_links import *

@@ -101,6 +101,21 @@ class Send(msgspec.Struct, frozen=True, array_like=True, tag=5):
     proposed_id: int = 0
 
 
+DEFAULT_BOT = "webhook"
+"""The label of a bot's message if its token has none, or if its text was erased."""
+
+
+@declare(8, replies.Posted, internal=True, access=Access.MEMBER, tokens=True, appends={"text": Text.WRITTEN}, rules=())
+class SendAsBot(msgspec.Struct, frozen=True, array_like=True, tag=130):
+    """Send a text under the label of the calling webhook. For retries, it is the ``Send`` with the same fields."""
+
+    actor: int
+    chat_id: int
+    txn_id: str
+    text: str
+    proposed_id: int = 0
+
+
 @declare(
     2,
     replies.Posted,
@@ -331,7 +346,9 @@ class CatchUp(msgspec.Struct, frozen=True, array_like=True, tag=40):
     listed: int = 0  # the reply lists the actor's chats with greater ids; not for clients
 
 
-WriteOnChat: TypeAlias = Join | Leave | MakePrivate | Invite | Decline | Manage | Describe | Send | SendAbout
+WriteOnChat: TypeAlias = (
+    Join | Leave | MakePrivate | Invite | Decline | Manage | Describe | Send | SendAsBot | SendAbout
+)
 ChatWrite: TypeAlias = CreateUser | CreateChat | OpenDirect | WriteOnChat
 ChatQuery: TypeAlias = ReadMessages | ListMembers | ListChats | LookUpUsers | FindUser | CatchUp
 ChatCommand: TypeAlias = ChatWrite | ChatQuery

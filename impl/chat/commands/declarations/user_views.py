@@ -7,7 +7,7 @@ from typing import TypeAlias
 import msgspec
 
 from impl.chat.commands import replies
-from impl.chat.commands.declarations.registry import Page, Route, declare
+from impl.chat.commands.declarations.registry import Page, Route, Values, declare
 from impl.chat.commands.traits import Access, Reads
 
 
@@ -38,6 +38,28 @@ class SetMuted(msgspec.Struct, frozen=True, array_like=True, tag=83):
     actor: int
     chat_id: int
     is_muted: bool
+    proposed_id: int = 0
+
+
+NOTIFICATION_LEVELS = ("all", "addressed", "none")
+"""Which messages of a chat notify a member. The default is "addressed", and "none" is the same as muting."""
+
+
+@declare(
+    8,
+    replies.Granted,
+    Route("PUT /v1/chats/{chat_id}/notifications", {"notify": "level"}),
+    level=Values({"all": 8, "addressed": 8, "none": 8}),
+    access=Access.MEMBER,
+    tokens=True,
+    rules=(),
+)
+class SetNotificationLevel(msgspec.Struct, frozen=True, array_like=True, tag=131):
+    """Choose which messages of one of the calling user's chats notify that user."""
+
+    actor: int
+    chat_id: int
+    level: str  # one of NOTIFICATION_LEVELS
     proposed_id: int = 0
 
 
@@ -243,7 +265,7 @@ class MaySearch(msgspec.Struct, frozen=True, array_like=True, tag=56):
     actor: int
 
 
-PersonalWrite: TypeAlias = MoveMarker | SetMuted | SetProfile
+PersonalWrite: TypeAlias = MoveMarker | SetMuted | SetNotificationLevel | SetProfile
 PersonalQuery: TypeAlias = (
     MaySearch
     | ListOwnChats
