@@ -14,10 +14,12 @@ import structlog
 from impl.chat.commands import (
     CHUNK_BYTES,
     CUSTOM_REASONS,
+    MAX_JOIN_LINKS,
     MAX_UPLOADS,
     STALE_UPLOAD_MS,
     CancelUpload,
     Command,
+    CreateJoinLink,
     ReadChunk,
     Rejected,
     Reply,
@@ -51,7 +53,10 @@ REJECTIONS: Mapping[str, str] = {
     "new-claim DATA_DIR` creates another.",
     "wrong-reset-code": "The username or the reset code is wrong, or the code has expired, was revoked or was used. "
     "If you used it, log in with the new password; otherwise ask an administrator for a new code.",
-    "registration-closed": "Registration is closed. Ask an administrator to create your account.",
+    "registration-closed": "Registration is closed. Ask an administrator for a join link.",
+    "invalid-join-link": "This join link is wrong, has expired or was revoked. Ask an administrator for a new one.",
+    "too-many-links": f"The cluster has {MAX_JOIN_LINKS} join links. List them with GET /v1/join-links, and revoke one "
+    "with DELETE /v1/join-links/<id>.",
     "last-administrator": "The cluster has no other administrator. Make another user an administrator first.",
     "unknown-chat": "No chat has the id {chat}: GET /v1/users/me/chats lists the caller's chats.",
     "username-taken": "This username is taken: choose another, or find its id with GET /v1/users?username=...",
@@ -88,6 +93,9 @@ REJECTIONS: Mapping[str, str] = {
 COMMAND_REJECTIONS: Mapping[tuple[type, str], str] = {
     (CancelUpload, "not-allowed"): "The file was already sent. Delete its message instead: DELETE "
     "/v1/chats/{chat}/messages-by-seq/<seq>.",
+    (CreateJoinLink, "not-a-member"): "A join link leads only to chats of which its issuer is a member. Check the "
+    "ids, or join the chats first.",
+    (CreateJoinLink, "not-allowed"): "A join link cannot lead to a direct chat, or list a chat twice.",
     (ReadChunk, "no-such-file"): "No message of this chat has this file: it was deleted, or is not sent yet. GET "
     "/v1/chats/{chat}/timeline lists the messages with their files.",
 }

@@ -22,6 +22,7 @@ from impl.api.endpoints.cluster import ClusterEndpoints
 from impl.api.endpoints.directory import DirectoryEndpoints
 from impl.api.endpoints.exports import ExportEndpoints
 from impl.api.endpoints.files import FileEndpoints
+from impl.api.endpoints.join_links import JoinLinkEndpoints
 from impl.api.endpoints.markdown import MarkdownEndpoints
 from impl.api.endpoints.node import NodeEndpoints
 from impl.api.endpoints.plugin import PluginEndpoints
@@ -53,6 +54,7 @@ class OpenApiEndpoints(EndpointGroup):
 
 ENDPOINT_GROUPS: tuple[type[EndpointGroup], ...] = (
     AccountEndpoints,
+    JoinLinkEndpoints,
     ChatEndpoints,
     TimelineEndpoints,
     UserViewEndpoints,

@@ -170,6 +170,7 @@ MisnamedSeq = Annotated[
 """The sequence number of a message. The path parameter is named like the transaction id of other methods, because
 OpenAPI considers paths that differ only in such a name to be the same."""
 SessionId = Annotated[int, _path_id("session", problems.no_such_session, problems.NO_SUCH_SESSION, "A `session_id`.")]
+LinkId = Annotated[int, _path_id("link", problems.no_such_link, problems.NOT_FOUND, "A `link_id`.")]
 
 # --- transaction ids ---------------------------------------------------------------------------------------------
 

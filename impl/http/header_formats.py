@@ -66,6 +66,9 @@ TXN_ID_PATTERN = r"[\x21-\x7e]{1,128}"
 ID_MAX = 2**63 - 1
 """Ids are positive 64-bit signed integers: what SQLite and every client language can hold."""
 
+JOIN_FRAGMENT = "#join/"
+"""What precedes the secret in a join link. Browsers do not send the fragment of a URL."""
+
 _TOKEN = re.compile(r"tgs_([1-9][0-9]{0,18})_([A-Za-z0-9_-]{43})")
 """A session token: ``tgs_<session>_<secret>``. The prefix is for secret scanners."""
 

@@ -55,6 +55,9 @@ LABEL_MAX_CHARACTERS = 100
 TOKEN_LIFETIME_MAX_S = 10 * 365 * 24 * 60 * 60
 """The longest explicit lifetime of an API token. A token created without a lifetime never expires."""
 
+JOIN_LINK_DEFAULT_S = 7 * 24 * 60 * 60
+"""The default lifetime of a join link: enough for a colleague who is away for a few days."""
+
 LOGIN_LIMIT_PER_ACCOUNT = (10, 6.0)
 """Login rate limit per account: a burst of 10, then one every 6 seconds, or 14,400 guesses a day."""
 

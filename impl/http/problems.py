@@ -48,6 +48,7 @@ NOT_THE_AUTHOR = _kind("not-the-author", 403, "Only its author may change a mess
 NOT_ALLOWED = _kind("not-allowed", 403, "The caller's role in the chat does not allow this")
 WRONG_CLAIM = _kind("wrong-claim", 403, "Wrong claim for the first administrator")
 WRONG_RESET_CODE = _kind("wrong-reset-code", 403, "The password reset code is not valid")
+INVALID_JOIN_LINK = _kind("invalid-join-link", 403, "The join link is not valid")
 REACHABLE = _kind("reachable", 403, "The node is reachable from other machines, but login is not required")
 REGISTRATION_CLOSED = _kind("registration-closed", 403, "Registration is closed")
 FOREIGN_PAGE = _kind("foreign-page", 403, "Cross-site request rejected")
@@ -66,6 +67,7 @@ USERNAME_TAKEN = _kind("username-taken", 409, "The username is taken")
 PASSWORD_CHANGED = _kind("password-changed", 409, "The password was changed concurrently")
 NO_PASSWORD = _kind("no-password", 409, "The user has no password")
 TOO_MANY_TOKENS = _kind("too-many-tokens", 409, "The account has too many tokens")
+TOO_MANY_LINKS = _kind("too-many-links", 409, "The cluster has too many join links")
 REFUSED_BY_STATE_MACHINE = _kind("refused-by-state-machine", 409, "Rejected by the custom state machine")
 LAST_ADMINISTRATOR = _kind("last-administrator", 409, "The last administrator cannot be removed")
 CHANGE_REFUSED = _kind("change-refused", 409, "Membership or leadership change rejected")
@@ -168,3 +170,8 @@ def no_such_file(text: str) -> Problem:
 def no_such_session(text: str) -> Problem:
     """Return a 404 for a malformed session id."""
     return Problem(NO_SUCH_SESSION, f"{text[:64]!r} is not a session id: GET /v1/sessions lists them.")
+
+
+def no_such_link(_text: str) -> Problem:
+    """Return a 404 for a malformed id of a join link. The text is not quoted, because it may be the link's secret."""
+    return Problem(NOT_FOUND, "This is not the id of a join link: GET /v1/join-links lists them.")

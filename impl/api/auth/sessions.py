@@ -28,6 +28,8 @@ from impl.chat.commands import (
     QueryInSession,
     Rejected,
     Reply,
+    Send,
+    SendAsBot,
     Sessions,
     UseSession,
     Write,
@@ -37,7 +39,7 @@ from impl.chat.commands import (
 from impl.chat.rules.accounts import USE_STEP_MS
 from impl.chat.search_index import SearchQuery
 from impl.chat.secrets import digest_of
-from impl.chat.service import ChatService, Outcome, execute_many, search
+from impl.chat.service import ChatService, Outcome, execute_each, execute_many, search
 from impl.http.header_formats import read_token
 from impl.http.problems import Problem, unauthenticated
 from impl.node import reasons
@@ -146,9 +148,11 @@ class Authenticator:
             # of the caller's request, and the next lookup tries again.
             with suppress(NotDone, OutcomeUnknown):
                 await self._service.execute(UseSession(session_id), timeout_s=self._request_timeout_s)
+
+        service_type = WebhookService if session.scope == "webhook" else SessionService
         return Caller(
             user_id=session.user_id,
-            service=SessionService(self._service, session.session_id),
+            service=service_type(self._service, session.session_id),
             quota_key=quota_key(session.user_id, has_token=True),
             scope=session.scope,
             only_chat=session.only_chat,
@@ -188,6 +192,28 @@ class SessionService:
         """Put a command that has no session into this one."""
         wrapper = WriteInSession if is_write(command) else QueryInSession
         return wrapper(self.session_id, command)
+
+
+class WebhookService(SessionService):
+    """Posts the texts of a webhook's token as a bot, by whichever route they arrive.
+
+    While a member runs a release without bots, they are posted as the creator's own, so that no alert is lost. Both
+    commands share their stored response, so a retry may straddle the upgrade.
+    """
+
+    async def execute(self, command: Command, *, timeout_s: float, consistency: Consistency = "linearizable") -> Reply:
+        deadline = current_time() + timeout_s
+        if isinstance(command, Send):
+            as_bot = SendAsBot(command.actor, command.chat_id, command.txn_id, command.text)
+            try:
+                return await super().execute(as_bot, timeout_s=timeout_s)
+            except NotDone as error:
+                if error.reason != reasons.EARLIER_RELEASE:
+                    raise
+        return await super().execute(command, timeout_s=deadline - current_time(), consistency=consistency)
+
+    async def execute_many(self, commands: Sequence[Write], *, timeout_s: float) -> Sequence[Outcome]:
+        return await execute_each(self, commands, timeout_s=timeout_s)  # a bot's message shares no log entry
 
 
 def session_id_of(service: ChatService) -> int:

@@ -25,19 +25,26 @@ class AccountEndpoints(EndpointGroup):
         "POST",
         "/v1/users",
         status=201,
-        problems=(problems.USERNAME_TAKEN, problems.REGISTRATION_CLOSED, problems.TOO_MANY_ATTEMPTS),
+        problems=(
+            problems.USERNAME_TAKEN,
+            problems.REGISTRATION_CLOSED,
+            problems.INVALID_JOIN_LINK,
+            problems.TOO_MANY_ATTEMPTS,
+        ),
     )
     async def create_user(self, address: ClientAddress, txn_id: HeaderTxnId, body: schemas.NewUser) -> schemas.User:
         """Create a user."""
-        command: commands.CreateUser | commands.Register = commands.CreateUser(txn_id, body.username)
+        if body.join_secret is not None and body.password is None:
+            raise problems.invalid([("password", "is required with join_secret")])
+
+        command: commands.Write = commands.CreateUser(txn_id, body.username)
         # A request with neither a password nor a session is not counted, because it can succeed only in a cluster that
         # trusts every caller.
         if body.password is not None or session_id_of(self._service):
             self._context.address_logins.count(address)
         if body.password is not None:
             reject_weak_password(body.password, "password", body.username)
-            hashed = await self._context.passwords.hashed(body.password)
-            command = commands.Register(txn_id, body.username, hashed)
+            command = await self._registration(txn_id, body.username, body.password, body.join_secret)
 
         try:
             reply = await self._execute(command, commands.UserCreated)
@@ -46,6 +53,24 @@ class AccountEndpoints(EndpointGroup):
                 problem.detail = "This cluster requires login. Log in first, or send a password to create an account."
             raise
         return schemas.User(user_id=str(reply.user_id), username=body.username, as_of=reply.as_of)
+
+    async def _registration(
+        self, txn_id: str, username: str, password: str, join_secret: str | None
+    ) -> commands.Register | commands.RegisterByLink:
+        """Hash the password, and return the command that registers the user."""
+        if join_secret is None:
+            return commands.Register(txn_id, username, await self._context.passwords.hashed(password))
+
+        digest = digest_of(join_secret)
+        try:
+            await self._run(commands.FindJoinLink(digest))
+        except Problem as problem:
+            if problem.kind != problems.INVALID_JOIN_LINK:
+                raise
+            # An invalid link stays invalid, so the command can only fetch the stored response to an earlier attempt.
+            # That needs no hash.
+            return commands.RegisterByLink(txn_id, username, "", digest)
+        return commands.RegisterByLink(txn_id, username, await self._context.passwords.hashed(password), digest)
 
     @Operation(
         "POST",
@@ -201,10 +226,8 @@ class AccountEndpoints(EndpointGroup):
     @Operation("POST", "/v1/users/{user}/password-reset", status=201, problems=(problems.NOT_AN_ADMINISTRATOR,))
     async def issue_reset_code(self, actor: Caller, user_id: UserId) -> schemas.ResetCode:
         """Issue a one-time code with which a user sets a new password. Administrators only."""
-        environment = self._context.environment
-        code = new_secret(environment.entropy)
-        clock_ms = self._context.cluster_time_ms or environment.clock_ms
-        expires_at = schemas.timestamp(clock_ms() + RESET_CODE_MS)
+        code = new_secret(self._context.environment.entropy)
+        expires_at = schemas.timestamp(self._context.now_ms() + RESET_CODE_MS)
         await self._run(commands.IssueResetCode(actor, user_id, digest_of(code)))
         return schemas.ResetCode(code=code, expires_at=expires_at)
 
@@ -254,7 +277,7 @@ class AccountEndpoints(EndpointGroup):
 
     @Operation("PUT", "/v1/registration/closed", problems=(problems.NOT_AN_ADMINISTRATOR,))
     async def close_registration(self, actor: Caller) -> schemas.Done:
-        """Close registration, so that only administrators can create users. Administrators only."""
+        """Close registration, so that a new user needs a join link or an administrator. Administrators only."""
         return await self._done(commands.SetRegistration(actor, False))
 
     @Operation("DELETE", "/v1/registration/closed", problems=(problems.NOT_AN_ADMINISTRATOR,))

@@ -61,6 +61,11 @@ class Context:
     file_quota_bytes: int = field(kw_only=True)
     """Only reported. The leader's own option decides."""
 
+    def now_ms(self) -> int:
+        """Return the cluster's Unix time."""
+        clock_ms = self.cluster_time_ms or self.environment.clock_ms
+        return clock_ms()
+
     @cached_property
     def passwords(self) -> Passwords:
         return Passwords(self.environment, lambda: self.supports_schema(NORMALIZED_SINCE))

@@ -1,4 +1,4 @@
-"""Endpoints for per-user views: read markers, muting, roles, mentions, profile and search.
+"""Endpoints for per-user views: read markers, notification levels, roles, mentions, profile and search.
 
 None takes a transaction id. A read marker never moves backward, so repeated or delayed requests are harmless.
 """
@@ -36,6 +36,11 @@ class UserViewEndpoints(EndpointGroup):
         """Get one of the caller's chats, with unread counts."""
         return schemas.own_chat(await self._execute(commands.FindOwnChat(actor, chat), commands.OwnChat, consistency))
 
+    @Operation("PUT", "/v1/chats/{chat}/notifications", problems=(problems.NOT_A_MEMBER,))
+    async def set_notifications(self, actor: Caller, chat: ChatId, body: schemas.NewNotificationLevel) -> schemas.Done:
+        """Choose which of a chat's messages notify the caller."""
+        return await self._done(commands.SetNotificationLevel(actor, chat, body.notify))
+
     @Operation("PUT", "/v1/chats/{chat}/muted", problems=(problems.NOT_A_MEMBER,))
     async def mute(self, actor: Caller, chat: ChatId) -> schemas.Done:
         """Mute a chat, so that the caller's clients show no notifications for it."""
@@ -68,7 +73,7 @@ class UserViewEndpoints(EndpointGroup):
     async def mentions(
         self, actor: Caller, page: NewestFirst, consistency: ConsistencyParameter
     ) -> Annotated[bytes, schemas.FoundPage]:
-        """List other users' messages that mention the caller, in the caller's chats."""
+        """List the messages of other users and of bots that mention the caller by name, in the caller's chats."""
         reply = await self._execute(commands.ListMentions(actor, *page), commands.FoundMessages, consistency)
         return await schemas.found_page(reply)
 

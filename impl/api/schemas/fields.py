@@ -7,7 +7,7 @@ strict: unknown fields are rejected so that typos are not ignored, and types are
 from __future__ import annotations
 
 import re
-from typing import Annotated
+from typing import Annotated, Literal
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
@@ -28,6 +28,14 @@ AsOf = Annotated[
     ),
 ]
 Seq = Annotated[int, Field(ge=1, le=ID_MAX, description="The position in the chat's log: 1, 2, 3 ... without gaps.")]
+
+NotificationLevel = Annotated[
+    Literal["all", "addressed", "none"],
+    Field(
+        description="Which messages notify the caller. `addressed`: direct messages, mentions, broadcasts such as "
+        "`@all`, and replies to the caller. `none` is the same as muting."
+    ),
+]
 
 Address = Annotated[str, Field(max_length=ADDRESS_MAX_CHARACTERS, pattern=ADDRESS_PATTERN)]
 NextId = Annotated[Id | None, Field(description="Send it as `after` to get the following page; null on the last page.")]

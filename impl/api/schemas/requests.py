@@ -14,9 +14,10 @@ from impl.api.schemas.fields import (
     Address,
     Body,
     Id,
+    NotificationLevel,
     Seq,
 )
-from impl.chat.commands import MAX_FILES
+from impl.chat.commands import MAX_FILES, MAX_LINK_CHATS, MAX_LINK_MS
 from impl.chat.text import clean_file_name
 from impl.http import limits
 from impl.http.header_formats import ID_MAX
@@ -38,6 +39,24 @@ About = Annotated[str, Field(max_length=limits.ABOUT_MAX_CHARACTERS, pattern=lim
 class NewUser(Body):
     username: str = Field(min_length=1, max_length=limits.USERNAME_MAX_CHARACTERS, pattern=limits.USERNAME_PATTERN)
     password: Password | None = Field(None, description="Required for the user to log in.")
+    join_secret: str | None = Field(
+        None,
+        max_length=200,
+        repr=False,
+        description="The secret of a join link. The user joins its chats, and registration may be closed.",
+    )
+
+
+class NewJoinLink(Body):
+    chat_ids: tuple[Id, ...] = Field(
+        min_length=0, max_length=MAX_LINK_CHATS, description="Chats of the caller, which each new user joins."
+    )
+    label: Label = Field("", description="A label for the link, which only administrators see.")
+    lasts_s: int = Field(limits.JOIN_LINK_DEFAULT_S, ge=1, le=MAX_LINK_MS // 1000, description="Lifetime in seconds.")
+
+
+class JoinSecret(Body):
+    secret: str = Field(max_length=200, repr=False, description="What follows `#join/` in a join link.")
 
 
 class NewSession(Body):
@@ -154,6 +173,10 @@ class NewProfile(Body):
 
 class NewMarker(Body):
     read: Seq = Field(description="The last message that the caller has read.")
+
+
+class NewNotificationLevel(Body):
+    notify: NotificationLevel
 
 
 class NewCommand(Body):

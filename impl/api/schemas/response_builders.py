@@ -16,6 +16,7 @@ from impl.api.schemas.responses import (
     Cluster,
     ClusterHealth,
     Invitation,
+    JoinLink,
     MemberState,
     ReactionEntry,
     SentUpload,
@@ -112,9 +113,11 @@ def own_chat(chat: commands.OwnChat) -> bytes:
     fields["mentions"] = chat.mentions
     fields["private"] = chat.private
     fields["muted"] = chat.muted
-    if newest := chat.last_activity:
-        time = sent_at(newest.message_id, newest.id_ahead_ms)
-        fields["last_activity"] = _Activity(newest.seq, str(newest.message_id), time, newest.id_ahead_ms)
+    if chat.last_activity:
+        fields["last_activity"] = _activity(chat.last_activity)
+    fields["notify"] = chat.notify
+    fields["notifications"] = chat.notifications
+    fields["last_notification"] = _activity(chat.last_notification) if chat.last_notification else None
     return _json(fields)
 
 
@@ -123,6 +126,10 @@ class _Activity(msgspec.Struct, omit_defaults=True, gc=False):
     message_id: str
     sent_at: str
     id_ahead_ms: int = 0
+
+
+def _activity(item: commands.Activity) -> _Activity:
+    return _Activity(item.seq, str(item.message_id), sent_at(item.message_id, item.id_ahead_ms), item.id_ahead_ms)
 
 
 def own_chat_page(chats: Iterable[commands.OwnChat], as_of: int, cursor: str | None) -> bytes:
@@ -151,6 +158,10 @@ def timeline_item(item: commands.TimelineItem) -> bytes:
         fields["text"] = CLEANERS[item.kind](item.text)
     if item.quote is not None:
         fields["quote"] = msgspec.structs.asdict(item.quote) | {"author": str(item.quote.author)}
+        if not item.quote.bot:
+            del fields["quote"]["bot"]
+    if not item.bot:
+        del fields["bot"]
     if not item.about:
         del fields["about"]
     if not item.id_ahead_ms:
@@ -229,6 +240,18 @@ def session_item(session: commands.Session, now_ms: int, current_id: int) -> Ses
         scope=session.scope or "all",
         chat_id=str(session.only_chat) if session.only_chat else None,
         ends_in_s=(session.ends_ms - now_ms) // 1000 if session.ends_ms else None,
+    )
+
+
+def join_link(link: commands.JoinLink, now_ms: int) -> JoinLink:
+    """Describe a join link at the Unix time ``now_ms``."""
+    return JoinLink(
+        link_id=str(link.link_id),
+        issuer=str(link.issuer),
+        label=link.label,
+        chat_ids=tuple(map(str, link.chat_ids)),
+        expires_at=timestamp(now_ms + link.left_ms),
+        uses=link.uses,
     )
 
 
@@ -317,6 +340,8 @@ def _encode_message(message: commands.Message) -> bytes:
     optional = b',"id_ahead_ms":%d' % message.id_ahead_ms if message.id_ahead_ms else b""
     if message.files:
         optional += b',"files":%b' % _json(_attached(message.files))
+    if message.bot:
+        optional += b',"bot":%b' % _json(message.bot)
     return b'{"seq":%d,"message_id":"%d","kind":%b,%b"author":"%d","txn_id":%b,"text":%b,"sent_at":"%b"%b}' % (
         message.seq,
         message.message_id,

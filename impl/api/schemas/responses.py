@@ -6,7 +6,7 @@ from typing import Any, Literal
 
 from pydantic import BaseModel, Field
 
-from impl.api.schemas.fields import AsOf, Body, Id, Line, NextId, Paragraph, Seq
+from impl.api.schemas.fields import AsOf, Body, Id, Line, NextId, NotificationLevel, Paragraph, Seq
 from impl.chat.commands import MessageKind
 from impl.chat.rules.timeline import MAX_OWN_SPELLINGS, MAX_REACTIONS, QUOTE_CHARACTERS
 from impl.chat.rules.user_views import UNREAD_WINDOW
@@ -45,6 +45,36 @@ class ResetCode(Body):
 
 class Registration(Body):
     open: bool = Field(description="Whether anyone may register. Administrators can always create users.")
+
+
+class JoinLinkCreated(Body):
+    link_id: Id
+    secret: str = Field(repr=False, description="Whoever has it can register. It is shown only once.")
+    path: str = Field(repr=False, description="Append it to the web UI's origin to get the link.")
+    expires_at: str = Field(description="RFC 3339, UTC, in milliseconds.")
+
+
+class JoinLink(Body):
+    link_id: Id
+    issuer: Id
+    label: Line
+    chat_ids: tuple[Id, ...]
+    expires_at: str = Field(description="RFC 3339, UTC, in milliseconds.")
+    uses: int = Field(ge=0, description="The number of users who have registered with it.")
+
+
+class JoinLinkList(Body):
+    items: tuple[JoinLink, ...]
+
+
+class LinkedChat(Body):
+    chat_id: Id
+    name: Line
+
+
+class JoinOffer(Body):
+    invited_by: str = Field(description="The username of the link's issuer.")
+    chats: tuple[LinkedChat, ...] = Field(description="The chats that a new user would join now.")
 
 
 class StateMachineReply(Body):
@@ -135,7 +165,7 @@ class DirectChat(Body):
 
 
 class Activity(Body):
-    """The newest item of a chat's timeline. Sort by `message_id`, as a number, to order chats by activity."""
+    """An item of a chat's timeline. Sort by `message_id`, as a number, to order chats by activity."""
 
     seq: Seq
     message_id: Id
@@ -150,7 +180,7 @@ class OwnChat(ListedChat):
     unread: int = Field(
         ge=0,
         le=UNREAD_WINDOW,
-        description=f"Unread texts and replies by others, except deleted ones; capped at {UNREAD_WINDOW}.",
+        description=f"Unread texts and replies by others and by bots, except deleted ones; capped at {UNREAD_WINDOW}.",
     )
     mentions: int = Field(
         ge=0, le=UNREAD_WINDOW, description=f"Unread mentions of the caller, of any age; capped at {UNREAD_WINDOW}."
@@ -158,8 +188,15 @@ class OwnChat(ListedChat):
     private: bool = Field(description="Whether joining needs an invitation; also true for a direct chat.")
     muted: bool = Field(description="Whether the caller wants no notifications from this chat.")
     last_activity: Activity | None = Field(
-        None, exclude_if=lambda activity: activity is None, description="Nodes of earlier releases omit it."
+        None,
+        exclude_if=lambda activity: activity is None,
+        description="The newest item. Nodes of earlier releases omit it.",
     )
+    notify: NotificationLevel
+    notifications: int = Field(
+        ge=0, le=UNREAD_WINDOW, description=f"Unread messages that notify the caller; capped at {UNREAD_WINDOW}."
+    )
+    last_notification: Activity | None = Field(description="The newest of them; null if there is none.")
 
 
 class Marker(Body):
@@ -276,6 +313,11 @@ class MessageItem(Body):
     files: tuple[AttachedFile, ...] = Field(
         (), exclude_if=lambda files: not files, description="Absent if the message has none."
     )
+    bot: str | None = Field(
+        None,
+        exclude_if=lambda bot: not bot,
+        description="The label of the webhook that posted it, whose creator is the `author`; otherwise absent.",
+    )
 
 
 class MessagePage(Body):
@@ -291,6 +333,7 @@ class Quote(Body):
     author: Id
     text: str = Field(description=f"The first {QUOTE_CHARACTERS} characters, as last edited.")
     deleted: bool
+    bot: str | None = Field(None, exclude_if=lambda bot: not bot, description="As in a message.")
 
 
 class Reaction(Body):
