@@ -7,15 +7,17 @@ Start at ``service.apply``, which executes any command or query under today's ru
     >>> reply
     UserCreated(user_id=1, as_of=1)
 
-It checks the session, and passes the request to one of five modules:
+It checks the session, and passes the request to one of six modules:
 
 - ``chats``: users, chats, members, messages and retries. Its commands are in ``types``.
-- ``accounts``, with ``sessions``, ``administrators`` and ``erasure``. Their commands are in ``account_types``.
-- ``user_views``, with ``timeline``, ``reactions``, ``mentions`` and ``unread``: what each user sees.
+- ``accounts``, with ``sessions``, ``administrators``, ``join_links``, ``push`` and ``erasure``. Their commands are in
+  ``account_types``.
+- ``user_views``, with ``timeline``, ``reactions``, ``mentions``, ``unread`` and ``notifications``: what each user sees.
+- ``bots``: the messages of webhooks.
 - ``files``: uploads, and the files of messages. Its commands are in ``file_types``.
 - ``directory``: the lists of users and open chats.
 
-A new command is a type in its union, and a function with its ``case`` in one of these five.
+A new command is a type in its union, and a function with its ``case`` in one of these six.
 
 ``search``, ``subscriptions`` and ``plugin`` specify the rest of the service. ``permissions`` states what users may rely
 on, for the model checker.

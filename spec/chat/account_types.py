@@ -45,6 +45,28 @@ class ResetCode(NamedTuple):
     issuer: int = UNKNOWN_ISSUER
 
 
+class PushSubscription(NamedTuple):
+    session_id: int
+    user_id: int
+    endpoint: str  # a URL of the browser's push service
+    p256dh: str  # the browser's public key
+    auth: str  # the browser's authentication secret
+    server_key: str  # the public key of the cluster for which the browser subscribed
+    position: int  # the id up to which messages need no push
+
+
+class JoinLinkRecord(NamedTuple):
+    """Everything that the state holds about a join link."""
+
+    link_id: int
+    issuer: int
+    secret: str  # a digest
+    label: str
+    chat_ids: tuple[int, ...]
+    ends_ms: int  # log time at which it expires
+    uses: int = 0
+
+
 class State(NamedTuple):
     chat: chat.State = chat.State()
     passwords: tuple[Password, ...] = ()
@@ -56,6 +78,8 @@ class State(NamedTuple):
     reset_codes: tuple[ResetCode, ...] = ()
     offered_claims: frozenset[str] = frozenset()  # digests of further secrets, from ``OfferClaim``
     files: tuple[FileRecord, ...] = ()  # in the order of their ids
+    push_subscriptions: tuple[PushSubscription, ...] = ()  # in the order of their sessions' ids
+    join_links: tuple[JoinLinkRecord, ...] = ()  # in the order of their ids
 
     @property
     def claims(self) -> frozenset[str]:
@@ -264,6 +288,94 @@ class MayOperate(NamedTuple):
     actor: int
 
 
+# --- push subscriptions: see ``spec.chat.push`` ----------------------------------------------------------------
+
+
+class SubscribePush(NamedTuple):
+    """Set the push subscription of the current session."""
+
+    actor: int
+    endpoint: str
+    p256dh: str
+    auth: str
+    server_key: str
+    proposed_id: int = 0
+
+
+class UnsubscribePush(NamedTuple):
+    """Delete the push subscription of the current session."""
+
+    actor: int
+    proposed_id: int = 0
+
+
+class DropPushSubscription(NamedTuple):
+    """Delete a subscription that its push service no longer knows. Only nodes issue this command."""
+
+    session_id: int
+    endpoint: str
+    proposed_id: int = 0
+
+
+class RecordPushes(NamedTuple):
+    """Record how far subscriptions have been served. Only nodes issue this command."""
+
+    positions: tuple[tuple[int, int], ...]  # as (session id, message id)
+    proposed_id: int = 0
+
+
+class ListPushSubscriptions(NamedTuple):
+    """A node's query for the subscriptions of all users."""
+
+    page: chat.Page  # by session id
+
+
+# --- join links: see ``spec.chat.join_links`` ------------------------------------------------------------------
+
+
+class CreateJoinLink(NamedTuple):
+    """Let an administrator issue a link to some of the administrator's chats, or to none."""
+
+    actor: int
+    secret: str  # a digest
+    label: str
+    chat_ids: tuple[int, ...]
+    lasts_ms: int
+    proposed_id: int = 0
+
+
+class RevokeJoinLink(NamedTuple):
+    """Let an administrator end a link, whoever issued it."""
+
+    actor: int
+    link_id: int
+    proposed_id: int = 0
+
+
+class RegisterByLink(NamedTuple):
+    """Create a user with a password, who joins the chats of a link."""
+
+    txn_id: str
+    username: str
+    password: str
+    secret: str
+    proposed_id: int = 0
+
+
+class ListJoinLinks(NamedTuple):
+    """An administrator's query for all links that have not ended."""
+
+    actor: int
+
+
+class FindJoinLink(NamedTuple):
+    """Query for what a link offers to its holder."""
+
+    secret: str
+
+
+# --- all requests ----------------------------------------------------------------------------------------------
+
 AccountWrite: TypeAlias = (
     Register
     | LogIn
@@ -284,12 +396,36 @@ AccountWrite: TypeAlias = (
     | AskForSessions
     | OfferClaim
     | ClaimAdministration
+    | SubscribePush
+    | UnsubscribePush
+    | DropPushSubscription
+    | RecordPushes
+    | CreateJoinLink
+    | RevokeJoinLink
+    | RegisterByLink
 )
-AccountQuery: TypeAlias = FindAccount | FindSession | ListSessions | FindRegistration | MayOperate
+AccountQuery: TypeAlias = (
+    FindAccount
+    | FindSession
+    | ListSessions
+    | FindRegistration
+    | MayOperate
+    | ListPushSubscriptions
+    | ListJoinLinks
+    | FindJoinLink
+)
 
-Write: TypeAlias = chat.Write | AccountWrite | PersonalWrite | FileWrite
+Write: TypeAlias = chat.Write | chat.SendAsBot | AccountWrite | PersonalWrite | FileWrite
 Request: TypeAlias = (
-    chat.Command | AccountWrite | AccountQuery | PersonalWrite | PersonalQuery | DirectoryQuery | FileWrite | FileQuery
+    chat.Command
+    | AccountWrite
+    | AccountQuery
+    | PersonalWrite
+    | PersonalQuery
+    | DirectoryQuery
+    | FileWrite
+    | FileQuery
+    | chat.SendAsBot
 )
 
 
@@ -314,6 +450,11 @@ OPEN_TO_ALL = (
     FindAccount,
     FindSession,
     FindRegistration,
+    RegisterByLink,
+    FindJoinLink,
+    DropPushSubscription,
+    RecordPushes,
+    ListPushSubscriptions,
 )
 """Commands and queries that need no session: they come before there is one, are about one, or come from a node."""
 
@@ -351,6 +492,39 @@ class Registration(NamedTuple):
     open: bool
 
 
+class PushSubscriptions(NamedTuple):
+    items: tuple[PushSubscription, ...]  # ascending by session id
+
+
+class JoinLinkCreated(NamedTuple):
+    link_id: int
+
+
+class JoinLink(NamedTuple):
+    """A link as an administrator sees it: without its secret."""
+
+    link_id: int
+    issuer: int
+    label: str
+    chat_ids: tuple[int, ...]
+    left_ms: int  # until it expires
+    uses: int
+
+
+class JoinLinks(NamedTuple):
+    items: tuple[JoinLink, ...]  # ascending by link id
+
+
+class LinkedChat(NamedTuple):
+    chat_id: int
+    name: str
+
+
+class JoinOffer(NamedTuple):
+    invited_by: str  # the issuer's username
+    chats: tuple[LinkedChat, ...]  # those that a newcomer would join now, in the link's order
+
+
 REASONS = (
     "session-needed",
     "session-ended",
@@ -363,8 +537,21 @@ REASONS = (
     "wrong-claim",
     "registration-closed",
     "wrong-reset-code",
+    "invalid-join-link",
+    "too-many-links",
 )
 """The reasons of ``Rejected`` besides ``chat.REASONS``."""
 
-AccountReply: TypeAlias = SessionOpened | Done | DoneInPart | Account | Sessions | Registration
+AccountReply: TypeAlias = (
+    SessionOpened
+    | Done
+    | DoneInPart
+    | Account
+    | Sessions
+    | Registration
+    | PushSubscriptions
+    | JoinLinkCreated
+    | JoinLinks
+    | JoinOffer
+)
 Reply: TypeAlias = chat.Reply | PersonalReply | AccountReply | OpenChats | FileReply

@@ -11,7 +11,7 @@ secret. Hashes are slow and salted, so a node verifies the password before propo
 that was used. The command is rejected if the hash has changed since.
 
 *Registration* is open to anyone who can reach a node until an administrator closes it. Then only administrators can
-register users, from their sessions. A retried registration still gets its stored response.
+register users, from their sessions or by ``join_links``. A retried registration still gets its stored response.
 
 *Reset codes.* An administrator can issue a code with which a user sets a new password without the old one or a session.
 A user has at most one. It ends after ``RESET_CODE_MS``, and when the password changes, so it works only once.
@@ -47,7 +47,7 @@ from __future__ import annotations
 
 from typing import assert_never
 
-from spec.chat import administrators
+from spec.chat import administrators, join_links, push
 from spec.chat import chats as chat
 from spec.chat.account_types import (
     Account,
@@ -57,36 +57,47 @@ from spec.chat.account_types import (
     ClaimAdministration,
     CloseAccount,
     CorrectClock,
+    CreateJoinLink,
     DeleteChat,
     Done,
     DoneInPart,
+    DropPushSubscription,
     EndOtherSessions,
     EndSession,
     FindAccount,
+    FindJoinLink,
     FindRegistration,
     FindSession,
     ForgetTexts,
     IssueResetCode,
+    ListJoinLinks,
+    ListPushSubscriptions,
     ListSessions,
     LogIn,
     MakeToken,
     MayOperate,
     OfferClaim,
+    RecordPushes,
     RedeemResetCode,
     Register,
+    RegisterByLink,
     Registration,
     Reply,
     ResetPassword,
+    RevokeJoinLink,
     SetAdministrator,
     SetPassword,
     SetRegistration,
     State,
+    SubscribePush,
+    UnsubscribePush,
     UseSession,
 )
 from spec.chat.erasure import (
     delete_chat_markers,
     delete_chat_uploads,
     delete_invitations,
+    delete_levels,
     delete_markers,
     delete_mutes,
     delete_newest_messages,
@@ -175,6 +186,20 @@ def execute_write(state: State, command: AccountWrite, session_id: int, step_lim
             return delete_chat(state, command, step_limit)
         case ForgetTexts():
             return forget_texts(state, command, step_limit)
+        case SubscribePush():
+            return push.subscribe(state, command, session_id)
+        case UnsubscribePush():
+            return push.unsubscribe(state, session_id)
+        case DropPushSubscription():
+            return push.drop(state, command)
+        case RecordPushes():
+            return push.record_pushes(state, command)
+        case CreateJoinLink():
+            return join_links.create(state, command)
+        case RevokeJoinLink():
+            return join_links.revoke(state, command)
+        case RegisterByLink():
+            return register_by_link(state, command)
         case _:
             assert_never(command)
 
@@ -192,6 +217,12 @@ def query(state: State, command: AccountQuery) -> Reply:
             return administrators.may_operate(state, command)
         case FindRegistration():
             return find_registration(state)
+        case ListPushSubscriptions():
+            return push.list_subscriptions(state, command)
+        case ListJoinLinks():
+            return join_links.list_links(state, command)
+        case FindJoinLink():
+            return join_links.find_offer(state, command)
         case _:
             assert_never(command)
 
@@ -206,6 +237,22 @@ def register(state: State, command: Register) -> tuple[State, Reply]:
     if isinstance(reply, UserCreated) and changed.last_id > state.chat.last_id:  # not a retry
         state = with_password(state, reply.user_id, command.password)
     return state._replace(chat=changed), reply
+
+
+def register_by_link(state: State, command: RegisterByLink) -> tuple[State, Reply]:
+    """Register a user into the chats of a link. A retry gets its stored response even if the link has ended since."""
+    registration = Register(command.txn_id, command.username, command.password, command.proposed_id)
+    if has_stored_response(state, registration):
+        return register(state, registration)
+
+    link = join_links.valid_link(state, command.secret)
+    if link is None:
+        return state, Rejected("invalid-join-link", 0)
+
+    state, reply = register(state, registration)
+    if isinstance(reply, UserCreated):
+        state = join_links.admit(state, link, reply.user_id)
+    return state, reply
 
 
 def set_registration(state: State, command: SetRegistration) -> tuple[State, Reply]:
@@ -230,9 +277,12 @@ def find_account(state: State, command: FindAccount) -> Account | Rejected:
 def may_register(state: State, command: Register | chat.CreateUser, user_id: int) -> bool:
     """Return whether a user may be created now. ``user_id`` is the session's user, or 0 without a session."""
     # A retry must get its stored response even if registration has been closed since.
+    return not state.is_registration_closed or user_id in state.administrators or has_stored_response(state, command)
+
+
+def has_stored_response(state: State, command: Register | chat.CreateUser) -> bool:
     scope = chat.scope_of(chat.CreateUser(command.txn_id, command.username))
-    has_stored_response = any(stored.scope == scope for stored in state.chat.responses)
-    return not state.is_registration_closed or user_id in state.administrators or has_stored_response
+    return any(stored.scope == scope for stored in state.chat.responses)
 
 
 # --- deletion --------------------------------------------------------------------------------------------------
@@ -255,7 +305,7 @@ def close_account(state: State, command: CloseAccount, limit: int) -> tuple[Stat
         return state, Done()
 
     state = without_uploads(state, user_id)
-    for phase in (leave_chats, delete_markers, delete_invitations, delete_mutes, delete_registrations):
+    for phase in (leave_chats, delete_markers, delete_invitations, delete_mutes, delete_levels, delete_registrations):
         state, is_finished = phase(state, command, limit)
         if not is_finished:
             return state, DoneInPart(0)

@@ -88,13 +88,14 @@ def set_administrator(state: State, command: SetAdministrator) -> tuple[State, R
 
 
 def demote(state: State, user_id: int) -> State:
-    """Revoke a user's administrator role, and expire the password reset codes that the user issued."""
+    """Revoke a user's administrator role, and end the password reset codes and join links that the user issued."""
     if user_id not in state.administrators:
         return state
 
     issuers = {user_id, UNKNOWN_ISSUER}  # a code without a recorded issuer may be this user's
     codes = tuple(code._replace(ends_ms=0) if code.issuer in issuers else code for code in state.reset_codes)
-    return state._replace(administrators=state.administrators - {user_id}, reset_codes=codes)
+    links = tuple(link for link in state.join_links if link.issuer != user_id)
+    return state._replace(administrators=state.administrators - {user_id}, reset_codes=codes, join_links=links)
 
 
 def issue_reset_code(state: State, command: IssueResetCode) -> tuple[State, Reply]:

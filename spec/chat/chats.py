@@ -705,6 +705,16 @@ def is_deleted(message: Message) -> bool:
     return message.text == without_text(message.kind, message.text)
 
 
+def bot_of(chat: Chat, seq: int) -> str:
+    """Return the label of the bot that sent a message, or an empty string if a user sent it."""
+    return dict(chat.bots).get(seq, "")
+
+
+def is_own(chat: Chat, user_id: int, message: Message) -> bool:
+    """Return whether the user sent the message, and not through a bot."""
+    return message.author == user_id and not bot_of(chat, message.seq)
+
+
 def without_text(kind: str, text: str) -> str:
     """Return the text that remains after deletion: the number of the referenced message, if any."""
     if kind not in ABOUT:

@@ -103,6 +103,14 @@ def delete_mutes(state: State, command: CloseAccount, limit: int) -> tuple[State
     return state._replace(personal=state.personal._replace(mutes=kept)), not rest
 
 
+def delete_levels(state: State, command: CloseAccount, limit: int) -> tuple[State, bool]:
+    """Do what ``delete_mutes`` does, for the direct chats in which the user chose the level "all"."""
+    direct = {(command.user_id, subject.chat_id) for subject in state.chat.chats if chat.is_direct(subject)}
+    step, rest = split_step(sorted(state.personal.followed & direct), limit)
+    kept = state.personal.followed.difference(step)
+    return state._replace(personal=state.personal._replace(followed=kept)), not rest
+
+
 def delete_registrations(state: State, command: CloseAccount, limit: int) -> tuple[State, bool]:
     """Delete up to ``limit`` stored responses to attempts to register the user's name.
 

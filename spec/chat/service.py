@@ -6,7 +6,7 @@ frozensets, so they are hashable, comparable and suitable for symbolic execution
 
 from __future__ import annotations
 
-from spec.chat import accounts, directory, files
+from spec.chat import accounts, bots, directory, files, push
 from spec.chat import chats as chat
 from spec.chat import user_views as personal
 from spec.chat.account_types import (
@@ -54,7 +54,7 @@ def apply(state: State, command: Command, step_limit: int = 0) -> tuple[State, R
         return state, rejection
 
     changed, reply = dispatch(state, request_of(command), session_id_of(command), step_limit)
-    if changed.chat is not state.chat:
+    if changed.chat is not state.chat or changed.sessions is not state.sessions:
         changed = without_orphans(changed)
     return changed, reply
 
@@ -94,6 +94,8 @@ def dispatch(state: State, request: Request, session_id: int, step_limit: int) -
 
     if isinstance(request, chat.Write):
         return write_chat(state, request, step_limit)
+    if isinstance(request, chat.SendAsBot):
+        return bots.send_as_bot(state, request, open_session(state, session_id))
     if isinstance(request, AccountWrite):
         return accounts.execute_write(state, request, session_id, step_limit)
     if isinstance(request, PersonalWrite):
@@ -140,15 +142,22 @@ def write_chat(state: State, command: chat.Write, step_limit: int) -> tuple[Stat
 
 
 def without_orphans(state: State) -> State:
-    """Drop the files of deleted messages, the mutes of former members, and the reset codes of closed accounts."""
+    """Drop what belonged to deleted messages, ended sessions, former members and closed accounts."""
     state = files.without_deleted(state)
-    mutes = frozenset(
-        (user_id, chat_id)
-        for user_id, chat_id in state.personal.mutes
-        if user_id in chat.chat_of(state.chat, chat_id).members
-    )
+    state = state._replace(chat=bots.without_erased_labels(state.chat))
+    state = push.without_ended(state)
+
+    mutes = of_members(state, state.personal.mutes)
+    followed = of_members(state, state.personal.followed)
     codes = tuple(code for code in state.reset_codes if chat.user_exists(state.chat, code.user_id))
-    return state._replace(personal=state.personal._replace(mutes=mutes), reset_codes=codes)
+    return state._replace(personal=state.personal._replace(mutes=mutes, followed=followed), reset_codes=codes)
+
+
+def of_members(state: State, settings: frozenset[tuple[int, int]]) -> frozenset[tuple[int, int]]:
+    """Return the pairs of a user and a chat of which that user is a member."""
+    return frozenset(
+        (user_id, chat_id) for user_id, chat_id in settings if user_id in chat.chat_of(state.chat, chat_id).members
+    )
 
 
 def with_profiles(state: State, reply: Reply) -> Reply:
@@ -161,10 +170,10 @@ def with_profiles(state: State, reply: Reply) -> Reply:
 def visible_reply(state: State, command: Command, reply: Reply) -> Reply:
     """Return the response with any chat length reduced to what the caller may know; see ``chat.visible_reply``."""
     request = request_of(command)
-    if isinstance(request, FileOnChat) and isinstance(reply, Rejected):
+    if isinstance(request, FileOnChat | chat.SendAsBot) and isinstance(reply, Rejected):
         subject = chat.chat_of(state.chat, request.chat_id)
         return reply._replace(as_of=chat.known_length(subject, request.actor, reply.as_of))
-    if isinstance(request, FileWrite | FileQuery):
+    if isinstance(request, FileWrite | FileQuery | chat.SendAsBot):
         return reply
     if isinstance(request, AccountWrite | AccountQuery | PersonalWrite | PersonalQuery | DirectoryQuery):
         return reply

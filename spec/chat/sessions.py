@@ -78,11 +78,13 @@ def may_administer(state: State, user_id: int) -> bool:
 
 
 def scope_allows(session: Session, request: Request) -> bool:
-    """Return whether the session has the rights for this request. Only API tokens have restricted rights."""
+    """Return whether the session has the rights for this request. A login session may do all but pose as a bot."""
+    if session.scope == "webhook":
+        return isinstance(request, chat.Send | chat.SendAsBot) and request.chat_id == session.only_chat
+    if isinstance(request, chat.SendAsBot):
+        return False
     if not session.scope:  # a login session
         return True
-    if session.scope == "webhook":
-        return isinstance(request, chat.Send) and request.chat_id == session.only_chat
 
     if isinstance(
         request, (AccountWrite, AccountQuery, chat.DENIED_TO_TOKENS, user_views.SetProfile, FILE_ADMINISTRATION)

@@ -35,6 +35,7 @@ class Chat(NamedTuple):
     banned: frozenset[int] = frozenset()
     invitations: frozenset[tuple[int, int]] = frozenset()  # the pending ones, as (user, invited by)
     replaced: frozenset[tuple[int, int]] = frozenset()  # what the pending ones replaced, in the same form
+    bots: tuple[tuple[int, str], ...] = ()  # the messages of bots, as (seq, label), ascending
 
     @property
     def invited(self) -> frozenset[int]:
@@ -189,6 +190,16 @@ class Describe(NamedTuple):
 
 
 class Send(NamedTuple):
+    actor: int
+    chat_id: int
+    txn_id: str
+    text: str
+    proposed_id: int = 0
+
+
+class SendAsBot(NamedTuple):
+    """Send a text under the label of the session's webhook token. See ``spec.chat.bots``."""
+
     actor: int
     chat_id: int
     txn_id: str

@@ -1,11 +1,11 @@
 """Specification of unread messages.
 
-A message is *unread* for a member if it follows the member's read marker, is a text or reply by another user, and is
-not deleted. No number of edits, reactions, other events or deleted messages hides it.
+A message is *unread* for a member if it follows the member's read marker, is a text or reply by another user or by a
+bot, and is not deleted. No number of edits, reactions, other events or deleted messages hides it.
 
 To bound the work of a query, a chat's log is divided into *segments*, and only the newest ``MAX_SEGMENTS`` that hold a
 text or reply are searched. This lowers a count only if the member has since written in hundreds of segments without
-moving the marker, which spans tens of thousands of messages.
+moving the marker, which spans tens of thousands of messages. The messages of the member's own bots always count.
 """
 
 from __future__ import annotations
@@ -27,4 +27,5 @@ def unread_messages(subject: chat.Chat, user_id: int, read: int) -> list[chat.Me
     # To bound the work of a query, only the newest segments of the log that contain a text are searched.
     segments = sorted({message.seq // SEGMENT_LENGTH for message in texts})
     searched = set(segments[-MAX_SEGMENTS:])
-    return [message for message in texts if message.author != user_id and message.seq // SEGMENT_LENGTH in searched]
+    others = [message for message in texts if not chat.is_own(subject, user_id, message)]
+    return [message for message in others if message.seq // SEGMENT_LENGTH in searched or message.author == user_id]

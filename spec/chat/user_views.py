@@ -1,12 +1,13 @@
-"""Specification of per-user views: read markers, muting, mentions, profiles, roles and message context.
+"""Specification of per-user views: read markers, notifications, mentions, profiles, roles and message context.
 
 A *read marker* is the sequence number of the last message that a user has read in a chat. It is replicated, so all of
 the user's devices share it. Only members can move their marker, and it never moves back, so duplicate or late commands
 are harmless and need no transaction id. ``spec.chat.service`` defines who may send them. ``spec.chat.unread`` defines
 which messages after the marker count as unread.
 
-A member may *mute* a chat, which tells the user's clients not to announce its messages. Nothing else changes, not even
-the unread counts. The setting ends with the membership.
+A member's *level* decides which messages of a chat notify (``spec.chat.notifications``). Nothing else depends on it,
+not even the unread counts. To *mute* a chat is to choose "none", and unmuting it restores the level that ``SetMuted``
+found. The setting ends with the membership.
 
 A text or reply *mentions* a user with ``@`` and the username. Users are never mentioned by their own messages, or by
 messages older than their account, which meant another user of that name.
@@ -27,11 +28,12 @@ from spec.chat import chats as chat
 from spec.chat import timeline
 from spec.chat.mentions import MAX_MENTIONS as MAX_MENTIONS
 from spec.chat.mentions import names_in
+from spec.chat.notifications import notifying
 from spec.chat.types import Message, Page, Rejected
 from spec.chat.unread import unread_messages
 
 UNREAD_WINDOW = 100
-"""The cap on a chat's counts of unread messages and of unread mentions."""
+"""The cap on a chat's counts of unread messages, unread mentions and notifications."""
 
 MENTION_SCAN_LIMIT = 1000
 """Maximum mentions scanned for one page, including those in chats that the user has left."""
@@ -55,6 +57,7 @@ class State(NamedTuple):
     markers: tuple[Marker, ...] = ()
     profiles: tuple[Profile, ...] = ()
     mutes: frozenset[tuple[int, int]] = frozenset()  # (user id, chat id)
+    followed: frozenset[tuple[int, int]] = frozenset()  # likewise: the level is "all", unless the chat is muted
 
 
 # --- commands and queries of clients ---------------------------------------------------------------------------
@@ -75,6 +78,15 @@ class SetMuted(NamedTuple):
     actor: int
     chat_id: int
     is_muted: bool
+    proposed_id: int = 0
+
+
+class SetNotificationLevel(NamedTuple):
+    """Choose which messages of a chat notify the actor."""
+
+    actor: int
+    chat_id: int
+    level: str  # one of ``notifications.LEVELS``
     proposed_id: int = 0
 
 
@@ -159,7 +171,7 @@ class SetProfile(NamedTuple):
     proposed_id: int = 0
 
 
-PersonalWrite: TypeAlias = MoveMarker | SetMuted | SetProfile
+PersonalWrite: TypeAlias = MoveMarker | SetMuted | SetNotificationLevel | SetProfile
 
 
 class MaySearch(NamedTuple):
@@ -206,6 +218,9 @@ class OwnChat(NamedTuple):
     private: bool
     muted: bool
     last_activity: timeline.Activity | None = None
+    notify: str = "addressed"  # the member's level
+    notifications: int = 0  # the messages that notify the member, see ``UNREAD_WINDOW``
+    last_notification: timeline.Activity | None = None  # the newest of them
 
 
 class OwnChats(NamedTuple):
@@ -249,9 +264,9 @@ class OwnTexts(NamedTuple):
 
 
 class Granted(NamedTuple):
-    """Response to ``SetProfile`` and ``SetMuted`` (the setting was saved) or ``MaySearch`` (the actor may search)."""
+    """Response to a change of a setting (it was saved) or to ``MaySearch`` (the actor may search)."""
 
-    as_of: int  # of the directory, or for ``SetMuted`` of the chat
+    as_of: int  # of the directory, or for a chat's setting of that chat
 
 
 class User(NamedTuple):
@@ -290,7 +305,7 @@ PersonalReply: TypeAlias = (
 
 
 def write(state: State, service: chat.State, command: PersonalWrite) -> tuple[State, PersonalReply | Rejected]:
-    """Set the actor's profile, mute setting or read marker, and return the new state and the response.
+    """Set the actor's profile, level or read marker, and return the new state and the response.
 
     ``service`` holds the users and chats. The caller has already checked the session.
     """
@@ -305,6 +320,8 @@ def write(state: State, service: chat.State, command: PersonalWrite) -> tuple[St
     match command:
         case SetMuted():
             return set_muted(state, subject, command)
+        case SetNotificationLevel():
+            return set_level(state, subject, command)
         case MoveMarker():
             return move_marker(state, subject, command)
         case _:
@@ -326,6 +343,14 @@ def set_muted(state: State, subject: chat.Chat, command: SetMuted) -> tuple[Stat
     mute = {(command.actor, command.chat_id)}
     mutes = state.mutes | mute if command.is_muted else state.mutes - mute
     return state._replace(mutes=mutes), Granted(subject.as_of)
+
+
+def set_level(state: State, subject: chat.Chat, command: SetNotificationLevel) -> tuple[State, Granted]:
+    """Replace the actor's level, including a mute."""
+    membership = {(command.actor, command.chat_id)}
+    mutes = state.mutes | membership if command.level == "none" else state.mutes - membership
+    followed = state.followed | membership if command.level == "all" else state.followed - membership
+    return state._replace(mutes=mutes, followed=followed), Granted(subject.as_of)
 
 
 def move_marker(state: State, subject: chat.Chat, command: MoveMarker) -> tuple[State, MarkerMoved | Rejected]:
@@ -452,9 +477,11 @@ def with_profiles(state: State, found: chat.Users, administrators: frozenset[int
 
 
 def own_chat(state: State, subject: chat.Chat, user_id: int, username: str) -> OwnChat:
-    """Return a chat's summary for one member, with the read marker and the unread and mention counts."""
+    """Return a chat's summary for one member, with the read marker, the level, and what awaits the member."""
     read = marker_of(state, user_id, subject.chat_id)
-    mentions = [message for message in subject.messages[read:] if is_mentioned(user_id, username, message)]
+    mentions = mentions_in(subject, user_id, username, read)
+    level = level_of(state, user_id, subject.chat_id)
+    notified = notifying(subject, chat.User(user_id, username), level, read)
     return OwnChat(
         chat_id=subject.chat_id,
         name=subject.name,
@@ -465,8 +492,11 @@ def own_chat(state: State, subject: chat.Chat, user_id: int, username: str) -> O
         topic=subject.topic,
         user_id=chat.other_in(subject, user_id),
         private=subject.guests is not None,
-        muted=(user_id, subject.chat_id) in state.mutes,
+        muted=level == "none",
         last_activity=timeline.last_activity(subject),
+        notify=level,
+        notifications=min(len(notified), UNREAD_WINDOW),
+        last_notification=timeline.Activity(notified[-1].seq, notified[-1].message_id) if notified else None,
     )
 
 
@@ -539,15 +569,22 @@ def mentions_before(service: chat.State, user_id: int, before: int) -> list[Foun
     username = username_of(service, user_id)
     mentions = []
     for subject in service.chats:
-        for message in subject.messages:
-            if is_mentioned(user_id, username, message) and message.message_id < before:
+        for message in mentions_in(subject, user_id, username):
+            if message.message_id < before:
                 mentions.append(Found(subject.chat_id, message))
     return sorted(mentions, key=lambda mention: mention.message.message_id, reverse=True)
 
 
-def is_mentioned(user_id: int, username: str, message: Message) -> bool:
+def mentions_in(subject: chat.Chat, user_id: int, username: str, after: int = 0) -> list[Message]:
+    """Return the messages that follow number ``after`` and mention the user, oldest first."""
+    bots = dict(subject.bots)
+    following = subject.messages[after:]
+    return [message for message in following if is_mentioned(user_id, username, message, is_bot=message.seq in bots)]
+
+
+def is_mentioned(user_id: int, username: str, message: Message, *, is_bot: bool = False) -> bool:
     """Return whether the message mentions this user."""
-    if message.kind not in ("text", "reply") or message.author == user_id:
+    if message.kind not in ("text", "reply") or (message.author == user_id and not is_bot):
         return False
     if message.message_id < user_id:  # the message is older than the account
         return False
@@ -555,12 +592,18 @@ def is_mentioned(user_id: int, username: str, message: Message) -> bool:
 
 
 def remove_user(state: State, user_id: int) -> State:
-    """Return the state without this user's profile. Closing an account deletes the markers and mutes before."""
+    """Return the state without this user's profile. Closing an account deletes the markers and levels before."""
     return state._replace(profiles=tuple(profile for profile in state.profiles if profile.user_id != user_id))
 
 
 def username_of(service: chat.State, user_id: int) -> str:
     return next(user.username for user in service.users if user.user_id == user_id)
+
+
+def level_of(state: State, user_id: int, chat_id: int) -> str:
+    if (user_id, chat_id) in state.mutes:
+        return "none"
+    return "all" if (user_id, chat_id) in state.followed else "addressed"
 
 
 def marker_of(state: State, user_id: int, chat_id: int) -> int:

@@ -1,0 +1,131 @@
+"""The rules for join links, with which newcomers register into chosen chats, even while registration is closed.
+
+A link lends its issuer's rights, and no more. It admits only to those of its chats of which the issuer is a member when
+it is used. It ends when it expires, when an administrator revokes it, and for good when the issuer stops being an
+administrator. An ended link is rejected exactly like one that never existed.
+"""
+
+from __future__ import annotations
+
+from spec.chat import chats as chat
+from spec.chat.account_types import (
+    CreateJoinLink,
+    Done,
+    FindJoinLink,
+    JoinLink,
+    JoinLinkCreated,
+    JoinLinkRecord,
+    JoinLinks,
+    JoinOffer,
+    LinkedChat,
+    ListJoinLinks,
+    Reply,
+    RevokeJoinLink,
+    State,
+)
+from spec.chat.types import Chat, Rejected
+from spec.chat.user_views import username_of
+
+MAX_JOIN_LINKS = 100
+"""Maximum number of unexpired links in a cluster."""
+
+MAX_LINK_CHATS = 20
+"""Maximum number of chats of one link."""
+
+MAX_LINK_MS = 30 * 24 * 60 * 60 * 1000
+"""Maximum lifetime of a link, in log time."""
+
+
+def create(state: State, command: CreateJoinLink) -> tuple[State, Reply]:
+    """Store a link, and delete the expired ones. A retry, recognized by its secret, does not extend the link."""
+    if command.actor not in state.administrators:
+        return state, Rejected("not-an-administrator", 0)
+    for link in state.join_links:
+        if link.secret == command.secret:
+            return state, JoinLinkCreated(link.link_id)
+    rejection = reject_new_link(state, command)
+    if rejection is not None:
+        return state, rejection
+
+    new_id = chat.next_id(state.chat, command.proposed_id)
+    ends_ms = state.chat.time_ms + command.lasts_ms
+    link = JoinLinkRecord(new_id, command.actor, command.secret, command.label, command.chat_ids, ends_ms)
+    state = state._replace(chat=state.chat._replace(last_id=new_id), join_links=(*unexpired(state), link))
+    return state, JoinLinkCreated(new_id)
+
+
+def reject_new_link(state: State, command: CreateJoinLink) -> Rejected | None:
+    """Return a rejection unless the link is within the limits, and its issuer could invite to each of its chats."""
+    if len(command.chat_ids) > MAX_LINK_CHATS or len(set(command.chat_ids)) < len(command.chat_ids):
+        return Rejected("not-allowed", 0)
+    if not 1 <= command.lasts_ms <= MAX_LINK_MS:
+        return Rejected("not-allowed", 0)
+
+    for chat_id in command.chat_ids:
+        subject = chat.chat_of(state.chat, chat_id)
+        if command.actor not in subject.members:
+            return Rejected("not-a-member", 0)
+        if chat.is_direct(subject):
+            return Rejected("not-allowed", 0)
+
+    if len(unexpired(state)) >= MAX_JOIN_LINKS:
+        return Rejected("too-many-links", 0)
+    return None
+
+
+def revoke(state: State, command: RevokeJoinLink) -> tuple[State, Reply]:
+    if command.actor not in state.administrators:
+        return state, Rejected("not-an-administrator", 0)
+    kept = tuple(link for link in state.join_links if link.link_id != command.link_id)
+    return state._replace(join_links=kept), Done()
+
+
+def admit(state: State, link: JoinLinkRecord, user_id: int) -> State:
+    """Count a use of the link, and let the user who has just registered join its chats like an invited user."""
+    service = state.chat
+    for subject in chats_of(state, link):
+        if user_id not in subject.banned:  # an id can be banned before it is assigned
+            service = chat.with_chat(service, chat.with_guest(subject, user_id))
+        service, _ = chat.write_on_chat(service, service.last_id + 1, chat.Join(user_id, subject.chat_id, txn_id=""))
+
+    used = link._replace(uses=link.uses + 1)
+    links = tuple(used if other == link else other for other in state.join_links)
+    return state._replace(chat=service, join_links=links)
+
+
+# --- queries ---------------------------------------------------------------------------------------------------
+
+
+def list_links(state: State, command: ListJoinLinks) -> JoinLinks | Rejected:
+    if command.actor not in state.administrators:
+        return Rejected("not-an-administrator", 0)
+    items = [
+        JoinLink(link.link_id, link.issuer, link.label, link.chat_ids, link.ends_ms - state.chat.time_ms, link.uses)
+        for link in unexpired(state)
+    ]
+    return JoinLinks(tuple(items))
+
+
+def find_offer(state: State, command: FindJoinLink) -> JoinOffer | Rejected:
+    link = valid_link(state, command.secret)
+    if link is None:
+        return Rejected("invalid-join-link", 0)
+    chats = tuple(LinkedChat(subject.chat_id, subject.name) for subject in chats_of(state, link))
+    return JoinOffer(username_of(state.chat, link.issuer), chats)
+
+
+# --- helpers ---------------------------------------------------------------------------------------------------
+
+
+def unexpired(state: State) -> list[JoinLinkRecord]:
+    return [link for link in state.join_links if state.chat.time_ms < link.ends_ms]
+
+
+def valid_link(state: State, secret: str) -> JoinLinkRecord | None:
+    return next((link for link in unexpired(state) if link.secret == secret), None)
+
+
+def chats_of(state: State, link: JoinLinkRecord) -> list[Chat]:
+    """Return the chats to which a link admits now, in the link's order."""
+    named = [chat.chat_of(state.chat, chat_id) for chat_id in link.chat_ids]
+    return [subject for subject in named if link.issuer in subject.members]
