@@ -20,6 +20,7 @@ import re
 import sqlite3
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache
+from itertools import takewhile
 from typing import Any, NamedTuple, TypeAlias, TypeVar, cast, get_args
 
 import msgspec
@@ -53,6 +54,9 @@ SPECIFIED_ELSEWHERE = {
 DATED = (impl.Message, impl.TimelineItem, impl.Activity)
 """The types with the fields ``message_id`` and ``id_ahead_ms``."""
 
+DERIVED = ("id_ahead_ms", "bot")
+"""The specification derives these fields, and those after them, from its state; see ``check_derived``."""
+
 SPEC_TYPES: dict[type, type] = {}
 """The specification's type for each compared command and reply, and for the records in them."""
 
@@ -65,10 +69,7 @@ def pair_with_spec(kind: Any) -> None:
     if not isinstance(kind, type) or not issubclass(kind, msgspec.Struct) or kind in SPEC_TYPES:
         return
     name = kind.__name__
-    fields = kind.__struct_fields__
-    if "id_ahead_ms" in fields:
-        # The specification derives this and the later fields from its state; see ``check_dates`` and ``check_files``.
-        fields = fields[: fields.index("id_ahead_ms")]
+    fields = tuple(takewhile(lambda field: field not in DERIVED, kind.__struct_fields__))
     # ``user_views`` comes first, because it extends the chat's ``User`` and ``Users`` with profiles.
     modules = (user_views, account_types, directory, timeline, file_types, spec)
     found = next((vars(module)[name] for module in modules if name in vars(module)), None)
@@ -180,6 +181,13 @@ def to_spec(value: object) -> Any:
     return tuple(map(to_spec, value)) if type(value) is tuple else value
 
 
+def check_derived(state: account_types.State, value: object) -> None:
+    """Raise ``Divergence`` unless the fields that the specification's types lack are as specified."""
+    check_dates(state.chat, value)
+    check_files(state, value)
+    check_bots(state.chat, value)
+
+
 def check_dates(state: spec.State, value: object) -> None:
     """Raise ``Divergence`` unless every message and file in a value of the implementation has the specified time."""
     for record in _records_in(value, (*DATED, impl.StoredFile)):
@@ -193,6 +201,17 @@ def check_files(state: account_types.State, value: object) -> None:
         is_placeholder = isinstance(message, impl.TimelineItem) and message.deleted
         wanted = () if is_placeholder else files.files_of(state, message.message_id)
         expect(f"the files of message {message.message_id}", wanted, to_spec(message.files))
+
+
+def check_bots(state: spec.State, value: object) -> None:
+    """Raise ``Divergence`` unless every message and quote in a value of the implementation has the specified label."""
+    chats = {message.message_id: subject for subject in state.chats if subject.bots for message in subject.messages}
+    without_bots = spec.Chat(0, "", (), frozenset())
+    for message in _records_in(value, (impl.Message, impl.TimelineItem)):
+        subject = chats.get(message.message_id, without_bots)
+        expect(f"the bot of message {message.message_id}", spec.bot_of(subject, message.seq), message.bot)
+        if quote := getattr(message, "quote", None):
+            expect(f"the bot that message {message.message_id} quotes", spec.bot_of(subject, quote.seq), quote.bot)
 
 
 def _records_in(value: object, kinds: tuple[type, ...]) -> Iterator[Any]:
@@ -466,10 +485,9 @@ class Lockstep:
         return wanted
 
     def query(self, query: impl.Query) -> impl.Reply:
-        """Return the state machine's reply. Raises ``Divergence`` if a message in it has the wrong time or files."""
+        """Return the state machine's reply. Raises ``Divergence`` if a derived field in it is wrong."""
         reply = self.machine.query(query)
-        check_dates(self.state.chat, reply)
-        check_files(self.state, reply)
+        check_derived(self.state, reply)
         return reply
 
     def compare_states(self) -> None:

@@ -8,13 +8,13 @@ from typing import Any, TypeAlias, get_args, get_type_hints
 
 from model_checks.conformance.chat_rules.driver import CONTENTS, PASSWORD, QUOTA_BYTES, Driver
 from spec import chat
-from spec.chat import account_types
+from spec.chat import account_types, notifications
 
 REQUESTS: tuple[Any, ...] = get_args(account_types.Request)
 """The types of all commands and queries."""
 
 UNKNOWN_ID = 999_999
-"""No user, chat, session or file has this id."""
+"""No user, chat, session, file or link has this id."""
 
 Values: TypeAlias = Mapping[str, Sequence[Any]]
 """The values to try, by ``field``, or by ``Command.field`` where a name has several meanings."""
@@ -68,6 +68,15 @@ TYPICAL: Values = {
     "number": [0],
     "data": [CONTENTS],
     "SendFiles.about": [0],
+    "level": notifications.LEVELS,
+    "endpoint": ["endpoint"],
+    "p256dh": ["browser's key"],
+    "auth": ["browser's secret"],
+    "server_key": ["cluster's key"],
+    "positions": [((UNKNOWN_ID, 1),)],
+    "chat_ids": [()],
+    "CreateJoinLink.lasts_ms": [chat.RETENTION_MS],
+    "link_id": [UNKNOWN_ID],
 }
 
 BY_TYPE: Mapping[type, Sequence[Any]] = {bool: [False, True], int: [0, 1, 2], str: ["", "tea"]}

@@ -21,7 +21,7 @@ from model_checks.conformance.chat_lockstep import NO_OP, Divergence, Lockstep, 
 from model_checks.conformance.chat_rules import plugin, reads, side_effects, steps
 from model_checks.conformance.chat_rules.steps import Event, Step
 from spec import chat
-from spec.chat import account_types, erasure, file_types
+from spec.chat import account_types, erasure, file_types, notifications
 from spec.chat.plugin import State as PluginState
 
 SMALL_LIMITS = Limits(
@@ -283,6 +283,7 @@ def _compare_constants() -> None:
     expect("the kinds of Manage", chat.MANAGE, impl.MANAGE)
     expect("the kinds of Describe", chat.DESCRIBE, impl.DESCRIBE)
     expect("the narrow scopes", account_types.NARROW_SCOPES, impl.NARROW_SCOPES)
+    expect("the notification levels", sorted(notifications.LEVELS), sorted(impl.NOTIFICATION_LEVELS))
     expect("the roles", chat.ROLES, impl.ROLES)
     expect("the current rules version", chat.RULES_V7, impl.RULES_V7)
 

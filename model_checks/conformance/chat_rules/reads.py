@@ -10,7 +10,7 @@ from impl.chat import commands as impl
 from impl.chat import text as impl_text
 from impl.chat.search_index import SearchIndex, SearchQuery
 from impl.chat.store.epochs import Epoch
-from model_checks.conformance.chat_lockstep import Lockstep, attempt, check_dates, check_files, expect, to_spec
+from model_checks.conformance.chat_lockstep import Lockstep, attempt, check_derived, expect, to_spec
 from model_checks.conformance.chat_rules.steps import CatchUp, Search, Tokenize
 from spec import chat
 from spec.chat import account_types, mentions, search, service, subscriptions
@@ -98,8 +98,7 @@ def _implemented_search(lockstep: Lockstep, index: SearchIndex, step: Search) ->
             if len(page.items) > step.limit:
                 return f"a page of {len(page.items)} results"
 
-            check_dates(lockstep.state.chat, page)
-            check_files(lockstep.state, page)
+            check_derived(lockstep.state, page)
             hits += [search.Hit(item.chat_id, item.message.message_id, item.message.remark) for item in page.items]
             if not page.next:
                 return tuple(hits)

@@ -17,8 +17,7 @@ from impl.chat.store.snapshots import decode_header, read_blocks
 from impl.runtime.formats import CHAT_VERSIONS
 from model_checks.conformance.chat_lockstep import (
     Divergence,
-    check_dates,
-    check_files,
+    check_derived,
     check_stored_chunks,
     expect,
     request_of,
@@ -114,8 +113,7 @@ def check_changes(before: State, after: State, changes: list[Change]) -> None:
     events = tuple((event.chat_id, to_spec(event.message)) for change in changes for event in change.events)
     expect("the events for subscribers", _new_messages(before, after), events)
     messages = [event.message for change in changes for event in change.events]
-    check_dates(after.chat, messages)
-    check_files(after, messages)
+    check_derived(after, messages)
 
     old = _memberships(before)
     new = _memberships(after)
@@ -158,7 +156,7 @@ def check_counters(is_retry: bool, reply: object, before: Progress, after: Progr
 
 def is_retry(before: State, after: State, write: Command, reply: object) -> bool:
     """Return whether a write got a stored response: it is a transaction that was admitted and stored none."""
-    if not isinstance(request_of(write), chat.Transaction | account_types.Register):
+    if "txn_id" not in request_of(write)._fields:
         return False
     if isinstance(reply, account_types.DoneInPart):
         return False
