@@ -41,7 +41,7 @@ import msgspec
 import structlog
 
 from impl.chat.commands import Found, FoundMessages, Message
-from impl.chat.store import files
+from impl.chat.store import message_details
 from impl.chat.store.corrections import ID_AHEAD_MS
 from impl.chat.store.database import AUXILIARY_SUFFIXES, IN_MEMORY, SEARCH_SUFFIX, Connect, make_private
 from impl.chat.text import has_terms, indexed_text
@@ -183,11 +183,11 @@ class SearchIndex:
             self._open(state)
             status = self._current.extend(state, keeps_view=query is not None)
             if status.backlog and query is not None and self._current.is_slow:
-                return _with_files(state, self._find_despite_backlog(state, query)), self._status()
+                return _with_details(state, self._find_despite_backlog(state, query)), self._status()
             if status.backlog:
                 return None, self._status()
             if query is not None:
-                return _with_files(state, self._find(self._current.connection, state, query)), self._status()
+                return _with_details(state, self._find(self._current.connection, state, query)), self._status()
             if self._status().has_expired(expired_ms):
                 self._extend_replacement(state, expired_ms)
             return None, self._status()
@@ -368,10 +368,10 @@ def _message(state: sqlite3.Connection, message_id: int, query: SearchQuery) -> 
     return Found(chat_id, Message(seq, message_id, kind, author, txn_id, text=remark, id_ahead_ms=id_ahead_ms))
 
 
-def _with_files(state: sqlite3.Connection, page: FoundMessages | None) -> FoundMessages | None:
+def _with_details(state: sqlite3.Connection, page: FoundMessages | None) -> FoundMessages | None:
     if page is None:
         return None
-    return msgspec.structs.replace(page, items=files.add_to_each(state, page.items))
+    return msgspec.structs.replace(page, items=message_details.add_to_each(state, page.items))
 
 
 def _remark(kind: str, text: str) -> str:

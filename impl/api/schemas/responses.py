@@ -9,8 +9,8 @@ from pydantic import BaseModel, Field
 from impl.api.schemas.fields import AsOf, Body, Id, Line, NextId, NotificationLevel, Paragraph, Seq
 from impl.chat.commands import MessageKind
 from impl.chat.rules.timeline import MAX_OWN_SPELLINGS, MAX_REACTIONS, QUOTE_CHARACTERS
-from impl.chat.rules.user_views import UNREAD_WINDOW
 from impl.chat.store.reactions import MAX_USERS
+from impl.chat.store.unread import UNREAD_WINDOW
 from impl.node.service import ComparisonResult
 
 

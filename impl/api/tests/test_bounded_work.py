@@ -31,7 +31,7 @@ from impl.chat.commands.batch_entry import can_batch
 from impl.chat.node import large_queries
 from impl.chat.rules import dispatch, erasure, user_views
 from impl.chat.secrets import digest_of
-from impl.chat.store.unread import MAX_SEGMENTS, SELECT_UNREAD
+from impl.chat.store.unread import MAX_SEGMENTS
 from impl.chat.subscriptions import presence
 from impl.cli.init import format_node
 from impl.cli.node_process import NodeServer
@@ -472,7 +472,8 @@ def growth(tmp_path, monkeypatch):
     monkeypatch.setattr(steps, "MAX_ENTRY_PAUSE_S", 0.0)  # the profiler looks like congestion
     monkeypatch.setattr(presence, "ROUND_S", 0.05)
     monkeypatch.setattr(erasure, "MAX_FORGOTTEN_MEMBERSHIPS", 50)  # a step size that ``Limits`` does not have
-    monkeypatch.setattr(user_views, "SELECT_UNREAD", SELECT_UNREAD.replace(f"+ {MAX_SEGMENTS}", "+ 4"))  # and another
+    with_few_segments = user_views.SELECT_OWN_CHATS.replace(f"+ {MAX_SEGMENTS}", "+ 4")  # and another
+    monkeypatch.setattr(user_views, "SELECT_OWN_CHATS", with_few_segments)
 
     def run(fill, cases_of, **options):
         folders = {size: tmp_path / f"{cases_of.__name__}-{size}" for size in SIZES}

@@ -12,7 +12,17 @@ from __future__ import annotations
 from random import Random
 from typing import TYPE_CHECKING
 
-from impl.chat.commands import CloseAccount, CorrectClock, CreateChat, Manage, Send, Write, in_session
+from impl.chat.commands import (
+    MAX_LINK_CHATS,
+    CloseAccount,
+    CorrectClock,
+    CreateChat,
+    Manage,
+    RegisterByLink,
+    Send,
+    Write,
+    in_session,
+)
 from impl.chat.commands.batch_entry import BatchEntry
 from impl.chat.node.id_clock import IdClock, unapplied_commands
 from impl.chat.snowflake import EPOCH_MS, GROUP_MAX, SEQUENCE_MAX, TIME_SHIFT, SnowflakeOutOfRange, Snowflakes, decode
@@ -91,4 +101,6 @@ def _max_ids_assigned(command: Write | BatchEntry) -> int:
             return SEQUENCE_MAX + 1  # all ids of a millisecond: closing posts a message to each of the user's chats
         case CreateChat(private=True) | Manage(kind="ban"):
             return 2  # each may post a second message
+        case RegisterByLink():
+            return 1 + MAX_LINK_CHATS  # the user, and a join for each chat
     return 1

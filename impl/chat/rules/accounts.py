@@ -85,6 +85,8 @@ def check_caller(
         auth = state.cache.auth or load_auth_mode(state)  # saves a call for each write
         if auth.needs_sessions and type(request) not in SESSIONLESS:
             return Rejected("session-needed", 0)
+        if type(request) is commands.SendAsBot:
+            return Rejected("out-of-scope", 0)
         return None
 
     session = state.cache.sessions.get(session_id) or load_session(state, session_id)
@@ -93,7 +95,8 @@ def check_caller(
     actor = getattr(request, "actor", session.user_id)  # some requests name no user
     if actor != session.user_id:
         return Rejected("session-ended", 0)
-    if session.scope and not permits(session, request):  # saves a call for each login session
+    may_exceed_scope = session.scope or type(request) is commands.SendAsBot  # saves a call for each login session
+    if may_exceed_scope and not permits(session, request):
         return Rejected("out-of-scope", 0)
     return None
 
@@ -106,7 +109,9 @@ def is_unexpired(session: Session, now_ms: int) -> bool:
 
 
 def permits(session: Session, request: commands.PlainWrite | commands.PlainQuery) -> bool:
-    """Return whether the session's scope covers the request. Only API tokens have a limited scope."""
+    """Return whether the session's scope covers the request. A login session may do all but send as a bot."""
+    if type(request) is commands.SendAsBot:
+        return session.scope == "webhook" and request.chat_id == session.only_chat
     if not session.scope:
         return True
     if session.scope == "webhook":
@@ -390,10 +395,11 @@ def set_administrator(state: State, _progress: Progress, command: commands.SetAd
 
 
 def demote(state: State, user_id: int) -> None:
-    """Revoke the user's administrator role, if any, and invalidate the reset codes that the user issued."""
+    """Revoke the user's administrator role, if any, and end the reset codes and join links that the user issued."""
     if state.database.conn.execute("DELETE FROM administrators WHERE user_id = ?", (storable(user_id),)).rowcount:
         state.cache.auth = None
         reset_codes.end_for_issuer(state, user_id)
+        state.database.conn.execute("DELETE FROM join_links WHERE issuer = ?", (user_id,))
 
 
 def set_registration(state: State, _progress: Progress, command: commands.SetRegistration, _session_id: int) -> Reply:
@@ -460,12 +466,13 @@ def offer_claim(state: State, _progress: Progress, command: commands.OfferClaim,
 
 
 def revoke_restored_secrets(state: State) -> None:
-    """End the claims and reset codes in a backup, in the caller's transaction: they may have been used since.
+    """End the claims, reset codes and join links in a backup, in the caller's transaction: they may have ended since.
 
     A cluster without an administrator stays unclaimed, so it still requires login, and each node offers a new secret.
     """
     auth = load_auth_mode(state)
     reset_codes.end_all(state)
+    state.database.conn.execute("DELETE FROM join_links")
     _end_claims(state)
     if auth.needs_sessions and not auth.administrators:
         state.database.conn.execute("INSERT INTO claims (claim) VALUES (?)", (REVOKED_CLAIM,))

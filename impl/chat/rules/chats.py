@@ -12,11 +12,11 @@ import msgspec
 
 from impl.chat import commands
 from impl.chat.commands import Message, Posted, Rejected, Reply, Unchanged
-from impl.chat.rules import admission, steps
+from impl.chat.rules import accounts, admission, steps
 from impl.chat.rules.context import Handlers, Membership, State, user_exists
 from impl.chat.secrets import digest_of
 from impl.chat.snowflake import ID_MAX
-from impl.chat.store import files
+from impl.chat.store import message_details
 from impl.chat.store.catch_up import read_missed
 from impl.chat.store.corrections import ID_AHEAD_MS
 from impl.chat.store.database import update_user_version
@@ -109,6 +109,22 @@ def open_direct(state: State, progress: Progress, command: commands.OpenDirect, 
 
 def send(state: State, progress: Progress, command: commands.Send, new_id: int, membership: Membership) -> Reply:
     return post(state, progress, command, membership, new_id, "text", command.text)  # keywords would slow each send
+
+
+def send_as_bot(
+    state: State, progress: Progress, command: commands.SendAsBot, new_id: int, membership: Membership
+) -> Reply:
+    """Append a text under the label of the calling webhook."""
+    webhook = accounts.load_session(state, state.session_id)
+    assert webhook is not None, "the caller was checked"
+    label = webhook.label
+    if not label.strip() or not command.text:  # an empty text counts as erased
+        label = commands.DEFAULT_BOT
+
+    posted = post(state, progress, command, membership, new_id, kind="text", text=command.text)
+    state.cache.attach_label(command.chat_id, posted.seq, label)
+    update_user_version(state.database.conn)
+    return posted
 
 
 def send_about(
@@ -547,7 +563,7 @@ def _stored_messages(state: State, chat_id: int, after: int, limit: int) -> tupl
         """,
         (chat_id, after, limit),
     )
-    return files.add_to_page(state.database.conn, chat_id, [Message(*row) for row in rows])
+    return message_details.add_to_page(state.database.conn, chat_id, [Message(*row) for row in rows])
 
 
 def _buffered_messages(state: State, chat_id: int, after: int, limit: int) -> tuple[Message, ...]:
@@ -578,6 +594,7 @@ HANDLERS: Final[Handlers] = {
     commands.CreateChat: create_chat,
     commands.OpenDirect: open_direct,
     commands.Send: send,
+    commands.SendAsBot: send_as_bot,
     commands.SendAbout: send_about,
     commands.Describe: describe,
     commands.Join: join,

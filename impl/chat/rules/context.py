@@ -29,6 +29,8 @@ class State(Protocol):
     changes: ChangeLog
     progress: Progress
     """The progress before the current batch. Writes receive the current progress as an argument."""
+    session_id: int
+    """The session of the write that is being applied; 0 for none."""
     step_limit: int
     """The limit on the work of the write that is being applied (``impl.chat.rules.steps``); 0 for none."""
     rules_version: int

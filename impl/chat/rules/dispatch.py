@@ -45,7 +45,9 @@ from impl.chat.rules import (
     erasure,
     files,
     idempotency,
+    join_links,
     plugin,
+    push,
     timeline,
     user_views,
 )
@@ -65,7 +67,7 @@ from impl.chat.snowflake import TIME_SHIFT
 from impl.chat.store.logical_state import LOG_TIME_STEP_MS, Progress, storable
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
-REGISTRATIONS: Final = frozenset({commands.CreateUser, commands.Register})
+REGISTRATIONS: Final = frozenset({commands.CreateUser, commands.Register, commands.RegisterByLink})
 """Commands that create a user."""
 
 _FOR_USERS: Final = commands_where(lambda declared: declared.access is Access.USER)
@@ -154,14 +156,15 @@ def execute(state: State, progress: Progress, command: Write, scope: bytes, prop
         if type(command) is commands.WriteInSteps:
             state.step_limit = command.step_limit
             state.rules_version = command.rules_version
+    state.session_id = session_id
 
     reply: Reply | None = accounts.check_caller(state, progress.time_ms, session_id, request)
     if reply is None:
         if session_id:
             accounts.record_use(state, progress.time_ms, session_id)
 
-        if type(request) in REGISTRATIONS and _rejects_registration(state, progress, scope, session_id):
-            reply = Rejected("registration-closed", 0)
+        if type(request) in REGISTRATIONS and (rejection := _check_registration(state, progress, request, scope)):
+            reply = rejection
         elif type(request) in TRANSACTIONS:
             return _execute_once(state, progress, request, scope, proposed_id)
         elif type(request) in ON_MEMBERSHIP:
@@ -170,7 +173,7 @@ def execute(state: State, progress: Progress, command: Write, scope: bytes, prop
             reply = Rejected("unknown-user", 0)
         else:
             reply = HANDLERS[type(request)](state, progress, request, session_id)
-            if type(request) is commands.Register:
+            if type(request) in REGISTRATIONS:
                 return reply  # ``register`` has already counted any rejection
 
     if type(reply) is Rejected:
@@ -182,11 +185,18 @@ def _lacks_actor(state: State, request: Any) -> bool:
     return type(request) in NEED_ACTOR and not user_exists(state, request.actor)
 
 
-def _rejects_registration(state: State, progress: Progress, scope: bytes, session_id: int) -> bool:
-    """Return whether to reject a new user because registration is closed. Retries of answered requests are exempt."""
-    if not accounts.is_registration_closed(state, session_id):
-        return False
-    return idempotency.stored_response(state, scope, idempotency.horizon_ms(progress)) is None
+def _check_registration(state: State, progress: Progress, request: Write, scope: bytes) -> Rejected | None:
+    """Return the rejection for a caller who may not create a user, or None. Retries of answered requests are exempt."""
+    if type(request) is commands.RegisterByLink:
+        is_admitted = join_links.find(state, progress.time_ms, request.secret) is not None
+        rejection = join_links.INVALID
+    else:
+        is_admitted = not accounts.is_registration_closed(state, state.session_id)
+        rejection = Rejected("registration-closed", 0)
+
+    if is_admitted or idempotency.stored_response(state, scope, idempotency.horizon_ms(progress)) is not None:
+        return None
+    return rejection
 
 
 def _execute_once(state: State, progress: Progress, command: Transaction, scope: bytes, proposed_id: int) -> Reply:
@@ -231,25 +241,34 @@ def run_transaction(state: State, progress: Progress, command: Any, new_id: int)
     return _reject_outsider(membership)
 
 
-def register(state: State, progress: Progress, command: commands.Register, _session_id: int) -> Reply:
-    """Create a user with a password. A retry returns the stored response and leaves the password unchanged."""
+def register(
+    state: State, progress: Progress, command: commands.Register | commands.RegisterByLink, _session_id: int
+) -> Reply:
+    """Create a user with a password. A retry returns the stored response and changes nothing."""
     create = commands.CreateUser(command.txn_id, command.username, command.proposed_id)
     previous_id = progress.last_id
     reply = _execute_once(state, progress, create, scope_of(create), command.proposed_id)
     if isinstance(reply, commands.UserCreated) and progress.last_id > previous_id:  # a retry assigns no id
         accounts.save_password(state, reply.user_id, command.password)
+        if type(command) is commands.RegisterByLink:
+            link = join_links.find(state, progress.time_ms, command.secret)
+            assert link is not None, "the link was checked"
+            join_links.use(state, progress, link, reply.user_id)
     return reply
 
 
 HANDLERS: Final[Handlers] = {
     commands.Register: register,
+    commands.RegisterByLink: register,
     **accounts.HANDLERS,
     **admission.HANDLERS,
     **chats.HANDLERS,
     **directory.HANDLERS,
     **erasure.HANDLERS,
     **files.HANDLERS,
+    **join_links.HANDLERS,
     **plugin.HANDLERS,
+    **push.HANDLERS,
     **timeline.HANDLERS,
     **user_views.HANDLERS,
 }

@@ -17,7 +17,7 @@ from impl.chat.rules.context import Handlers, State, membership_of, user_exists
 from impl.chat.rules.idempotency import horizon_ms, scope_of
 from impl.chat.secrets import digest_of
 from impl.chat.snowflake import ID_MAX
-from impl.chat.store import derived
+from impl.chat.store import bots, derived
 from impl.chat.store.database import update_user_version
 from impl.chat.store.logical_state import Progress, storable
 from impl.chat.store.migration import HAS_TEXT, IS_REACTION, IS_REGISTRATION, PERIOD_SHIFT
@@ -73,8 +73,10 @@ def _remove_account(state: State, progress: Progress, user_id: int, proposed_id:
         return False
     if not steps.delete_rows(state, "invitations WHERE user_id = ?", "chat_id, user_id", user_id):
         return False
-    # Leaving a chat deletes its mute setting, so only those of direct chats remain.
+    # Leaving a chat deletes its settings, so only those of direct chats remain.
     if not steps.delete_rows(state, "mutes WHERE user_id = ?", "user_id, chat_id", user_id):
+        return False
+    if not steps.delete_rows(state, "followed_chats WHERE user_id = ?", "user_id, chat_id", user_id):
         return False
 
     # Delete the user last, because the command cannot continue for a user who no longer exists.
@@ -213,6 +215,7 @@ def delete_chat(state: State, progress: Progress, command: commands.DeleteChat, 
     else:  # an entry of an earlier release
         remaining = max(length - DELETE_LIMIT, 0)
     derived.truncate(connection, chat_id, remaining)
+    bots.truncate(connection, chat_id, remaining)
     state.cache.delete_files("WHERE chat_id = ? AND seq > ?", chat_id, remaining)
     connection.execute("DELETE FROM messages WHERE chat_id = ? AND seq > ?", (chat_id, remaining))
     steps.record_erasure(state, progress)

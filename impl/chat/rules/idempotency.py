@@ -58,6 +58,8 @@ def _begin_body(name: str, fields: int) -> hashlib.blake2b:
 _BODIES: Final = {kind: _begin_body(NAMES[kind], len(fields)) for kind, fields in BODY_FIELDS.items()}
 """Digest prefixes by command type. Copying one takes half as long as creating it."""
 
+_BODIES[commands.SendAsBot] = _BODIES[commands.Send]  # during an upgrade, a webhook's attempts may be of both types
+
 
 _CHAT_TRANSACTIONS: Final = TRANSACTIONS & ON_CHAT
 
@@ -73,7 +75,7 @@ def scope_of(command: Write) -> bytes:
         return _encode((request.chat_id, request.actor, request.txn_id))
     if kind in WRITE_WRAPPERS:
         return scope_of(request.command)
-    if kind in (commands.CreateUser, commands.Register):
+    if kind in (commands.CreateUser, commands.Register, commands.RegisterByLink):
         return _encode(("user", request.username, request.txn_id))
     if kind not in TRANSACTIONS:
         return b""

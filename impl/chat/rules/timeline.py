@@ -176,7 +176,7 @@ def _load_items(connection: sqlite3.Connection, chat_id: int, reader: int, seqs:
         originals = items | _edited_items(connection, chat_id, quoted)
     for reply in replies:
         original = originals[reply.about]
-        quote = Quote(original.seq, original.author, original.text[:QUOTE_CHARACTERS], original.deleted)
+        quote = Quote(original.seq, original.author, original.text[:QUOTE_CHARACTERS], original.deleted, original.bot)
         items[reply.seq] = replace(reply, quote=quote)
 
     for seq, reactions in _reactions_to(connection, chat_id, reader, undeleted).items():
@@ -195,14 +195,15 @@ def _edited_items(connection: sqlite3.Connection, chat_id: int, seqs: Iterable[i
     """
     rows = connection.execute(
         f"""
-        SELECT seq, message_id, kind, author, txn_id, text, {ID_AHEAD_MS}, {LAST_EDIT}
-        FROM json_each(?) CROSS JOIN messages ON chat_id = ? AND seq = value
+        SELECT seq, message_id, kind, author, txn_id, text, {ID_AHEAD_MS}, {LAST_EDIT}, label
+        FROM json_each(?) CROSS JOIN messages ON messages.chat_id = ? AND messages.seq = value
+        LEFT JOIN bot_messages USING (chat_id, seq)
         """,
         (_as_json(seqs), chat_id),
     )
 
     items = {}
-    for seq, message_id, kind, author, txn_id, stored_text, id_ahead_ms, last_edit in rows:
+    for seq, message_id, kind, author, txn_id, stored_text, id_ahead_ms, last_edit, label in rows:
         # Replies and edits are stored as the target's sequence number, a space, and the text.
         about = 0
         text = stored_text
@@ -223,6 +224,7 @@ def _edited_items(connection: sqlite3.Connection, chat_id: int, seqs: Iterable[i
             deleted=not text and kind in commands.TEXTS,
             about=about,
             id_ahead_ms=id_ahead_ms,
+            bot=label or "",
         )
     return items
 

@@ -1,4 +1,4 @@
-"""Implements the commands for per-user data outside the chat logs: read markers, muting, mentions and profiles.
+"""Implements the commands for per-user data outside the chat logs: read markers, notifications, mentions and profiles.
 
 Unread messages are counted on request. With a counter for each member, the cost of a message would grow with the number
 of members.
@@ -14,33 +14,43 @@ import msgspec
 from impl.chat import commands
 from impl.chat.commands import Message, Rejected, Reply
 from impl.chat.rules.chats import OTHER_USER, TOPIC
-from impl.chat.rules.context import Handlers, Membership, State, user_exists
+from impl.chat.rules.context import Handlers, Membership, OnChat, State, user_exists
 from impl.chat.rules.timeline import LAST_EDIT
 from impl.chat.snowflake import ID_MAX
-from impl.chat.store import files
+from impl.chat.store import mentions, message_details, notifications
 from impl.chat.store.change_runs import NEWEST_ITEM
 from impl.chat.store.corrections import ID_AHEAD_MS
 from impl.chat.store.database import update_user_version
 from impl.chat.store.logical_state import Progress, bounds_of
 from impl.chat.store.migration import HAS_TEXT, IS_REACTION
-from impl.chat.store.unread import COUNT_FEW_UNREAD, FEW_MESSAGES, SELECT_UNREAD
-
-UNREAD_WINDOW: Final = 100
-"""The most unread messages, and unread mentions, that are counted in one chat."""
+from impl.chat.store.unread import COUNT_UNREAD, UNREAD_WINDOW
 
 MENTION_SCAN_LIMIT: Final = 1000
 """The number of mentions scanned for one page, including those in chats that the user has left."""
 
-FROM_MENTIONS: Final = """
-    FROM mentions JOIN messages USING (message_id)
-    WHERE username = (SELECT username FROM users WHERE user_id = :user) AND message_id > :user
-      AND author != :user AND instr(text, '@')
-"""
-"""SQL for other users' messages that mention ``:user``. A message older than the account meant a different user, and a
-deleted text mentions nobody."""
+_LEVEL: Final = """CASE
+    WHEN EXISTS (SELECT 1 FROM mutes WHERE user_id = :user AND chat_id = mine.chat_id) THEN 'none'
+    WHEN EXISTS (SELECT 1 FROM followed_chats WHERE user_id = :user AND chat_id = mine.chat_id) THEN 'all'
+    ELSE 'addressed'
+END"""
 
-SELECT_UNREAD_MENTIONS: Final = f"SELECT 1 {FROM_MENTIONS} AND mentions.chat_id = mine.chat_id AND mentions.seq > read"
-"""Like ``SELECT_UNREAD``, but only for the messages that mention ``:user``."""
+_UNREAD_MENTIONS: Final = f"SELECT 1 {mentions.rows_after(mentions.USERNAME, 'mine.read')} LIMIT {UNREAD_WINDOW}"
+
+SELECT_OWN_CHATS: Final = f"""
+    WITH page AS (
+        SELECT chat_id, name, coalesce(markers.seq, 0) AS read, {_LEVEL} AS level, {OTHER_USER} AS other_user,
+               (SELECT max(seq) FROM messages WHERE messages.chat_id = mine.chat_id) AS as_of
+        FROM members JOIN chats AS mine USING (chat_id) LEFT JOIN markers USING (user_id, chat_id)
+        WHERE user_id = :user AND chat_id > :after ORDER BY chat_id LIMIT :limit
+    )
+    SELECT mine.chat_id, name, as_of, read, {COUNT_UNREAD},
+           iif(read < as_of, (SELECT count(*) FROM ({_UNREAD_MENTIONS})), 0), {TOPIC}, other_user,
+           EXISTS (SELECT 1 FROM private_chats WHERE private_chats.chat_id = mine.chat_id) AS is_private,
+           nullif(level, 'addressed'), {notifications.SUMMARY}, newest.seq, newest.message_id, {ID_AHEAD_MS}
+    FROM page AS mine CROSS JOIN messages AS newest ON newest.chat_id = mine.chat_id AND newest.seq = {NEWEST_ITEM}
+"""
+"""Each count stops at ``UNREAD_WINDOW``, which bounds the work for one chat. The default level is NULL, because each
+text costs a call in a query with a budget."""
 
 
 def move_marker(state: State, command: commands.MoveMarker, membership: Membership) -> Rejected | commands.MarkerMoved:
@@ -59,14 +69,26 @@ def move_marker(state: State, command: commands.MoveMarker, membership: Membersh
 
 def set_muted(state: State, command: commands.SetMuted, membership: Membership) -> commands.Granted:
     """Mute or unmute a chat for the caller."""
+    _set_listed(state, "mutes", command, is_listed=command.is_muted)
+    return commands.Granted(membership.as_of)
+
+
+def set_level(state: State, command: commands.SetNotificationLevel, membership: Membership) -> commands.Granted:
+    """Choose which messages of a chat notify the caller."""
+    _set_listed(state, "mutes", command, is_listed=command.level == "none")
+    _set_listed(state, "followed_chats", command, is_listed=command.level == "all")
+    return commands.Granted(membership.as_of)
+
+
+def _set_listed(state: State, table: str, command: OnChat, *, is_listed: bool) -> None:
+    """Add or delete the row of the caller's membership in a table of settings."""
     connection = state.database.conn
     key = (command.actor, command.chat_id)
-    if command.is_muted:
-        connection.execute("INSERT OR IGNORE INTO mutes (user_id, chat_id) VALUES (?, ?)", key)
+    if is_listed:
+        connection.execute(f"INSERT OR IGNORE INTO {table} (user_id, chat_id) VALUES (?, ?)", key)
         update_user_version(connection)
     else:
-        connection.execute("DELETE FROM mutes WHERE user_id = ? AND chat_id = ?", key)
-    return commands.Granted(membership.as_of)
+        connection.execute(f"DELETE FROM {table} WHERE user_id = ? AND chat_id = ?", key)
 
 
 def set_profile(state: State, progress: Progress, command: commands.SetProfile, _session_id: int) -> Reply:
@@ -102,7 +124,7 @@ def read_around(state: State, query: commands.ReadAround, membership: Membership
         (query.chat_id, begin, limit),
     )
     items = [_with_last_edit(Message(*message), edit) for edit, *message in rows]
-    return commands.Messages(files.add_to_page(state.database.conn, query.chat_id, items), membership.as_of)
+    return commands.Messages(message_details.add_to_page(state.database.conn, query.chat_id, items), membership.as_of)
 
 
 def _with_last_edit(message: Message, edit: str | None) -> Message:
@@ -122,35 +144,18 @@ def _with_last_edit(message: Message, edit: str | None) -> Message:
 def list_own_chats(state: State, query: commands.ListOwnChats) -> commands.OwnChats:
     """Return a page of the caller's chats, each with its read marker, unread counts, settings and last activity."""
     after, limit = bounds_of(query.page)
-
-    # ``mine`` is the page of chats. Each count stops at ``UNREAD_WINDOW``, which bounds the work for one chat.
-    rows = state.database.conn.execute(
-        f"""
-        WITH mine AS (
-            SELECT chat_id, name, coalesce(markers.seq, 0) AS read,
-                   (SELECT max(seq) FROM messages WHERE messages.chat_id = chats.chat_id) AS as_of
-            FROM members JOIN chats USING (chat_id) LEFT JOIN markers USING (user_id, chat_id)
-            WHERE user_id = :user AND chat_id > :after ORDER BY chat_id LIMIT :limit
-        )
-        SELECT mine.chat_id, name, as_of, read,
-               CASE WHEN read >= as_of THEN 0
-                    WHEN read >= as_of - {FEW_MESSAGES} THEN ({COUNT_FEW_UNREAD})
-                    ELSE (SELECT count(*) FROM ({SELECT_UNREAD} LIMIT {UNREAD_WINDOW})) END,
-               iif(read < as_of, (SELECT count(*) FROM ({SELECT_UNREAD_MENTIONS} LIMIT {UNREAD_WINDOW})), 0),
-               {TOPIC}, {OTHER_USER},
-               EXISTS (SELECT 1 FROM private_chats WHERE private_chats.chat_id = mine.chat_id) AS is_private,
-               EXISTS (SELECT 1 FROM mutes WHERE user_id = :user AND mutes.chat_id = mine.chat_id) AS is_muted,
-               newest.seq, newest.message_id, {ID_AHEAD_MS}
-        FROM mine CROSS JOIN messages AS newest ON newest.chat_id = mine.chat_id AND newest.seq = {NEWEST_ITEM}
-        """,
-        {"user": query.actor, "after": after, "limit": limit},
-    )
+    rows = state.database.conn.execute(SELECT_OWN_CHATS, {"user": query.actor, "after": after, "limit": limit})
 
     items = []
-    for *row, private, muted, seq, message_id, id_ahead_ms in sorted(rows):  # SQLite's sorter is slow to set up
-        activity = commands.Activity(seq, message_id, id_ahead_ms)
-        chat = commands.OwnChat(*row)
-        items.append(msgspec.structs.replace(chat, private=bool(private), muted=bool(muted), last_activity=activity))
+    for *row, private, level, summary, seq, message_id, ahead_ms in sorted(rows):  # SQLite's sorter is slow to set up
+        activity = commands.Activity(seq, message_id, ahead_ms)
+        chat = msgspec.structs.replace(commands.OwnChat(*row), private=bool(private), last_activity=activity)
+        if level:
+            chat = msgspec.structs.replace(chat, notify=level, muted=level == "none")
+        if summary:
+            count, *newest = msgspec.json.decode(summary)
+            chat = msgspec.structs.replace(chat, notifications=count, last_notification=commands.Activity(*newest))
+        items.append(chat)
     return commands.OwnChats(tuple(items), state.progress.users)
 
 
@@ -172,7 +177,7 @@ def list_own_texts(state: State, query: commands.ListOwnTexts) -> commands.OwnTe
         {"user": query.actor, "after": after, "limit": limit},
     )
     items = [commands.Found(chat_id, Message(*message)) for chat_id, *message in rows]
-    return commands.OwnTexts(files.add_to_each(state.database.conn, items))
+    return commands.OwnTexts(message_details.add_to_each(state.database.conn, items))
 
 
 def list_mentions(state: State, query: commands.ListMentions) -> commands.FoundMessages:
@@ -188,7 +193,9 @@ def list_mentions(state: State, query: commands.ListMentions) -> commands.FoundM
         f"""
         SELECT EXISTS (SELECT 1 FROM members WHERE members.chat_id = messages.chat_id AND user_id = :user),
                messages.chat_id, messages.seq, message_id, kind, author, txn_id, text, {ID_AHEAD_MS}
-        {FROM_MENTIONS} AND message_id < :before ORDER BY message_id DESC LIMIT {MENTION_SCAN_LIMIT}
+        FROM mentions CROSS JOIN messages USING (message_id)
+        WHERE username = {mentions.USERNAME} AND message_id < :before
+        ORDER BY message_id DESC LIMIT {MENTION_SCAN_LIMIT}
         """,
         {"user": query.actor, "before": min(query.before, ID_MAX)},
     )
@@ -203,12 +210,15 @@ def list_mentions(state: State, query: commands.ListMentions) -> commands.FoundM
             if len(items) == query.limit or scanned == MENTION_SCAN_LIMIT:
                 next_before = message.message_id
                 break
-    return commands.FoundMessages(files.add_to_each(state.database.conn, items), next_before, state.progress.users)
+    return commands.FoundMessages(
+        message_details.add_to_each(state.database.conn, items), next_before, state.progress.users
+    )
 
 
 HANDLERS: Final[Handlers] = {
     commands.MoveMarker: move_marker,
     commands.SetMuted: set_muted,
+    commands.SetNotificationLevel: set_level,
     commands.SetProfile: set_profile,
     commands.MaySearch: may_search,
     commands.ReadAround: read_around,

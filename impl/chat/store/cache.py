@@ -24,8 +24,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from impl.chat.commands import CHANGES, File, Message, Session, TimelineItem, User
-from impl.chat.store import derived
+from impl.chat.commands import ABOUT, File, Message, Session, TimelineItem, User
+from impl.chat.store import bots, derived, mentions
 from impl.chat.store.change_log import ChangeLog, MessageRow
 from impl.chat.store.files import listed_bytes
 from impl.chat.store.logical_state import storable
@@ -44,6 +44,8 @@ WITHOUT_TEXT: Final = "CASE kind WHEN 'text' THEN '' ELSE substr(text, 1, instr(
 
 IS_EMPTY: Final = f"text = {WITHOUT_TEXT}"
 """An SQL condition: the text or reply was deleted."""
+
+_ABOUT: Final = frozenset(ABOUT)
 
 insert_messages: Final = Insert("messages (message_id, chat_id, seq, kind, author, txn_id, text)", 7)
 insert_responses: Final = Insert("answers (log_index, scope, body, reply, time_ms)", 5)
@@ -350,11 +352,20 @@ class TableCache:
         self._new_messages[chat_id, seq] = row
         if self._changes.is_enabled:
             self._changes.message(row)
-        if "@" in text or kind in CHANGES:  # mentions, edits, deletions and reactions have rows in derived tables
+        if "@" in text or kind in _ABOUT:  # only these can have rows in derived tables
             self._to_derive.append(row)
 
+    def attach_label(self, chat_id: int, seq: int, label: str) -> None:
+        """Mark the message that was just added as that of a bot."""
+        assert self.is_buffered(chat_id, seq), "a label precedes the derived rows, which depend on it"
+        bots.save(self._connection, chat_id, seq, label)
+        if self._changes.is_enabled:
+            self._changes.add_details(bot=label)
+        self.flush_readable()  # so that the readers of buffered messages need not look for labels
+        mentions.add_bots(self._connection, "chat_id = ? AND seq = ?", chat_id, seq)
+
     def erase_texts(self, selection: str, *values: int) -> int:
-        """Erase the texts and files of the selected messages, and return the number of messages.
+        """Erase the texts, files and labels of the selected messages, and return the number of messages.
 
         ``selection`` is the SQL after ``FROM messages``, with the parameters ``values``. A message that refers to
         another keeps the sequence number at the start of its text.
@@ -362,6 +373,7 @@ class TableCache:
         self.flush_readable()
         derived.erase(self._connection, selection, values)
         self.delete_files(selection, *values)
+        bots.erase_labels(self._connection, selection, values)
         erase = f"UPDATE messages SET text = {WITHOUT_TEXT} WHERE rowid IN (SELECT rowid FROM messages {selection})"
         count = self._connection.execute(erase, values).rowcount
         if count:
@@ -389,7 +401,7 @@ class TableCache:
         for position, upload in enumerate(uploads):
             self.change_files("UPDATE files SET seq = ?, position = ? WHERE file_id = ?", seq, position, upload.file_id)
         if self._changes.is_enabled:
-            self._changes.attach_files(uploads)
+            self._changes.add_details(files=uploads)
         self.flush_readable()  # so that the readers of buffered messages need not look for files
 
     def delete_files(self, selection: str, *values: int) -> None:

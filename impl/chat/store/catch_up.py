@@ -28,7 +28,7 @@ import msgspec
 
 from impl.chat.commands import CatchUp, Cursor, Event, Message, Missed
 from impl.chat.snowflake import ID_MAX
-from impl.chat.store import files
+from impl.chat.store import files, message_details
 from impl.chat.store.corrections import ID_AHEAD_MS
 from impl.chat.store.logical_state import Progress, storable
 from impl.runtime.byte_limit import take_bytes
@@ -170,10 +170,10 @@ class _Step:
         offered = islice(chain(self._events, events), self._capacity)
         self._events, self._has_enough_bytes = take_bytes(offered, _size_of)
 
-        # Looking up the files of all events at once is cheaper, although they may leave room for fewer events.
-        with_files = files.add_to_each(self._connection, self._events)
-        if with_files != tuple(self._events):
-            self._events, self._has_enough_bytes = take_bytes(with_files, _size_of)
+        # Looking up the details of all events at once is cheaper, although they may leave room for fewer events.
+        with_details = message_details.add_to_each(self._connection, self._events)
+        if with_details != tuple(self._events):
+            self._events, self._has_enough_bytes = take_bytes(with_details, _size_of)
 
     def scan(self, cursor: Cursor, *, next_phase: Literal["scan", "tail"]) -> Missed:
         """Scan a bounded window of the messages of all chats, and return a reply with those that the user may see.

@@ -41,10 +41,10 @@ class ChangeLog:
         message_id, chat_id, seq, kind, author, txn_id, text = row
         self.current.events.append(Event(chat_id, Message(seq, message_id, kind, author, txn_id, text)))
 
-    def attach_files(self, files: tuple[File, ...]) -> None:
-        """Add files to the message that was recorded last."""
+    def add_details(self, *, files: tuple[File, ...] = (), bot: str = "") -> None:
+        """Add files or the label of a bot to the message that was recorded last."""
         event = self.current.events[-1]
-        self.current.events[-1] = Event(event.chat_id, msgspec.structs.replace(event.message, files=files))
+        self.current.events[-1] = Event(event.chat_id, msgspec.structs.replace(event.message, files=files, bot=bot))
 
     def end_entry(self, index: int, id_ahead_ms: int = 0) -> None:
         """Finish recording the effects of the log entry ``index``, and keep them if there are any.

@@ -81,6 +81,10 @@ FORMAT_BY_TABLE: Final = {
     "tenures": 6,
     "files": 9,
     "file_chunks": 9,
+    "bot_messages": 9,
+    "followed_chats": 9,
+    "push_subscriptions": 9,
+    "join_links": 9,
 }
 """The replicated tables that came after format 2, and the format that added each."""
 

@@ -19,7 +19,7 @@ from impl.chat.commands import CHANGES
 from impl.chat.store import change_runs, mentions, reactions
 from impl.chat.store.change_log import MessageRow
 
-RULES_OFFSET: Final = 1 << 49
+RULES_OFFSET: Final = 1 << 50
 """Is added to the index in ``follows``. Double it when a table is added or its rules change, to have it rebuilt."""
 
 SCHEMA: Final = "CREATE TABLE IF NOT EXISTS follows (applied_index INTEGER NOT NULL) STRICT"
@@ -37,7 +37,7 @@ _SELECT_MESSAGES: Final = "SELECT message_id, chat_id, seq, kind, author, txn_id
 
 
 def add(connection: sqlite3.Connection, messages: Sequence[MessageRow]) -> None:
-    """Update the derived tables for these new messages, which must be in log order."""
+    """Update the derived tables for these new messages, which must be stored, and in log order."""
     mentions.add(connection, messages)
     if changes := [row for row in messages if row[3] in CHANGES]:
         change_runs.add(connection, changes)
@@ -79,11 +79,12 @@ def rebuild_if_stale(connection: sqlite3.Connection) -> None:
     for table in TABLES:
         connection.execute(f"DELETE FROM {table}")
 
-    # Only mentions, edits, deletions and reactions have derived rows.
-    select = f"{_SELECT_MESSAGES} WHERE instr(text, '@') OR {change_runs.IS_CHANGE} ORDER BY message_id"
-    messages = connection.execute(select)
+    # Only mentions, replies, changes and the messages of bots have derived rows.
+    is_about = f"+kind != 'text' AND (+kind = 'reply' OR {change_runs.IS_CHANGE})"
+    messages = connection.execute(f"{_SELECT_MESSAGES} WHERE instr(text, '@') OR {is_about} ORDER BY message_id")
     while rows := messages.fetchmany(REBUILD_ROWS):
         add(connection, rows)
+    mentions.add_bots(connection)
     mark_current(connection)
 
 

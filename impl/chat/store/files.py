@@ -6,20 +6,19 @@ size. A trigger then queues it in ``dropped_files``, and each node deletes the c
 a chunk without looking up its file first.
 
 The table ``messages`` does not say which messages have files, so that the others pay nothing when they are sent. A
-query looks up the files of all its messages with one statement.
+query looks up the files of all its messages with one statement (``impl.chat.store.message_details``).
 """
 
 from __future__ import annotations
 
 import sqlite3
 import struct
-from collections.abc import Iterable, Sequence
-from typing import Final, NamedTuple, TypeVar
+from collections.abc import Iterable
+from typing import Final, NamedTuple
 
 import msgspec
-from msgspec.structs import replace
 
-from impl.chat.commands import CHUNK_BYTES, Event, File, Found, Message
+from impl.chat.commands import CHUNK_BYTES, File
 from impl.runtime.checksum import crc32c, extend_crc32c
 
 _COUNT_NEW: Final = """
@@ -85,8 +84,6 @@ FILE_BYTES: Final = 200
 
 _CHUNK_KEY: Final = struct.Struct("<qq")
 
-_InChat = TypeVar("_InChat", Event, Found)
-
 # --- totals -----------------------------------------------------------------------------------------------------
 
 
@@ -115,41 +112,14 @@ def read_totals(connection: sqlite3.Connection) -> FileTotals:
 
 def of_seqs(connection: sqlite3.Connection, chat_id: int, seqs: list[int]) -> dict[int, tuple[File, ...]]:
     """Return the files of those of a chat's messages that have any, by sequence number."""
-    rows = "json_each(?) CROSS JOIN files ON chat_id = ? AND seq = value"
-    return _grouped(connection, "seq", rows, msgspec.json.encode(seqs).decode(), chat_id)
-
-
-def add_to_page(connection: sqlite3.Connection, chat_id: int, page: list[Message]) -> tuple[Message, ...]:
-    """Return consecutive messages of a chat with their files."""
-    if not page:
-        return ()
-    rows = "files WHERE chat_id = ? AND seq BETWEEN ? AND ?"
-    by_seq = _grouped(connection, "seq", rows, chat_id, page[0].seq, page[-1].seq)
-    if by_seq:
-        page = [replace(message, files=by_seq[message.seq]) if message.seq in by_seq else message for message in page]
-    return tuple(page)
-
-
-def add_to_each(connection: sqlite3.Connection, items: Sequence[_InChat]) -> tuple[_InChat, ...]:
-    """Return events or results from any chats with the files of their messages."""
-    if not items:
-        return ()
-    message_ids = msgspec.json.encode([item.message.message_id for item in items]).decode()
-    rows = "json_each(?) CROSS JOIN messages ON message_id = value CROSS JOIN files USING (chat_id, seq)"
-
-    complete = list(items)
-    for index, files in _grouped(connection, "json_each.key", rows, message_ids).items():
-        complete[index] = replace(items[index], message=replace(items[index].message, files=files))
-    return tuple(complete)
-
-
-def _grouped(connection: sqlite3.Connection, key: str, rows: str, *values: object) -> dict[int, tuple[File, ...]]:
-    """Return files in their senders' order, grouped by the column ``key``. ``rows`` is the SQL after ``FROM``."""
-    groups: dict[int, tuple[File, ...]] = {}
-    selected = connection.execute(f"SELECT {key}, position, file_id, name, size FROM {rows}", values)
-    for group, _, file_id, name, size in sorted(selected):
-        groups[group] = (*groups.get(group, ()), File(file_id, name, size))
-    return groups
+    rows = connection.execute(
+        "SELECT seq, position, file_id, name, size FROM json_each(?) CROSS JOIN files ON chat_id = ? AND seq = value",
+        (msgspec.json.encode(seqs).decode(), chat_id),
+    )
+    by_seq: dict[int, tuple[File, ...]] = {}
+    for seq, _, file_id, name, size in sorted(rows):
+        by_seq[seq] = (*by_seq.get(seq, ()), File(file_id, name, size))
+    return by_seq
 
 
 def listed_bytes(files: Iterable[File]) -> int:

@@ -130,6 +130,10 @@ ADDED_TABLES: Final = (
         is_removed=int,
     ),
     _table("file_chunks", 2, IS_LIVE_CHUNK, file_id=int, number=int, crc32c=int, data=bytes)._replace(rows_per_fetch=4),
+    _table("bot_messages", 2, chat_id=int, seq=int, label=str),
+    _table("followed_chats", 2, user_id=int, chat_id=int),
+    _table("push_subscriptions", session_id=int, endpoint=str, p256dh=str, auth=str, server_key=str, position=int),
+    _table("join_links", link_id=int, issuer=int, secret=str, label=str, chat_ids=str, ends_ms=int, uses=int),
 )
 """Tables added by later releases; append new ones at the end. While they are empty, digests and snapshots equal those
 of earlier releases, whose nodes may be in the same cluster."""

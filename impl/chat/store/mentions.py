@@ -1,7 +1,13 @@
-"""Maintains the table of @mentions, an index that is derived from the messages.
+"""Maintains the table ``mentions``, a derived index of the messages that concern particular members.
 
-A name in a text gets a row if it is another user's, and keeps it until the text is erased. The table is not part of the
-logical state: nodes may differ in rows that queries ignore, such as those of a name that was registered later.
+Until its text is erased, a message has a row for each of these *addressees*, in the column ``username``:
+
+- the name of each user whom it mentions, unless it is that user's own message, or older than the account;
+- ``EVERYONE``, if it is a broadcast;
+- ``replies_to`` a user, if it is another user's reply to that user's own message;
+- ``bots_of`` its author, if a bot has sent it. The index of unread messages takes it for the author's own.
+
+No username has a "#". The table is not part of the logical state: nodes may differ in the rows of closed accounts.
 
 Rows are written together with their messages (``impl.chat.store.derived``), because every chat list counts mentions.
 """
@@ -9,17 +15,27 @@ Rows are written together with their messages (``impl.chat.store.derived``), bec
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import Any, Final
 
 import msgspec
 
+from impl.chat.store.bots import is_from_bot
 from impl.chat.store.statements import MultiRow
 from impl.chat.text import MAX_MENTIONS as MAX_MENTIONS
 from impl.chat.text import names_in as names_in
 
 WITH_MENTIONS: Final = ("text", "reply")
 """The kinds of messages that can mention users."""
+
+BROADCAST_NAMES: Final = frozenset({"all", "channel", "here", "everyone"})
+"""A text that mentions one of these is a *broadcast*."""
+
+_EVERYONE: Final = "#everyone"
+
+# SQL for two addressees.
+EVERYONE: Final = f"'{_EVERYONE}'"
+USERNAME: Final = "(SELECT username FROM users WHERE user_id = :user)"
 
 TABLES: Final = (
     """
@@ -34,38 +50,95 @@ TABLES: Final = (
     "CREATE INDEX IF NOT EXISTS mentions_by_chat ON mentions (username, chat_id, seq)",
 )
 
-insert_mentions: Final = MultiRow(
+
+def replies_to(user_id: str) -> str:
+    """Return SQL for the addressee of the replies to a user."""
+    return f"'#reply ' || {user_id}"
+
+
+def bots_of(user_id: str) -> str:
+    """Return SQL for the addressee of the messages of a user's webhooks."""
+    return f"'#bot ' || {user_id}"
+
+
+def rows_after(addressee: str, seq: str) -> str:
+    """Return SQL from ``FROM`` on for an addressee's rows after ``seq``, in the chat of the outer row ``mine``."""
+    return f"""
+        FROM mentions INDEXED BY mentions_by_chat
+        WHERE username = {addressee} AND chat_id = mine.chat_id AND seq > {seq}
     """
-    INSERT OR FAIL INTO mentions (message_id, chat_id, seq, username)
-    SELECT column1, column2, column3, username
-    FROM ({rows}) CROSS JOIN json_each(column4) CROSS JOIN users ON username = value AND user_id != column5
+
+
+_INSERT: Final = "INSERT OR FAIL INTO mentions (message_id, chat_id, seq, username)"
+
+insert_mentions: Final = MultiRow(
+    f"""
+    {_INSERT} SELECT column1, column2, column3, value
+    FROM ({{rows}}) CROSS JOIN json_each(column4) LEFT JOIN users ON username = value
+    WHERE value = {EVERYONE} OR user_id < column1 AND (user_id != column5 OR {is_from_bot("column2", "column3")})
     """,
     5,
 )
 """Takes one row for each message, however many names it has: its id, chat, number, names as JSON, and author."""
 
+_IS_TARGET: Final = "target.chat_id = messages.chat_id AND target.seq = CAST(messages.text AS INTEGER)"
 
-def names_as_json(kind: str, text: str) -> str:
-    """Return the names that a stored message mentions, as a JSON array."""
+insert_replies: Final = MultiRow(
+    f"""
+    {_INSERT} SELECT column1, messages.chat_id, messages.seq, {replies_to("target.author")}
+    FROM ({{rows}}) CROSS JOIN messages ON messages.message_id = column1 CROSS JOIN messages AS target ON {_IS_TARGET}
+    WHERE target.author != messages.author AND NOT {is_from_bot("target.chat_id", "target.seq")}
+    """,
+    1,
+)
+"""Takes the id of each undeleted reply."""
+
+_UNNAMED_ADDRESSEE: Final = f"""CASE
+    WHEN kind = 'reply' THEN (SELECT {replies_to("target.author")} FROM messages AS target WHERE {_IS_TARGET})
+    WHEN {is_from_bot("messages.chat_id", "messages.seq")} THEN {bots_of("author")}
+END"""
+"""SQL for the addressee that a row of ``messages`` may have besides those in its text. A bot sends no replies."""
+
+
+def _named_addressees(kind: str, text: str) -> list[str]:
+    """Return the names that a stored message mentions, and the addressee of broadcasts if it is one."""
     if kind != "text":
         _, _, text = text.partition(" ")  # drops the number of the message that it refers to
-    return msgspec.json.encode(names_in(text)).decode()
+    names = names_in(text)
+    return names if BROADCAST_NAMES.isdisjoint(names) else [*names, _EVERYONE]
 
 
 def remove(connection: sqlite3.Connection, selection: str, values: Sequence[int]) -> None:
-    """Delete the mentions in the messages that the SQL after ``FROM messages`` selects. Call it before erasing them."""
-    texts = connection.execute(f"SELECT message_id, kind, text FROM messages {selection} AND instr(text, '@')", values)
-    connection.executemany(
-        "DELETE FROM mentions WHERE username IN (SELECT value FROM json_each(?)) AND message_id = ?",
-        ((names_as_json(kind, text), message_id) for message_id, kind, text in texts if kind in WITH_MENTIONS),
+    """Delete the rows of the messages that the SQL after ``FROM messages`` selects. Call it before erasing them."""
+    select = f"""
+        SELECT message_id, kind, iif(instr(text, '@'), text, ''), {_UNNAMED_ADDRESSEE} AS unnamed
+        FROM messages {selection} AND (instr(text, '@') OR unnamed NOT NULL)
+    """
+    keys = (
+        (msgspec.json.encode([unnamed, *_named_addressees(kind, text)]).decode(), message_id)
+        for message_id, kind, text, unnamed in connection.execute(select, values)
+        if kind in WITH_MENTIONS
     )
+    delete = "DELETE FROM mentions WHERE username IN (SELECT value FROM json_each(?)) AND message_id = ?"
+    connection.executemany(delete, keys)
 
 
-def add(connection: sqlite3.Connection, messages: Iterable[tuple[Any, ...]]) -> None:
-    """Record the mentions in these rows of the table ``messages``."""
-    mentions = (
-        (message_id, chat_id, seq, names_as_json(kind, text), author)
-        for message_id, chat_id, seq, kind, author, _, text in messages
-        if "@" in text and kind in WITH_MENTIONS
-    )
+def add(connection: sqlite3.Connection, messages: Sequence[tuple[Any, ...]]) -> None:
+    """Record the mentions, broadcasts and replies among these rows, which ``messages`` and ``bot_messages`` have."""
+    mentions = []
+    replies: list[object] = []
+    for message_id, chat_id, seq, kind, author, _, text in messages:
+        if "@" in text and kind in WITH_MENTIONS:
+            names = msgspec.json.encode(_named_addressees(kind, text)).decode()
+            mentions.append((message_id, chat_id, seq, names, author))
+        if kind == "reply" and text.partition(" ")[2]:
+            replies.append(message_id)
+
     insert_mentions(connection, mentions)
+    insert_replies.with_values(connection, replies)
+
+
+def add_bots(connection: sqlite3.Connection, condition: str = "true", *values: int) -> None:
+    """Record the stored messages of bots that match an SQL condition."""
+    rows = f"bot_messages CROSS JOIN messages USING (chat_id, seq) WHERE text != '' AND {condition}"
+    connection.execute(f"{_INSERT} SELECT message_id, chat_id, seq, {bots_of('author')} FROM {rows}", values)

@@ -14,7 +14,7 @@ from typing import Final
 
 import structlog
 
-from impl.chat.store import change_runs, corrections, files, reactions
+from impl.chat.store import bots, change_runs, corrections, files, reactions
 from impl.chat.store.sorting import sort_in
 from impl.chat.store.unread import TEXTS_BY_SEGMENT
 
@@ -177,11 +177,59 @@ FORMAT_6_SCHEMA: Final[dict[str, tuple[str, ...]]] = {
     "tenures": ("CREATE TABLE tenures (issuer INTEGER PRIMARY KEY, tenure INTEGER NOT NULL) STRICT",),
 }
 
+FORMAT_9_SCHEMA: Final[dict[str, tuple[str, ...]]] = {
+    "files": files.SCHEMA,
+    "bot_messages": (bots.SCHEMA,),
+    # The chats in which every message notifies a member who has not muted them. A row ends with the membership.
+    "followed_chats": (
+        """
+        CREATE TABLE followed_chats (
+            user_id INTEGER NOT NULL,
+            chat_id INTEGER NOT NULL,
+            PRIMARY KEY (user_id, chat_id)
+        ) STRICT, WITHOUT ROWID
+        """,
+        """
+        CREATE TRIGGER followed_chat_left AFTER DELETE ON members
+        BEGIN DELETE FROM followed_chats WHERE user_id = old.user_id AND chat_id = old.chat_id; END
+        """,
+    ),
+    "push_subscriptions": (
+        """
+        CREATE TABLE push_subscriptions (
+            session_id INTEGER PRIMARY KEY,
+            endpoint   TEXT NOT NULL UNIQUE,
+            p256dh     TEXT NOT NULL,
+            auth       TEXT NOT NULL,
+            server_key TEXT NOT NULL,
+            position   INTEGER NOT NULL
+        ) STRICT
+        """,
+        """
+        CREATE TRIGGER subscribed_session_ended AFTER DELETE ON sessions
+        BEGIN DELETE FROM push_subscriptions WHERE session_id = old.session_id; END
+        """,
+    ),
+    "join_links": (
+        """
+        CREATE TABLE join_links (
+            link_id  INTEGER PRIMARY KEY,
+            issuer   INTEGER NOT NULL,
+            secret   TEXT NOT NULL UNIQUE,  -- a digest
+            label    TEXT NOT NULL,
+            chat_ids TEXT NOT NULL,         -- a JSON array
+            ends_ms  INTEGER NOT NULL,      -- log time
+            uses     INTEGER NOT NULL
+        ) STRICT
+        """,
+    ),
+}
+
 ADDITIONS: Final[dict[int, Mapping[str, Sequence[str]]]] = {
     3: FORMAT_3_SCHEMA,
     5: FORMAT_5_SCHEMA,
     6: FORMAT_6_SCHEMA,
-    9: {"files": files.SCHEMA},
+    9: FORMAT_9_SCHEMA,
 }
 """The additions of each format."""
 

@@ -41,7 +41,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from impl.chat.store import abridged, derived, files, reactions
+from impl.chat.store import abridged, derived, files
 from impl.chat.store.database import (
     AUXILIARY_SUFFIXES,
     FORMAT_BY_TABLE,
@@ -491,7 +491,6 @@ SPARSE_INDEXES: Final = (
     "moved",
     "registrations",
     "chunks_by_file",
-    *reactions.INDEXES,  # their triggers need them
 )
 """The indexes of few rows. Filling them during an import costs less than scanning the table for each."""
 
@@ -656,7 +655,8 @@ def _fill(
         else:
             digest = _load(connection, blocks, origin, is_hollow=is_hollow)
     progress = progress_of(connection)
-    derived.mark_current(connection)
+    with _storing("the snapshot"):
+        derived.rebuild_if_stale(connection)  # last, because it needs the labels of bots and the index of messages
     connection.execute("COMMIT")
     return progress, digest
 
@@ -729,8 +729,6 @@ def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origi
         rows = _decode_rows(block, table, after=last_row)
         with _storing(block.location):
             inserts[table.name](connection, rows)
-            if table.name == "messages":  # mentions need the table ``users``, which is already loaded
-                derived.add(connection, rows)
 
         digest.update(block.content[1 + _ARRAY.size :])  # without the table's number and the array's header
         counts[table_number] += len(rows)

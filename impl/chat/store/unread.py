@@ -2,12 +2,21 @@
 
 The index holds only texts and replies that are not deleted, so the query never visits edits, reactions or other events.
 A chat's log is divided into *segments*, within which the index is ordered by author. Two range scans per segment thus
-skip the member's own messages, and one lookup skips any number of segments without texts.
+skip the member's own messages, and one lookup skips any number of segments without texts. They also skip
+the messages of the member's webhooks, which ``impl.chat.store.mentions`` lists.
+
+The outer query provides ``:user``, and the row ``mine`` with the columns ``chat_id``, ``read`` and ``as_of``.
 """
 
 from __future__ import annotations
 
 from typing import Final
+
+from impl.chat.store import mentions
+from impl.chat.store.bots import is_from_bot
+
+UNREAD_WINDOW: Final = 100
+"""The most unread messages, mentions or notifications that are counted in one chat."""
 
 SEGMENT_SHIFT: Final = 7
 """A segment has 128 sequence numbers. Files store this value in the index, so it must not change."""
@@ -24,30 +33,60 @@ TEXTS_BY_SEGMENT: Final = f"""
     CREATE INDEX texts_by_segment ON messages (chat_id, {_SEGMENT}, author, seq) WHERE {_IS_TEXT}
 """
 
-SELECT_UNREAD: Final = f"""
-    WITH RECURSIVE segments (segment) AS (
-        SELECT (mine.as_of >> {SEGMENT_SHIFT}) + 1 WHERE mine.read < mine.as_of
-        UNION ALL
-        SELECT (
-            SELECT {_SEGMENT} FROM messages INDEXED BY texts_by_segment
-            WHERE {_IS_TEXT} AND chat_id = mine.chat_id
-              AND {_SEGMENT} BETWEEN mine.read >> {SEGMENT_SHIFT} AND segment - 1
-            ORDER BY {_SEGMENT} DESC LIMIT 1
-        ) FROM segments WHERE segment > mine.read >> {SEGMENT_SHIFT} LIMIT 1 + {MAX_SEGMENTS}
-    )
-    SELECT 1 FROM segments
-    CROSS JOIN (SELECT 0 AS low, :user AS high UNION ALL SELECT :user, 9e99)
-    CROSS JOIN messages INDEXED BY texts_by_segment
-    WHERE {_IS_TEXT} AND chat_id = mine.chat_id AND {_SEGMENT} = segment
-      AND author > low AND author < high AND seq > mine.read
-"""
-"""A subquery with one row for each text or reply that ``:user`` has not read. The outer query provides the row ``mine``
-with the columns ``chat_id``, ``read`` and ``as_of``, and adds a ``LIMIT``."""
-
 FEW_MESSAGES: Final = 24
 """Up to this many messages after a marker are cheaper to visit than the segments, which need two temporary tables."""
 
-COUNT_FEW_UNREAD: Final = f"""
-    SELECT count(*) FROM messages WHERE chat_id = mine.chat_id AND seq > mine.read AND author != :user AND +{_IS_TEXT}
-"""
-"""Counts the rows of ``SELECT_UNREAD`` by visiting each message. The ``+`` keeps SQLite from using the segments."""
+HAS_FEW: Final = f"mine.read >= mine.as_of - {FEW_MESSAGES}"
+
+
+def select_few(after: str) -> str:
+    """Return a query for the numbers of the unread messages after ``after``, which visits each message."""
+    # The ``+`` keeps SQLite from using the segments.
+    return f"""
+        SELECT seq FROM messages WHERE chat_id = mine.chat_id AND seq > {after} AND +{_IS_TEXT}
+        AND (author != :user OR {is_from_bot("messages.chat_id", "messages.seq")})
+    """
+
+
+def _select_from_others(after: str, limit: int) -> str:
+    return f"""
+        WITH RECURSIVE segments (segment) AS (
+            SELECT (mine.as_of >> {SEGMENT_SHIFT}) + 1
+            UNION ALL
+            SELECT (
+                SELECT {_SEGMENT} FROM messages INDEXED BY texts_by_segment
+                WHERE {_IS_TEXT} AND chat_id = mine.chat_id
+                  AND {_SEGMENT} BETWEEN {after} >> {SEGMENT_SHIFT} AND segment - 1
+                ORDER BY {_SEGMENT} DESC LIMIT 1
+            ) FROM segments WHERE segment > {after} >> {SEGMENT_SHIFT} LIMIT 1 + {MAX_SEGMENTS}
+        )
+        SELECT seq FROM segments
+        CROSS JOIN (SELECT 0 AS low, :user AS high UNION ALL SELECT :user, 9e99)
+        CROSS JOIN messages INDEXED BY texts_by_segment
+        WHERE {_IS_TEXT} AND chat_id = mine.chat_id AND {_SEGMENT} = segment
+          AND author > low AND author < high AND seq > {after}
+        LIMIT {limit}
+    """
+
+
+def _select_from_own_bots(after: str) -> str:
+    return f"SELECT seq {mentions.rows_after(mentions.bots_of(':user'), after)} ORDER BY seq DESC LIMIT {UNREAD_WINDOW}"
+
+
+def select_newest(after: str) -> str:
+    """Return a query like ``select_few`` with bounded work. Of many, it has the newest and enough others to count."""
+    limit = max(UNREAD_WINDOW, 1 << SEGMENT_SHIFT)  # a whole segment, because its newest message may come last
+    return f"""
+        SELECT seq FROM ({_select_from_others(after, limit)}) UNION ALL SELECT seq FROM ({_select_from_own_bots(after)})
+    """
+
+
+COUNT_UNREAD: Final = f"""CASE
+    WHEN mine.read >= mine.as_of THEN 0
+    WHEN {HAS_FEW} THEN (SELECT count(*) FROM ({select_few("mine.read")}))
+    ELSE min(
+        (SELECT count(*) FROM ({_select_from_others("mine.read", UNREAD_WINDOW)}))
+        + (SELECT count(*) FROM ({_select_from_own_bots("mine.read")})),
+        {UNREAD_WINDOW}
+    )
+END"""

@@ -1,0 +1,76 @@
+"""Implements the commands for push subscriptions. A trigger deletes a subscription together with its session."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from impl.chat import commands
+from impl.chat.commands import Done, Rejected, Reply
+from impl.chat.rules.context import Handlers, State
+from impl.chat.snowflake import ID_MAX
+from impl.chat.store.database import update_user_version
+from impl.chat.store.logical_state import Progress, bounds_of, storable
+from impl.chat.store.statements import MultiRow
+
+raise_positions: Final = MultiRow(
+    "UPDATE push_subscriptions SET position = column2 FROM ({rows}) WHERE session_id = column1 AND position < column2",
+    2,
+)
+
+
+def subscribe(state: State, progress: Progress, command: commands.SubscribePush, session_id: int) -> Reply:
+    """Store the calling session's subscription. A repetition keeps its position, so that no pending push is lost."""
+    if not session_id:
+        return Rejected("session-needed", 0)
+
+    connection = state.database.conn
+    target = (command.endpoint, command.p256dh, command.auth, command.server_key)
+    select = "SELECT endpoint, p256dh, auth, server_key FROM push_subscriptions WHERE session_id = ?"
+    if connection.execute(select, (session_id,)).fetchone() != target:
+        # Sessions and endpoints are both unique, so this may replace two rows.
+        row = (session_id, *target, progress.last_id)
+        connection.execute("REPLACE INTO push_subscriptions VALUES (?, ?, ?, ?, ?, ?)", row)
+        update_user_version(connection)
+    return Done()
+
+
+def unsubscribe(state: State, _progress: Progress, _command: commands.UnsubscribePush, session_id: int) -> Reply:
+    if not session_id:
+        return Rejected("session-needed", 0)
+    state.database.conn.execute("DELETE FROM push_subscriptions WHERE session_id = ?", (session_id,))
+    return Done()
+
+
+def drop(state: State, _progress: Progress, command: commands.DropPushSubscription, _session_id: int) -> Done:
+    delete = "DELETE FROM push_subscriptions WHERE session_id = ? AND endpoint = ?"
+    state.database.conn.execute(delete, (storable(command.session_id), command.endpoint))
+    return Done()
+
+
+def record_pushes(state: State, _progress: Progress, command: commands.RecordPushes, _session_id: int) -> Done:
+    # Sorting keeps the greatest position of a session that is named twice. SQLite would pick any.
+    pairs = sorted(command.positions[: commands.MAX_RECORDED_PUSHES])
+    positions = {storable(session_id): min(position, ID_MAX) for session_id, position in pairs}
+    raise_positions(state.database.conn, positions.items())
+    return Done()
+
+
+def list_subscriptions(state: State, query: commands.ListPushSubscriptions) -> commands.PushSubscriptions:
+    rows = state.database.conn.execute(
+        """
+        SELECT session_id, user_id, endpoint, p256dh, auth, server_key, position
+        FROM push_subscriptions CROSS JOIN sessions USING (session_id)
+        WHERE session_id > ? ORDER BY session_id LIMIT ?
+        """,
+        bounds_of(query.page),
+    )
+    return commands.PushSubscriptions(tuple(commands.PushSubscription(*row) for row in rows))
+
+
+HANDLERS: Final[Handlers] = {
+    commands.SubscribePush: subscribe,
+    commands.UnsubscribePush: unsubscribe,
+    commands.DropPushSubscription: drop,
+    commands.RecordPushes: record_pushes,
+    commands.ListPushSubscriptions: list_subscriptions,
+}

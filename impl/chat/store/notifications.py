@@ -1,0 +1,67 @@
+"""Defines the SQL that finds the messages which notify a member. ``spec.chat.notifications`` states the rule.
+
+Each source of such messages is an index that is read from its newest row up to a limit, so the work for one chat does
+not depend on its history. The outer query provides ``:user``, and the row ``mine`` with the columns ``chat_id``,
+``read``, ``as_of``, ``level`` and ``other_user``.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from impl.chat.store import mentions, unread
+from impl.chat.store.bots import is_from_bot
+from impl.chat.store.corrections import ID_AHEAD_MS
+from impl.chat.store.unread import UNREAD_WINDOW
+
+MAX_BROADCASTS: Final = 200
+"""Only this many of a chat's newest undeleted broadcasts address its members, whose own ones must be skipped."""
+
+_SINCE: Final = """coalesce((
+    SELECT seq FROM messages INDEXED BY joins_and_leaves
+    WHERE chat_id = mine.chat_id AND author = :user AND kind = 'join' AND seq > mine.read ORDER BY seq DESC LIMIT 1
+), mine.read)"""
+"""The later of the read marker and the member's latest join."""
+
+_BEFORE_BROADCASTS: Final = f"""coalesce((
+    SELECT seq {mentions.rows_after(mentions.EVERYONE, "since")} ORDER BY seq DESC LIMIT 1 OFFSET {MAX_BROADCASTS}
+), since)"""
+
+_IS_NOT_OWN: Final = f"""(
+    (SELECT author FROM messages WHERE message_id = mentions.message_id) != :user
+    OR {is_from_bot("mentions.chat_id", "mentions.seq")}
+)"""
+
+# SQLite merges the parts in the order of their index, and stops at the limit.
+_SELECT_ADDRESSED: Final = f"""
+    SELECT seq {mentions.rows_after(mentions.USERNAME, "since")}
+    UNION SELECT seq {mentions.rows_after(mentions.replies_to(":user"), "since")}
+    UNION SELECT seq {mentions.rows_after(mentions.EVERYONE, _BEFORE_BROADCASTS)} AND {_IS_NOT_OWN}
+    ORDER BY seq DESC LIMIT {UNREAD_WINDOW}
+"""
+
+_MAY_BE_ADDRESSED: Final = " OR ".join(
+    f"EXISTS (SELECT 1 {mentions.rows_after(addressee, 'mine.read')})"
+    for addressee in (mentions.USERNAME, mentions.replies_to(":user"), mentions.EVERYONE)
+)
+"""Spares most chats the merge and the search for the join."""
+
+
+def _summary_of(select: str) -> str:
+    """Return SQL for the value of ``SUMMARY``, given a query for sequence numbers after ``since``."""
+    return f"""(
+        SELECT (
+            SELECT json_array(min(total, {UNREAD_WINDOW}), seq, message_id, {ID_AHEAD_MS})
+            FROM (SELECT count(*) AS total, max(seq) AS last_seq FROM ({select}))
+            CROSS JOIN messages ON chat_id = mine.chat_id AND seq = last_seq
+        ) FROM (SELECT {_SINCE} AS since)
+    )"""
+
+
+SUMMARY: Final = f"""CASE
+    WHEN mine.read >= mine.as_of OR mine.level = 'none' THEN NULL
+    WHEN mine.level = 'all' OR mine.other_user THEN
+        iif({unread.HAS_FEW}, {_summary_of(unread.select_few("since"))}, {_summary_of(unread.select_newest("since"))})
+    WHEN {_MAY_BE_ADDRESSED} THEN {_summary_of(_SELECT_ADDRESSED)}
+END"""
+"""A JSON array with the number of messages that notify and the fields of the newest one's ``Activity``, or NULL."""
