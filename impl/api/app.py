@@ -58,6 +58,7 @@ def create_app(
         environment,
         supports_schema=supports,
         cluster_time_ms=getattr(service, "cluster_time_ms", None),
+        push=getattr(service, "push_settings", None),
         max_file_bytes=max_file_mib * 2**20,
         file_quota_bytes=file_quota_mib * 2**20,
     )

@@ -26,6 +26,7 @@ from impl.api.endpoints.join_links import JoinLinkEndpoints
 from impl.api.endpoints.markdown import MarkdownEndpoints
 from impl.api.endpoints.node import NodeEndpoints
 from impl.api.endpoints.plugin import PluginEndpoints
+from impl.api.endpoints.push import PushEndpoints
 from impl.api.endpoints.subscriptions import SubscriptionEndpoints
 from impl.api.endpoints.timeline import TimelineEndpoints
 from impl.api.endpoints.user_views import UserViewEndpoints
@@ -64,6 +65,7 @@ ENDPOINT_GROUPS: tuple[type[EndpointGroup], ...] = (
     MarkdownEndpoints,
     WebhookEndpoints,
     SubscriptionEndpoints,
+    PushEndpoints,
     PluginEndpoints,
     ClusterEndpoints,
     NodeEndpoints,

@@ -28,7 +28,7 @@ class _Commands(PlainGroup):
         "Check a history": "check",
         "Check conformance": "verify model",
         "Use the chat": "cluster chat send download auth",
-        "Run a node": "validate init node statemachine certs",
+        "Run a node": "validate init node statemachine certs push-key",
         "Operate a cluster": "member transfer files backup restore recover doctor bench",
         "Read the manual": "manual",
     }
@@ -143,7 +143,7 @@ def manual(
 app.add_typer(commands.app)
 
 OWN_COMMANDS = frozenset(
-    {"node", "statemachine", "cluster", "chat", "send", "download", "files", "manual"}
+    {"node", "statemachine", "cluster", "chat", "send", "download", "files", "manual", "push-key"}
     | {"init", "member", "transfer", "backup", "restore", "recover", "doctor", "auth", "certs", "validate"}
 )
 """The commands that need no other package."""

@@ -87,9 +87,9 @@ class Authority:
         own = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
         draft = _draft(name, name, key.public_key(), is_ca=True)
         certificate = draft.add_extension(own, critical=False).sign(key, hashes.SHA256())
-        _write(self._key_file, _pem(key), replace=False)
+        write_pem(self._key_file, _pem(key), replace=False)
         try:
-            _write(self.file, certificate.public_bytes(Encoding.PEM), replace=False, mode=0o644)
+            write_pem(self.file, certificate.public_bytes(Encoding.PEM), replace=False, mode=0o644)
         except OSError:
             self._key_file.unlink()  # half of a CA would block the next attempt
             raise
@@ -140,7 +140,7 @@ class Authority:
             .add_extension(x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(issuer), critical=False)
             .sign(self._key, hashes.SHA256())
         )
-        _write(file, certificate.public_bytes(Encoding.PEM) + _pem(key), replace=replace)
+        write_pem(file, certificate.public_bytes(Encoding.PEM) + _pem(key), replace=replace)
 
 
 def _draft(
@@ -186,7 +186,7 @@ def _pem(key: ec.EllipticCurvePrivateKey) -> bytes:
     return pem
 
 
-def _write(file: Path, content: bytes, *, replace: bool, mode: int = PRIVATE_MODE) -> None:
+def write_pem(file: Path, content: bytes, *, replace: bool, mode: int = PRIVATE_MODE) -> None:
     """Write and sync a file. With ``replace``, overwrite it atomically; otherwise raise ``FileExistsError`` if it
     exists."""
     at = file.with_name(f"{file.name}.new") if replace else file

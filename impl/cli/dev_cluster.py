@@ -25,6 +25,7 @@ from impl.cli.dev_cluster_layout import (
     CERTIFICATES,
     ClusterError,
     bootstrap,
+    enable_push,
     ephemeral_port_warning,
     initial_members,
     lost_data_advice,
@@ -183,6 +184,7 @@ async def run(
     trace: bool = False,
     tls: bool = False,
     state_machine: Path | None = None,
+    push: str | None = None,
 ) -> None:
     """Create or resume a local cluster and supervise it until SIGTERM or SIGINT. A port of None means the default."""
     if not initial_members(data_dir):
@@ -190,6 +192,8 @@ async def run(
         bootstrap(data_dir, nodes, *ports, tls=tls, state_machine=state_machine)
     configs = resume(data_dir, nodes, http_port, peer_port)
     _check_resumed(configs, data_dir, tls=tls, state_machine=state_machine)
+    if push:
+        enable_push(data_dir, configs, push)
 
     OUT.write_line(f"{nodes} nodes, data in {data_dir}; Ctrl-C stops them")
     if tls:

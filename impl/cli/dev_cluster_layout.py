@@ -18,7 +18,7 @@ import tomli_w
 
 from impl.cli.init import format_node
 from impl.cli.path_limits import check_path_length
-from impl.runtime.config import NodeConfig, load_config, parse_address
+from impl.runtime.config import NodeConfig, checked_contact, load_config, parse_address, read_toml
 from impl.runtime.port_conflicts import TIME_WAIT_MESSAGE, ephemeral_ports, port_conflict
 from impl.storage.identity import IDENTITY_FILE
 
@@ -33,6 +33,8 @@ CLUSTER = "local"
 
 CERTIFICATES = "certs"
 """The directory for the certificates of a TLS cluster."""
+
+PUSH_KEY = "push.pem"
 
 
 def node_config(
@@ -105,6 +107,33 @@ def _certify(folder: Path, nodes: int) -> None:
                 authority.certify(node_id, [])
     except (CannotCertify, OSError) as error:
         raise ClusterError(f"cannot create certificates in {folder}: {error}") from error
+
+
+def enable_push(data_dir: Path, configs: Mapping[int, NodeConfig], contact: str) -> None:
+    """Set the push options in every node's file, and create a key unless there is one. Raises ``ClusterError``."""
+    from impl.cli.push_key import create_key  # needs the extra
+
+    try:
+        checked_contact(contact)
+    except ValueError as error:
+        raise ClusterError(f"--push: {error}") from error
+
+    for node_id, config in configs.items():
+        changes = {"push_contact": contact}
+        if config.push_key_file is None:
+            changes["push_key_file"] = f"../{PUSH_KEY}"
+            with suppress(FileExistsError):
+                create_key(data_dir / PUSH_KEY)
+        _set_options(node_folder(data_dir, node_id) / "node.toml", changes)
+
+
+def _set_options(file: Path, changes: dict[str, str]) -> None:
+    """Replace a node's file atomically, unless it has these values already. Comments are lost."""
+    options = read_toml(file, "--data-dir")
+    if options | changes != options:
+        draft = file.with_suffix(".new")
+        draft.write_text(tomli_w.dumps(options | changes), encoding="utf-8")
+        draft.replace(file)
 
 
 def check_ports(configs: Mapping[int, Mapping[str, Any]], http_port: int, peer_port: int) -> None:

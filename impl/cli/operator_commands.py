@@ -23,7 +23,7 @@ from impl.cli.options import (
     operate,
     parse_chat_link,
 )
-from impl.runtime.extras import missing_for_certificates
+from impl.runtime.extras import missing_for_certificates, missing_for_push
 from impl.runtime.node_ids import MAX_NODE_ID
 from impl.runtime.output import ERROR, EXIT_FAILED, print_error, print_result
 from impl.runtime.shutdown import sigterm_as_interrupt
@@ -102,6 +102,26 @@ def _require_cryptography() -> None:
         raise typer.Exit(print_error(missing))
 
 
+@app.command("push-key")
+def push_key(file: Annotated[Path, typer.Argument(help="The file to create. It is never overwritten.")]) -> None:
+    """Create the key with which a cluster sends Web Push notifications.
+
+    Needs the `push` extra.
+
+    Examples:
+        telegraft push-key push.pem
+    """
+    _require_push()
+    from impl.cli import push_key as command
+
+    raise typer.Exit(command.main(file))
+
+
+def _require_push() -> None:
+    if missing := missing_for_push():
+        raise typer.Exit(print_error(missing))
+
+
 @cluster_app.command()
 def up(
     nodes: Annotated[int, typer.Option("--nodes", min=1, max=9, help="The number of nodes.")] = 3,
@@ -144,21 +164,36 @@ def up(
             help="A state machine for a new cluster, such as kv.py.",
         ),
     ] = None,
+    push: Annotated[
+        str | None,
+        typer.Option("--push", metavar="CONTACT", help="Enable Web Push, with your mailto: or https: URL."),
+    ] = None,
 ) -> None:
     """Run a cluster on this machine until Ctrl-C. Data is kept, so the same command resumes it.
 
     Examples:
         telegraft cluster up
         telegraft cluster up --nodes 5 --tls --data-dir five
+        telegraft cluster up --push mailto:ops@example.org
     """
     if tls:
         _require_cryptography()
+    if push:
+        _require_push()
     from impl.cli import dev_cluster
 
     plugin = state_machine and state_machine.resolve()
     raise typer.Exit(
         dev_cluster.main(
-            nodes, data_dir, http_port, peer_port, restart=restart, trace=trace, tls=tls, state_machine=plugin
+            nodes,
+            data_dir,
+            http_port,
+            peer_port,
+            restart=restart,
+            trace=trace,
+            tls=tls,
+            state_machine=plugin,
+            push=push,
         )
     )
 

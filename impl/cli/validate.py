@@ -8,6 +8,7 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
+from impl.chat.push.settings import load_push_settings
 from impl.cli.init import check_name
 from impl.cli.node_process import OPERATOR_ERRORS, https
 from impl.cli.path_limits import check_paths
@@ -68,6 +69,7 @@ CHECKS: tuple[Callable[[NodeConfig], object], ...] = (
     _check_urls,
     _check_peers,
     _check_state_machine,
+    load_push_settings,
     check_paths,
 )
 

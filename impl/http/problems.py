@@ -76,6 +76,7 @@ TOO_MANY_UPLOADS = _kind("too-many-uploads", 409, "The caller has too many unsen
 WRONG_CHUNK = _kind("wrong-chunk", 409, "The chunk's number or length does not fit the file")
 CHUNK_DIFFERS = _kind("chunk-differs", 409, "The chunk is already stored with other bytes")
 INCOMPLETE_FILE = _kind("incomplete-file", 409, "The upload lacks a chunk")
+PUSH_OFF = _kind("push-off", 409, "Web Push is not enabled on this node")
 CLUSTER_RESTORED = _kind("cluster-restored", 410, "The position was lost when the cluster was restored")
 FILE_REMOVED = _kind("file-removed", 410, "An administrator removed the file")
 LENGTH_REQUIRED = _kind("length-required", 411, "The request needs Content-Length")

@@ -30,6 +30,7 @@ from pydantic import (
 )
 
 from impl.runtime.node_ids import MAX_NODE_ID
+from impl.runtime.push_hosts import BROWSER_SERVICES, checked_entry
 
 PREFIX = "TELEGRAFT_"
 """The prefix of environment variables that set options."""
@@ -37,7 +38,9 @@ PREFIX = "TELEGRAFT_"
 TYPO_SIMILARITY = 0.75
 """The ``difflib`` similarity at which an environment variable counts as a misspelled option."""
 
-COMMON_NAMES = frozenset({"allowed_origins", "file_quota_mib", "max_file_mib"})
+COMMON_NAMES = frozenset(
+    {"allowed_origins", "file_quota_mib", "max_file_mib", "push_contact", "push_hosts", "push_key_file"}
+)
 """Options exempt from the spelling check because other programs have similar ones: ``TELEGRAFT_CORS_ALLOWED_ORIGINS``
 may belong to a proxy."""
 
@@ -100,6 +103,13 @@ def _ip_range(text: str) -> str:
             f"{text!r} is not an IP address or a CIDR range: write one like 10.0.0.5, without a port, or like "
             "10.0.0.0/24, without host bits"
         ) from None
+
+
+def checked_contact(text: str) -> str:
+    """Return a value of ``push_contact``. Raises ``ValueError``."""
+    if text and not re.fullmatch(r"mailto:[!-~]{1,100}@[!-~]{1,200}|https://[!-~]{1,300}", text):
+        raise ValueError(f"{text!r} is not a contact: write one like mailto:ops@example.org or https://example.org")
+    return text
 
 
 def _from_pod_name(value: object) -> object:
@@ -180,6 +190,14 @@ class NodeConfig(BaseModel):
     file_quota_mib: Annotated[int, Field(ge=0, le=1024 * 1024)] = DEFAULT_FILE_QUOTA_MIB
     """The total size of the cluster's files, in MiB; 0 refuses new files. The leader's value applies, so set the same
     on all nodes."""
+    push_key_file: Annotated[Path | None, BeforeValidator(lambda path: path or None)] = None
+    """The key from ``telegraft push-key``, the same on all nodes. It enables [Web Push](docs/operations/push.md)."""
+    push_contact: Annotated[str, AfterValidator(checked_contact)] = ""
+    """A ``mailto:`` or ``https:`` URL at which push services can reach the operator. Required with
+    ``push_key_file``."""
+    push_hosts: tuple[Annotated[str, AfterValidator(checked_entry)], ...] = BROWSER_SERVICES
+    """The [push services](docs/operations/push.md#allowed-hosts) that this node may call. A host or ``*.domain`` allows
+    HTTPS on port 443, and an origin such as ``http://127.0.0.1:8090`` exactly itself."""
     tick_ms: Annotated[int, Field(ge=1, le=10_000)] = 10
     """The time unit of the Raft core. Finer ticks make split votes rarer."""
     heartbeat_ticks: Annotated[int, Field(ge=1)] = 6
@@ -238,6 +256,8 @@ class NodeConfig(BaseModel):
             )
         self._check_paths()
         self._check_certificates()
+        if self.push_key_file is not None and not self.push_contact:
+            raise ValueError("push_key_file is set without push_contact: set it to a URL like mailto:ops@example.org")
         if self.heartbeat_ticks >= self.election_ticks:
             raise ValueError(
                 f"heartbeat_ticks ({self.heartbeat_ticks}) must be less than election_ticks ({self.election_ticks})"
@@ -356,6 +376,8 @@ def load_config(path: Path | None = None, *, is_strict: bool = False) -> NodeCon
 def _read_file(path: Path) -> dict[str, Any]:
     """Read a node's options, and resolve relative paths against the file's folder."""
     values = read_toml(path, "--config")
+    if values.get("push_key_file") == "":  # push is off; any other empty path means the folder
+        del values["push_key_file"]
     for key, field in NodeConfig.model_fields.items():
         if field.annotation in (Path, Path | None) and isinstance(values.get(key), str):
             values[key] = path.parent / values[key]

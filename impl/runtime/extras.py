@@ -32,3 +32,9 @@ def missing_for_certificates() -> str:
     """Return why this installation cannot create certificates, or "" if it can."""
     missing = missing_extra("certs", "cryptography")
     return f"cannot create certificates for TLS: {missing}" if missing else ""
+
+
+def missing_for_push() -> str:
+    """Return why this installation cannot use Web Push, or "" if it can."""
+    missing = missing_extra("push", "http_ece") or missing_extra("push", "py_vapid")
+    return f"cannot use Web Push: {missing}" if missing else ""

@@ -19,6 +19,7 @@ from impl.api.rate_limiter import RateLimiter
 from impl.api.routing import operations_of
 from impl.chat.commands import RULES_V7, Command, DoneInPart, ForgetTexts, Page, Reply
 from impl.chat.commands.replies import masks_stored_response
+from impl.chat.push.settings import PushSettings
 from impl.chat.service import ChatService
 from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.http.limits import LOGIN_LIMIT_PER_ACCOUNT, LOGIN_LIMIT_PER_ADDRESS, RETRY_AFTER_S
@@ -57,6 +58,8 @@ class Context:
     """Returns the Unix time that the nodes agree on. None means this machine's clock."""
     claim_attempts: RateLimiter = field(default_factory=lambda: RateLimiter(*LOGIN_LIMIT_PER_ACCOUNT))
     """Separate from ``account_logins``, so that unauthorized claims in flight cannot block a password change."""
+    push: PushSettings | None = None
+    """None while Web Push is off."""
     max_file_bytes: int = field(kw_only=True)
     file_quota_bytes: int = field(kw_only=True)
     """Only reported. The leader's own option decides."""

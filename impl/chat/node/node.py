@@ -66,6 +66,7 @@ from impl.chat.node.search_worker import SearchWorker
 from impl.chat.node.snapshot_replay import recorded_effects, replay
 from impl.chat.node.stamps import Stamper
 from impl.chat.node.version_gate import VersionGate
+from impl.chat.push.settings import load_push_settings
 from impl.chat.rules.dispatch import is_short
 from impl.chat.search_index import SearchQuery
 from impl.chat.service import ChatService, Outcome, execute_each
@@ -124,9 +125,10 @@ class ChatNode:
     def __init__(self, config: NodeConfig, environment: Environment) -> None:
         """Open and recover the data directory.
 
-        Raises ``StorageError`` if the directory is unformatted, damaged, in use or another node's, and
-        ``StateUnusable`` if the database needs an operator.
+        Raises ``StorageError`` if the directory is unformatted, damaged, in use or another node's,
+        ``StateUnusable`` if the database needs an operator, and ``ConfigError`` if the push key is unusable.
         """
+        self.push_settings = load_push_settings(config)
         disk = environment.disk
         limits = environment.limits
         database = (environment.database_dir or config.data_dir) / DATABASE

@@ -1,0 +1,27 @@
+"""Models of the bodies for Web Push."""
+
+from __future__ import annotations
+
+from pydantic import Field
+
+from impl.api.schemas.fields import Body
+from impl.runtime.push_hosts import MAX_ENDPOINT_CHARACTERS
+
+_BASE64URL = r"^[A-Za-z0-9_-]+={0,2}$"
+
+
+class PushKeys(Body):
+    p256dh: str = Field(max_length=88, pattern=_BASE64URL, description="The browser's public key, in base64url.")
+    auth: str = Field(max_length=24, pattern=_BASE64URL, description="The browser's secret, in base64url.")
+
+
+class NewPushSubscription(Body):
+    """The result of `PushSubscription.toJSON()` in a browser."""
+
+    endpoint: str = Field(max_length=MAX_ENDPOINT_CHARACTERS, description="A URL on one of the node's `push_hosts`.")
+    keys: PushKeys
+    expirationTime: float | None = Field(None, description="Ignored.")
+
+
+class PushSettings(Body):
+    server_key: str | None = Field(description="The `applicationServerKey`, in base64url; null while push is off.")
