@@ -12,6 +12,8 @@ receivers:
         send_resolved: true
         # If the URL's certificate is from `telegraft certs`:
         # http_config: {tls_config: {ca_file: /etc/prometheus/ca.pem}}
+        # Firing alerts notify the chat's members. A message with only resolved ones does not.
+        pretext: "{{ if .Alerts.Firing }}<!channel>{{ end }}"
         title: "{{ .GroupLabels.alertname }}"
         text: |-
           {{ range .Alerts.Firing }}*Firing ({{ .Labels.severity }}):* {{ .Annotations.summary }}

@@ -1,4 +1,4 @@
-"""Keeps the secret of a webhook's URL, and the name of an uploaded file, out of logs and error messages."""
+"""Keeps the secrets of webhooks and join links, and the name of an uploaded file, out of logs and error messages."""
 
 from __future__ import annotations
 
@@ -6,7 +6,10 @@ import re
 from urllib.parse import unquote
 
 # A mistyped URL still has most of the secret, so neither the route nor the token has to be valid.
-_SECRET = re.compile(r"(?:(?<=/webhooks/)|(?<=/uploads/)|tgs_).+", re.DOTALL | re.IGNORECASE)
+_SECRET = re.compile(
+    r"(?:(?<=/webhooks/)|(?<=/uploads/)|(?<=join/)|(?<=/join-links/)|(?<=/join-offers)|tgs_).+",
+    re.DOTALL | re.IGNORECASE,
+)
 
 
 def redacted_target(target: str | bytes) -> str:

@@ -106,6 +106,7 @@ def test_alertmanager_delivers_every_shipped_alert_across_a_leader_kill(tmp_path
         httpx2.post(f"http://127.0.0.1:{port}/api/v2/alerts", json=overdue, trust_env=False).raise_for_status()
         wait_until(lambda: len(set(texts_in(ann, chat))) == len(alerts))
 
+    assert ann.chat(chat).notifications >= len(alerts)
     shown = "\n".join(texts_in(ann, chat))
     for alert in alerts:
         assert "**[{alertname}](http".format(**alert["labels"]) in shown

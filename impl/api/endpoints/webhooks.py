@@ -13,6 +13,7 @@ from impl.api.endpoints.base import EndpointGroup
 from impl.api.parameters import HeaderTxnId, RequestHead, Webhook
 from impl.api.routing import Operation
 from impl.api.slack.layout import message_text
+from impl.api.slack.mentions import Mentions
 from impl.api.slack.mrkdwn import count_markers
 from impl.api.slack.payload import SlackPayload, parse_payload
 from impl.api.slack.splitting import split
@@ -48,7 +49,7 @@ class WebhookEndpoints(EndpointGroup):
     async def post_to_webhook(
         self, webhook: Webhook, txn_id: HeaderTxnId, head: RequestHead, body: Annotated[bytes, SlackPayload]
     ) -> bytes:
-        """Post a message in Slack's format to a webhook's chat. The response is `ok`.
+        """Post a message in Slack's format to a webhook's chat, under the webhook's label. The response is `ok`.
 
         The body may also be a form, with the fields or with the JSON in `payload`. A long text becomes several
         messages.
@@ -85,7 +86,9 @@ class WebhookEndpoints(EndpointGroup):
 
 
 def _texts_of(head: Head, body: bytes) -> list[str]:
-    return split(message_text(parse_payload(head, body)))
+    mentions = Mentions()
+    text = message_text(parse_payload(head, body), mentions)
+    return mentions.completed(split(text))
 
 
 def _part_txn_id(txn_id: str, number: int) -> str:

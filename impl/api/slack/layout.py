@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Any, Final, TypeAlias
 
 from impl.api.slack import charsets, colors, credentials, mrkdwn
+from impl.api.slack.mentions import Mentions
 
 Element: TypeAlias = dict[str, Any]
 
@@ -54,28 +55,30 @@ _CHILDREN: Final = (
 _STYLES: Final = {"italic": "_", "bold": "**", "strike": "~~"}
 _NAMES: Final = {
     "emoji": ("name", ":{}:"),
-    "user": ("user_id", "@{}"),
     "usergroup": ("usergroup_id", "@{}"),
     "channel": ("channel_id", "#{}"),
-    "broadcast": ("range", "@{}"),
     "date": ("fallback", "{}"),
 }
 """The field and the format of each element of rich text that has no ``text``."""
+
+_MENTIONS: Final = {"user": ("user_id", "<@{}>"), "broadcast": ("range", "<!{}>")}
+"""The same for those that notify, as mrkdwn."""
 
 _WORD: Final = re.compile(r"[^\W_]+|[^\x00-\x7f\s]")
 _BLOCK_START: Final = re.compile(r"```|~~~|>|\s|(?:[-+*]|[0-9]+[.)]) ")
 
 
-def message_text(payload: Element) -> str:
+def message_text(payload: Element, mentions: Mentions) -> str:
     """Return the Markdown for a payload, which is consumed. The text is empty if there is nothing to show."""
-    text = _Reader().message(payload)
+    text = _Reader(mentions).message(payload)
     return text if text.strip(f"{colors.SYMBOLS} \n") else ""
 
 
 class _Reader:
     """Reads one payload. A value that it cannot format stays in place for ``_rest``."""
 
-    def __init__(self) -> None:
+    def __init__(self, mentions: Mentions) -> None:
+        self._mentions = mentions
         self._elements_left = MAX_ELEMENTS
         self._markers_left = MAX_MARKERS
         self._lead_words: set[str] = set()  # of the text above the attachments
@@ -108,13 +111,13 @@ class _Reader:
             self._styled(self._link(_take(card, "title", "activityTitle"), url), "**"),
         ]
         text = _take(card, "text")
-        text = self._escaped(mrkdwn.decode_entities(text)) if is_plain else self._mrkdwn(text)
-        bodies = [mrkdwn.with_links(_take(card, key)) for key in ("message", "body", "content", "description")]
+        text = self._escaped(mrkdwn.decode_entities(self._mentions.translate(text))) if is_plain else self._mrkdwn(text)
+        bodies = [self._markdown(_take(card, key)) for key in ("message", "body", "content", "description")]
         fields = [*map(self._field, self._elements(card, "fields", "facts"))]
         blocks = self._children(card, ("blocks", "content"))
         main = _joined("\n", [*head, self._unless_repeated(text, blocks), *bodies, *fields, blocks])
 
-        fallback = _take(card, "fallback", "summary")
+        fallback = self._mentions.translate(_take(card, "fallback", "summary"))  # they count even if it is left out
         if (
             (text or fields) and "://" in url and url in fallback
         ):  # Alertmanager and GitLab reword the card around its link
@@ -167,7 +170,7 @@ class _Reader:
         if isinstance(block, list):
             count = self._allowance(len(block))
             return _joined("\n", [*(self._block(item, depth + 1) for item in block[:count]), self._rest(block[count:])])
-        if not self._allowance(1):
+        if not self._allowance(1) or _is_broadcast(block):
             return self._rest(block)
 
         kind = _take(block, "type")
@@ -185,7 +188,7 @@ class _Reader:
             case "mrkdwn":
                 return self._mrkdwn(_take(block, "text"))
             case "markdown" | "TextBlock":
-                return _take(block, "text")
+                return self._mentions.translate(_take(block, "text"))
             case "header":
                 return self._styled(self._children(block, _CHILDREN, depth), "**")
             case "image":
@@ -213,12 +216,19 @@ class _Reader:
 
     def _spans(self, section: Element) -> str:
         _take_settings(section, BLOCK_SETTINGS)
-        return "".join(map(self._span, self._elements(section, "elements")))
+        return self._mentions.translate("".join(map(self._span, self._elements(section, "elements"))))
 
     def _span(self, span: Element) -> str:
         """Translate one element of rich text: a name, or a text with its link and styles."""
         kind = _take(span, "type")
         styles = _take_styles(span)
+        if kind in _MENTIONS:
+            field, template = _MENTIONS[kind]
+            name = _take(span, field)
+            if styles.get("code"):
+                return f"`@{name}`"
+            self._mentions.add(name)  # backticks in the neighboring elements do not make it code
+            return template.format(name)
         if kind in _NAMES:
             _take_settings(span, _SETTINGS_BY_TYPE.get(kind, ()))
             field, template = _NAMES[kind]
@@ -247,10 +257,13 @@ class _Reader:
         return mrkdwn.link(self._plain(label).strip(), url)
 
     def _mrkdwn(self, text: str) -> str:
-        return mrkdwn.from_mrkdwn(text) if self._admit_markers(text) else self._plain(text)
+        return mrkdwn.from_mrkdwn(self._mentions.translate(text)) if self._admit_markers(text) else self._plain(text)
+
+    def _markdown(self, text: str) -> str:
+        return mrkdwn.with_links(self._mentions.translate(text))
 
     def _plain(self, text: str) -> str:
-        return self._escaped(mrkdwn.decode_entities(mrkdwn.with_links(text)))
+        return self._escaped(mrkdwn.decode_entities(self._markdown(text)))
 
     def _escaped(self, text: str) -> str:
         return mrkdwn.from_plain_text(text) if self._admit_markers(text) else text
@@ -336,6 +349,10 @@ def _code_span(span: Element) -> str:
     return _take(span, "text", "url")
 
 
+def _is_broadcast(element: Element) -> bool:
+    return element.get("type") == "broadcast" and isinstance(element.get("range"), str)
+
+
 def _is_flat(value: Any) -> bool:
     items = value if isinstance(value, list) else [value]
     return {dict, list}.isdisjoint(map(type, items))
@@ -352,6 +369,9 @@ def _outline(value: Any, indent: int = 0) -> list[str]:
         return [line for item in value if item not in ({}, []) for line in _outline(item, indent)]
 
     lines = []
+    if _is_broadcast(value):
+        del value["type"]
+        lines.append(f"{margin}<!{value.pop('range')}>")
     for key, item in value.items():
         if credentials.is_credential(key):
             continue

@@ -32,7 +32,6 @@ _CODE_URL_OR_RUN: Final = re.compile(
 _URL_DELIMITER: Final = re.compile(r"[\s()<>`\\]|&[lg]t;")
 _LINK: Final = re.compile(rf"(?:\]\(|<)(?:{SAFE_URL.pattern})", re.IGNORECASE)
 _LABEL: Final = re.compile(r"(?:[^\[\]\n]|\[[^\[\]\n]*\])+(?<!\\)")  # what can stand between a link's brackets
-_BROADCASTS: Final = ("!here", "!channel", "!everyone")
 
 
 def from_mrkdwn(text: str) -> str:
@@ -85,7 +84,9 @@ def link(label: str, url: str) -> str:
 
 
 def styled(text: str, marker: str) -> str:
-    """Enclose a text in emphasis markers, unless they would be displayed."""
+    """Enclose a text in emphasis markers, unless they would be displayed or would break a code block."""
+    if "\n```" in text:
+        return text
     core = text.strip()
     marked = f"{marker}{core}{marker}"
     spans = [(opener.start(), closer.end()) for opener, closer in _pairs(marked, [marker])]
@@ -103,11 +104,8 @@ def _reference(reference: re.Match[str]) -> str:
     label = reference["label"] or ""
     if " " in target and not target.startswith("!date^"):  # words, not an id that the label could replace
         return reference[0]
-    if target.startswith(("@", "#")):
-        sigil = target[0]
-        return sigil + (label or target).removeprefix(sigil)
-    if target in _BROADCASTS:
-        return "@" + target[1:]
+    if target.startswith("#"):
+        return "#" + (label or target).removeprefix("#")
     if target.startswith("!") and label:  # a date or a group
         return label
     return reference[0]

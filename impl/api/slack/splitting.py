@@ -10,7 +10,7 @@ from impl.http.limits import TEXT_MAX_CHARACTERS
 MAX_FENCE_CHARACTERS: Final = 20
 
 _ROOM: Final = TEXT_MAX_CHARACTERS - MAX_FENCE_CHARACTERS - 1
-_FENCE: Final = re.compile(rf"^(`{{3,{MAX_FENCE_CHARACTERS}}})([^`\n]*)$", re.MULTILINE)
+_FENCE: Final = re.compile(rf"^(`{{3,{MAX_FENCE_CHARACTERS}}}|~{{3,{MAX_FENCE_CHARACTERS}}})([^`\n]*)$", re.MULTILINE)
 _OPEN_LABEL: Final = re.compile(r"\[[^\[\]]*\Z")
 
 
@@ -29,7 +29,7 @@ def split(text: str) -> list[str]:
 
 
 def _end_of_part(text: str) -> int:
-    """Choose where to cut: between lines if possible, or else between words and outside a link."""
+    """Choose where to cut: between lines if possible, or else between words and outside inline code and links."""
     earliest = _ROOM // 4  # bounds the number of parts
     line_break = text.rfind("\n", earliest, _ROOM)
     if line_break > 0:
@@ -38,6 +38,10 @@ def _end_of_part(text: str) -> int:
     space = text.rfind(" ", earliest, _ROOM)
     if space < 0:
         return _ROOM
+    line_start = text.rfind("\n", 0, space) + 1
+    backtick = text.rfind("`", earliest, space)
+    if backtick > 0 and text.count("`", line_start, space) % 2:
+        return backtick
     label = _OPEN_LABEL.search(text, earliest, space)
     return label.start() if label else space + 1
 
@@ -48,6 +52,6 @@ def _open_fence(text: str) -> str:
     for fence, language in _FENCE.findall(text):
         if not opened:
             opened = fence
-        elif len(fence) >= len(opened) and not language.strip():
+        elif fence.startswith(opened) and not language.strip():
             opened = ""
     return opened

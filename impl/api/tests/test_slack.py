@@ -7,6 +7,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from impl.api.slack import colors, layout, mrkdwn
+from impl.api.slack.mentions import Mentions
 from impl.api.slack.splitting import split
 from impl.chat.markdown import MarkdownNode, parse
 from impl.chat.tests.formatting import AS_TYPED, WORDS
@@ -15,7 +16,7 @@ from impl.tests.budget import examples
 
 
 def text_of(**payload):
-    return layout.message_text(json.loads(json.dumps(payload)))
+    return layout.message_text(json.loads(json.dumps(payload)), Mentions())
 
 
 def typed(kind, text, **fields):
@@ -86,7 +87,7 @@ SPANS = [
     ({"text": "", "style": {"code": True}}, ""),
     ({"text": "*a*", "style": "bold"}, "\\*a*"),
     (typed("link", "a", url=URL), f"[a]({URL})"),
-    ({"type": "user", "user_id": "ann"}, "@ann"),
+    ({"type": "channel", "channel_id": "ops"}, "#ops"),
     ({"type": "emoji", "name": "tea"}, ":tea:"),
     (None, ""),
 ]
@@ -143,6 +144,12 @@ def test_parts_in_any_order_are_translated_one_by_one(phrases, spans, blocks):
     assert text_of(text=text, blocks=[{"type": "divider"}]) == in_markdown(" ", phrases)
     blocks.insert(2, (group("rich_text_section", *in_slack(spans)), in_markdown("", spans)))
     assert text_of(blocks=in_slack(blocks)) == in_markdown("\n", blocks)
+
+
+def test_mention_in_rich_text_is_separated_from_the_words_that_it_touches():
+    ann = {"type": "user", "user_id": "ann"}
+    spans = [{"text": "a"}, ann, {"text": "b ("}, ann, {"text": ")"}]
+    assert text_of(blocks=[group("rich_text_section", *spans)]) == "a @ann b (@ann)"
 
 
 def attachment_with(keys):

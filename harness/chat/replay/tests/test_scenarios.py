@@ -132,7 +132,7 @@ def test_write_that_loses_its_session_is_explained_as_such(tmp_path):
 
 @pytest.mark.long
 def test_webhook_that_drops_its_attachments_is_invalid(tmp_path, monkeypatch):
-    monkeypatch.setattr(webhooks, "message_text", lambda payload: payload["text"])
+    monkeypatch.setattr(webhooks, "message_text", lambda payload, _mentions: payload["text"])
     record(tmp_path, play_scenarios)
     assert checked(tmp_path).verdict == "invalid"
 
