@@ -11,7 +11,7 @@ import msgspec
 
 from impl.http.header_formats import USER_HEADER, read_token
 
-_TOKEN_SECRET = re.compile(r"(tgs_\d+_)[\w-]+")
+_TOKEN_SECRET = re.compile(r"(tgs_\d+_|#join/)[\w-]+")
 _URL_PASSWORD = re.compile(r"(//[^/\s:]*:)[^/\s]*(?=@)")
 
 
@@ -55,7 +55,7 @@ class ResetCode(msgspec.Struct, frozen=True):
 
 
 def redacted(text: str) -> str:
-    """Mask tokens, and the passwords in URLs. A proxy's error message, for example, may quote the request."""
+    """Mask tokens, join links, and the passwords in URLs. A proxy's error message may quote the request."""
     return _URL_PASSWORD.sub(r"\1***", _TOKEN_SECRET.sub(r"\1***", text))
 
 

@@ -25,6 +25,7 @@ from impl.client.connections import (
     describe_tls_failure,
     needs_https,
 )
+from impl.client.credentials import redacted
 from impl.client.queueing import Queues
 from impl.client.scheduling import AsyncScheduler
 from impl.http.header_formats import NOT_DONE
@@ -72,7 +73,7 @@ class InvalidUrl(OperatorError):
     """A usage error: the argument is not a node's URL."""
 
     def __init__(self, url: str) -> None:
-        super().__init__(f"{url!r} is not a node URL; expected the form http://127.0.0.1:8101")
+        super().__init__(f"{redacted(url)!r} is not a node URL; expected the form http://127.0.0.1:8101")
 
 
 def is_url_of_a_node(text: str) -> bool:

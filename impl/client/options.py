@@ -17,6 +17,9 @@ Scope: TypeAlias = Literal["read", "post", "write", "webhook"]
 Role: TypeAlias = Literal["moderator", "member", "owner"]
 """A member's role in a chat."""
 
+NotificationLevel: TypeAlias = Literal["all", "addressed", "none"]
+"""Which messages of a chat notify a member."""
+
 
 class ClientOptions(TypedDict, total=False):
     """The keyword arguments of ``Client`` and ``SyncClient``, as the type of a dictionary."""

@@ -256,6 +256,7 @@ class _Message(msgspec.Struct, gc=False):
     about: int = 0
     id_ahead_ms: int = 0
     files: tuple[_File, ...] = ()
+    bot: str = ""
 
     def to_message(self) -> commands.Message:
         files = tuple(commands.File(file.file_id, file.name, file.size) for file in self.files) if self.files else ()
@@ -269,6 +270,7 @@ class _Message(msgspec.Struct, gc=False):
             self.id_ahead_ms,
             self.about,
             files,
+            self.bot,
         )
 
 
@@ -339,6 +341,10 @@ class FileUsage(msgspec.Struct, frozen=True):
     max_file_bytes: int
 
 
+class PushSettings(msgspec.Struct, frozen=True):
+    server_key: str | None
+
+
 class _Roles(msgspec.Struct):
     owner: int | None
     moderators: tuple[int, ...]
@@ -379,6 +385,24 @@ def _timeline(body: bytes) -> commands.Timeline:
     return commands.Timeline(page.items, page.as_of, page.position, page.previous or 0, page.next or 0)
 
 
+_decode_own_chat = decoder(commands.OwnChat)
+_decode_own_chats = decoder(commands.OwnChats)
+
+
+def _own_chat(body: bytes) -> commands.OwnChat:
+    return _with_level(_decode_own_chat(body))
+
+
+def _own_chats(body: bytes) -> commands.OwnChats:
+    page = _decode_own_chats(body)
+    return commands.OwnChats(tuple(map(_with_level, page.items)), page.as_of)
+
+
+def _with_level(chat: commands.OwnChat) -> commands.OwnChat:
+    """A node of an earlier release reports only whether a chat is muted."""
+    return msgspec.structs.replace(chat, notify="none") if chat.muted else chat
+
+
 def plugin_reply(body: bytes) -> Any:
     """Decode the JSON value that the plug-in state machine returned."""
     response = json.loads(body)
@@ -404,6 +428,8 @@ _DECODERS: dict[tuple[type, ...], Decode] = {
     (commands.ChatCreated, commands.ChatFound): _either("created", commands.ChatCreated, commands.ChatFound),
     (commands.Messages,): messages,
     (commands.Missed,): missed_of,
+    (commands.OwnChat,): _own_chat,
+    (commands.OwnChats,): _own_chats,
     (commands.Roles,): _roles,
     (commands.Timeline,): _timeline,
     (commands.FoundMessages,): found_messages,

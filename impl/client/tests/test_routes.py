@@ -44,6 +44,7 @@ VALUES = {
     "file_ids": [[4]],
     "is_open": [True, False],
     "label": ["bot"],
+    "level": ["all"],
     "messages": [[(9, "hello")]],
     "name": ["tea"],
     "new": ["another long password"],

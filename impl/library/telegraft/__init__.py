@@ -30,6 +30,8 @@ if TYPE_CHECKING:
         FoundMessages,
         Invitation,
         Invitations,
+        JoinOffer,
+        LinkedChat,
         MarkerMoved,
         Members,
         Message,
@@ -67,7 +69,8 @@ if TYPE_CHECKING:
         Unsendable,
     )
     from impl.client.file_sources import FileSource
-    from impl.client.options import ClientOptions, Role, Scope
+    from impl.client.join_links import JoinLink, NewJoinLink
+    from impl.client.options import ClientOptions, NotificationLevel, Role, Scope
     from impl.client.requests import FileUsage
     from impl.client.retry_loop import Answer, ClientStatistics, SendOutcome
     from impl.client.subscriptions import Events, Link
@@ -96,15 +99,20 @@ __all__ = [
     "FoundMessages",
     "Invitation",
     "Invitations",
+    "JoinLink",
+    "JoinOffer",
     "LastComparison",
     "Link",
+    "LinkedChat",
     "MarkdownNode",
     "MarkerMoved",
     "Members",
     "Message",
     "Messages",
+    "NewJoinLink",
     "NodeStatus",
     "NotDone",
+    "NotificationLevel",
     "OpenChat",
     "OpenChats",
     "OutcomeUnknown",
@@ -155,7 +163,8 @@ _NAMES_BY_MODULE = {
         "Unsendable",
     ),
     "impl.client.file_sources": ("FileSource",),
-    "impl.client.options": ("ClientOptions", "Role", "Scope"),
+    "impl.client.join_links": ("JoinLink", "NewJoinLink"),
+    "impl.client.options": ("ClientOptions", "NotificationLevel", "Role", "Scope"),
     "impl.client.requests": ("FileUsage",),
     "impl.client.retry_loop": ("Answer", "ClientStatistics", "SendOutcome"),
     "impl.client.subscriptions": ("Events", "Link"),
