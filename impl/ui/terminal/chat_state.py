@@ -9,7 +9,7 @@ from typing import ParamSpec, TypeVar
 
 import trio
 
-from impl.chat.commands import DESCRIBE, MESSAGE_KINDS, Message, OwnChat, Timeline, TimelineItem
+from impl.chat.commands import DESCRIBE, MESSAGE_KINDS, Message, OwnChat, Quote, Timeline, TimelineItem
 from impl.chat.commands.traits import Text
 from impl.chat.subscriptions.subscriber import ChatPresence
 from impl.client.client import Client
@@ -60,7 +60,7 @@ class Chat:
     def __init__(self, chat_id: int) -> None:
         self.id = chat_id
         self.name = self.topic = ""
-        self.read = self.unread = self.mentions = 0
+        self.read = self.unread = self.mentions = self.notifications = 0
         self.as_of = 0  # the last sequence number that the counts cover
         self.last_sent = 0  # the sequence number of the last entry that this terminal wrote
         self.window = TimelineWindow()
@@ -82,6 +82,7 @@ class Chat:
                 self.read = item.read
                 self.unread = item.unread
                 self.mentions = item.mentions
+                self.notifications = item.notifications
 
 
 class ChatList:
@@ -113,6 +114,8 @@ class ChatList:
         self._drawn: Timeline | None = None  # the page of the last redraw
         self._to_recount: set[int] = set()  # the chats whose read marker or counts may be behind
         self._recount_needed = Wakeup()
+        self._to_summarize: set[int] = set()  # the chats that got messages while another was open
+        self._summary_needed = Wakeup()
         self._names_are_stale = False  # accounts may have been closed
         self.load_problem = ""  # why the last request for a page failed
         self._list_is_stale = False  # the user may have lost a chat, so reload the list
@@ -127,10 +130,17 @@ class ChatList:
     def name_of(self, user_id: int) -> str:
         return self.names.get(user_id, CLOSED_ACCOUNT)
 
+    def sender_of(self, item: TimelineItem | Quote) -> str:
+        """Return the author's name or the bot's label. The mark comes first, so that shortening cannot remove it."""
+        return f"[bot] {item.bot}" if item.bot else self.name_of(item.author)
+
+    def is_own(self, item: TimelineItem) -> bool:
+        return item.author == self.me and not item.bot
+
     # --- Navigation ---
 
-    def show(self, chat_id: int) -> None:
-        """Open a chat at its first unread message. A new member, who has read nothing, starts at the end."""
+    def show(self, chat_id: int, seq: int = 0) -> None:
+        """Open a chat at the message ``seq``, or at its first unread one. A new member starts at the end."""
         chat = self._all.get(chat_id)
         if chat is None:
             return
@@ -139,7 +149,9 @@ class ChatList:
 
         self.open = chat
         chat.window.show_end()
-        if chat.read and chat.unread:
+        if seq:
+            chat.window.show_message(seq)
+        elif chat.read and chat.unread:
             chat.window.show_unread()
         self._reload_open()
         self._changed()
@@ -215,6 +227,7 @@ class ChatList:
                 if chat_id is not None:
                     self.show(chat_id)
                 nursery.start_soon(self._follow_open)
+                nursery.start_soon(self._follow_others)
                 nursery.start_soon(self._move_markers)
                 nursery.start_soon(self._poll)
                 while True:
@@ -305,22 +318,24 @@ class ChatList:
             chat.window.on_entry(message.seq)
             self._refresh_needed.notify()
 
-        if chat is None or who_left == self.me or (message.seq > chat.as_of and self._changes_summary(chat, message)):
+        if chat is None or who_left == self.me or (message.seq > chat.as_of and message.kind in DESCRIBE):
             await self.update()
         elif message.seq > chat.as_of and chat is not self.open:  # the list has counted earlier ones
-            chat.as_of = message.seq
-            if message.kind in TEXTS and message.author != self.me:
-                chat.unread += 1
+            self._to_summarize.add(chat_id)
+            self._summary_needed.notify()
 
-    def _changes_summary(self, chat: Chat, message: Message) -> bool:
-        """Return whether a message may change a chat's entry in the list by more than one unread message."""
-        if chat is self.open:
-            return message.kind in DESCRIBE
-        if message.seq > chat.as_of + 1:  # messages arrived while the chat was open
-            return True
-        if message.kind in TEXTS:
-            return not chat.mentions and f"@{self.names[self.me]}" in message.text.lower()
-        return message.kind in DESCRIBE or (message.kind == "delete" and chat.unread > 0)
+    async def _follow_others(self) -> None:
+        """Background task: fetch the counts of the other chats with new messages. Only a node knows which notify."""
+        while True:
+            await self._summary_needed.wait()
+            chat_ids = sorted(self._to_summarize)
+            self._to_summarize.clear()
+            for chat in filter(None, map(self.get, chat_ids)):
+                with suppress(RequestRejected, RequestInvalid):  # reloading the list reports a lost chat
+                    item = await self.retry(self._client.chat, chat.id)
+                    chat.update(item, item.name or chat.name)
+                    self._changed()
+            await trio.sleep(REFRESH_DELAY_S)
 
     async def _poll(self) -> None:
         """Background task: have the list and the open chat reloaded every ``POLL_INTERVAL_S``."""
@@ -363,8 +378,8 @@ class ChatList:
     async def _load_page(self, chat: Chat) -> None:
         window = chat.window
         window.is_stale = False  # first, because a change during the request needs another
-        target = 0
-        if window.wants_unread:
+        target = window.jump_seq if window.wants_jump else 0
+        if window.wants_jump and not target:
             _, target = await self._find_unread(chat, None)
             if not target:
                 window.show_end()
@@ -415,7 +430,7 @@ class ChatList:
             if page is None or page.previous > read:
                 page = await self._client.timeline(chat.id, after=read, limit=PAGE)
             for item in page.items:
-                counts = item.kind in TEXTS and item.author != self.me and not item.deleted
+                counts = item.kind in TEXTS and not self.is_own(item) and not item.deleted
                 if counts and item.seq > read and item.seq not in chat.seen:
                     return read, item.seq
                 read = max(read, item.seq)

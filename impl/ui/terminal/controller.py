@@ -15,17 +15,19 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import datetime
 from functools import partial
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 import trio
 
-from impl.chat.commands import Posted, TimelineItem
+from impl.chat.commands import NOTIFICATION_LEVELS, Posted, TimelineItem
 from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected, Unsendable
+from impl.client.options import NotificationLevel
 from impl.http.header_formats import ID_MAX
 from impl.http.limits import TEXT_MAX_CHARACTERS
 from impl.runtime.event_loop import Wakeup
 from impl.ui.files import format_size
+from impl.ui.links import parse_link
 from impl.ui.terminal.chat_state import PAGE, TEXTS, USER_KINDS, Chat, ChatList, subject_of
 from impl.ui.terminal.error_text import describe_error
 from impl.ui.terminal.invitations import Invitations
@@ -67,6 +69,7 @@ HELP = """\
 /attach PATH   send a file            /save N DIR    save [file N]
 /find WORDS    search messages        /find          next older result
 /unread        go to first unread     /read          mark this chat read
+/notify LEVEL  choose what notifies you here: all, addressed or none
 Tab, /1, /2    switch chats           Page Up, Down  scroll
 /quit, Ctrl-D  quit                   Alt+Enter      add a line"""
 
@@ -319,6 +322,7 @@ class Controller:
             "find": self._find,
             "unread": self._unread,
             "read": self._read,
+            "notify": self._set_level,
         }
         if name not in commands:
             self.notify(f"Unknown command /{name}; see /help. To send text that begins with /, type // instead.")
@@ -348,13 +352,13 @@ class Controller:
         self.chats.show(created.chat_id)
 
     async def _join(self, text: str) -> None:
-        text = text.rpartition("#")[2]
-        if not text.isdecimal():
+        link = parse_link(text)
+        if link is None:
             self.notify("Usage: /join LINK or /join ID. Ask a member for the chat's link.")
             return
-        await self._client.join(int(text))
+        await self._client.join(link.chat_id)
         await self.chats.update()
-        self.chats.show(int(text))
+        self.chats.show(link.chat_id, link.seq)
 
     async def _leave(self, _rest: str) -> None:
         if self.chats.open is not None:
@@ -429,6 +433,19 @@ class Controller:
         await self._client.mark_read(chat_id, seq)
         await self.chats.update()
 
+    async def _set_level(self, level: str) -> None:
+        """Set the open chat's notification level. Without a valid one, show the current level."""
+        chat = self.chats.open
+        if chat is None:
+            self.notify(NO_CHAT)
+        elif level in NOTIFICATION_LEVELS:
+            await self._client.set_notifications(chat.id, cast("NotificationLevel", level))
+            await self.chats.update()
+            self.notify(f"Notifications from {chat.name}: {level}.")
+        else:
+            current = (await self._client.chat(chat.id)).notify
+            self.notify(f"Notifications from {chat.name}: {current}. Usage: /notify {'|'.join(NOTIFICATION_LEVELS)}")
+
     async def _find(self, words: str) -> None:
         """Show the newest message that contains all of ``words``; without words, the last search's next match."""
         others = "" if words else "else "
@@ -474,7 +491,7 @@ class Controller:
         return None
 
     def _is_candidate(self, item: TimelineItem, *, mine: bool) -> bool:
-        return item.kind in TEXTS and not item.deleted and (item.author == self.chats.me) is mine
+        return item.kind in TEXTS and not item.deleted and self.chats.is_own(item) is mine
 
     async def _last_message(self, *, mine: bool) -> tuple[int, int] | None:
         """Return the chat id and sequence number of the open chat's last message by this user (``mine``) or by others.
@@ -519,7 +536,10 @@ class Controller:
 
     def view(self) -> View:
         chat = self.chats.open
-        tabs = [Tab(listed.name, listed.unread, listed is chat, listed.mentions > 0) for listed in self.chats]
+        tabs = [
+            Tab(listed.name, listed.unread, listed is chat, listed.mentions > 0, listed.notifications > 0)
+            for listed in self.chats
+        ]
         return View(
             self._title(chat) if chat else self._username,
             self._connection_status(),
@@ -592,7 +612,7 @@ class Controller:
 
     def _row(self, item: TimelineItem) -> Row:
         at = item.sent_at.astimezone()
-        author = self.chats.name_of(item.author)
+        author = self.chats.sender_of(item)
         if item.kind in TEXTS:
             return Row(at, author, self._message_text(item), seq=item.seq)
         return Row(at, "", f"{author} {self._event_text(item)}", seq=item.seq)
@@ -612,7 +632,7 @@ class Controller:
         if item.quote is not None:
             quoted = "(deleted)" if item.quote.deleted else shorten(item.quote.text.strip(), QUOTE_CELLS)
             separator = "\n" if "\n" in text else " "  # keeps the lines of code aligned
-            text = f"[{self.chats.name_of(item.quote.author)}: {quoted}]{separator}{text}"
+            text = f"[{self.chats.sender_of(item.quote)}: {quoted}]{separator}{text}"
         if item.reactions:
             text += "  " + " ".join(f"{reaction.text} {reaction.count}" for reaction in item.reactions)
         return f"{text} …" if item.more_reactions else text

@@ -32,6 +32,7 @@ class Tab(NamedTuple):
     unread: int
     is_open: bool
     has_mention: bool = False
+    notifies: bool = False
 
 
 class View(NamedTuple):
@@ -159,4 +160,10 @@ def _label(number: int, tab: Tab) -> str:
         unread = f" ({MAX_BADGE}+)"
     elif tab.unread:
         unread = f" ({tab.unread})"
-    return f" {number} {shorten(tab.name, TAB_NAME_CELLS)}{unread}{' @' if tab.has_mention else ''} "
+
+    mark = ""
+    if tab.has_mention:
+        mark = " @"
+    elif tab.notifies:
+        mark = " !"
+    return f" {number} {shorten(tab.name, TAB_NAME_CELLS)}{unread}{mark} "

@@ -30,7 +30,8 @@ class TimelineWindow:
         self.page: Timeline | None = None
         self.scroll = ScrollPosition()
         self.is_stale = True
-        self.wants_unread = False  # whether to jump to the first unread message
+        self.wants_jump = False
+        self.jump_seq = 0  # the message to jump to; 0 for the first unread one
         self._loaded: PageRequest | None = None
         self._center: int | None = None  # the message in the middle of the screen
 
@@ -49,14 +50,18 @@ class TimelineWindow:
     @property
     def is_jumping(self) -> bool:
         """Whether the rows on screen only stand in until the page for a jump arrives."""
-        return self.wants_unread or (self.scroll.follows and self.has_newer)
+        return self.wants_jump or (self.scroll.follows and self.has_newer)
 
     def show_end(self) -> None:
-        self.wants_unread = False
+        self.wants_jump = False
         self.scroll.show_end()
 
     def show_unread(self) -> None:
-        self.wants_unread = True
+        self.show_message(0)
+
+    def show_message(self, seq: int) -> None:
+        self.wants_jump = True
+        self.jump_seq = seq
         self.is_stale = True
 
     def on_entry(self, seq: int) -> None:
@@ -87,8 +92,8 @@ class TimelineWindow:
 
     def replace(self, page: Timeline, request: PageRequest, target: int = 0) -> None:
         """Take the response to a request, unless the user has meanwhile scrolled to rows that it lacks."""
-        if target and self.wants_unread:
-            self.wants_unread = False
+        if target and self.wants_jump:
+            self.wants_jump = False
             self.scroll.show_from(target)
             self._center = target
         elif request != self.request() and not self._covers_screen(page):
