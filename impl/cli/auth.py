@@ -14,8 +14,9 @@ from typing import TYPE_CHECKING, Annotated, ClassVar
 import typer
 
 from impl.cli.help import Application, PlainGroup
-from impl.cli.options import TOKEN_VARIABLE, ClusterOption, operate, token
-from impl.http.header_formats import USER_HEADER
+from impl.cli.options import TOKEN_VARIABLE, ClusterOption, operate, parse_chat_link, token
+from impl.http.header_formats import JOIN_FRAGMENT, USER_HEADER
+from impl.http.limits import JOIN_LINK_DEFAULT_S
 from impl.runtime.output import EXIT_FAILED, print_error
 from impl.runtime.shutdown import sigterm_as_interrupt
 
@@ -27,6 +28,7 @@ class _Commands(PlainGroup):
     sections: ClassVar = {
         "Accounts": "register password reset-code redeem close",
         "Sessions and API tokens": "log-in log-out token sessions end",
+        "Join links": "join-link join-links revoke-link",
         "Administration": "require demote claim new-claim close-registration open-registration",
     }
 
@@ -34,6 +36,7 @@ class _Commands(PlainGroup):
 app = Application(cls=_Commands, help="Manage accounts, sessions and administrators.")
 
 CLAIM_POLL_S = 0.1
+DAY_S = 24 * 60 * 60
 
 Username = Annotated[str, typer.Argument(help="The name of the account.")]
 
@@ -45,20 +48,132 @@ def register(
     other: Annotated[
         bool, typer.Option("--other", help="As an administrator, register a user even if registration is closed.")
     ] = False,
+    link: Annotated[
+        str | None,
+        typer.Option(
+            "--link",
+            metavar="URL",
+            help="Register with a join link, by default at its node. With -, it is read like the password.",
+        ),
+    ] = None,
 ) -> None:
     """Create a user. The password is prompted for, or read from standard input.
 
     Examples:
         telegraft auth register ann
+        telegraft auth register bob --link -
     """
-    body = {"username": username, "password": _password("Password: ", again=True)}
+    body = {"username": username}
+    if link is not None:
+        url, body["join_secret"] = _parse_join_link(_password("Join link: ") if link == "-" else link)
+        if url and not cluster:
+            cluster = [url]
+
+    body["password"] = _password("Password: ", again=True)
     operate(cluster, lambda api: api.post("/v1/users", body), in_session=other)
     _confirm(f"registered {username}")
 
 
+def _parse_join_link(link: str) -> tuple[str, str]:
+    """Return the node's URL, which is empty for a bare secret, and the secret."""
+    from impl.client.errors import Unsendable
+    from impl.client.join_links import secret_of
+
+    url, _, _ = link.strip().rpartition(JOIN_FRAGMENT)
+    try:
+        return url, secret_of(link)
+    except Unsendable as error:
+        raise typer.BadParameter(str(error), param_hint="--link") from None
+
+
+@app.command("join-link")
+def create_join_link(
+    cluster: ClusterOption = None,
+    chats: Annotated[
+        list[str] | None,
+        typer.Option("--chat", metavar="CHAT", help="The link or id of one of your chats to join. Repeat it for more."),
+    ] = None,
+    label: Annotated[str, typer.Option("--label", metavar="TEXT", help="A label for the link.")] = "",
+    days: Annotated[
+        int, typer.Option("--days", min=1, max=30, help="Expire the link after this many days.")
+    ] = JOIN_LINK_DEFAULT_S // DAY_S,
+) -> None:
+    """As an administrator, print a link with which people register and join chats, even if registration is closed.
+
+    The link begins with the URL in --cluster, so pass one that they can reach.
+
+    Examples:
+        telegraft auth join-link --chat 1234567 --days 3
+    """
+    _require_token()
+    chat_ids = [str(parse_chat_link(chat, "--chat").chat_id) for chat in chats or ()]
+    body = {"chat_ids": chat_ids, "label": label, "lasts_s": days * DAY_S}
+
+    async def work(api: NodeApi) -> None:
+        created = await api.request("POST", "/v1/join-links", body)
+        print(api.url + created["path"])
+        _confirm(
+            f"anyone with this link can register until {created['expires_at']}; "
+            f"`telegraft auth revoke-link {created['link_id']}` ends it"
+        )
+        await _warn_of_open_registration(api)
+
+    operate(cluster, work)
+
+
+@app.command("join-links")
+def list_join_links(cluster: ClusterOption = None) -> None:
+    """As an administrator, list the join links that are valid.
+
+    Examples:
+        telegraft auth join-links
+    """
+    _require_token()
+
+    async def work(api: NodeApi) -> None:
+        for link in (await api.request("GET", "/v1/join-links", None))["items"]:
+            chats = ",".join(link["chat_ids"]) or "none"
+            print(f"{link['link_id']}  until {link['expires_at']}, uses {link['uses']}, chats {chats}  {link['label']}")
+        await _warn_of_open_registration(api)
+
+    operate(cluster, work)
+
+
+@app.command("revoke-link")
+def revoke_join_link(
+    link_id: Annotated[str, typer.Argument(metavar="ID", help="The id shown by `telegraft auth join-links`.")],
+    cluster: ClusterOption = None,
+) -> None:
+    """As an administrator, revoke a join link. The accounts that it created remain.
+
+    Examples:
+        telegraft auth revoke-link 7654321
+    """
+    if not link_id.isdecimal():  # it is not quoted, because it may be the link itself
+        raise typer.BadParameter("expected an id that `telegraft auth join-links` shows", param_hint="ID")
+    _require_token()
+
+    async def work(api: NodeApi) -> None:
+        listed = (await api.request("GET", "/v1/join-links", None))["items"]
+        await api.request("DELETE", f"/v1/join-links/{link_id}", None)
+        if link_id in [link["link_id"] for link in listed]:
+            _confirm(f"revoked join link {link_id}")
+        else:  # not an error: it may have expired
+            _confirm(f"there is no valid join link {link_id}: `telegraft auth join-links` lists them")
+
+    operate(cluster, work)
+
+
+async def _warn_of_open_registration(api: NodeApi) -> None:
+    from impl.cli.health import access_warnings
+
+    for warning in await access_warnings(api):
+        _confirm(warning)
+
+
 @app.command("close-registration")
 def close_registration(cluster: ClusterOption = None) -> None:
-    """Allow only administrators to register users, with `telegraft auth register USERNAME --other`.
+    """Admit new users only by a join link, or by `telegraft auth register USERNAME --other`.
 
     Examples:
         telegraft auth close-registration
@@ -237,12 +352,12 @@ def make_token(
 
     body: dict[str, object] = {"label": label, "scope": scopes[0] if scopes else "read"}
     body |= {} if chat is None else {"chat_id": str(chat)}
-    body |= {} if days is None else {"lasts_s": days * 24 * 60 * 60}
+    body |= {} if days is None else {"lasts_s": days * DAY_S}
     print(operate(cluster, lambda api: api.request("POST", "/v1/tokens", body))["token"])
-    if scopes:
+    if post or write:
         _confirm(
             "This token posts in your name, so its messages never notify you. "
-            "To be notified, create it from a separate account that has joined the chat."
+            "To be notified, use --webhook, or a separate account that has joined the chat."
         )
 
 
@@ -256,7 +371,7 @@ def sessions(cluster: ClusterOption = None) -> None:
     for item in operate(cluster, lambda api: api.request("GET", "/v1/sessions", None))["items"]:
         where = f" in chat {item['chat_id']}" if item["chat_id"] else ""
         is_this = " (this one)" if item["is_this"] else ""
-        idle_days = item["idle_s"] // (24 * 60 * 60)
+        idle_days = item["idle_s"] // DAY_S
         print(f"{item['session_id']}  {item['scope']}{where}, idle {idle_days} days  {item['label']}{is_this}")
 
 

@@ -143,7 +143,7 @@ class Selection:
 
 
 def _chat_id(chat: str | None) -> str | None:
-    return None if chat is None else str(parse_chat_link(chat, "--chat")[1])
+    return None if chat is None else str(parse_chat_link(chat, "--chat").chat_id)
 
 
 async def _user_id(api: NodeApi, user: str) -> str:

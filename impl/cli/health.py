@@ -9,11 +9,13 @@ from __future__ import annotations
 
 import json
 from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
 
 import msgspec
 import trio
 
 from impl.cli.members import CAUGHT_UP_ENTRIES, ClusterAdmin, runs_as, table
+from impl.cli.options import OPEN_REGISTRATION
 from impl.client.operator import POLL_S, STATUS_TIMEOUT_S, Json, NodeApi, OperatorError
 from impl.node.integrity.log_guard import FENCED
 from impl.node.service import MemberHealth, NodeStatus, cluster_status
@@ -43,16 +45,29 @@ async def list_members(admin: ClusterAdmin) -> Json:
 
 
 async def check(api: NodeApi, timeout_s: float, wait_s: float = 0.0) -> Json:
-    """Return the ``ClusterHealth`` schema of the API plus a ``detail``, also if no node responds. One check takes at
-    most ``timeout_s``. It is repeated for ``wait_s`` until the cluster is healthy."""
+    """Return the ``ClusterHealth`` schema of the API plus ``detail`` and ``warnings``, also if no node responds. One
+    check takes at most ``timeout_s``. It is repeated for ``wait_s`` until the cluster is healthy."""
     give_up_s = trio.current_time() + wait_s
     step_s = min(STATUS_TIMEOUT_S, timeout_s / 6)  # ``_complete`` takes up to three steps
     while True:
+        deadline_s = trio.current_time() + timeout_s
         view = await _view(api.at(api.urls), _public_view, timeout_s - 3 * step_s)
         group = await _complete(api, view, _public_view, step_s)
         if group["status"] == "healthy" or trio.current_time() + POLL_S >= give_up_s:
-            return group
+            break
         await trio.sleep(POLL_S)
+
+    left_s = max(deadline_s - trio.current_time(), 0)
+    warnings = await access_warnings(api, min(left_s, STATUS_TIMEOUT_S)) if group["leader_id"] else []
+    return group | {"warnings": warnings}
+
+
+async def access_warnings(api: NodeApi, timeout_s: float = STATUS_TIMEOUT_S) -> list[str]:
+    """Warn if a cluster requires login, but anyone may register. A node that does not tell causes no warning."""
+    with trio.move_on_after(timeout_s), suppress(OperatorError):
+        if (await api.status()).needs_sessions and (await api.request("GET", "/v1/registration", None)).get("open"):
+            return [OPEN_REGISTRATION]
+    return []
 
 
 async def _public_view(api: NodeApi) -> Json:
@@ -214,4 +229,6 @@ def report(group: Json, *, as_json: bool) -> str:
     """Format the result of ``check`` or ``list_members``."""
     if as_json:
         return json.dumps(group)
-    return (f"{table(group)}\n" if group["members"] else "") + f"{group['status']}: {group['detail']}"
+    lines = [table(group)] if group["members"] else []
+    lines += group.get("warnings", [])
+    return "\n".join([*lines, f"{group['status']}: {group['detail']}"])

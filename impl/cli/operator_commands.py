@@ -268,7 +268,7 @@ def chat(
     """
     from impl.cli import chat as command
 
-    url, chat_id = (DEFAULT_CLUSTER, None) if link is None else parse_chat_link(link, "--join")
+    url, chat_id, _ = (DEFAULT_CLUSTER, None, 0) if link is None else parse_chat_link(link, "--join")
     raise typer.Exit(command.main(node_urls(cluster, url), username, chat_id))
 
 
@@ -318,12 +318,12 @@ def send(
     """
     from impl.cli import send as command
 
-    url, number = parse_chat_link(chat_id, "CHAT")
-    urls = node_urls(cluster, url)
+    link = parse_chat_link(chat_id, "CHAT")
+    urls = node_urls(cluster, link.url)
     with sigterm_as_interrupt():
         code = command.main(
             urls,
-            number,
+            link.chat_id,
             text,
             username=username,
             txn_id=txn_id,
@@ -357,9 +357,10 @@ def download(
     """
     from impl.cli import download as command
 
-    url, number = parse_chat_link(chat_id, "CHAT")
+    link = parse_chat_link(chat_id, "CHAT")
+    urls = node_urls(cluster, link.url)
     with sigterm_as_interrupt():
-        code = command.main(node_urls(cluster, url), number, seq, folder, username=username, timeout_s=timeout_s)
+        code = command.main(urls, link.chat_id, seq or link.seq or None, folder, username=username, timeout_s=timeout_s)
     raise typer.Exit(code)
 
 

@@ -11,7 +11,9 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import typer
 
+from impl.http.header_formats import JOIN_FRAGMENT
 from impl.runtime.output import EXIT_FAILED, leaf_exceptions, print_error
+from impl.ui.links import ChatLink, parse_link
 
 if TYPE_CHECKING:
     from impl.client.operator import NodeApi
@@ -53,6 +55,10 @@ NO_SESSION = {
 }
 """Rejection reasons that logging in would resolve, with their messages."""
 
+OPEN_REGISTRATION = (
+    "registration is open to anyone who reaches the cluster: `telegraft auth close-registration` closes it"
+)
+
 
 def token() -> str:
     """Return the operator's session token, or an empty string."""
@@ -66,14 +72,18 @@ def token_encoding_problem() -> str:
     return ""
 
 
-def parse_chat_link(link: str, param_hint: str) -> tuple[str, int]:
-    """Return the node's URL and the chat's id in a link. A bare id is on the default node."""
-    url, _, number = link.strip().rpartition("#")
-    if not number.isdecimal() or not int(number):
+def parse_chat_link(link: str, param_hint: str) -> ChatLink:
+    """Parse a link to a chat or a message. A bare id is on the default node."""
+    if JOIN_FRAGMENT in link:  # its secret must not be quoted
+        raise typer.BadParameter(
+            "use a join link with `telegraft auth register USERNAME --link`", param_hint=param_hint
+        )
+    parsed = parse_link(link)
+    if parsed is None:
         raise typer.BadParameter(
             f"{link!r} is not a chat link, such as {DEFAULT_CLUSTER}/#1234567, or a chat's id", param_hint=param_hint
         )
-    return url.rstrip("/") or DEFAULT_CLUSTER, int(number)
+    return parsed._replace(url=parsed.url or DEFAULT_CLUSTER)
 
 
 def node_urls(cluster: str | Sequence[str] | None, default: str = DEFAULT_CLUSTER) -> list[str]:

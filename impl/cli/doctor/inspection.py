@@ -20,6 +20,7 @@ from typing import Literal, TypeAlias
 import msgspec
 
 from impl.chat.node.data_directory import stored_databases
+from impl.chat.rules.accounts import EVERY_NAME
 from impl.chat.store.database import StateUnusable, open_read_only
 from impl.node.data_directory import FILES_WITH_COPY
 from impl.node.integrity.copies import Inventory
@@ -54,6 +55,9 @@ from impl.storage.spare_copy import needs_repair
 Verdict: TypeAlias = Literal["healthy", "torn tail", "damaged", "not formatted", "in use", "unreadable"]
 
 REPAIR_ADVICE = "Start the node and its peers. If no majority is intact, stop all nodes and run `telegraft recover`."
+
+NEEDS_SESSIONS = "EXISTS (SELECT 1 FROM claims) OR EXISTS (SELECT 1 FROM administrators)"
+REGISTRATION_IS_OPEN = f"NOT EXISTS (SELECT 1 FROM closed_names WHERE name = '{EVERY_NAME}')"
 
 
 class SegmentReport(msgspec.Struct):
@@ -116,6 +120,7 @@ class Report(msgspec.Struct):
     needs_sessions: bool | None = None  # whether login is required; None if unknown
     has_accounts: bool = False  # the cluster was bootstrapped by a release that has accounts
     is_reachable: bool | None = None  # from other machines; None without a configuration
+    is_registration_open: bool | None = None  # None if unknown
 
     def mark_damaged(self, advice: str) -> None:
         self.verdict = "damaged"
@@ -166,7 +171,8 @@ def examine(directory: Path, *, compare_state: bool = False, program: Path | Non
         _examine_snapshots(disk, directory / SNAPSHOTS_FOLDER, report)
         report.applied_index, report.state_problem = _applied_index(directory / STATE_FILE)
         if report.applied_index is not None:
-            report.needs_sessions = _needs_sessions(directory / STATE_FILE)
+            report.needs_sessions = _holds(directory / STATE_FILE, NEEDS_SESSIONS)
+            report.is_registration_open = _holds(directory / STATE_FILE, REGISTRATION_IS_OPEN)
         try:
             _examine_log(disk, directory, report)
         except LogDamaged as error:
@@ -368,15 +374,13 @@ def _examine_snapshots(disk: RealDisk, directory: Path, report: Report) -> None:
             found.problem = str(error)
 
 
-def _needs_sessions(database: Path) -> bool | None:
-    """Return whether the node's state requires login, or None if it is unreadable."""
+def _holds(database: Path, condition: str) -> bool | None:
+    """Return whether an SQL condition holds in the node's state, or None if it is unreadable."""
     try:
         with open_read_only(database, journal=True) as connection:
-            row = connection.execute(
-                "SELECT EXISTS (SELECT 1 FROM claims) OR EXISTS (SELECT 1 FROM administrators)"
-            ).fetchone()
+            row = connection.execute(f"SELECT {condition}").fetchone()
             return bool(row[0])
-    except sqlite3.Error:  # includes databases of the first release, which lack both tables
+    except sqlite3.Error:  # includes databases of the first release, which lack the tables of accounts
         return None
 
 

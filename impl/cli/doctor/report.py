@@ -10,6 +10,7 @@ import msgspec
 
 from impl.chat.store.database import StateUnusable, check_sqlite_version
 from impl.cli.doctor.inspection import CertificateReport, Report, Verdict, examine
+from impl.cli.options import OPEN_REGISTRATION
 from impl.cli.ownership import keeping_owner
 from impl.cli.path_limits import check_path_length
 from impl.raft.messages import Configuration
@@ -122,6 +123,8 @@ def _certificate_lines(report: Report) -> Iterator[str]:
 
 def access(report: Report) -> str:
     """Return the report's sentence on whether the node requires login or trusts user ids."""
+    if report.needs_sessions and report.is_registration_open:
+        return f"login is required, but {OPEN_REGISTRATION}"
     if report.needs_sessions:
         return "login is required"
     if report.has_accounts and report.is_reachable:

@@ -196,8 +196,30 @@ def test_request_for_a_claim_is_withdrawn_if_no_node_answers(tmp_path):
     assert [file.name for file in tmp_path.iterdir()] == ["identity"]
 
 
-def test_a_new_webhook_comes_with_a_note_about_notifications(auth, monkeypatch):
+def test_only_a_token_that_posts_in_the_users_name_comes_with_a_note_about_notifications(auth, monkeypatch):
     auth("register", "ann", typed=OLD)
     monkeypatch.setenv("TELEGRAFT_TOKEN", auth("log-in", "ann", typed=OLD))
     assert re.fullmatch(r"tgs_\S+", auth("token", "alerts", "--webhook", "--chat", "12"))
+    assert auth.stderr == ""
+    auth("token", "alerts", "--post")
     assert "never notify you" in auth.stderr
+
+
+@pytest.mark.long
+def test_join_link_registers_users_until_it_is_revoked(auth, monkeypatch):
+    auth("register", "ann", typed=OLD)
+    auth("require", "ann")
+    monkeypatch.setenv("TELEGRAFT_TOKEN", auth("log-in", "ann", typed=OLD))
+    assert "its issuer is a member" in auth("join-link", "--chat", "https://chat.test/#12/3")
+    link = auth("join-link", "--label", "team")
+    assert "registration is open" in auth.stderr
+
+    auth("close-registration")
+    assert auth("register", "bob", "--link", link, typed=OLD) == ""
+    assert auth("register", "cid", "--link", "-", typed=f"{link[-43:]}\n{OLD}") == ""
+    link_id, _, description = auth("join-links").partition(" ")
+    assert description.endswith("uses 2, chats none  team")
+    assert auth.stderr == ""
+
+    auth("revoke-link", link_id)
+    assert "was revoked" in auth("register", "dee", "--link", link, typed=OLD)
