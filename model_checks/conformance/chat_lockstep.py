@@ -256,6 +256,9 @@ class LogicalState(NamedTuple):
     reset_codes: frozenset[account_types.ResetCode]
     offered_claims: frozenset[str]
     files: tuple[file_types.FileRecord, ...] = ()
+    followed: frozenset[tuple[int, int]] = frozenset()
+    push_subscriptions: tuple[account_types.PushSubscription, ...] = ()
+    join_links: tuple[account_types.JoinLinkRecord, ...] = ()
 
 
 def specified_state(specified: account_types.State) -> LogicalState:
@@ -289,6 +292,9 @@ def specified_state(specified: account_types.State) -> LogicalState:
         reset_codes=frozenset(specified.reset_codes),
         offered_claims=specified.offered_claims,
         files=specified.files,
+        followed=specified.personal.followed,
+        push_subscriptions=specified.push_subscriptions,
+        join_links=specified.join_links,
     )
 
 
@@ -339,6 +345,7 @@ def _implemented_chat(connection: sqlite3.Connection, chat_id: int, name: str) -
         banned=_users_in(connection, "bans", chat_id),
         invitations=frozenset(rows("user_id, invited_by", "invitations")),
         replaced=frozenset(rows("user_id, invited_by", "replaced_invitations")),
+        bots=tuple(rows("seq, label", "bot_messages", "ORDER BY seq")),
     )
 
 
@@ -369,6 +376,25 @@ def _implemented_files(connection: sqlite3.Connection) -> tuple[file_types.FileR
             file = file._replace(chunks=frozenset(chunks))
         records.append(file)
     return tuple(records)
+
+
+def _implemented_subscriptions(connection: sqlite3.Connection) -> tuple[account_types.PushSubscription, ...]:
+    """Return all rows, even one that has outlived its session, which the state machine's own query would hide."""
+    rows = connection.execute(
+        """
+        SELECT session_id, user_id, endpoint, p256dh, auth, server_key, position
+        FROM push_subscriptions LEFT JOIN sessions USING (session_id) ORDER BY session_id
+        """
+    )
+    return tuple(account_types.PushSubscription(*row) for row in rows)
+
+
+def _implemented_links(connection: sqlite3.Connection) -> tuple[account_types.JoinLinkRecord, ...]:
+    select = "SELECT link_id, issuer, secret, label, chat_ids, ends_ms, uses FROM join_links ORDER BY link_id"
+    return tuple(
+        account_types.JoinLinkRecord(link_id, issuer, secret, label, tuple(msgspec.json.decode(chats)), ends_ms, uses)
+        for link_id, issuer, secret, label, chats, ends_ms, uses in connection.execute(select)
+    )
 
 
 def check_stored_chunks(state: account_types.State, machine: ChatStateMachine) -> None:
@@ -417,6 +443,9 @@ def implemented_state(machine: ChatStateMachine) -> LogicalState:
         reset_codes=frozenset(records(account_types.ResetCode, SELECT_CODE)),
         offered_claims=frozenset(column("SELECT claim FROM offered_claims")),
         files=_implemented_files(connection),
+        followed=frozenset(connection.execute("SELECT user_id, chat_id FROM followed_chats")),
+        push_subscriptions=_implemented_subscriptions(connection),
+        join_links=_implemented_links(connection),
     )
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from functools import partial
-from itertools import product
+from itertools import cycle, islice, product
 
 from impl.chat.rules.erasure import MAX_FORGOTTEN_MEMBERSHIPS
 from model_checks.conformance.chat_rules import steps
@@ -20,10 +20,24 @@ from model_checks.conformance.chat_rules.arguments import (
     each_file,
 )
 from model_checks.conformance.chat_rules.driver import CONTENTS, PASSWORD, QUOTA_BYTES, Driver, Scenario
+from model_checks.conformance.chat_rules.join_links import use_link
+from model_checks.conformance.chat_rules.notifications import ask_at_each_level
 from model_checks.conformance.chat_rules.steps import Event
 from spec import chat
 from spec.chat import account_types as account
-from spec.chat import erasure, file_types, files, old_rules, sessions, timeline, unread, user_views
+from spec.chat import (
+    erasure,
+    file_types,
+    files,
+    join_links,
+    notifications,
+    old_rules,
+    push,
+    sessions,
+    timeline,
+    unread,
+    user_views,
+)
 from spec.chat.account_types import InSession
 
 EVERYTHING = chat.Page(0, 100)
@@ -37,6 +51,8 @@ def scenarios() -> Iterator[Scenario]:
     yield from (log_time, clock_corrections, retention, token_expiry, reset_code_expiry, recorded_use)
     yield from (session_limit, token_limit, last_ids, extreme_ids, extreme_guests, empty_texts, pages)
     yield from (chunk_lengths, file_quota, files_per_command, upload_limit, upload_expiry, files_in_steps)
+    yield from (link_expiry, link_limit, link_arguments, recorded_pushes)
+    yield from (notification_window, newest_notification, broadcast_limit)
     for step_limit in (0, 1, 2, 3, 2 * erasure.LEAVE_UNITS - 1, 2 * erasure.LEAVE_UNITS):
         for scenario in (closing_in_steps, deleting_in_steps, erasing_in_steps):
             yield partial(_with_step_limit, scenario=scenario, step_limit=step_limit)
@@ -120,6 +136,7 @@ def _try_session(driver: Driver, user: int, session: int) -> None:
         [
             account.FindSession(session),
             account.ListSessions(user),
+            account.ListPushSubscriptions(EVERYTHING),
             account.UseSession(session),
             InSession(session, chat.ListChats(user)),
             InSession(session, chat.CreateChat(user, driver.unique(), "tea")),
@@ -130,10 +147,12 @@ def _try_session(driver: Driver, user: int, session: int) -> None:
 
 
 def _log_in_later(driver: Driver) -> tuple[int, int]:
-    """Return a user and a session that did not begin at time 0, where a sum would equal a difference."""
+    """Return a user and a subscribed session that did not begin at time 0, where a sum would equal a difference."""
     driver.wait(1000)
     (ann,) = driver.register("ann")
-    return ann, driver.log_in(ann)
+    session = driver.log_in(ann)
+    driver.subscribe(session)
+    return ann, session
 
 
 def token_expiry(driver: Driver) -> None:
@@ -206,7 +225,9 @@ def session_limit(driver: Driver) -> None:
     ann, bob = driver.register("ann", "bob")
     driver.log_in(bob)
     driver.make_token(ann)
-    oldest, *_ = [driver.log_in(ann) for _ in range(sessions.MAX_SESSIONS - 2)]
+    oldest, displaced, *_ = [driver.log_in(ann) for _ in range(sessions.MAX_SESSIONS - 2)]
+    for session in (oldest, displaced):
+        driver.subscribe(session)
     driver.wait(sessions.USE_STEP_MS + 1)
     driver.do(account.UseSession(oldest))
     for _ in range(4):
@@ -237,6 +258,8 @@ def unread_window(driver: Driver) -> None:
 def unread_segments(driver: Driver) -> None:
     ann, bob = driver.create_users("ann", "bob")
     chat_id = driver.create_chat(ann, bob)
+    driver.do(user_views.SetNotificationLevel(bob, chat_id, "all"))
+    driver.send_as_bot(driver.make_webhook(bob, chat_id))
     seq = driver.send(ann, chat_id)
     driver.take(Event.UNSUBSCRIBE)
     driver.take(steps.Preload(bob, chat_id, "hi", unread.MAX_SEGMENTS * unread.SEGMENT_LENGTH - seq - 2))
@@ -396,6 +419,131 @@ def files_in_steps(driver: Driver) -> None:
         driver.take(Event.PURGE)
 
 
+# --- notifications and join links ------------------------------------------------------------------------------
+
+
+def notification_window(driver: Driver) -> None:
+    """Exceed the cap with each reason to notify alone, and then reach it with several that overlap."""
+    ann, bob = driver.create_users("ann", "bob")
+    most = user_views.UNREAD_WINDOW
+    for reasons in (["mention"], ["broadcast"], ["reply"], ["bot"], ["mention", "reply", "all three", "bot"]):
+        chat_id = driver.create_chat(ann, bob)
+        token = driver.make_webhook(bob, chat_id)
+        seq = driver.send(bob, chat_id)
+        writes = []
+        for reason in islice(cycle(reasons), most + 2):
+            txn_id = driver.unique()
+            by_reason: dict[str, account.Command] = {
+                "mention": chat.Send(ann, chat_id, txn_id, "@bob"),
+                "broadcast": chat.Send(ann, chat_id, txn_id, "@all"),
+                "reply": chat.SendAbout(ann, chat_id, txn_id, "reply", seq, "yes"),
+                "all three": chat.SendAbout(ann, chat_id, txn_id, "reply", seq, "@bob @all"),
+                "bot": InSession(token, chat.SendAsBot(bob, chat_id, txn_id, "@bob")),
+            }
+            writes.append(by_reason[reason])
+        driver.write(*writes)
+
+        for read in range(seq, seq + 4):
+            driver.do(user_views.MoveMarker(bob, chat_id, read))
+            ask_at_each_level(driver, chat_id, [bob])
+
+
+def newest_notification(driver: Driver) -> None:
+    """End a full segment with a message by each author, and rejoin in the next one with many unread messages."""
+    users = driver.create_users("ann", "bob", "cat")
+    ann, bob, cat = users
+    for first, last in product((ann, cat), users):
+        chat_id = driver.create_chat(*users)
+        seq = driver.send_as_bot(driver.make_webhook(bob, chat_id))
+        driver.take(steps.Preload(first, chat_id, "tea", 2 * unread.SEGMENT_LENGTH - seq - 2))
+        for _ in ("at the end of the segment", "after it"):
+            driver.send(last, chat_id)
+            ask_at_each_level(driver, chat_id, [bob])
+
+        for kind in (chat.Leave, chat.Join):
+            driver.do(kind(bob, chat_id, driver.unique()))
+        driver.send(last, chat_id)
+        ask_at_each_level(driver, chat_id, [bob])
+
+
+def broadcast_limit(driver: Driver) -> None:
+    """Let a member's own broadcasts displace those of another user, and delete them again."""
+    ann, bob = driver.create_users("ann", "bob")
+    chat_id, neighbor = (driver.create_chat(ann, bob) for _ in range(2))
+    for text in ("@all", "@all @bob", "@all"):
+        driver.send(ann, chat_id, text)
+    driver.send(ann, neighbor, "@all")
+    driver.take(steps.Preload(bob, chat_id, "@all @here", notifications.MAX_BROADCASTS - 4))
+
+    seqs = []
+    for _ in range(4):
+        seqs.append(driver.send(bob, chat_id, "@all"))
+        driver.do(user_views.FindOwnChat(bob, chat_id))
+    for seq in seqs:
+        driver.do(chat.SendAbout(bob, chat_id, driver.unique(), "delete", seq, ""))
+        driver.do(user_views.FindOwnChat(bob, chat_id))
+
+
+def recorded_pushes(driver: Driver) -> None:
+    _ann, session = _log_in_later(driver)
+    rising = tuple((session, driver.stamp() + number) for number in range(push.MAX_POSITIONS + 1))
+    driver.finish(account.RecordPushes(rising))
+    driver.try_each(account.RecordPushes(((session, extreme), (extreme, chat.ID_MAX))) for extreme in EXTREMES)
+
+
+def link_expiry(driver: Driver) -> None:
+    ann, session = _log_in_later(driver)
+    driver.make_administrator(ann)
+    creation = account.CreateJoinLink(ann, "secret", "team", (), 2 * chat.LOG_TIME_STEP_MS)
+    driver.do(InSession(session, creation))
+    for _ in _around(driver, creation.lasts_ms):
+        requests = [account.ListJoinLinks(ann), creation, creation._replace(secret="other")]
+        driver.try_each(InSession(session, request) for request in requests)
+        use_link(driver, "secret")
+
+    # The registration's own stamp ends the link.
+    driver.do(InSession(session, creation._replace(secret="brief", lasts_ms=1)))
+    driver.write(account.RegisterByLink("t", "zoe", PASSWORD, "brief", driver.stamp(later_ms=1)))
+
+
+def link_limit(driver: Driver) -> None:
+    (ann,) = driver.register("ann")
+    as_ann = partial(InSession, driver.make_administrator(ann))
+
+    def create(count: int) -> None:
+        for _ in range(count):
+            driver.do(as_ann(account.CreateJoinLink(ann, driver.unique(), "", (), 1000)))
+        driver.do(as_ann(account.ListJoinLinks(ann)))
+
+    brief = as_ann(account.CreateJoinLink(ann, "brief", "", (), 1))
+    driver.do(brief)
+    create(join_links.MAX_JOIN_LINKS)
+    driver.do(brief)
+    driver.do(as_ann(account.CreateJoinLink(ann, "other", "", (UNKNOWN_ID,), 1)))
+
+    driver.wait(1)
+    create(2)
+    driver.do(as_ann(account.RevokeJoinLink(ann, driver.state.join_links[0].link_id)))
+    create(2)
+
+
+def link_arguments(driver: Driver) -> None:
+    (ann,) = driver.register("ann")
+    chats = tuple(driver.create_chat(ann) for _ in range(join_links.MAX_LINK_CHATS + 1))
+    session = driver.make_administrator(ann)
+    values: Values = {
+        "actor": [ann],
+        "chat_ids": [chats, chats[1:], *((extreme,) for extreme in EXTREMES)],
+        "CreateJoinLink.lasts_ms": [*EXTREMES, join_links.MAX_LINK_MS, join_links.MAX_LINK_MS + 1],
+        "link_id": EXTREMES,
+    }
+    requests = all_requests(driver, values, [account.CreateJoinLink, account.RevokeJoinLink])
+    driver.try_each(InSession(session, request) for request in requests)
+
+    driver.do(InSession(session, account.CreateJoinLink(ann, "secret", "", chats[1:], 1)))
+    use_link(driver, "secret")
+
+
 # --- step limits -----------------------------------------------------------------------------------------------
 
 
@@ -408,6 +556,7 @@ def closing_in_steps(driver: Driver) -> None:
         direct = driver.do(chat.OpenDirect(ann, driver.unique(), other)).chat_id
         for user, chat_id in product((ann, bob), (owned, direct)):
             driver.do(user_views.MoveMarker(user, chat_id, 1))
+            driver.do(user_views.SetNotificationLevel(user, chat_id, "all"))
             driver.do(user_views.SetMuted(user, chat_id, True))
         inviting = driver.create_chat(bob)
         for user in (ann, cat):
@@ -430,6 +579,7 @@ def deleting_in_steps(driver: Driver) -> None:
         driver.do(chat.Describe(owner, chat_id, driver.unique(), "topic", "tea"))
         for user in users:
             driver.do(user_views.MoveMarker(user, chat_id, 1))
+            driver.do(user_views.SetNotificationLevel(user, chat_id, "all"))
         if is_private:
             driver.finish(chat.MakePrivate(owner, chat_id, driver.unique()))
         driver.do(chat.Leave(guest, chat_id, driver.unique()))
@@ -447,6 +597,7 @@ def deleting_in_steps(driver: Driver) -> None:
     # Only an administrator can delete a direct chat.
     direct = driver.do(chat.OpenDirect(guest, driver.unique(), member)).chat_id
     driver.send(guest, direct)
+    driver.do(user_views.SetNotificationLevel(guest, direct, "all"))
     (root,) = driver.register("root")
     driver.do(account.SetAdministrator(root, root, True))
     driver.finish(InSession(driver.log_in(root), account.DeleteChat(root, direct)))
@@ -521,7 +672,7 @@ def _try_in_each_field(driver: Driver, unusual: Sequence[object]) -> tuple[int, 
     usual = {"actor": [ann], "user_id": [ann], "chat_id": [chat_id], "seq": [driver.send(ann, chat_id)], **some_files}
     for kind in REQUESTS:
         for field, choices in zip(kind._fields, choices_for(kind, usual), strict=True):
-            if type(choices[0]) is type(unusual[0]) and field not in ("kind", "txn_id", "proposed_id"):
+            if type(choices[0]) is type(unusual[0]) and field not in ("kind", "level", "txn_id", "proposed_id"):
                 driver.try_each(all_requests(driver, {**usual, f"{kind.__name__}.{field}": unusual}, [kind]))
     return ann, chat_id
 
@@ -574,6 +725,7 @@ def pages(driver: Driver) -> None:
     session = driver.log_in(ann)
     for user in (ann, cat, bob):
         driver.do(InSession(session, account.SetAdministrator(ann, user, True)))
+        driver.subscribe(driver.log_in(user))
 
     positions = [*range(-1, driver.state.chat.last_id), chat.ID_MAX + 1]
     limits = [-1, 0, 1, 2, 3, chat.ID_MAX + 1]

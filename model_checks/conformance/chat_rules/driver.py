@@ -13,7 +13,18 @@ from model_checks.conformance.chat_rules.branches import BranchCoverage
 from model_checks.conformance.chat_rules.executor import Executor
 from model_checks.conformance.chat_rules.steps import Event, Step
 from spec import chat
-from spec.chat.account_types import Command, DoneInPart, LogIn, MakeToken, Register, State
+from spec.chat.account_types import (
+    Command,
+    DoneInPart,
+    InSession,
+    LogIn,
+    MakeToken,
+    Register,
+    Session,
+    SetAdministrator,
+    State,
+    SubscribePush,
+)
 from spec.chat.file_types import BeginUpload, PutChunk, SendFiles
 from spec.chat.files import CHUNK_BYTES
 
@@ -151,6 +162,20 @@ class Driver:
         command = MakeToken(user, self.unique(), "bot", may_write, only_chat, lasts_ms, scope=scope)
         return int(self.do(command).session_id)
 
+    def make_webhook(self, user: int, chat_id: int, label: str = "CI") -> int:
+        return int(self.do(MakeToken(user, self.unique(), label, True, chat_id, 0, scope="webhook")).session_id)
+
+    def make_administrator(self, user: int) -> int:
+        """Appoint the first administrator, after which callers need sessions. Return one of that user's."""
+        self.do(SetAdministrator(user, user, True))
+        return self.log_in(user)
+
+    def subscribe(self, session_id: int) -> str:
+        """Give a session a push subscription, and return its endpoint."""
+        endpoint = self.unique()
+        self.do(InSession(session_id, SubscribePush(self._session(session_id).user_id, endpoint, "a", "b", "c")))
+        return endpoint
+
     def create_chat(self, owner: int, *members: int) -> int:
         chat_id: int = self.do(chat.CreateChat(owner, self.unique(), "tea")).chat_id
         for member in members:
@@ -160,6 +185,12 @@ class Driver:
     def send(self, actor: int, chat_id: int, text: str = "hello") -> int:
         """Send a text, and return its number in the chat."""
         return int(self.do(chat.Send(actor, chat_id, self.unique(), text)).seq)
+
+    def send_as_bot(self, token_id: int, text: str = "alert") -> int:
+        """Send a text with a webhook's token, and return its number in the chat."""
+        token = self._session(token_id)
+        command = chat.SendAsBot(token.user_id, token.only_chat, self.unique(), text)
+        return int(self.do(InSession(token_id, command)).seq)
 
     def begin_upload(self, actor: int, chat_id: int, size: int = len(CONTENTS)) -> int:
         txn_id = self.unique()
@@ -181,6 +212,9 @@ class Driver:
         file_id = self.upload(actor, chat_id)
         self.send_files(actor, chat_id, file_id)
         return file_id
+
+    def _session(self, session_id: int) -> Session:
+        return next(session for session in self.state.sessions if session.session_id == session_id)
 
 
 Scenario: TypeAlias = Callable[[Driver], None]

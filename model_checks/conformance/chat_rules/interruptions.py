@@ -8,7 +8,16 @@ from __future__ import annotations
 from functools import partial
 from random import Random
 
-from model_checks.conformance.chat_rules import boundaries, files, grants, sequences, walks
+from model_checks.conformance.chat_rules import (
+    boundaries,
+    files,
+    grants,
+    join_links,
+    notifications,
+    push,
+    sequences,
+    walks,
+)
 from model_checks.conformance.chat_rules.driver import Driver, Scenario
 from model_checks.conformance.chat_rules.steps import Event
 
@@ -33,7 +42,13 @@ def walk_on_file(driver: Driver, seed: str) -> None:
 
 def scenarios(seed: int, *, are_all: bool) -> list[Scenario]:
     """Return the short scenarios, and with ``are_all`` those for grants and limits too."""
-    chosen: list[Scenario] = [*sequences.SCENARIOS, *files.SCENARIOS]
+    chosen: list[Scenario] = [
+        *sequences.SCENARIOS,
+        *files.SCENARIOS,
+        *notifications.SCENARIOS,
+        *push.SCENARIOS,
+        *join_links.SCENARIOS,
+    ]
     if are_all:
         chosen += [*grants.scenarios(), *boundaries.scenarios()]
     return [partial(interrupted, scenario=scenario, seed=f"{seed} {number}") for number, scenario in enumerate(chosen)]

@@ -237,6 +237,7 @@ def _create_chat_with_all_roles(driver: Driver, users: Sequence[int]) -> int:
     for write in writes:
         driver.do(write._replace(txn_id=driver.unique()))
     for user in (moderator, member):
+        driver.do(user_views.SetNotificationLevel(user, chat_id, "all"))
         driver.do(user_views.SetMuted(user, chat_id, True))
         driver.do(user_views.MoveMarker(user, chat_id, user))
     return chat_id

@@ -36,7 +36,10 @@ _NEEDED_VERSION = "SELECT max({})".format(
 
 _LEFTOVERS = " UNION ".join(
     [
-        "SELECT 'mentions' FROM mentions LEFT JOIN messages USING (message_id) WHERE NOT instr(ifnull(text, ''), '@')",
+        """
+        SELECT 'mentions' FROM mentions LEFT JOIN messages USING (message_id)
+        WHERE ifnull(text, '') = iif(kind = 'reply', CAST(text AS INTEGER) || ' ', '')
+        """,
         "SELECT 'guests' FROM guests WHERE chat_id NOT IN (SELECT chat_id FROM private_chats)",
         "SELECT 'narrow_scopes' FROM narrow_scopes WHERE session_id NOT IN (SELECT session_id FROM sessions)",
         "SELECT 'reset_code_issuers' FROM reset_code_issuers WHERE user_id NOT IN (SELECT user_id FROM reset_codes)",

@@ -10,7 +10,7 @@ from random import Random
 from typing import Any
 
 from impl.chat.commands.batch_entry import can_batch
-from model_checks.conformance.chat_lockstep import stamped, to_impl
+from model_checks.conformance.chat_lockstep import request_of, stamped, to_impl
 from model_checks.conformance.chat_rules import steps
 from model_checks.conformance.chat_rules.arguments import REQUESTS, UNKNOWN_ID, Values, choices_for, each_file
 from model_checks.conformance.chat_rules.driver import CONTENTS, PASSWORD, QUOTA_BYTES, Driver
@@ -22,7 +22,16 @@ from spec.chat.account_types import Command, InSession
 LENGTH = 300
 
 NAMES = ("ann", "bob", "cat", "anna", "b.", "dan")
-TEXTS = ("tea", "Tea and milk", "@ann tea", "milk, @Bob and @cat.", "2 @anna @dan", "`@ann` @b.", "th\u00e9 " * 110)
+TEXTS = (
+    "tea",
+    "Tea and milk",
+    "@ann tea",
+    "milk, @Bob and @cat.",
+    "2 @anna @dan",
+    "`@ann` @b.",
+    "th\u00e9 " * 110,
+    "@all tea",
+)
 CLOCK_JUMPS_MS = (1, 300_000, chat.LOG_TIME_STEP_MS, chat.LOG_TIME_STEP_MS + 1, chat.RETENTION_MS)
 EVENTS = (*[Event.COMPARE_STATES, Event.COMMIT] * 4, Event.ROLL_BACK, Event.RESTART, Event.NEW_TERM, Event.PURGE)
 
@@ -39,6 +48,11 @@ WEIGHTS: dict[type, float] = {
     user_views.MoveMarker: 2,
     account_types.CloseAccount: 0.5,
     account_types.SetAdministrator: 0.5,
+    chat.SendAsBot: 0.2,  # ``_alert`` sends it with the right token
+    account_types.DropPushSubscription: 0.3,
+    account_types.RecordPushes: 0.3,
+    account_types.UnsubscribePush: 0.3,
+    account_types.RevokeJoinLink: 0.3,
 }
 """How often a write is drawn, if not with weight 1."""
 
@@ -76,6 +90,9 @@ class _Walk:
             self._batch: 4,
             self._several_entries: 3,
             self._share: 2,
+            self._alert: 3,
+            self._join_by_link: 1,
+            self._list_chats: 4,
             self._catch_up: 4,
             self._search: 1,
             lambda: driver.wait(chat.RETENTION_MS // 2): 1,
@@ -145,6 +162,32 @@ class _Walk:
             if self._chance(0.85):
                 self._writes.append(self._draw(kind, values))
                 self._driver.do(self._writes[-1])
+
+    def _alert(self) -> None:
+        """Create a webhook, and post with it."""
+        values = self._values()
+        webhook: Values = {"scope": ["webhook"], "only_chat": values["chat_id"], "secret": [self._driver.unique()]}
+        token = self._driver.do(self._draw(account_types.MakeToken, {**values, **webhook}))
+        if isinstance(token, account_types.SessionOpened):
+            self._writes.append(InSession(token.session_id, request_of(self._draw(chat.SendAsBot, values))))
+            self._driver.do(self._writes[-1])
+
+    def _join_by_link(self) -> None:
+        """Let an administrator, if there is one, issue a link, and register with it."""
+        administrators = sorted(self._driver.state.administrators)
+        if not administrators:
+            return
+
+        values = {**self._values(), "actor": administrators[:1], "secret": [self._driver.unique()]}
+        for kind in (account_types.CreateJoinLink, account_types.RegisterByLink):
+            self._writes.append(self._draw(kind, {**values, "username": [self._driver.unique()]}))
+            reply = self._driver.do(self._writes[-1])
+            if isinstance(reply, chat.UserCreated):
+                self._users.append(reply.user_id)
+
+    def _list_chats(self) -> None:
+        """Ask for a user's counts, on which most writes have an effect."""
+        self._driver.do(self._draw(user_views.ListOwnChats, {"actor": [self._random.choice(self._users)]}))
 
     def _catch_up(self) -> None:
         values = self._values()
@@ -224,7 +267,7 @@ class _Walk:
             "about": ["", "likes tea"],
             "username": NAMES,
             "password": [PASSWORD, "other hash", sessions.password_of(state, actor)],
-            "secret": ["secret", "secret", self._driver.unique()],
+            "secret": ["secret", "secret", self._driver.unique(), *(link.secret for link in state.join_links)],
             "may_write": [False, True],
             "scope": ["", "", *account_types.NARROW_SCOPES],
             "lasts_ms": [0, 1, chat.LOG_TIME_STEP_MS],
@@ -243,4 +286,8 @@ class _Walk:
             "data": [CONTENTS, CONTENTS[::-1]],
             "SendFiles.text": ["", choice(TEXTS)],
             "SendFiles.about": [0, *own[-1:]],
+            "endpoint": ["phone", "laptop"],
+            "positions": [tuple((stored.session_id, message_id) for stored in state.push_subscriptions)],
+            "chat_ids": [(subject.chat_id,), tuple(each.chat_id for each in state.chat.chats[:2])],
+            "link_id": [UNKNOWN_ID, *(link.link_id for link in state.join_links)],
         }
