@@ -42,7 +42,7 @@ export class ChatHeader {
   }
 }
 
-export function nameOf(chat) {
+function nameOf(chat) {
   return chat.other ? [chat.name] : [chat.item.private && privateMark(), isolate(chat.name)];
 }
 

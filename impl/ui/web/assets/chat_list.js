@@ -146,7 +146,10 @@ export class ChatList {
   async route() {
     const { name, seq } = currentRoute();
     const chat = this.open;
-    if (seq && this.followed !== location.hash) chat?.find(seq);
+    if (chat && this.followed !== location.hash) {
+      if (seq) chat.find(seq);
+      else if (this.shown === chat && chat.list.target) chat.list.showEnd(); // back from a message to its chat
+    }
     this.followed = chat ? location.hash : null;
 
     if (this.shown === (chat ?? name)) return;

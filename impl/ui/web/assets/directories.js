@@ -1,5 +1,6 @@
 // The directories of open chats and of people, each with a filter field.
 
+import { avatarOf } from "./authors.js";
 import { h, isolate } from "./dom.js";
 import { actionButton, showPanel } from "./forms.js";
 import { PagedList, filterField, listRow } from "./paged_list.js";
@@ -31,12 +32,22 @@ export function chatDirectory(chats) {
   });
 }
 
+/** Return a user's row in a list. ``suffix`` follows the name. The second line has the username, which mentions need. */
+export function personRow(chats, id, { suffix, about }, ...controls) {
+  const name = chats.nameOf(id);
+  const username = chats.names.usernameOf(id);
+  const details = [username && username !== name && `@${username}`, about && isolate(about)];
+  const row = listRow([name, suffix], details.filter(Boolean).join(" · "), ...controls);
+  row.prepend(avatarOf(chats, id));
+  return row;
+}
+
 /** Return the list of people. ``controlsOf(id, name)`` returns what is offered for another user. */
 export function peopleDirectory(chats, controlsOf) {
   function rowOf(user) {
-    const name = chats.names.remember(user);
+    const name = chats.nameOf(user.user_id);
     const controls = user.user_id === chats.me.user_id ? h("small", null, "you") : controlsOf(user.user_id, name);
-    return listRow(name, user.about && isolate(user.about), controls);
+    return personRow(chats, user.user_id, { about: user.about }, controls);
   }
 
   // The node finds usernames by prefix at once. Other matches, such as a surname, follow from a scan of everyone.
@@ -44,6 +55,8 @@ export function peopleDirectory(chats, controlsOf) {
     const text = typed.replace(/^@/, "").toLowerCase();
     const { isScan, after } = cursor ?? { isScan: !USERNAME_START.test(text) };
     const { items, next } = await chats.cluster.request("GET", `/v1/directory/users?${paging(after)}${isScan ? "" : `&prefix=${text}`}`, { signal });
+    await chats.names.load([chats.me.user_id]); // the first look-up also tells which names collide
+    chats.names.remember(items);
     if (!isScan) return { rows: items.map(rowOf), next: { isScan: !next, after: next } };
     const others = items.filter(({ username, name }) => !text || (!username.startsWith(text) && contains(`${name} ${username}`, text)));
     return { rows: others.map(rowOf), next: next && { isScan, after: next } };

@@ -1,10 +1,12 @@
 // Lists of messages from all of the user's chats: search results and mentions.
 
+import { authorNameOf, botMarkOf } from "./authors.js";
 import { NoResponse } from "./cluster.js";
 import { formatDay, formatTime, h, isolate } from "./dom.js";
 import { MarkdownCache } from "./markdown_cache.js";
 import { previewOf } from "./message_text.js";
 import { PagedList } from "./paged_list.js";
+import { linkTo, messageLink } from "./routes.js";
 
 const PAGE = 50;
 const NOT_SEARCHABLE = "Search for a few words or numbers. Emoji and punctuation cannot be searched for.";
@@ -50,8 +52,8 @@ function rowOf(chats, { item, excerpt }) {
     null,
     h(
       "a",
-      { href: `#${chat.id}`, className: item.seq > chat.marker.read ? "found is-unread" : "found", onclick: () => chat.find(item.seq) },
-      h("small", null, `${chats.nameOf(item.author)} in ${place}, ${formatDay(sent)}, ${formatTime(sent)}`),
+      { ...linkTo(chats, messageLink(chat.id, item.seq)), className: item.seq > chat.marker.read ? "found is-unread" : "found" },
+      h("small", null, botMarkOf(chats, item), h("b", null, authorNameOf(chats, item)), ` in ${place}, ${formatDay(sent)}, ${formatTime(sent)}`),
       excerpt,
     ),
   );

@@ -1,10 +1,11 @@
 // The dialog that lists and manages a chat's members, invitations and bans. The server enforces permissions.
 
 import { coalesced } from "./cluster.js";
-import { pickPeople } from "./directories.js";
-import { h, isolate, reuseIfEqual, showToast } from "./dom.js";
+import { personRow, pickPeople } from "./directories.js";
+import { h, isolate, reuseIfEqual } from "./dom.js";
 import { actionButton, confirmAction, showPanel } from "./forms.js";
-import { PagedList, listRow } from "./paged_list.js";
+import { PagedList } from "./paged_list.js";
+import { shareLink } from "./share_link.js";
 
 const PAGE = 100;
 const RANKS = { member: 0, moderator: 1, owner: 2 };
@@ -30,11 +31,9 @@ export function showMembers(chat) {
   return chat.membersDialog.reload();
 }
 
-export async function copyLink(chat) {
-  const link = `${location.origin}/#${chat.id}`;
-  const copied = navigator.clipboard?.writeText(link) ?? Promise.reject(); // requires a secure context
+export function copyLink(chat) {
   const note = chat.item.private ? "Only people who are invited can use it." : "Others can use it to join.";
-  await copied.then(() => showToast(`Link copied. ${note}`), () => showToast(link));
+  return shareLink(`#${chat.id}`, note);
 }
 
 class MembersDialog {
@@ -96,10 +95,11 @@ class MembersDialog {
   memberRow(id) {
     const [name, role] = [this.chats.nameOf(id), roleIn(this.roles, id)];
     const roleLabel = role !== "member" && h("small", null, role);
-    if (id === this.chats.me.user_id) return listRow(`${name} (you)`, null, roleLabel);
-    const row = listRow(
-      [name, this.chat.othersWho("here").includes(id) && h("span", { className: "online", role: "img", "aria-label": "online" })],
-      null,
+    if (id === this.chats.me.user_id) return personRow(this.chats, id, { suffix: " (you)" }, roleLabel);
+    const row = personRow(
+      this.chats,
+      id,
+      { suffix: this.chat.othersWho("here").includes(id) && h("span", { className: "online", role: "img", "aria-label": "online" }) },
       this.myRank === RANKS.owner ? this.roleChoice(id, name, role) : roleLabel,
       actionButton("Message", () => this.chats.openDirect(id).then(() => this.dialog.close()), { value: "message", "aria-label": `Message ${name}` }),
       this.outranks(id) && actionButton("Remove", () => this.remove(id, name), { value: "remove", "aria-label": `Remove ${name}` }),
@@ -136,12 +136,12 @@ class MembersDialog {
   invitedRow(id) {
     const name = this.chats.nameOf(id);
     const revoke = () => this.change("DELETE", `/invitations/${id}`);
-    return listRow(name, null, this.outranks(id) && actionButton("Revoke", revoke, { "aria-label": `Revoke the invitation of ${name}` }));
+    return personRow(this.chats, id, {}, this.outranks(id) && actionButton("Revoke", revoke, { "aria-label": `Revoke the invitation of ${name}` }));
   }
 
   banRow(id) {
     const name = this.chats.nameOf(id);
-    return listRow(name, null, actionButton("Lift ban", () => this.change("DELETE", `/bans/${id}`), { "aria-label": `Lift the ban on ${name}` }));
+    return personRow(this.chats, id, {}, actionButton("Lift ban", () => this.change("DELETE", `/bans/${id}`), { "aria-label": `Lift the ban on ${name}` }));
   }
 
   pickToBan() {

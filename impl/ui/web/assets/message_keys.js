@@ -1,10 +1,19 @@
 // Keyboard navigation in the list of messages. The list is one tab stop, and the arrow keys select a message in it. Only
-// the selected message has its links and buttons in the tab order.
+// the selected message has its links and buttons in the tab order. Code that scrolls is a tab stop of its own.
 
 const STEPS = { ArrowUp: -1, ArrowDown: 1 };
 
 export function setTabStops(element, areEnabled) {
   for (const control of element.querySelectorAll("a, button")) control.tabIndex = areEnabled ? 0 : -1;
+}
+
+/** Let the keyboard reach the code blocks that are too wide, so that Left and Right scroll them. */
+export function setCodeTabStops(element) {
+  const blocks = [...element.querySelectorAll(".text pre")];
+  const tabIndexes = blocks.map((block) => (block.scrollWidth > block.clientWidth ? 0 : -1));
+  blocks.forEach((block, at) => {
+    if (block.tabIndex !== tabIndexes[at]) block.tabIndex = tabIndexes[at];
+  });
 }
 
 export function addKeyboardNavigation(list) {

@@ -3,31 +3,34 @@
 // The position is either the end, which follows new messages, or an anchor: a message and its distance from the top.
 // Only the user's scrolling and jumps change it. Every change of the rows or of the list's size restores it.
 
-import { h, setChildren } from "./dom.js";
+import { h, setChildren, showToast } from "./dom.js";
+import { mergeJoins } from "./join_runs.js";
 import { MessageFiles } from "./message_files.js";
-import { addKeyboardNavigation } from "./message_keys.js";
-import { inputsOf, rowOf, unsentInputsOf, unsentRowOf } from "./message_row.js";
+import { addKeyboardNavigation, setCodeTabStops } from "./message_keys.js";
+import { continuesGroup, inputsOf, rowOf, unsentInputsOf, unsentRowOf } from "./message_row.js";
 import { describeFailedLoad } from "./problems.js";
 import { TimelineWindow } from "./timeline_window.js";
 import { UnreadButtons } from "./unread_buttons.js";
 
 const NEARBY_PX = 400; // more is loaded when the first or last row is this close to the screen
-const TOLERANCE_PX = 8; // a message's padding
+const TOLERANCE_PX = 8; // less than half a line
 const HEADROOM_PX = 80; // above the first unread message, for its date and the "New messages" line
 
 const isCurrent = (row, inputs) => Boolean(row) && inputs.every((input, at) => input === row.inputs[at]);
+const holds = (row, seq) => row.items.some((item) => item.seq === seq);
 const boxOf = (row) => row.element.lastChild.getBoundingClientRect(); // without the date above it
 
 export class MessageList {
   constructor(chat) {
     this.chat = chat;
     this.timeline = new TimelineWindow((query) => chat.readTimeline(query), this);
-    this.rows = []; // {message, inputs, element, wasTopSeen, wasBottomSeen} for each item of the window
+    this.rows = []; // {items, message, inputs, element, wasTopSeen, wasBottomSeen}; ``message`` is the first of ``items``
     this.unsent = new WeakMap(); // {inputs, element} by outbox message
     this.files = new MessageFiles(chat);
     this.anchor = null; // {seq, offset_px}; null at the end
     this.scrollTop = 0; // as last seen or set; any other value means that the user has scrolled
     this.firstNew = 0; // the message below the "New messages" line
+    this.target = 0; // the message that was jumped to, which is highlighted
     this.isFrameRequested = false;
 
     this.element = h("div", { className: "messages", role: "log", "aria-label": "Messages", tabIndex: 0, onscroll: () => this.viewChanged() });
@@ -55,6 +58,7 @@ export class MessageList {
   open(seq) {
     const { read, unread } = this.chat.marker;
     this.firstNew = 0;
+    this.target = 0;
     this.scrollTop = this.element.scrollTop; // it was reset when the element left the document
     if (seq) this.showMessage(seq);
     else if (read && unread) this.showUnread(); // a user who has just joined starts at the end
@@ -72,6 +76,7 @@ export class MessageList {
   }
 
   showEnd() {
+    this.highlight(0);
     if (this.timeline.jump) this.timeline.openAt(null, () => this.moveTo(null));
     this.moveTo(null);
   }
@@ -80,12 +85,27 @@ export class MessageList {
     const { text } = this.chat.composer;
     const typed = text.value;
     this.whenLoaded(seq, () => {
-      const row = this.rows.find(({ message }) => message.seq >= seq);
-      if (!row) return this.moveTo(null);
+      const row = this.rows.find((one) => holds(one, seq));
+      this.highlight(seq);
+      if (!row) return this.showChangedBy(seq);
       const spare_px = Math.max(this.element.clientHeight - boxOf(row).height, 0);
-      this.moveTo({ seq: row.message.seq, offset_px: spare_px / 2 });
+      this.moveTo({ seq, offset_px: spare_px / 2 });
       if (text.value === typed) row.element.lastChild.focus({ preventScroll: true }); // a slow load must not interrupt typing
     });
+  }
+
+  /** Handle a number that is not in the timeline: that of an edit or a reaction, or of nothing. */
+  async showChangedBy(seq) {
+    const { items } = await this.chat.request("GET", `/timeline?seqs=${seq}`);
+    if (this.target !== seq || !this.timeline.isOpen) return;
+    if (items.length) return this.showMessage(items[0].seq);
+    showToast("This chat has no such message.");
+    this.showEnd();
+  }
+
+  highlight(seq) {
+    this.target = seq;
+    for (const row of this.rows) row.element.classList.toggle("is-target", holds(row, seq));
   }
 
   showUnread() {
@@ -126,7 +146,7 @@ export class MessageList {
 
   scrollToPosition() {
     const { element } = this;
-    const row = this.anchor && this.rows.find(({ message }) => message.seq === this.anchor.seq);
+    const row = this.anchor && this.rows.find((one) => holds(one, this.anchor.seq));
     const shift_px = row ? this.offsetOf(row) - this.anchor.offset_px : this.distanceToBottom();
     if (Math.abs(shift_px) >= 1) element.scrollTop += shift_px; // any assignment would interrupt smooth scrolling
     this.scrollTop = element.scrollTop;
@@ -171,9 +191,14 @@ export class MessageList {
     return { start, end };
   }
 
+  /** Return the indexes of the window's items that are near the screen, and how many of them add no row. */
   nearbyRange() {
     this.followScrolling();
-    return this.rangeWithin(NEARBY_PX);
+    const rows = this.rangeWithin(NEARBY_PX);
+    const itemsBefore = (at) => this.rows.slice(0, at).reduce((count, row) => count + row.items.length, 0);
+    const start = itemsBefore(rows.start);
+    const end = itemsBefore(rows.end);
+    return { start, end, merged: end - start - (rows.end - rows.start) };
   }
 
   rowsOnScreen() {
@@ -207,8 +232,9 @@ export class MessageList {
 
     const firstAhead = rows.find((row) => row.wasTopSeen || this.offsetOf(row) >= 0);
     const last = rows.at(-1) ?? this.rows.at(-1);
-    this.buttons.draw(firstAhead?.message.seq ?? last.message.seq + 1);
+    this.buttons.draw(firstAhead?.message.seq ?? last.items.at(-1).seq + 1);
     this.showFiles();
+    setCodeTabStops(this.element);
   }
 
   showFiles() {
@@ -239,7 +265,8 @@ export class MessageList {
       const { element, timeline } = this;
       const known = new Map(this.rows.map((row) => [row.message.seq, row]));
       const isAppending = this.isAtEnd && known.has(timeline.items[0]?.seq);
-      this.rows = timeline.items.map((message, at) => this.currentRow(known.get(message.seq), message, timeline.items[at - 1]));
+      this.rows = mergeJoins(timeline.items).map((items, at, all) => this.currentRow(known.get(items[0].seq), items, all[at - 1]?.at(-1)));
+      this.highlight(this.target);
       this.files.retain(timeline.items);
 
       const hadFocus = element.contains(document.activeElement);
@@ -253,18 +280,20 @@ export class MessageList {
     });
   }
 
-  currentRow(old, message, before) {
-    const inputs = inputsOf(this.chat, message, before);
+  currentRow(old, items, before) {
+    const inputs = inputsOf(this.chat, items, before);
     if (isCurrent(old, inputs)) return old;
-    return { ...old, message, inputs, element: rowOf(this.chat, message, before) };
+    return { ...old, items, message: items[0], inputs, element: rowOf(this.chat, items, before) };
   }
 
   drawUnsent() {
     const { chat } = this;
     const shown = chat.chats.outbox.of(chat.id).filter((one) => one.refusal || !["react", "delete"].includes(one.message.kind));
+    const next = { author: chat.chats.me.user_id, sent_at: Date.now() };
     for (const one of shown) {
-      const inputs = unsentInputsOf(chat, one);
-      if (!isCurrent(this.unsent.get(one), inputs)) this.unsent.set(one, { inputs, element: unsentRowOf(chat, one) });
+      const follows = one !== shown[0] || continuesGroup(this.timeline.items.at(-1), next);
+      const inputs = unsentInputsOf(chat, one, follows);
+      if (!isCurrent(this.unsent.get(one), inputs)) this.unsent.set(one, { inputs, element: unsentRowOf(chat, one, follows) });
     }
     setChildren(this.waiting, shown.map((one) => this.unsent.get(one).element));
   }

@@ -9,10 +9,16 @@ import { namesIn } from "./mentions.js";
 import { previewOf, textOf } from "./message_text.js";
 import { isUploading, uploadsOf } from "./outbox.js";
 import { reactionsOf, showReactions, toggleReaction } from "./reactions.js";
+import { authorAvatarOf, authorNameOf, avatarOf, botMarkOf } from "./authors.js";
+import { icon } from "./icons.js";
+import { isSameDay } from "./join_runs.js";
+import { linkTo, messageLink } from "./routes.js";
+import { shareLink } from "./share_link.js";
 import { formatDay, formatTime, h, isolate } from "./dom.js";
 
 const REACTIONS = ["👍", "❤️", "😄", "🎉"];
 const GROUPING_MS = 5 * 60_000; // a user's messages within this interval are grouped
+const MAX_NAMED = 5; // of those who joined in a row
 
 /** Descriptions of system messages by kind. ``nameOf`` maps a user id to a name. */
 const EVENTS = {
@@ -39,10 +45,11 @@ function describeEvent(chat, { kind, text }) {
 }
 
 /** Return all that ``rowOf`` depends on. A row is current while these values are identical. */
-export function inputsOf(chat, message, before) {
+export function inputsOf(chat, items, before) {
+  const [message] = items;
   const { me } = chat.chats;
   const today = new Date().getDate();
-  const common = [message, before?.seq, today, chat.chats.nameOf(message.author)];
+  const common = [message, items.length, before?.seq, before?.bot, today, ...authorsOf(chat, items)];
   if (!isText(message)) return [...common, describeEvent(chat, message)];
 
   const { quote, reactions } = message;
@@ -58,8 +65,8 @@ export function inputsOf(chat, message, before) {
 }
 
 /** Return all that ``unsentRowOf`` depends on. */
-export function unsentInputsOf(chat, unsent) {
-  return [unsent.refusal, isUploading(unsent), ...textInputsOf(chat, unsent.message.text ?? "")];
+export function unsentInputsOf(chat, unsent, follows) {
+  return [follows, chat.chats.nameOf(chat.chats.me.user_id), unsent.refusal, isUploading(unsent), ...textInputsOf(chat, unsent.message.text ?? "")];
 }
 
 function textInputsOf(chat, text) {
@@ -67,26 +74,36 @@ function textInputsOf(chat, text) {
   return [chat.markdown.treeOf(text), ...mentioned.map((name) => name === chat.chats.me.username || chat.members.has(name))];
 }
 
-/** Return the element for an item of the timeline; ``before`` is the preceding one. The message is its last child. */
-export function rowOf(chat, message, before) {
-  const sent = new Date(message.sent_at);
-  const isNewDay = !before || new Date(before.sent_at).toDateString() !== sent.toDateString();
-  const day = isNewDay && h("p", { className: "day" }, formatDay(sent));
-  const follows = !isNewDay && before.author === message.author && isText(before) && Math.abs(sent - new Date(before.sent_at)) < GROUPING_MS;
-  const row = h("div", { "data-seq": message.seq }, day, isText(message) ? articleOf(chat, message, follows) : eventOf(chat, message));
+/** Whether a message is shown under the name of the one before it. */
+export function continuesGroup(before, message) {
+  if (!before || !isText(before) || before.author !== message.author || (before.bot ?? "") !== (message.bot ?? "")) return false;
+  return isSameDay(before, message) && Math.abs(new Date(message.sent_at) - new Date(before.sent_at)) < GROUPING_MS;
+}
+
+/** Return the element for one item of the timeline, or for a run of joins. ``before`` is the preceding item. The message is its last child. */
+export function rowOf(chat, items, before) {
+  const [message] = items;
+  const isNewDay = !before || !isSameDay(before, message);
+  const row = h(
+    "div",
+    { "data-seq": message.seq, "data-seqs": items.length > 1 && items.map(({ seq }) => seq).join(" ") },
+    isNewDay && h("p", { className: "day" }, formatDay(new Date(message.sent_at))),
+    isText(message) ? articleOf(chat, message, continuesGroup(before, message)) : eventOf(chat, items),
+  );
   setTabStops(row, false);
   return row;
 }
 
 /** Return the element for a message in the outbox. */
-export function unsentRowOf(chat, unsent) {
+export function unsentRowOf(chat, unsent, follows) {
   const { message, refusal } = unsent;
-  const { outbox } = chat.chats;
+  const { outbox, me } = chat.chats;
   const cards = uploadsOf(unsent).map(({ card }) => card.element);
   const files = cards.length > 0 && h("ul", { className: "uploads", "aria-label": "Files" }, cards);
   const button = (label, onclick) => h("button", { className: "plain", onclick }, label);
   const takeBack = () => chat.composer.takeBack(unsent);
-  const article = (...children) => h("article", { className: "message mine" }, ...children);
+  const heading = !follows && [avatarOf(chat.chats, me.user_id), h("p", { className: "by" }, h("b", null, chat.chats.nameOf(me.user_id)))];
+  const article = (...children) => h("article", { className: follows ? "message mine follows" : "message mine" }, heading, ...children);
 
   if (!refusal) {
     const status = h("p", { className: "unsent-actions" }, h("small", null, "sending …"), isUploading(unsent) && button("Cancel", takeBack));
@@ -100,25 +117,52 @@ export function unsentRowOf(chat, unsent) {
   );
 }
 
-function eventOf(chat, message) {
-  return h("p", { className: "event", tabIndex: -1, id: `m${message.seq}` }, `${chat.chats.nameOf(message.author)} ${describeEvent(chat, message)}`);
+function authorsOf(chat, items) {
+  return items.map(({ author }) => chat.chats.nameOf(author));
+}
+
+function eventOf(chat, items) {
+  const [message] = items;
+  const names = authorsOf(chat, items);
+  const isCut = names.length > MAX_NAMED;
+  const shown = isCut ? [...names.slice(0, MAX_NAMED - 1), `${names.length - MAX_NAMED + 1} others`] : names;
+  const who = shown.length > 1 ? `${shown.slice(0, -1).join(", ")} and ${shown.at(-1)}` : shown[0];
+  return h("p", { className: "event", tabIndex: -1, id: `m${message.seq}`, title: isCut && names.join(", ") }, `${who} ${describeEvent(chat, message)}`);
 }
 
 function articleOf(chat, message, follows) {
-  const isMine = message.author === chat.chats.me.user_id;
+  const isMine = message.author === chat.chats.me.user_id && !message.bot;
   const mentionsMe = !isMine && chat.marker.isMention(message);
-  const className = ["message", isMine && "mine", follows && "follows", mentionsMe && "mentions-me"].filter(Boolean).join(" ");
-  const author = !isMine && h("b", null, chat.chats.nameOf(message.author), " ");
+  const className = ["message", isMine && "mine", message.bot && "bot", follows && "follows", mentionsMe && "mentions-me"].filter(Boolean).join(" ");
   return h(
     "article",
     { className, tabIndex: -1, id: `m${message.seq}` },
-    !follows && h("p", { className: "by" }, author, h("time", { dateTime: message.sent_at }, formatTime(new Date(message.sent_at)))),
+    follows ? timeStampOf(chat, message) : [authorAvatarOf(chat.chats, message), bylineOf(chat, message)],
     message.quote && quoteOf(chat, message.quote),
     message.deleted ? h("p", { className: "text deleted" }, "This message was deleted.") : contentOf(chat, message),
     message.edited && h("small", { className: "edited" }, "(edited)"),
     message.reactions.length > 0 && reactionsOf(chat, message),
     !message.deleted && actions(chat, message, isMine),
   );
+}
+
+function bylineOf(chat, message) {
+  const { chats } = chat;
+  const username = !message.bot && chats.names.usernameOf(message.author);
+  return h(
+    "p",
+    { className: "by" },
+    h("b", { title: username ? `@${username}` : null }, authorNameOf(chats, message)),
+    " ",
+    message.bot && [botMarkOf(chats, message), " ", h("small", { className: "creator" }, `added by ${chats.nameOf(message.author)}`), " "],
+    timeStampOf(chat, message),
+  );
+}
+
+function timeStampOf(chat, message) {
+  const sent = new Date(message.sent_at);
+  const properties = { ...linkTo(chat.chats, messageLink(chat.id, message.seq)), className: "permalink", title: `Link to this message (${formatDay(sent)})` };
+  return h("a", properties, h("time", { dateTime: message.sent_at }, formatTime(sent)));
 }
 
 function contentOf(chat, message) {
@@ -138,11 +182,12 @@ function actions(chat, message, isMine) {
     "div",
     { className: "actions" },
     mayWrite && REACTIONS.map((text) => button(`React with ${text}`, text, () => toggleReaction(chat, message, text))),
-    mayWrite && button("Add a reaction", "+", () => pickEmoji((emoji) => toggleReaction(chat, message, emoji))),
-    message.reactions.length > 0 && button("Show reactions", "☰", () => showReactions(chat, message.seq)),
-    mayWrite && button("Reply", "↩", () => chat.composer.compose("reply", message)),
-    mayWrite && isMine && button("Edit", "✎", () => chat.composer.compose("edit", message)),
-    canDelete(chat.roles, chat.chats.me.user_id, message.author) && button("Delete", "🗑", () => remove(chat, message)),
+    mayWrite && button("Add a reaction", icon("react"), () => pickEmoji((emoji) => toggleReaction(chat, message, emoji))),
+    message.reactions.length > 0 && button("Show reactions", icon("list"), () => showReactions(chat, message.seq)),
+    mayWrite && button("Reply", icon("reply"), () => chat.composer.compose("reply", message)),
+    mayWrite && isMine && button("Edit", icon("edit"), () => chat.composer.compose("edit", message)),
+    button("Copy link", icon("link"), () => shareLink(messageLink(chat.id, message.seq))),
+    canDelete(chat.roles, chat.chats.me.user_id, message.author) && button("Delete", icon("delete"), () => remove(chat, message)),
   );
 }
 

@@ -4,6 +4,8 @@
 import { namesIn } from "./mentions.js";
 import { writtenTextOf } from "./message_kinds.js";
 import { h, isolate } from "./dom.js";
+import { authorNameOf, botMarkOf } from "./authors.js";
+import { fragmentOf, linkTo } from "./routes.js";
 
 const TAGS = new Set(["p", "blockquote", "ul", "ol", "li", "em", "strong", "s"]);
 const SAFE_URL = /^(https?:\/\/|mailto:)/i;
@@ -18,10 +20,10 @@ export function textOf(chat, text) {
   const names = namesIn(text);
 
   function node(one, dir) {
-    if (typeof one === "string") return one.split(BARE_URL).flatMap((part, at) => (at % 2 ? link(part, "ltr", isolate(part)) : withMentions(part)));
+    if (typeof one === "string") return one.split(BARE_URL).flatMap((part, at) => (at % 2 ? link(chat, part, "ltr", isolate(part)) : withMentions(part)));
     if (one.tag === "code") return h("code", { dir: "ltr" }, one.children);
     if (one.tag === "pre") return h("pre", { dir: "ltr" }, one.language && h("small", null, one.language), h("code", null, one.children));
-    if (one.tag === "a" && SAFE_URL.test(one.href)) return link(one.href, "auto", [...one.children.map(label), isDisguised(one) && ` (${isolate(one.href)})`]);
+    if (one.tag === "a" && SAFE_URL.test(one.href)) return link(chat, one.href, "auto", [...one.children.map(label), isDisguised(one) && ` (${isolate(one.href)})`]);
     const element = h(TAGS.has(one.tag) ? one.tag : "span", { dir, start: one.start }, one.children.flatMap((child) => node(child)));
     if (one.tag === "ol") element.style.paddingInlineStart = `${String((one.start ?? 1) + one.children.length - 1).length + 2}ch`; // fits the last number
     return element;
@@ -48,7 +50,9 @@ export function textOf(chat, text) {
   return h("div", { className: "text" }, chat.markdown.get(text).map((block) => node(block, "auto")));
 }
 
-function link(href, dir, label) {
+function link({ chats }, href, dir, label) {
+  const fragment = fragmentOf(href, [location.origin, ...chats.cluster.urls]); // at another node, the user is not logged in
+  if (fragment) return h("a", { ...linkTo(chats, fragment), dir, title: href }, label);
   return h("a", { href, dir, title: href, target: "_blank", rel: "noopener noreferrer" }, label);
 }
 
@@ -88,7 +92,7 @@ export function previewOf(chat, message) {
   const start = startOf(chat, message);
   const dir = directionOf(start);
   const shown = dir === "rtl" ? start.replace(AT_NAME, "\u2066$&\u2069") : start; // keeps "@" left of the name
-  return [h("b", null, chat.chats.nameOf(message.author), ": "), h("span", { dir }, shown)];
+  return [botMarkOf(chat.chats, message), h("b", null, authorNameOf(chat.chats, message), ": "), h("span", { dir }, shown)].filter(Boolean);
 }
 
 /** Return the ``dir`` of a text that is shown as one string, by its first letter outside a mention. */

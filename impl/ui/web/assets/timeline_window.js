@@ -7,7 +7,7 @@
 import { NoResponse, RequestRejected, retryDelayMs, sleep } from "./cluster.js";
 import { isChange, isText } from "./message_kinds.js";
 
-const MAX_ITEMS = 180;
+const MAX_ITEMS = 180; // not counting the joins near the screen that are merged into the row of another
 const PAGE = 60; // items per request
 const MAX_SEQS = 250; // per request
 const MAX_EVENTS = 1000; // in the queue; beyond that, the window is read again
@@ -108,8 +108,8 @@ export class TimelineWindow {
     if (this.isStale) return () => this.reload();
 
     // Scrolling comes before events, which may never pause.
-    const { start, end } = this.view.nearbyRange();
-    const hasRoom = end - start < MAX_ITEMS - 2; // otherwise each load would evict rows that are needed too
+    const { start, end, merged } = this.view.nearbyRange();
+    const hasRoom = end - start - merged < MAX_ITEMS - 2; // otherwise each load would evict rows that are needed too
     if (hasRoom && this.hasOlder && start === 0) return () => this.loadOlder();
     if (hasRoom && this.hasNewer && end === this.items.length) return () => this.loadNewer();
     return this.events.length ? () => this.applyEvents() : null;
@@ -133,15 +133,23 @@ export class TimelineWindow {
   }
 
   async reload() {
-    const limit = this.hasNewer ? this.items.length : MAX_ITEMS;
+    const count = Math.max(this.items.length, this.hasNewer ? 0 : this.capacity());
     const first = this.items[0]?.seq ?? 1;
     this.isStale = false; // before the request, which may miss the cause of another ``invalidate``
     try {
-      this.showPage(await this.read(`after=${first - 1}&limit=${limit}`));
+      this.showPage(await this.readFrom(first, count));
     } catch (error) {
       this.isStale = true;
       throw error;
     }
+  }
+
+  /** Return ``count`` items as one page. */
+  async readFrom(first, count) {
+    const page = await this.read(`after=${first - 1}&limit=${Math.min(count, MAX_SEQS)}`);
+    if (count <= MAX_SEQS || page.next === null) return page;
+    const rest = await this.readFrom(page.items.at(-1).seq + 1, count - page.items.length);
+    return { items: [...page.items, ...rest.items], previous: page.previous, next: rest.next };
   }
 
   async loadOlder() {
@@ -188,26 +196,31 @@ export class TimelineWindow {
     this.show(items, { hasOlder: !isEmpty && previous !== null, hasNewer: !isEmpty && next !== null });
   }
 
-  /** Keep the ``MAX_ITEMS`` of ``items`` that are nearest to the screen, and draw them. */
+  capacity() {
+    return MAX_ITEMS + this.view.nearbyRange().merged;
+  }
+
+  /** Keep those of ``items`` that are nearest to the screen, and draw them. */
   show(items, { hasOlder = this.hasOlder, hasNewer = this.hasNewer } = {}) {
     if (!this.isOpen) return;
-    const start = this.firstToKeep(items);
+    const capacity = this.capacity();
+    const start = this.firstToKeep(items, capacity);
     const known = new Map(this.items.map((item) => [item.seq, item]));
-    this.items = items.slice(start, start + MAX_ITEMS).map((item) => {
+    this.items = items.slice(start, start + capacity).map((item) => {
       const old = known.get(item.seq) ?? item;
       return old === item || contentOf(old) === contentOf(item) ? old : item;
     });
     this.hasOlder = hasOlder || start > 0;
-    this.hasNewer = hasNewer || start + MAX_ITEMS < items.length;
+    this.hasNewer = hasNewer || start + capacity < items.length;
     this.view.draw();
   }
 
-  firstToKeep(items) {
+  firstToKeep(items, capacity) {
     const { start, end } = this.view.nearbyRange();
-    const excess = Math.max(items.length - MAX_ITEMS, 0);
+    const excess = Math.max(items.length - capacity, 0);
     if (!excess || this.view.isAtEnd) return excess;
     const middle = this.items[Math.floor((start + end - 1) / 2)];
-    const centered = items.findIndex(({ seq }) => seq === middle?.seq) - MAX_ITEMS / 2;
+    const centered = items.findIndex(({ seq }) => seq === middle?.seq) - Math.floor(capacity / 2);
     return Math.min(Math.max(centered, 0), excess);
   }
 }

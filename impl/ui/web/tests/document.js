@@ -206,6 +206,9 @@ globalThis.ResizeObserver = class {
   observe() {}
 };
 globalThis.Intl = {
+  Collator: class {
+    compare = (a, b) => a.localeCompare(b);
+  },
   DateTimeFormat: class {
     format(date) {
       return date.toISOString();

@@ -33,6 +33,7 @@ class FakeNode:
         self.chats, self.users, self.requests = list(chats), list(USERS), []
         self.routes = {
             "GET /v1/users/me/chats": lambda _: page_of(self.chats),
+            "GET /v1/directory/users": lambda _: page_of(self.users),
             "GET /v1/users": lambda _: {"items": self.users},
         }
         self.page = Engine("chat_list.js", answer=self._answer)
