@@ -6,6 +6,7 @@ import secrets
 import httpx2
 import pytest
 
+from harness.tests.deployment.accessibility import axe_violations, small_touch_targets
 from harness.tests.deployment.nginx import Nodes, wait_until
 from harness.tests.deployment.programs import program
 from harness.tools.browser_user import SIZES
@@ -55,6 +56,20 @@ COUNT_ROWS = """() => {
 WAIT_FOR_TEXT = """async ([id, text]) => {
   while (!document.getElementById(id).textContent.includes(text)) await new Promise(requestAnimationFrame);
 }"""
+WIDE = "wide " * 60
+WORST_AVATAR_CONTRAST = """async () => {
+  const { colorOf } = await import("/page/authors.js");
+  const colors = new Set(Array.from({ length: 200 }, (_, at) => colorOf(String(BigInt(at) << 22n))));
+  const canvas = new OffscreenCanvas(1, 1).getContext("2d");
+  const linear = (value) => (value <= 10 ? value / 3294.6 : ((value / 255 + 0.055) / 1.055) ** 2.4);
+  const contrasts = [...colors].map((color) => {
+    canvas.fillStyle = color;
+    canvas.fillRect(0, 0, 1, 1);
+    const [red, green, blue] = [...canvas.getImageData(0, 0, 1, 1).data].map(linear);
+    return 1.05 / (0.2126 * red + 0.7152 * green + 0.0722 * blue + 0.05);
+  });
+  return [colors.size, Math.min(...contrasts)];
+}"""
 
 
 class Team:
@@ -99,6 +114,12 @@ class Team:
         for start in range(0, len(messages), 250):
             outcomes = self.call(name, "POST", "/messages", {"messages": messages[start : start + 250]})["outcomes"]
             assert {outcome["status"] for outcome in outcomes} == {201}
+
+    def alert(self, text):
+        """Post through a webhook of Ann."""
+        token = self.call("ann", "POST", "/tokens", {"label": "monitor", "scope": "webhook", "chat_id": self.chat})
+        self.http.post(f"{self.url}/v1/webhooks/{token['token']}", json={"text": text}).raise_for_status()
+        return self.summary()["as_of"]
 
     def summary(self):
         return self.call("ann", "GET", f"/chats/{self.chat}")
@@ -249,6 +270,148 @@ def test_a_search_result_shows_its_later_reactions_and_then_its_erasure(team):
     page.wait_for_selector(f"#m{old} .deleted")
 
 
+# --- appearance --------------------------------------------------------------------------------------------------
+
+
+def test_a_desktop_screen_holds_at_least_twelve_short_messages_in_full_size_type(team):
+    page = team.start_chat(viewport={"width": 1280, "height": 720})
+    for name in 6 * ["ann", "bob", "bobby"]:
+        team.say("on my way", name)
+    team.open_chat()
+    assert len(page.evaluate(ON_SCREEN)) >= 12
+    page.set_viewport_size(SIZES["desk"])
+    assert len(page.evaluate(ON_SCREEN)) >= 15
+    assert page.eval_on_selector(".text", "(text) => getComputedStyle(text).fontSize") == "16px"
+
+
+def test_initials_are_whole_characters_on_legible_colors(team):
+    page = team.start_chat()
+    team.open_chat()
+    initials = {"ann": "A", "ann.lee": "AL", "Jan van (Eyck)": "JE", "e\u0301va": "E\u0301", "юля жук": "ЮЖ"}
+    initials |= {"山田 太郎": "山", "किरण राव": "कि", "محمد علي": "م", "👩‍🚀": "👩‍🚀", "🎉 Bob": "B"}
+    script = "async (names) => names.map((await import('/page/authors.js')).initialsOf)"
+    assert page.evaluate(script, list(initials)) == list(initials.values())
+    colors, contrast = page.evaluate(WORST_AVATAR_CONTRAST)
+    assert colors >= 10
+    assert contrast >= 4.5
+
+
+def test_a_bot_has_its_label_and_mark_wherever_its_message_appears(team):
+    page = team.start_chat()
+    team.open_chat()
+    seq = team.alert("@ann the quokka is down")
+    team.say("on it", kind="reply", about=seq)
+    assert "added by ann" in page.inner_text(f"#m{seq}:not(.mine) .by")
+    page.hover(f"#m{seq}")
+    page.click(f"#m{seq} [title=Reply]")
+    page.fill("[aria-label='Search messages']", "quokka")
+    page.keyboard.press("Enter")
+    for place in (".by", ".quote", ".about", "nav .found"):
+        page.wait_for_selector(f"{place}:has(.bot-mark) b:has-text('monitor')")
+    page.goto(f"{team.url}/#mentions")
+    page.wait_for_selector(".page .found:has(.bot-mark) b:has-text('monitor')")
+
+
+def test_wide_code_scrolls_by_keyboard_and_leaves_the_list_as_wide_as_the_screen(team):
+    page = team.start_chat(viewport=SIZES["phone"])
+    team.say(f"> - ```\n>   {WIDE}\n>   ```")
+    team.open_chat()
+    page.wait_for_selector("pre[tabindex='0']")
+    page.focus(".messages")
+    press(page, "Tab", "ArrowRight")
+    wait_until(lambda: page.eval_on_selector("pre", "(block) => block.scrollLeft") > 0)
+    assert page.eval_on_selector(".messages", "(list) => list.scrollWidth - list.clientWidth") == 0
+
+
+def test_the_controls_of_a_message_are_large_enough_on_a_touch_screen(team):
+    page = team.start_chat()
+    seq = team.say("yes", "ann", kind="reply", about=team.say("?"))
+    team.say("1", kind="react", about=seq)
+    team.open_chat()
+    page.hover(f"#m{seq}")
+    page.click(f"#m{seq} [title=Reply]")
+    page.set_input_files("[type=file]", {"name": "a.txt", "mimeType": "text/plain", "buffer": b"a"})
+    page.focus(f"#m{seq}")
+    assert small_touch_targets(page, "actions") == []
+
+
+def test_a_button_leads_to_a_notification_that_is_scrolled_out_of_the_sidebar(team):
+    page = team.start_chat(viewport={"width": 1000, "height": 400})
+    first, *_ = [team.call("ann", "POST", "/chats", {"name": f"a {number}"})["chat_id"] for number in range(10)]
+    page.goto(f"{team.url}/#{first}")
+    team.chat = team.call("bob", "PUT", f"/users/{team.sessions['ann']['user_id']}/chat")["chat_id"]
+    team.say("hello")
+    page.wait_for_selector(f"#chat-{team.chat} .unread")
+    while page.is_visible(".more.below"):  # other tests leave notifications too
+        page.click(".more.below")
+        page.evaluate("new Promise(requestAnimationFrame)")
+    pytest.importorskip("playwright.sync_api").expect(page.locator(f"#chat-{team.chat}")).to_be_in_viewport()
+
+
+# --- links to messages -------------------------------------------------------------------------------------------
+
+
+def wait_for_target(page, seq):
+    page.wait_for_selector(f".is-target #m{seq}")
+    wait_until(lambda: seq in page.evaluate(ON_SCREEN))
+
+
+def test_a_link_shows_an_old_message_after_logging_in_and_joining_and_again_when_repeated(team):
+    page = team.start_chat()
+    team.chat = team.call("bob", "POST", "/chats", {"name": "without Ann"})["chat_id"]
+    team.say_many(200 * ["hello"])
+    page.evaluate("localStorage.clear()")
+    page.goto(f"{team.url}/#{team.chat}/20")
+    page.fill("[name=username]", "ann")
+    page.fill("[name=password]", PASSWORD)
+    page.keyboard.press("Enter")
+    wait_for_target(page, 20)
+
+    page.keyboard.press("End")
+    page.wait_for_selector("#m200")
+    page.evaluate("location.assign(location.href)")
+    wait_for_target(page, 20)
+    page.click("#m22 .permalink")
+    wait_for_target(page, 22)
+    page.go_back()
+    wait_for_target(page, 20)
+
+
+def test_a_link_to_a_deleted_changed_or_missing_message_shows_what_there_is(team):
+    page = team.start_chat()
+    deleted = team.say("regretted")
+    edited = team.say("draft")
+    edit = team.say("final", kind="edit", about=edited)
+    team.call("bob", "DELETE", f"/chats/{team.chat}/messages/{deleted}")
+    for linked, shown in ((deleted, deleted), (edit, edited)):
+        page.goto(f"{team.url}/#{team.chat}/{linked}")
+        wait_for_target(page, shown)
+    page.goto(f"{team.url}/#{team.chat}/{10**30}")
+    page.wait_for_selector(".toast:has-text('no such message')")
+    assert page.evaluate(ON_SCREEN) == [deleted, edited]
+
+
+@pytest.mark.parametrize("has_clipboard", [True, False])
+def test_a_copied_link_that_is_pasted_into_a_chat_opens_in_the_same_tab(team, has_clipboard):
+    page = team.start_chat(permissions=["clipboard-read", "clipboard-write"])
+    seq = team.say("hello")
+    team.open_chat()
+    if not has_clipboard:
+        page.evaluate("delete Navigator.prototype.clipboard")
+    page.hover("article")
+    page.click("article [title='Copy link']")
+    page.wait_for_selector(".toast" if has_clipboard else "dialog input:focus")
+    if not has_clipboard:
+        press(page, "ControlOrMeta+c", "Escape")
+        page.wait_for_selector("dialog", state="detached")
+
+    page.focus("textarea")
+    press(page, "ControlOrMeta+v", "Enter")
+    page.click("article[id] .text a")
+    wait_for_target(page, seq)
+    assert page.url == f"{team.url}/#{team.chat}/{seq}"
+
+
 # --- reading -----------------------------------------------------------------------------------------------------
 
 
@@ -367,7 +530,7 @@ def press(page, *keys):
 
 def test_the_list_is_one_tab_stop_and_arrow_keys_reach_every_control(team):
     page = team.start_chat()
-    first = team.say(f"https://example.org\n```\n{'wide ' * 60}\n```")
+    first = team.say("https://example.org\n```\nnarrow\n```")
     reply = team.say("yes", kind="reply", about=first)
     team.say("+1", kind="react", about=reply)
     team.open_chat()
@@ -375,7 +538,7 @@ def test_the_list_is_one_tab_stop_and_arrow_keys_reach_every_control(team):
     page.focus("[aria-label=More]")
     assert [press(page, "Tab"), press(page, "Tab"), press(page, "Shift+Tab")] == ["Messages", "Message", "Messages"]
     assert [press(page, "ArrowUp"), press(page, "ArrowUp")] == [f"m{reply}", f"m{first}"]
-    assert press(page, "Tab") == "https://example.org"
+    assert press(page, "Tab", "Tab") == "https://example.org"  # after the time stamp
     assert press(page, *5 * ["Tab"]) == "Add a reaction"
 
     page.keyboard.press("Enter")
@@ -407,26 +570,21 @@ def test_the_keys_of_an_input_method_neither_submit_nor_cancel(team, field):
 
 @pytest.mark.parametrize("size", SIZES)
 def test_axe_finds_no_violation_in_the_chat_view(team, size):
-    axe = pytest.importorskip("axe_playwright_python.sync_playwright", reason="pip install '.[deploy]'").Axe()
     page = team.start_chat(viewport=SIZES[size])
     violations = []
 
     def check(view):
-        for scheme in ("light", "dark"):
-            page.emulate_media(color_scheme=scheme)
-            if folder := os.environ.get("SCREENSHOTS"):
-                page.screenshot(path=f"{folder}/{view}-{SIZES[size]['width']}-{scheme}.png")
-            for rule in axe.run(page).response["violations"]:
-                violations.extend(
-                    (view, scheme, rule["id"], node["html"], node["failureSummary"]) for node in rule["nodes"]
-                )
+        if folder := os.environ.get("SCREENSHOTS"):
+            page.screenshot(path=f"{folder}/{view}-{SIZES[size]['width']}.png")
+        violations.extend(axe_violations(page, view, [SIZES[size]]))
 
     first = team.say("an unread\n" * 20)
     team.say("regretted")
+    team.alert("<!channel> the disk is full")
     team.call("bob", "DELETE", f"/chats/{team.chat}/messages/{first + 1}")
     for name, mention in (("bob", "@bobby"), ("bob", "@ann @bobby"), ("ann", "@bob")):
         seq = team.say("draft", name, kind="reply", about=first)
-        team.say(f"{mention} https://example.org\n> `quoted`\n```sh\nmake\n```", name, kind="edit", about=seq)
+        team.say(f"{mention} https://example.org\n> `quoted`\n```sh\n{WIDE}\n```", name, kind="edit", about=seq)
         team.say("+1", name, kind="react", about=seq)
     team.open_chat()
     page.wait_for_selector(".mine pre")

@@ -1,6 +1,7 @@
 """Two users go through a team's first week in Chromium, while the leader is killed again and again.
 
-With ``SCREENSHOTS=FOLDER``, each view is saved at 390 and 1,400 px, light and dark.
+With ``SCREENSHOTS=FOLDER``, each view is saved at 390 and 1,400 px, light and dark. axe-core checks each view as its
+user has it, and with ``AXE=all`` in all four forms.
 """
 
 import os
@@ -11,9 +12,10 @@ from pathlib import Path
 import httpx2
 import pytest
 
+from harness.tests.deployment.accessibility import axe_violations, small_touch_targets
 from harness.tests.deployment.nginx import Nodes, wait_until
 from harness.tests.deployment.programs import program
-from harness.tools.browser_user import WAIT_MS, User, inspect_layout
+from harness.tools.browser_user import SIZES, WAIT_MS, User, inspect_layout
 
 pytestmark = pytest.mark.deploy
 
@@ -59,6 +61,11 @@ class Team:
     def look(self, user, name):
         folder = os.environ.get("SCREENSHOTS")
         inspect_layout(user.page, name, Path(folder) if folder else None)
+        if os.environ.get("AXE") == "all":
+            user.errors += axe_violations(user.page, name, SIZES.values())
+        else:
+            user.errors += axe_violations(user.page, name, [user.page.viewport_size], ["light"])
+        user.errors += small_touch_targets(user.page, name)
 
     def heal(self):
         """Restart the node that is down, and return the status of the leader once all nodes follow it."""
@@ -228,7 +235,7 @@ def register_and_claim(team):
 def invite_bob(ann):
     ann.press("Members")
     ann.press("Invite")
-    ann.page.click("button[aria-label^=Invite][aria-label$='(bob)']")
+    ann.page.click("button[aria-label^=Invite][aria-label*='בוב']")
     ann.sees("invited", "dialog.picker")
 
 
@@ -267,12 +274,12 @@ def browse(team):
     team.expect(bob.page.locator(".page .rows .summary")).to_have_text(["tea"])
     team.look(bob, "browse")
     bob.press("Join tea")
-    ann.sees("(bob) joined")
+    ann.sees("בוב\u2069 joined")
     ann.page.click("#page-people")
     ann.sees("Release manager")
     team.look(ann, "people")
-    ann.page.click("button[aria-label^=Message][aria-label$='(bob)']")
-    ann.sees("(bob)", ".pane h2")
+    ann.page.click("button[aria-label^=Message][aria-label*='בוב']")
+    ann.sees("בוב", ".pane h2")
 
 
 def write(team):
@@ -324,7 +331,7 @@ def notify(team):
     bob.show_list()
     team.expect(bob.page).to_have_title("Telegraft")
     team.kill_leader()
-    for chat, text in (("tea", "@bob a muted mention"), ("launch", "@bob please review"), ("(bob)", "between us")):
+    for chat, text in (("tea", "@bob a muted mention"), ("launch", "@bob please review"), ("בוב", "between us")):
         ann.open_chat(chat)
         ann.send(text)
         ann.wait_for_message(text)
@@ -407,11 +414,11 @@ def ban(team):
     link = bob.page.url
     ann.open_chat("tea")
     ann.press("Members")
-    ann.page.click("button[aria-label^=Ban][aria-label$='(bob)']")
+    ann.page.click("button[aria-label^=Ban][aria-label*='בוב']")
     team.look(ann, "confirmation")
     team.kill_leader()
     ann.confirm()
-    ann.sees("(bob)", "[aria-label=Banned]")
+    ann.sees("בוב", "[aria-label=Banned]")
     team.look(ann, "members")
     bob.sees("You are no longer a member of tea.")
     bob.page.goto(link)

@@ -47,7 +47,7 @@ async def test_two_users_exchange_messages():
             third = Person(client.as_user(cid), "cid")
             people.start_soon(third.controller.run, None)
             await third.sees("You are in no chat yet")
-            third.types(f"/join http://127.0.0.1:8101/#{max(chat.id for chat in ann.controller.chats)}")
+            third.types(f"/join http://127.0.0.1:8101/#{max(chat.id for chat in ann.controller.chats)}/1")
             await ann.sees("cid joined")
 
             await ann.controller._client.open_direct(service.bob)

@@ -18,7 +18,7 @@ from impl.ui.web.tests.engine import Engine
 CONNECT = "() => { chats.cluster = tea.markdown.cluster = new cluster.Cluster('http://a'); }"
 FIND = """(tag) => tea.messages.querySelectorAll(tag).map(
   (one) => [one.textContent, one.getAttribute("href") ?? one.getAttribute("className")]
-)"""
+).filter(([, href]) => !href?.startsWith("#"))"""  # without the time stamps
 USERS = [{"user_id": "7", "username": "ann"}, {"user_id": "8", "username": "bob", "name": "Émile Zola"}]
 
 
@@ -197,7 +197,7 @@ def test_a_list_has_room_for_its_longest_number(text, room):
 
 renderer = Engine("message_text.js")
 RENDER = """(text, tree) => {
-  const chat = { markdown: { get: () => tree }, members: new Set(), chats: { me: {} } };
+  const chat = { markdown: { get: () => tree }, members: new Set(), chats: { me: {}, cluster: { urls: [] } } };
   const element = message_text.textOf(chat, text);
   for (const list of element.querySelectorAll("ol")) {
     const start = Number(list.getAttribute("start") ?? 1);

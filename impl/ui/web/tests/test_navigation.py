@@ -117,7 +117,7 @@ def test_many_changes_share_two_readings_of_the_list():
 @pytest.mark.parametrize(
     ("name", "shown"),
     [
-        ("Ann", "Ann"),
+        ("Amy", "Amy"),
         ("\u202enna", "nna"),
         ("\u05d0\u05d1", "\u2068\u05d0\u05d1\u2069"),
         ("\u2069\u05d0\u202e", "\u2068\u05d0\u2069"),
@@ -127,14 +127,15 @@ def test_a_name_cannot_reorder_the_text_around_it(name, shown):
     node = FakeNode({**listed(1), "name": name})
     node.users[1] = {**node.users[1], "name": name}
     node.do("all.nameOf('8')")
-    assert node.page.call("() => all.nameOf('8')") == f"{shown} (bob)"
-    assert node.text("all.sidebar.list") == shown
+    assert node.page.call("() => all.nameOf('8')") == shown
+    assert node.text("document.getElementById(`chat-5`)") == shown
 
 
 def test_only_private_chats_are_marked():
     direct = {**listed(1), "chat_id": "7", "private": True, "user_id": "8"}
     node = FakeNode(listed(1), {**listed(1), "chat_id": "6", "private": True}, direct)
-    marks = "() => all.sidebar.list.all.filter((e) => e.attributes['aria-label'] === 'private').map((e) => e.closest(`[id]`).id)"
+    marks = """() => all.sidebar.list.all
+      .filter((one) => one.attributes["aria-label"] === "private").map((one) => one.closest("[id]").id)"""
     assert node.page.call(marks) == ["chat-6"]
 
 
@@ -154,10 +155,10 @@ def test_a_new_display_name_is_shown_without_a_reload():
     node = FakeNode({**listed(1), "user_id": "8"})
     node.users[1] = {**node.users[1], "name": "Robert"}
     node.do("all.draw()")
-    assert node.text("all.sidebar.list") == "bob"
+    assert node.text("document.getElementById(`chat-5`)") == "bob"
     node.page.run(360_000)
     node.do("all.draw()")
-    assert node.text("all.sidebar.list") == "Robert (bob)"
+    assert node.text("document.getElementById(`chat-5`)") == "Robert"
 
 
 def test_the_back_button_closes_the_dialogs_of_the_page_that_it_leaves():

@@ -61,16 +61,17 @@ def test_a_direct_chat_follows_the_other_users_name_and_becomes_read_only_when_t
     assert tab.value(state) == ["bob", False]
     tab.users[1] = tab.users[1] | {"name": "Robert"}
     tab.page.run(POLL_MS)
-    assert tab.value(state) == ["Robert (bob)", False]
+    assert tab.value(state) == ["Robert", False]
     del tab.users[1]
     tab.page.run(POLL_MS)
     assert tab.value(state) == ["a closed account", True]
-    assert tab.value("document.getElementById('m1').querySelectorAll('button').map((one) => one.value)") == ["Delete"]
+    actions = tab.value("document.getElementById('m1').querySelectorAll('button').map((one) => one.value)")
+    assert actions == ["Copy link", "Delete"]
 
 
 def test_a_name_that_another_view_has_looked_up_is_shown_in_messages_and_quotes(tab):
-    tab.do("all.names.remember({ user_id: '8', username: 'bob', name: 'Robert' })")
-    assert tab.shown.count("Robert (bob)") == 2
+    tab.do("all.names.remember([{ user_id: '8', username: 'bob', name: 'Robert' }])")
+    assert tab.shown.count("Robert") == 2
 
 
 def test_a_new_moderator_is_offered_to_delete_the_messages_of_members_but_not_of_the_owner():
