@@ -4,7 +4,7 @@ import { h, isolate } from "./dom.js";
 import { icon } from "./icons.js";
 import { visiblePartOf } from "./user_names.js";
 
-const HUES = 12;
+const COLORS = ["#c23b33", "#b8560f", "#7d5a44", "#3b7d2c", "#0b7a75", "#1273b5", "#27458f", "#5b5bd6", "#8746b8", "#c0357f", "#84264a", "#546577"];
 const GRAPHEMES = Intl.Segmenter && new Intl.Segmenter(); // Firefox has it since version 125
 const WORD = /[\p{L}\p{N}][^\s._]*/gu;
 
@@ -23,7 +23,7 @@ function initialOf(word) {
 /** Return the color of a user, on which white text is legible. Ids share their last bits, so all digits are hashed (FNV-1a). */
 export function colorOf(id) {
   const hash = [...id].reduce((sum, digit) => Math.imul(sum ^ digit.charCodeAt(0), 0x01000193) >>> 0, 0x811c9dc5);
-  return `oklch(0.52 0.14 ${((hash % HUES) * 360) / HUES})`;
+  return COLORS[(hash >>> 8) % COLORS.length];
 }
 
 /** Return a user's colored initials. The style sheet draws them, so they are not copied with a selection. */
