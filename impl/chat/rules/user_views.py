@@ -152,7 +152,9 @@ def list_own_chats(state: State, query: commands.ListOwnChats) -> commands.OwnCh
         chat = msgspec.structs.replace(commands.OwnChat(*row), private=bool(private), last_activity=activity)
         if level:
             chat = msgspec.structs.replace(chat, notify=level, muted=level == "none")
-        if summary:
+        if summary == notifications.ALL_UNREAD:
+            chat = msgspec.structs.replace(chat, notifications=chat.unread, last_notification=activity)
+        elif summary:
             count, *newest = msgspec.json.decode(summary)
             chat = msgspec.structs.replace(chat, notifications=count, last_notification=commands.Activity(*newest))
         items.append(chat)

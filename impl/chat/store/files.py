@@ -112,9 +112,13 @@ def read_totals(connection: sqlite3.Connection) -> FileTotals:
 
 def of_seqs(connection: sqlite3.Connection, chat_id: int, seqs: list[int]) -> dict[int, tuple[File, ...]]:
     """Return the files of those of a chat's messages that have any, by sequence number."""
+    # The subquery saves the lookups in a chat without files.
     rows = connection.execute(
-        "SELECT seq, position, file_id, name, size FROM json_each(?) CROSS JOIN files ON chat_id = ? AND seq = value",
-        (msgspec.json.encode(seqs).decode(), chat_id),
+        """
+        SELECT seq, position, file_id, name, size FROM (SELECT 1 FROM files WHERE chat_id = :chat LIMIT 1)
+        CROSS JOIN json_each(:seqs) CROSS JOIN files ON chat_id = :chat AND seq = value
+        """,
+        {"chat": chat_id, "seqs": msgspec.json.encode(seqs).decode()},
     )
     by_seq: dict[int, tuple[File, ...]] = {}
     for seq, _, file_id, name, size in sorted(rows):

@@ -23,12 +23,14 @@ _OF_PAGE: Final = """
     UNION ALL SELECT seq, -1, label, NULL, NULL, NULL
     FROM bot_messages WHERE chat_id = :chat AND seq BETWEEN :first AND :last
 """
-_OF_IDS: Final = """
-    SELECT json_each.key, position, label, file_id, name, size
-    FROM json_each(?) CROSS JOIN messages ON message_id = value
-    LEFT JOIN files USING (chat_id, seq) LEFT JOIN bot_messages USING (chat_id, seq)
-    WHERE file_id NOT NULL OR label NOT NULL
+_NAMED: Final = "json_each(:ids) CROSS JOIN messages ON message_id = value"
+_OF_IDS: Final = f"""
+    SELECT key, position, NULL, file_id, name, size
+    FROM (SELECT 1 FROM files LIMIT 1) CROSS JOIN {_NAMED} CROSS JOIN files USING (chat_id, seq)
+    UNION ALL SELECT key, -1, label, NULL, NULL, NULL
+    FROM (SELECT 1 FROM bot_messages LIMIT 1) CROSS JOIN {_NAMED} CROSS JOIN bot_messages USING (chat_id, seq)
 """
+"""The first subquery of each part saves its lookups if the table is empty."""
 
 
 def add_to_page(connection: sqlite3.Connection, chat_id: int, page: list[Message]) -> tuple[Message, ...]:
@@ -53,7 +55,7 @@ def add_to_each(connection: sqlite3.Connection, items: Sequence[_InChat]) -> tup
     message_ids = msgspec.json.encode([item.message.message_id for item in items]).decode()
 
     complete = list(items)
-    for index, *detail in sorted(connection.execute(_OF_IDS, (message_ids,))):
+    for index, *detail in sorted(connection.execute(_OF_IDS, {"ids": message_ids})):
         item = complete[index]
         complete[index] = replace(item, message=_with(item.message, *detail))
     return tuple(complete)

@@ -1,8 +1,8 @@
 """Defines the SQL that finds the messages which notify a member. ``spec.chat.notifications`` states the rule.
 
 Each source of such messages is an index that is read from its newest row up to a limit, so the work for one chat does
-not depend on its history. The outer query provides ``:user``, and the row ``mine`` with the columns ``chat_id``,
-``read``, ``as_of``, ``level`` and ``other_user``.
+not depend on its history. The outer query provides ``:user``, the row ``mine`` with the columns ``chat_id``,
+``read``, ``as_of``, ``level`` and ``other_user``, and the newest item of the timeline as the message ``newest``.
 """
 
 from __future__ import annotations
@@ -17,11 +17,18 @@ from impl.chat.store.unread import UNREAD_WINDOW
 MAX_BROADCASTS: Final = 200
 """Only this many of a chat's newest undeleted broadcasts address its members, whose own ones must be skipped."""
 
+ALL_UNREAD: Final = -1
+"""The value of ``SUMMARY`` if every unread message notifies, and ``newest`` is one. It saves counting them again."""
+
 _SINCE: Final = """coalesce((
     SELECT seq FROM messages INDEXED BY joins_and_leaves
     WHERE chat_id = mine.chat_id AND author = :user AND kind = 'join' AND seq > mine.read ORDER BY seq DESC LIMIT 1
 ), mine.read)"""
 """The later of the read marker and the member's latest join."""
+
+_IS_NEWEST_UNREAD: Final = """
+    newest.seq > mine.read AND newest.kind = 'text' AND newest.text != '' AND newest.author != :user
+"""
 
 _BEFORE_BROADCASTS: Final = f"""coalesce((
     SELECT seq {mentions.rows_after(mentions.EVERYONE, "since")} ORDER BY seq DESC LIMIT 1 OFFSET {MAX_BROADCASTS}
@@ -60,8 +67,12 @@ def _summary_of(select: str) -> str:
 
 SUMMARY: Final = f"""CASE
     WHEN mine.read >= mine.as_of OR mine.level = 'none' THEN NULL
-    WHEN mine.level = 'all' OR mine.other_user THEN
-        iif({unread.HAS_FEW}, {_summary_of(unread.select_few("since"))}, {_summary_of(unread.select_newest("since"))})
+    WHEN mine.level = 'all' OR mine.other_user THEN CASE
+        WHEN {_IS_NEWEST_UNREAD} AND {_SINCE} = mine.read THEN {ALL_UNREAD}
+        WHEN {unread.HAS_FEW} THEN {_summary_of(unread.select_few("since"))}
+        ELSE {_summary_of(unread.select_newest("since"))}
+    END
     WHEN {_MAY_BE_ADDRESSED} THEN {_summary_of(_SELECT_ADDRESSED)}
 END"""
-"""A JSON array with the number of messages that notify and the fields of the newest one's ``Activity``, or NULL."""
+"""A JSON array with the number of messages that notify and the fields of the newest one's ``Activity``; NULL if there
+are none; or ``ALL_UNREAD``."""

@@ -348,7 +348,7 @@ class Replica:
     def compare_state(self):
         """Compare all tables with the specification, and the statistics with the files and the calls so far."""
         state = self.state
-        assert self.machine.has_sessions() == bool(state.sessions or state.reset_codes)
+        assert self.machine.has_sessions() == bool(state.sessions or state.reset_codes or state.join_links)
         self.inner.cache.flush()
         assert implemented_state(self.inner) == specified_state(state)
         side_effects.check_database(self.inner)

@@ -375,6 +375,16 @@ def test_restore_revokes_pending_secrets_and_login_stays_required(tmp_path, is_c
         assert apply_write(opened.machine, REDEEM).reason == "wrong-reset-code"
 
 
+def test_restore_ends_join_links(tmp_path):
+    create = commands.CreateJoinLink(USER_ID, "link", "", (), commands.MAX_LINK_MS)
+    at = config(tmp_path, 1)
+    restore(at, backup_after(tmp_path, CLAIM, commands.WriteInSession(CLAIM.session_id, create)))
+
+    with closing(open_chat_directory(RealDisk(), at, at.data_dir / "chat.db")) as opened:
+        registration = commands.RegisterByLink("t", "bob", "hash", "link")
+        assert apply_write(opened.machine, registration).reason == "invalid-join-link"
+
+
 @pytest.mark.parametrize(
     ("writes", "has_secrets"),
     [

@@ -2,7 +2,7 @@
 
 import pytest
 
-from impl.chat.commands import Send
+from impl.chat.commands import MAX_LINK_CHATS, RegisterByLink, Send
 from impl.chat.node.id_clock import TOLERANCE_MS
 from impl.chat.snowflake import SEQUENCE_MAX, decode
 from impl.node.request_routing import RETRIED
@@ -47,6 +47,12 @@ async def test_a_new_leader_continues_after_the_entries_that_it_has_not_applied(
         await chat.cluster.set_clocks(0)
         assert follower.raft.machine.last_id < ids[0]
         assert follower._stamper.stamp(Send(chat.user, chat.chat, "next", "x")) > ids[-1]
+
+
+async def test_registration_by_link_reserves_an_id_for_each_join(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        user_id = chat.leader._stamper.stamp(RegisterByLink("t", "bob", "hash", "link"))
+        assert chat.leader._stamper.stamp(Send(chat.user, chat.chat, "next", "x")) > user_id + MAX_LINK_CHATS
 
 
 async def test_stamping_waits_until_a_received_snapshot_is_loaded(tmp_path, virtual_clock, monkeypatch):
