@@ -69,32 +69,36 @@ def rows_after(addressee: str, seq: str) -> str:
     """
 
 
-_INSERT: Final = "INSERT OR FAIL INTO mentions (message_id, chat_id, seq, username)"
+def _replied_to(chat_id: str, text: str, author: str) -> str:
+    """Return SQL for the addressee of a reply with these outer columns, or NULL."""
+    return f"""(
+        SELECT {replies_to("target.author")} FROM messages AS target
+        WHERE target.chat_id = {chat_id} AND target.seq = CAST({text} AS INTEGER)
+          AND target.author != {author} AND NOT {is_from_bot("target.chat_id", "target.seq")}
+    )"""
+
+
+_INSERT: Final = "INSERT OR IGNORE INTO mentions (message_id, chat_id, seq, username)"
+"""Skips the rows whose addressee is NULL."""
 
 insert_mentions: Final = MultiRow(
     f"""
-    {_INSERT} SELECT column1, column2, column3, value
-    FROM ({{rows}}) CROSS JOIN json_each(column4) LEFT JOIN users ON username = value
-    WHERE value = {EVERYONE} OR user_id < column1 AND (user_id != column5 OR {is_from_bot("column2", "column3")})
+    {_INSERT} SELECT column1, column2, column3, CASE
+        WHEN type = 'integer' THEN {_replied_to("column2", "value", "column5")}
+        WHEN value = {EVERYONE} THEN value
+        ELSE (
+            SELECT username FROM users WHERE username = value AND user_id < column1
+            AND (user_id != column5 OR {is_from_bot("column2", "column3")})
+        )
+    END FROM ({{rows}}) CROSS JOIN json_each(column4)
     """,
     5,
 )
-"""Takes one row for each message, however many names it has: its id, chat, number, names as JSON, and author."""
-
-_IS_TARGET: Final = "target.chat_id = messages.chat_id AND target.seq = CAST(messages.text AS INTEGER)"
-
-insert_replies: Final = MultiRow(
-    f"""
-    {_INSERT} SELECT column1, messages.chat_id, messages.seq, {replies_to("target.author")}
-    FROM ({{rows}}) CROSS JOIN messages ON messages.message_id = column1 CROSS JOIN messages AS target ON {_IS_TARGET}
-    WHERE target.author != messages.author AND NOT {is_from_bot("target.chat_id", "target.seq")}
-    """,
-    1,
-)
-"""Takes the id of each undeleted reply."""
+"""Takes one row for each message, however many addressees it has: its id, chat, number, a JSON array, and its author.
+The array has the result of ``_named_addressees``, and in a reply the number of its target."""
 
 _UNNAMED_ADDRESSEE: Final = f"""CASE
-    WHEN kind = 'reply' THEN (SELECT {replies_to("target.author")} FROM messages AS target WHERE {_IS_TARGET})
+    WHEN kind = 'reply' THEN {_replied_to("messages.chat_id", "messages.text", "messages.author")}
     WHEN {is_from_bot("messages.chat_id", "messages.seq")} THEN {bots_of("author")}
 END"""
 """SQL for the addressee that a row of ``messages`` may have besides those in its text. A bot sends no replies."""
@@ -102,6 +106,8 @@ END"""
 
 def _named_addressees(kind: str, text: str) -> list[str]:
     """Return the names that a stored message mentions, and the addressee of broadcasts if it is one."""
+    if "@" not in text:
+        return []
     if kind != "text":
         _, _, text = text.partition(" ")  # drops the number of the message that it refers to
     names = names_in(text)
@@ -125,17 +131,18 @@ def remove(connection: sqlite3.Connection, selection: str, values: Sequence[int]
 
 def add(connection: sqlite3.Connection, messages: Sequence[tuple[Any, ...]]) -> None:
     """Record the mentions, broadcasts and replies among these rows, which ``messages`` and ``bot_messages`` have."""
-    mentions = []
-    replies: list[object] = []
+    rows = []
     for message_id, chat_id, seq, kind, author, _, text in messages:
-        if "@" in text and kind in WITH_MENTIONS:
-            names = msgspec.json.encode(_named_addressees(kind, text)).decode()
-            mentions.append((message_id, chat_id, seq, names, author))
-        if kind == "reply" and text.partition(" ")[2]:
-            replies.append(message_id)
-
-    insert_mentions(connection, mentions)
-    insert_replies.with_values(connection, replies)
+        if kind not in WITH_MENTIONS:
+            continue
+        addressees: list[str | int] = [*_named_addressees(kind, text)]
+        if kind == "reply":
+            about, _, remark = text.partition(" ")
+            if remark and about.isdecimal():  # a damaged row may lack its target's sequence number
+                addressees.append(int(about))
+        if addressees:
+            rows.append((message_id, chat_id, seq, msgspec.json.encode(addressees).decode(), author))
+    insert_mentions(connection, rows)
 
 
 def add_bots(connection: sqlite3.Connection, condition: str = "true", *values: int) -> None:

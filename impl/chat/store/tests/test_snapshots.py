@@ -407,7 +407,7 @@ def test_an_import_inserts_many_rows_per_statement_before_it_has_indexes(tmp_pat
 
     folder = tmp_path / "ann's"
     folder.mkdir()
-    rows = [message(number, number) for number in range(1, 10 * ROWS_PER_STATEMENT + 4)]
+    rows = [message(2 + number, number) for number in range(1, 10 * ROWS_PER_STATEMENT + 4)]
     prepared = prepare_state(
         folder / "chat.db", signed((USERS, [(2, "ann")]), (MESSAGES, rows)), Origin(), connect=connect
     )
@@ -415,7 +415,8 @@ def test_an_import_inserts_many_rows_per_statement_before_it_has_indexes(tmp_pat
     assert len(inserts) == 10 + 1
     assert max(at for at, sql in enumerate(statements) if "INDEX messages_by_chat" in sql) > inserts[-1]
     executed = [sql for sql in statements if not sql.startswith("CREATE TRIGGER")]
-    assert not [sql for sql in executed if "ORDER BY" in sql], "no table is read again for the digest"
+    scans = [sql for sql in executed if "ORDER BY" in sql]
+    assert len(scans) == 1, "the messages are searched for the derived tables, and no table is read for the digest"
     imported, new = ChatStateMachine.open(prepared.path), ChatStateMachine.open(":memory:")
     assert imported.database.conn.execute("PRAGMA temp_store_directory").fetchall() == [(str(folder),)]
     assert imported.digest() == prepared.digest
