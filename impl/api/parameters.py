@@ -595,6 +595,9 @@ WantsPresence = Annotated[bool, _query(partial(_is_true, "people"), people={"typ
 WantsInvitations = Annotated[bool, _query(_wants_invitations, invitations={"type": "boolean", "default": False})]
 """Whether the subscriber is also told when the caller's pending invitations may have changed."""
 
+WantsProgress = Annotated[bool, _query(partial(_is_true, "progress"), progress={"type": "boolean", "default": False})]
+"""Whether a WebSocket reports its position and skips a long backlog, as an event stream does."""
+
 UserIds = Annotated[
     tuple[int, ...] | None,
     _query(

@@ -5,6 +5,9 @@ operation's responses in order. New messages arrive in the format of ``GET /v1/s
 ``{"credits": 100}`` allows 100 more. Delivery pauses without credits and resumes at the same position. Presence events
 and invitation notices cost no credits.
 
+A browser shows a page neither the handshake's response nor pings. So a client can ask for ``progress`` frames, which
+carry its position and the epoch: one comes first, and others replace the pings.
+
 After authentication, the application hands the connection to ``WebSocket`` (see ``impl.http.asgi``). One task reads and
 executes frames in order, and another writes new messages.
 
@@ -51,10 +54,11 @@ def accept_of(key: str) -> str:
 class WebSocket:
     """The server side of one client's WebSocket, which posts the client's chat messages and pushes new ones to it."""
 
-    def __init__(self, subscriber: Subscriber, send: Send) -> None:
+    def __init__(self, subscriber: Subscriber, send: Send, *, reports_progress: bool = False) -> None:
         """Set up a socket that pushes new messages from ``subscriber`` and passes the client's messages to ``send``."""
         self._subscriber = subscriber
         self._send = send
+        self._reports_progress = reports_progress
         self._credits = 0
         self._frames = ServerFrames()
         self._is_closed = False  # a close frame was written
@@ -68,6 +72,8 @@ class WebSocket:
         """Serve the client until it disconnects or the subscription ends. Raises ``trio.BrokenResourceError``."""
         try:
             await stream.send(head)
+            if self._reports_progress:
+                await self._send_keep_alive(stream)
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._run_and_cancel, self._send_events, stream, nursery.cancel_scope)
                 nursery.start_soon(self._run_and_cancel, self._receive_frames, stream, nursery.cancel_scope)
@@ -210,8 +216,7 @@ class WebSocket:
                     subscriber.has_invitation_news = False
                     await self._write_texts(stream, b'{"invitations":{}}')
                 elif subscriber.needs_keep_alive:
-                    await self._write(stream, self._frames.ping())
-                    subscriber.last_write_at = current_time()
+                    await self._send_keep_alive(stream)
                 else:
                     woken.value = None
                     await woken.outcome()
@@ -222,7 +227,9 @@ class WebSocket:
         """Send as many new messages as the credits allow. Raises ``Ended`` or ``NotDone``."""
         subscriber = self._subscriber
         events = await subscriber.read(self._credits)
-        assert not isinstance(events, Gap)
+        if isinstance(events, Gap):
+            await self._write_texts(stream, b'{"gap":{"after":"%d","position":"%d"}}' % (events.after, events.position))
+            return
         if not events:
             return
 
@@ -230,6 +237,15 @@ class WebSocket:
         items = [event.encoded(schemas.event) for event in events]
         page = schemas.event_page(items, subscriber.position, subscriber.has_more)
         await self._write(stream, self._frames.text(page))
+        subscriber.last_write_at = current_time()
+
+    async def _send_keep_alive(self, stream: ClientStream) -> None:
+        subscriber = self._subscriber
+        if self._reports_progress:
+            progress = b'{"progress":{"position":"%d","epoch":"%d"}}' % (subscriber.position, subscriber.epoch)
+            await self._write_texts(stream, progress)
+        else:
+            await self._write(stream, self._frames.ping())
         subscriber.last_write_at = current_time()
 
     async def _send_presence(self, stream: ClientStream) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Annotated, Final
+from typing import Annotated, Final, NamedTuple
 
 import msgspec
 import trio
@@ -15,6 +15,8 @@ from impl.api.parameters import Caller
 from impl.api.routing import Operation
 from impl.api.schemas import Body
 from impl.chat import commands, markdown
+from impl.chat.store.mentions import BROADCAST_NAMES
+from impl.chat.text import names_in
 from impl.http import limits
 from impl.node import reasons
 from impl.node.service import NotDone
@@ -42,8 +44,21 @@ class MarkdownNode(Body):
     language: str | None = Field(None, description="Of `pre`: the text after the opening fence.")
 
 
+class TextMentions(Body):
+    names: tuple[str, ...] = Field(description="The mentioned names, in lower case. They need not belong to users.")
+    broadcasts: tuple[str, ...] = Field(description="Those of the names that address all members, such as `all`.")
+
+
 class MarkdownTrees(Body):
     items: tuple[tuple[MarkdownNode, ...], ...] = Field(description="The blocks of each text, in the request's order.")
+    mentions: tuple[TextMentions, ...] = Field(
+        (), exclude_if=lambda mentions: not mentions, description="Of each text. Absent if no text has a mention."
+    )
+
+
+class _Parsed(NamedTuple):
+    tree: bytes  # encoded
+    names: Sequence[str]
 
 
 class MarkdownEndpoints(EndpointGroup):
@@ -52,23 +67,37 @@ class MarkdownEndpoints(EndpointGroup):
         """Parse message texts as Markdown. Nothing is stored."""
         with trio.move_on_after(self._request_timeout_s):
             await self._run(commands.MaySearch(actor))  # rejects unknown users and ended sessions
-            trees: list[bytes] = []
-            while len(trees) < len(body.texts):
-                parsed, steps = await self._context.markdown_thread(_parse_some, body.texts[len(trees) :])
+            results: list[_Parsed] = []
+            while len(results) < len(body.texts):
+                parsed, steps = await self._context.markdown_thread(_parse_some, body.texts[len(results) :])
                 self._turn.charge(len(parsed) + steps // STEPS_PER_UNIT)
-                trees += parsed
-            return b'{"items":[%b]}' % b",".join(trees)
+                results += parsed
+            return _encoded(results)
         raise NotDone(reasons.OVERLOADED, "parsing took too long; send fewer texts at once")
 
 
-def _parse_some(texts: Sequence[str]) -> tuple[list[bytes], int]:
-    """Parse texts until ``STEPS_PER_CALL`` are spent. Return their encoded trees and the steps."""
-    trees = []
+def _parse_some(texts: Sequence[str]) -> tuple[list[_Parsed], int]:
+    """Parse texts until ``STEPS_PER_CALL`` are spent. Return the results and the steps."""
+    results = []
     spent = 0
     for text in texts:
         blocks, steps = markdown.parse(text)
-        trees.append(msgspec.json.encode(blocks))
         spent += steps + markdown.steps_for_size(text)
+        names: Sequence[str] = ()
+        if "@" in text:
+            names = names_in(text)
+            spent += costs.text_cost(text) * STEPS_PER_UNIT
+        results.append(_Parsed(msgspec.json.encode(blocks), names))
         if spent >= STEPS_PER_CALL:
             break
-    return trees, spent
+    return results, spent
+
+
+def _encoded(results: Sequence[_Parsed]) -> bytes:
+    """Encode the response as JSON (schema ``MarkdownTrees``)."""
+    fields: dict[str, object] = {"items": [msgspec.Raw(result.tree) for result in results]}
+    if any(result.names for result in results):
+        fields["mentions"] = [
+            {"names": names, "broadcasts": sorted(BROADCAST_NAMES.intersection(names))} for _, names in results
+        ]
+    return msgspec.json.encode(fields)

@@ -25,6 +25,7 @@ from impl.api.parameters import (
     Wait,
     WantsInvitations,
     WantsPresence,
+    WantsProgress,
 )
 from impl.api.routing import Operation
 from impl.api.websocket import WebSocket, accept_of
@@ -73,20 +74,22 @@ class SubscriptionEndpoints(EndpointGroup):
         only_chat: ChatFilter,
         wants_presence: WantsPresence,
         wants_invitations: WantsInvitations,
+        wants_progress: WantsProgress,
         key: SocketKey,
         subprotocol: Subprotocol,
     ) -> Response:
         """Open a WebSocket for sending and receiving messages."""
         subscriber = self._subscribe(
-            actor, position, only_chat, skips=False, wants_presence=wants_presence, wants_invitations=wants_invitations
+            actor, position, only_chat, skips=wants_progress, wants_presence=wants_presence, wants_invitations=wants_invitations
         )
         # ``ID_MAX`` means "from now". Read at once to fix that position, before the client grants its first credits.
         if position == ID_MAX:
             await _or_close(subscriber, subscriber.read())
-        elif wants_invitations or self._dispatcher().is_restored:  # reject the caller or a lost position at once
+        elif wants_invitations or wants_progress or self._dispatcher().is_restored:
+            # Reject the caller or a lost position at once, and learn the current epoch.
             await _or_close(subscriber, subscriber.check())
 
-        socket = WebSocket(subscriber, partial(self._send_frame, actor))
+        socket = WebSocket(subscriber, partial(self._send_frame, actor), reports_progress=wants_progress)
         headers = {"Upgrade": "websocket", "Sec-WebSocket-Accept": accept_of(key), **subprotocol}
         return _Stream(subscriber, socket.run, 101, headers)
 

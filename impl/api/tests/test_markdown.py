@@ -33,6 +33,12 @@ async def test_each_text_gets_its_tree_from_a_worker_thread(monkeypatch):
     assert threading.current_thread() not in threads
 
 
+async def test_each_text_gets_its_mentions_and_broadcasts():
+    answer = await post(create_app(FakeService()), "@Ann and @here", "`@all`")
+    assert answer.json["mentions"] == [{"names": ["ann", "here"], "broadcasts": ["here"]}, {"names": [], "broadcasts": []}]
+    MarkdownTrees.model_validate_json(answer.body)
+
+
 async def test_attributes_of_elements_are_sent_under_their_names():
     answer = await post(create_app(FakeService()), "0. <http://a>", "```py\na\n```")
     (numbered,), (code,) = answer.json["items"]

@@ -1,6 +1,7 @@
 """WebSocket authorization, encryption, frames and termination."""
 
 import json
+from dataclasses import replace
 from functools import partial
 
 import pytest
@@ -63,6 +64,30 @@ async def test_only_programs_and_pages_of_the_cluster_open_a_web_socket(headers,
         asked = request_bytes("GET", "/v1/socket", Telegraft_User=str(service.ann), **HANDSHAKE, **headers)
         await stream.send_all(asked)
         assert (await stream.receive_some()).startswith(b"HTTP/1.1 %d " % status)
+
+
+async def test_a_socket_with_progress_reports_its_position_at_first_and_when_idle(autojump_clock):
+    async with subscription_server() as (service, connect):
+        [before] = await service.say("before")
+        socket = Socket(connect())
+        await socket.open(service.ann, "/v1/socket?progress=true")
+        assert await heard(socket) == {"progress": {"position": str(before), "epoch": "0"}}
+        await service.say("waits for credits")
+        assert await heard(socket) == {"progress": {"position": str(before), "epoch": "0"}}
+
+
+async def test_a_socket_with_progress_skips_a_long_backlog(autojump_clock):
+    limits = replace(DEFAULT_LIMITS, read_events=2, skip_events=2)
+    async with subscription_server(limits) as (service, connect):
+        ids = await service.say(*"abcdef")
+        socket = Socket(connect())
+        await socket.open(service.ann, f"/v1/socket?progress=true&since={ids[0]}")
+        await socket.send_json({"credits": 100})
+        assert (await heard(socket))["progress"]["position"] == str(ids[0])
+        assert [item["text"] for item in (await heard(socket))["items"]] == ["b", "c"]
+        assert await heard(socket) == {"gap": {"after": str(ids[2]), "position": str(ids[-1])}}
+        await service.say("g")
+        assert (await heard(socket))["items"][0]["text"] == "g"
 
 
 async def log_in_administrator(service):

@@ -65,7 +65,9 @@ def response(path: str, request_headers: Iterable[tuple[bytes, bytes]], urls: It
     """Serve a path that ``exists``. The page may connect to the nodes with these URLs. Raises ``Problem`` (412)."""
     headers = dict(HEADERS)
     if path == "/":
-        policy = POLICY.format(urls=" ".join(sorted(set(filter(None, map(_source, urls))))))
+        sources = sorted(set(filter(None, map(_source, urls))))
+        sockets = [source.replace("http", "ws", 1) for source in sources]
+        policy = POLICY.format(urls=" ".join(sources + sockets))
         headers["Content-Security-Policy"] = policy
         index = assets()["index.html"]
         # The ETag covers the policy, because browsers keep the cached policy after a 304.

@@ -48,6 +48,7 @@ export class Chat {
     this.writing = h("p", { className: "writing", role: "status" });
     const activity = h("div", { className: "activity" }, this.writing, this.list.buttons.element);
     this.element = h("section", { className: "pane" }, this.header.element, this.messages, this.list.status, activity, this.composer.element);
+    for (const part of [this.composer.element, activity, this.list.waiting]) this.composer.keepFocusOver(part);
     new ResizeObserver(() => this.list.viewChanged()).observe(this.composer.completion.element); // it covers messages
   }
 
@@ -150,10 +151,10 @@ export class Chat {
 
   /** Take the chat's summary from the list of the user's chats. */
   update(item) {
-    this.item = item;
+    this.item = { notify: item.muted ? "none" : "addressed", ...item }; // a node of an earlier release has no levels
     if (item.last_activity) this.noteActivity(item.last_activity); // a node of an earlier release reports none
     if (item.as_of > this.length) this.skipTo(item.as_of);
-    if (item.as_of === this.length) this.marker.update(item); // otherwise events have overtaken it
+    this.marker.update(item);
     this.drawPresence();
     if (this.isOpen) this.list.viewChanged();
   }
@@ -175,7 +176,7 @@ export class Chat {
   receive(event) {
     if (event.seq > this.length + 1) {
       this.skipTo(event.seq - 1);
-      this.chats.refresher.soon();
+      this.chats.refresher.reread(this);
     }
     if (event.seq > this.length) {
       this.length = event.seq;
@@ -197,9 +198,9 @@ export class Chat {
     if (kind === "leave") this.poll(); // an account may have been closed
   }
 
-  updatePresence({ kind, author, text }) {
+  updatePresence({ kind, author, text, bot }) {
     const presence = this.chats.presence.get(this.id);
-    if (!presence) return;
+    if (!presence || bot) return;
     const departed = { leave: author, remove: text }[kind];
     presence.here = presence.here.filter((id) => id !== departed);
     presence.typing = presence.typing.filter((id) => id !== departed && id !== author);

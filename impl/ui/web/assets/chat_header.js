@@ -1,6 +1,7 @@
 // A chat's header. ``chat.item`` is the chat's latest summary.
 
 import { showChatMenu } from "./chat_menu.js";
+import { LEVELS, showLevelMenu } from "./level_menu.js";
 import { showMembers } from "./members_dialog.js";
 import { h, isolate } from "./dom.js";
 import { icon, privateMark } from "./icons.js";
@@ -15,7 +16,7 @@ export class ChatHeader {
       (this.title = h("h2", { "aria-level": 1 })), // a narrow screen hides the sidebar's heading
       (this.present = h("small", { className: "present" })),
       chat.other ? null : h("button", { className: "plain", onclick: () => showMembers(chat) }, "Members"),
-      (this.mute = h("button", { className: "plain tool", onclick: () => this.toggleMuted() })),
+      (this.bell = h("button", { className: "plain tool", "aria-haspopup": "dialog", onclick: () => showLevelMenu(chat) })),
       h("button", { className: "plain tool", title: "More", "aria-label": "More", onclick: () => showChatMenu(chat) }, icon("more")),
     );
   }
@@ -28,17 +29,12 @@ export class ChatHeader {
     const others = here.length > 1 ? `${here.length} others online` : `Online: ${here[0]}`;
     this.present.textContent = !here.length ? "" : chat.other ? "online" : others;
     this.present.title = here.join(", ");
-    const action = chat.item.muted ? "Unmute" : "Mute";
-    if (this.mute.title === action) return;
-    this.mute.title = action;
-    this.mute.replaceChildren(icon(chat.item.muted ? "muted" : "bell", action));
-  }
 
-  async toggleMuted() {
-    const { chat } = this;
-    await chat.request(chat.item.muted ? "DELETE" : "PUT", "/muted");
-    await chat.chats.stream.refresh();
-    chat.chats.refresher.tellOtherTabs(`${chat.id} muted ${chat.item.muted}`);
+    const { label, sign } = LEVELS[chat.item.notify];
+    const title = `Notifications: ${label}`;
+    if (this.bell.title === title) return;
+    this.bell.title = title;
+    this.bell.replaceChildren(icon(sign, title));
   }
 }
 
@@ -52,6 +48,16 @@ export function badge(label, text) {
 
 export function formatCount(count) {
   return count > 99 ? "99+" : String(count); // the node counts only up to 100
+}
+
+/** Show on the current view's link to the sidebar how many notifications and invitations wait there. */
+export function drawBackLink(count) {
+  const link = document.querySelector("#page a.back");
+  const description = count ? `${formatCount(count)} new` : "";
+  if (!link || link.title === description) return;
+  link.title = description;
+  link.querySelector(".unread")?.remove();
+  if (count) link.append(countBadge(count));
 }
 
 export function countBadge(count) {

@@ -1,17 +1,18 @@
 // The user's chats: the sidebar, and the chat or page that is open beside it.
 
 import { Chat } from "./chat.js";
+import { drawBackLink } from "./chat_header.js";
 import { EventStream } from "./event_stream.js";
 import { Invitations } from "./invitations.js";
 import { ListRefresher, POLL_MS } from "./list_refresher.js";
-import { Notifications, titleOf } from "./notifications.js";
+import { Notifications, countNotifications, titleOf } from "./notifications.js";
 import { Outbox } from "./outbox.js";
 import { PAGES, outsiderPage, pageOf, startPage } from "./pages.js";
 import { Sidebar } from "./sidebar.js";
 import { UserNames } from "./user_names.js";
 import { NoResponse, isChatLost } from "./cluster.js";
 import { h, isolate, showToast } from "./dom.js";
-import { namesIn } from "./mentions.js";
+import { withdrawNotification } from "./notification_display.js";
 import { currentRoute } from "./routes.js";
 import { showNewChat } from "./new_chat_dialog.js";
 
@@ -24,10 +25,12 @@ export class ChatList {
     this.chats = new Map(); // by id
     this.recent = []; // the chats opened last, newest first
     this.followed = null; // the URL fragment that the open chat has acted on
+    this.isLoaded = false;
     this.isDisconnected = false;
     this.presence = new Map(); // present and typing users, by chat id
     this.stream = new EventStream(cluster, {
       chats: (items) => this.updateList(items),
+      summaries: (items) => this.updateChats(items),
       message: (item) => this.onMessage(item),
       people: (presence) => {
         this.presence.set(presence.chat_id, presence);
@@ -38,11 +41,12 @@ export class ChatList {
       },
       invitations: () => this.invitations.refresh(),
       connected: (isConnected) => this.setConnected(isConnected),
+      polled: () => this.forgetPresence(),
       restored,
     });
     const { signal } = this.stream.ended;
     this.names = new UserNames(cluster, signal, () => (this.open?.redraw(), this.draw()));
-    this.refresher = new ListRefresher(this.stream);
+    this.refresher = new ListRefresher(this);
     this.invitations = new Invitations(this);
     this.notifications = new Notifications(this, signal);
     this.sidebar = new Sidebar(this, logOut);
@@ -59,6 +63,7 @@ export class ChatList {
     addEventListener("popstate", () => location.hash === this.followed && this.goTo(location.hash), { signal }); // the same URL again
     addEventListener("focus", () => this.draw(), { signal });
     const viewChanged = () => this.open?.list.viewChanged();
+    addEventListener("focus", viewChanged, { signal });
     document.addEventListener("visibilitychange", viewChanged, { signal });
     document.addEventListener("close", viewChanged, { signal, capture: true }); // of a dialog
     for (const name of ["resize", "scroll"]) visualViewport.addEventListener(name, viewChanged, { signal });
@@ -84,19 +89,35 @@ export class ChatList {
     this.open?.list.drawStatus(); // a narrow screen hides the sidebar
   }
 
+  /** A tab that polls is not told who is online or typing. */
+  forgetPresence() {
+    if (!this.presence.size) return;
+    this.presence.clear();
+    this.open?.drawPresence();
+    this.draw();
+  }
+
   /** Update the list of the user's chats. */
   updateList(items) {
     const ids = new Set(items.map((item) => item.chat_id));
-    for (const item of items) {
-      const chat = this.chats.get(item.chat_id);
-      if (chat) chat.update(item);
-      else this.chats.set(item.chat_id, new Chat(this, item));
-      if (chat?.marker.needsNewerThan(item)) this.refresher.soon();
-    }
     for (const chat of this.chats.values()) if (!ids.has(chat.id)) this.removeIfLost(chat);
     this.sidebar.setLoaded();
-    this.draw();
+    this.updateChats(items);
+    this.isLoaded = true;
     this.route();
+  }
+
+  /** Take the summaries of some chats. */
+  updateChats(items) {
+    for (const item of items) {
+      if (this.chats.has(item.chat_id)) this.chats.get(item.chat_id).update(item);
+      else this.chats.set(item.chat_id, new Chat(this, item));
+
+      const chat = this.chats.get(item.chat_id);
+      this.notifications.receive(chat, { isBacklog: !this.isLoaded });
+      if (chat.marker.needsNewerThan(item)) this.refresher.reread(chat);
+    }
+    this.draw();
   }
 
   /** Handle a chat missing from the list: it was deleted, or the user is no longer a member. */
@@ -104,6 +125,7 @@ export class ChatList {
     const options = { timeout_ms: Infinity, signal: this.stream.ended.signal };
     const why = await this.cluster.request("GET", `/v1/chats/${chat.id}/roles`, options).then(() => null, (error) => error);
     if (!isChatLost(why) || !this.chats.delete(chat.id)) return; // or the list is stale
+    withdrawNotification(chat.id);
     this.outbox.of(chat.id).forEach((one) => this.outbox.drop(one));
     for (const upload of chat.composer.files.take()) upload.release();
     showToast(why.kind === "unknown-chat" ? `${isolate(chat.name)} was deleted.` : `You are no longer a member of ${isolate(chat.name)}.`);
@@ -117,9 +139,9 @@ export class ChatList {
   onMessage(item) {
     const chat = this.chats.get(item.chat_id);
     chat?.receive(item);
-    this.notifications.receive(item);
-    if (item.kind === "delete" && chat?.marker.unread) this.refresher.soon();
-    if (this.shown === "mentions" && (item.kind === "delete" || namesIn(item.text).includes(this.me.username))) this.pageList.reload();
+    const isDeletion = item.kind === "delete";
+    if (chat?.marker.unread && (isDeletion || chat.marker.counts(item))) this.refresher.recount(chat);
+    if (this.shown === "mentions" && (isDeletion || item.text.toLowerCase().includes(`@${this.me.username}`))) this.pageList.reload();
     // This may have changed the members or the name of a chat.
     if (!chat || !["text", "reply", "edit", "delete", "react"].includes(item.kind)) this.stream.refresh();
   }
@@ -130,7 +152,9 @@ export class ChatList {
     this.sidebar.draw();
     document.title = titleOf(chats, this.invitations.items.length);
     if (chats.some((chat) => chat.marker.unread || chat.marker.mentions)) this.refresher.poll();
-    if (this.open?.isShown) this.notifications.withdraw(this.open);
+    const { open } = this;
+    drawBackLink(countNotifications(chats.filter((chat) => chat !== open)) + this.invitations.items.length);
+    for (const chat of chats) this.notifications.withdrawIfOutdated(chat);
   }
 
   // --- Navigation ---

@@ -75,9 +75,12 @@ export class ClusterView {
   async pollHealth() {
     if (this.isPollingHealth) return;
     this.isPollingHealth = true;
-    const [url = this.cluster.url] = [...this.states].find(([, state]) => state.latency_ms !== null && state.leader_id) ?? [];
+    const request = (interrupted) => {
+      const [url = this.cluster.url] = [...this.states].find(([, state]) => state.latency_ms !== null && state.leader_id) ?? [];
+      return fetch(`${url}/v1/cluster/health`, { credentials: "omit", signal: AbortSignal.any([interrupted, AbortSignal.timeout(HEALTH_TIMEOUT_MS)]) });
+    };
     try {
-      const response = await fetch(`${url}/v1/cluster/health`, { credentials: "omit", signal: AbortSignal.timeout(HEALTH_TIMEOUT_MS) });
+      const response = await this.cluster.transfers.run("health", request);
       this.health = response.ok ? await response.json() : null;
     } catch {
       this.health = null;

@@ -4,7 +4,7 @@ import { h } from "./dom.js";
 import { DraftFiles } from "./draft_files.js";
 import { draftOf, saveDraft } from "./drafts.js";
 import { MentionCompletion } from "./mention_completion.js";
-import { defaultTextOf, isText, writtenTextOf } from "./message_kinds.js";
+import { defaultTextOf, isOwn, isText, writtenTextOf } from "./message_kinds.js";
 import { directionOf, previewOf } from "./message_text.js";
 import { limitLength } from "./text_limit.js";
 
@@ -25,7 +25,7 @@ export class Composer {
       this.reportTyping();
     });
     this.counter = limitLength(this.text, MAX_CHARACTERS);
-    this.completion = new MentionCompletion(this.text, chat.members, () => this.inputChanged());
+    this.completion = new MentionCompletion(this.text, chat, () => this.inputChanged());
     this.sendButton = h("button", null, "Send");
     this.files = new DraftFiles(chat, this);
     this.offer = h("button", { type: "button", className: "attach-text", hidden: true, onclick: () => this.attachText() }, "Attach the text as a file");
@@ -33,12 +33,21 @@ export class Composer {
     this.element = h("form", { noValidate: true }, this.completion.element, this.about, list, notice, status, picker, this.text, button, this.sendButton, this.counter, this.offer);
     this.element.addEventListener("submit", (event) => {
       event.preventDefault();
+      if (document.activeElement === this.sendButton) this.text.focus();
       this.send();
     });
   }
 
   get isEditing() {
     return this.subject?.kind === "edit";
+  }
+
+  /** Make presses in ``element`` leave the focus in the field, because an on-screen keyboard closes without it. */
+  keepFocusOver(element) {
+    element.addEventListener("mousedown", (event) => {
+      const isSelectable = event.target.closest("textarea, .text");
+      if (document.activeElement === this.text && !isSelectable) event.preventDefault();
+    });
   }
 
   draw() {
@@ -149,7 +158,7 @@ export class Composer {
   editLast() {
     const { chats, id, list } = this.chat;
     if (list.timeline.hasNewer || list.timeline.jump || chats.outbox.of(id).length) return;
-    const last = list.timeline.items.findLast((item) => item.author === chats.me.user_id && isText(item) && !item.deleted);
+    const last = list.timeline.items.findLast((item) => isOwn(item, chats.me) && isText(item) && !item.deleted);
     if (last) this.compose("edit", last);
   }
 

@@ -20,21 +20,21 @@ export function saveBlob(blob, filename, signal) {
 
 export async function downloadExport(cluster, path, filename) {
   const { signal } = cluster.session;
-  const attempt = async () => {
+  const attempt = async (stopped) => {
     const pieces = [];
-    for await (const piece of piecesOf(cluster, path, 0, signal)) pieces.push(piece);
+    for await (const piece of piecesOf(cluster, path, 0, stopped)) pieces.push(piece);
     const file = new Blob(pieces);
     return (await isComplete(file)) && file;
   };
-  saveBlob(await withFailover(cluster, "export", signal, attempt), filename, signal);
+  saveBlob(await withFailover(cluster, "export", attempt, { signal, isUrgent: true }), filename, signal);
 }
 
 /** Return the first ``size`` bytes of a file. After a failure, only the rest is fetched. */
 export function fetchFile(cluster, path, size, { signal, onProgress, isUrgent }) {
   const pieces = [];
   let received = 0;
-  const attempt = async () => {
-    for await (const piece of piecesOf(cluster, path, received, signal)) {
+  const attempt = async (stopped) => {
+    for await (const piece of piecesOf(cluster, path, received, stopped)) {
       pieces.push(new Blob([piece])); // which the browser can move to disk
       received += piece.length;
       onProgress?.(received);
@@ -42,15 +42,15 @@ export function fetchFile(cluster, path, size, { signal, onProgress, isUrgent })
     }
     return received >= size && new Blob(pieces).slice(0, size);
   };
-  return withFailover(cluster, "download", signal, () => cluster.transfers.run("down", attempt, { isUrgent }));
+  return withFailover(cluster, "download", attempt, { signal, isUrgent });
 }
 
-/** Call ``attempt`` until it returns a blob. */
-async function withFailover(cluster, noun, signal, attempt) {
+/** Call ``attempt(signal)``, as a transfer, until it returns a blob. */
+async function withFailover(cluster, noun, attempt, { signal, isUrgent }) {
   for (let count = 0; count < MAX_ATTEMPTS; count++) {
     const { url } = cluster;
     try {
-      const blob = await attempt();
+      const blob = await cluster.transfers.run("down", (interrupted) => attempt(AbortSignal.any([signal, interrupted])), { isUrgent });
       if (blob) return blob;
     } catch (error) {
       const mayBeOldNode = error.kind === "not-found" && count < cluster.urls.length - 1;

@@ -1,43 +1,74 @@
-// Subscribes to new messages with server-sent events, from any available node.
+// Subscribes to new messages, from any available node.
 //
 // The position is the id of the last message seen. It is valid on every node, so failover neither loses nor duplicates
-// messages. EventSource is not used, because it cannot send a token.
+// messages.
+//
+// Each tab has a WebSocket, which does not count toward a browser's six connections to a node. Server-sent events do. So
+// where a proxy or an earlier release refuses the socket, only the tab that was focused last keeps a stream open, and the
+// others poll. No tab depends on another.
 //
 // A restore from a backup gives the sequence numbers of lost messages to new ones. The stream then calls ``restored`` and
 // ends: a node has rejected its position, or reports another epoch.
 
-import { RequestRejected, coalesced, sleep } from "./cluster.js";
+import { RequestRejected, coalesced, isChatLost, newTransactionId, sleep } from "./cluster.js";
+import { checkSubscription, serverSentEvents, socketEvents } from "./event_transports.js";
 
-const IDLE_TIMEOUT_MS = 15_000; // longer than a node's keep-alive interval
 const RETRY_DELAY_MS = 300;
+const SOCKET_RETRY_MS = 60_000; // after a refusal
+const POSITION_POLL_MS = 3000;
+const STREAMING_TAB = "telegraft.streaming";
 const PAGE = 250;
+const MAX_SINGLE_READS = 4; // for more chats, the whole list is read
 
 export class EventStream {
-  constructor(cluster, { chats, message, people, invitations, connected, restored }) {
+  constructor(cluster, { chats, summaries, message, people, invitations, connected, polled, restored }) {
     this.cluster = cluster;
-    this.callbacks = { chats, message, people, invitations, connected, restored };
+    this.callbacks = { chats, summaries, message, people, invitations, connected, polled, restored };
     this.position = null;
     this.epoch = null; // changes whenever the cluster is restored
     this.ended = new AbortController();
-    this.refresh = coalesced(() => this.readChats());
+    this.tab = newTransactionId();
+    this.socketDue_ms = new Map(); // by the URL that has refused one
+    this.handover = null; // ends this tab's server-sent events
+    this.isListWanted = false;
+    this.wantedChats = new Set(); // ids
+    this.readWanted = coalesced(() => this.readSummaries());
     this.disconnect();
   }
 
   async start() {
+    this.followFocus();
     while (!this.ended.signal.aborted) {
+      const { url } = this.cluster;
       try {
-        await this.listen();
+        const isNodeUp = await this.listen({ cluster: this.cluster, url, position: this.position });
+        if (isNodeUp) continue;
       } catch (error) {
+        if (error.kind === "cluster-restored") return this.onRestored();
         if (error instanceof RequestRejected) throw error;
       }
       this.disconnect();
       this.callbacks.connected(false);
-      this.cluster.next();
+      if (this.cluster.url === url) this.cluster.next();
       await sleep(RETRY_DELAY_MS);
     }
   }
 
+  followFocus() {
+    const { signal } = this.ended;
+    const claim = () => localStorage.setItem(STREAMING_TAB, this.tab);
+    if (document.hasFocus()) claim();
+    addEventListener("focus", claim, { signal });
+    addEventListener("storage", ({ key }) => key === STREAMING_TAB && !this.mayStream && this.handover?.abort(), { signal });
+    document.addEventListener("freeze", () => this.handover?.abort(), { signal }); // it would miss another tab's claim
+  }
+
+  get mayStream() {
+    return localStorage.getItem(STREAMING_TAB) === this.tab;
+  }
+
   stop() {
+    if (this.mayStream) localStorage.removeItem(STREAMING_TAB);
     this.ended.abort();
   }
 
@@ -68,42 +99,60 @@ export class EventStream {
     this.callbacks.restored();
   }
 
-  async listen() {
-    const silence = new AbortController();
-    const headers = this.cluster.headers(this.position && { "Last-Event-ID": this.position });
-    let timer = setTimeout(() => silence.abort(), IDLE_TIMEOUT_MS);
+  /** Handle the events of one connection. Return whether to stay with its node, as do the next three methods. */
+  listen(subscription) {
+    if (performance.now() >= (this.socketDue_ms.get(subscription.url) ?? 0)) return this.listenToSocket(subscription);
+    return this.mayStream ? this.listenToStream(subscription) : this.poll(subscription);
+  }
+
+  async listenToSocket(subscription) {
+    await checkSubscription(subscription, this.ended.signal);
+    let isRefused = true;
+    for await (const event of socketEvents(subscription, this.ended.signal)) {
+      isRefused = false;
+      await this.handle(event);
+    }
+    if (isRefused) this.socketDue_ms.set(subscription.url, performance.now() + SOCKET_RETRY_MS);
+    return isRefused;
+  }
+
+  async listenToStream(subscription) {
+    this.handover = new AbortController();
+    const { signal } = this.handover;
     try {
-      const signal = AbortSignal.any([this.ended.signal, silence.signal]);
-      const open = (query) => fetch(`${this.cluster.url}/v1/events?${query}`, { headers, credentials: "omit", signal });
-      let response = await open("people=true&invitations=true");
-      if (response.status === 400) response = await open("people=true"); // a node of an earlier release
-      if (response.status === 401) throw new RequestRejected(401, await response.json());
-      if (response.status === 410) return this.onRestored();
-      if (!response.ok) return;
-      let buffer = "";
-      for (const reader = response.body.pipeThrough(new TextDecoderStream()).getReader(); ; ) {
-        const { value, done } = await reader.read();
-        if (done) return;
-        clearTimeout(timer);
-        timer = setTimeout(() => silence.abort(), IDLE_TIMEOUT_MS);
-        const events = (buffer + value).split("\n\n");
-        buffer = events.pop();
-        for (const event of events) await this.handle(parseFields(event));
-      }
-    } finally {
-      clearTimeout(timer);
+      for await (const event of serverSentEvents(subscription, AbortSignal.any([this.ended.signal, signal]))) await this.handle(event);
+      return false;
+    } catch (error) {
+      if (!signal.aborted || error instanceof RequestRejected) throw error;
+      await sleep(RETRY_DELAY_MS); // a tab that is being frozen stops here
+      return true;
     }
   }
 
-  async handle({ event = "message", id, data }) {
-    if (data === undefined || this.ended.signal.aborted) return;
+  /** Take only the newest position from a stream, and treat what came before it as a gap. */
+  async poll(subscription) {
+    const events = serverSentEvents({ ...subscription, position: null }, this.ended.signal);
+    const { value: newest } = await events.next();
+    await events.return();
+    if (!newest) return false;
+
+    const hasNews = newest.id !== this.position;
+    await this.handle(newest);
+    this.callbacks.polled();
+    if (hasNews) await Promise.all([this.handle({ event: "gap" }), this.handle({ event: "invitations" })]);
+    await sleep(POSITION_POLL_MS);
+    return true;
+  }
+
+  async handle({ event, id, data }) {
+    if (this.ended.signal.aborted) return;
     const isFirst = this.position === null;
     if (id) this.position = id;
-    if (event === "message") this.callbacks.message(JSON.parse(data));
-    else if (event === "people") this.callbacks.people(JSON.parse(data));
+    if (event === "message") this.callbacks.message(data);
+    else if (event === "people") this.callbacks.people(data);
     else if (event === "invitations") this.callbacks.invitations();
     else if (event === "position") {
-      const { epoch = "0" } = JSON.parse(data);
+      const { epoch = "0" } = data;
       if (epoch !== (this.epoch ??= epoch)) return this.onRestored();
       this.link.connect();
       this.callbacks.connected(true);
@@ -111,7 +160,38 @@ export class EventStream {
     } else if (event === "gap") await this.refresh();
   }
 
-  async readChats() {
+  // --- Summaries. One loop reads them, so that no response overtakes another. ---
+
+  /** Read the list of the user's chats. */
+  refresh() {
+    this.isListWanted = true;
+    return this.readWanted();
+  }
+
+  /** Read the summaries of the chats with these ids. */
+  refreshChats(ids) {
+    for (const id of ids) this.wantedChats.add(id);
+    return this.readWanted();
+  }
+
+  async readSummaries() {
+    const ids = [...this.wantedChats];
+    const needsList = this.isListWanted || ids.length > MAX_SINGLE_READS;
+    this.wantedChats.clear();
+    this.isListWanted = false;
+    if (needsList) return this.readList();
+    if (!ids.length) return;
+
+    try {
+      const options = { timeout_ms: Infinity, signal: this.ended.signal };
+      this.callbacks.summaries(await Promise.all(ids.map((id) => this.cluster.request("GET", `/v1/chats/${id}`, options))));
+    } catch (error) {
+      if (!isChatLost(error)) throw error;
+      await this.readList();
+    }
+  }
+
+  async readList() {
     this.callbacks.chats(await this.readAll("/v1/users/me/chats"));
   }
 
@@ -125,9 +205,4 @@ export class EventStream {
     }
     return items;
   }
-}
-
-function parseFields(event) {
-  const lines = event.split("\n").filter((line) => !line.startsWith(":"));
-  return Object.fromEntries(lines.map((line) => [line.slice(0, line.indexOf(":")), line.slice(line.indexOf(":") + 1).trim()]));
 }

@@ -1,42 +1,64 @@
-// Rereads the list of chats when its unread counts may differ from the node's.
+// Rereads the summaries of chats when their counts may differ from the node's.
 //
-// New messages are counted as they arrive. The page cannot count what a deletion removes, and no event reports that
+// Only a node knows whether a message mentions or notifies the user, and what a deletion removes. No event reports that
 // texts were erased, or that another tab or device has read or muted a chat.
 
-const SOON_MS = 400; // deletions within this time share one request
+import { coalesced, newTransactionId, sleep } from "./cluster.js";
+
+const SOON_MS = 400; // events within this time share one request
+const UNFOCUSED_MS = 1000; // the same in the other tabs, which may be many, and share the user's rate limit
 export const POLL_MS = 15_000; // of the list while anything is unread, and of the open chat
 const TAB_SIGNAL = "telegraft.changed";
 
 export class ListRefresher {
-  constructor(stream) {
-    this.stream = stream;
-    this.due = Infinity;
-    const { signal } = stream.ended;
-    addEventListener("storage", ({ key }) => key === TAB_SIGNAL && this.soon(), { signal });
-    addEventListener("focus", () => this.soon(), { signal });
+  constructor(chats) {
+    this.stream = chats.stream;
+    this.stale = new Map(); // by chat: whether only its counts are in doubt
+    this.timer = null;
+    this.refreshSoon = coalesced(() => this.refreshStale());
+
+    const { signal } = this.stream.ended;
+    const onStorage = ({ key, newValue }) => {
+      const chat = key === TAB_SIGNAL && chats.chats.get(newValue?.split(" ")[0]);
+      if (chat) this.reread(chat);
+    };
+    addEventListener("storage", onStorage, { signal });
+    addEventListener("focus", () => this.stream.refresh(), { signal });
   }
 
   stop() {
     clearTimeout(this.timer);
   }
 
-  soon() {
-    this.within(SOON_MS);
+  /** Read a chat's summary soon. */
+  reread(chat) {
+    this.stale.set(chat, false);
+    this.refreshSoon();
+  }
+
+  /** The same, unless the user has read the whole chat by then. */
+  recount(chat) {
+    if (!this.stale.has(chat)) this.stale.set(chat, true);
+    this.refreshSoon();
+  }
+
+  async refreshStale() {
+    if (!this.stale.size) return;
+    await sleep(document.hasFocus() ? SOON_MS : UNFOCUSED_MS);
+    const due = [...this.stale].filter(([chat, isOnlyCounts]) => !isOnlyCounts || chat.marker.read < chat.length);
+    this.stale.clear();
+    await this.stream.refreshChats(due.map(([chat]) => chat.id));
   }
 
   poll() {
-    this.within(POLL_MS);
+    this.timer ??= setTimeout(() => {
+      this.timer = null;
+      this.stream.refresh();
+    }, POLL_MS);
   }
 
-  within(delay_ms) {
-    if (this.due <= performance.now() + delay_ms) return;
-    this.due = performance.now() + delay_ms;
-    clearTimeout(this.timer);
-    this.timer = setTimeout(() => ((this.due = Infinity), this.stream.refresh()), delay_ms);
-  }
-
-  /** Make the browser's other tabs reread their lists, unless ``change`` is the same as last time. */
-  tellOtherTabs(change) {
-    localStorage.setItem(TAB_SIGNAL, change);
+  /** Make the browser's other tabs reread a chat's summary. */
+  tellOtherTabs(chat) {
+    localStorage.setItem(TAB_SIGNAL, `${chat.id} ${newTransactionId()}`); // only a new value causes an event
   }
 }

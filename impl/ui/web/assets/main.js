@@ -17,7 +17,8 @@ const PROBE_TIMEOUT_MS = 2000; // timeout for checking whether a reload would su
 const DRAFT_FILE_LIFETIME_MS = 7 * 86_400_000; // a tab that is closed leaves its files behind
 const cluster = new Cluster(location.origin);
 let session = null; // null until login
-let view = null;
+let chats = null; // runs for the whole session, also behind the cluster view
+let nodes = null; // the cluster view, while it is shown
 let farewell = null; // why the last session ended, unless the user logged out
 
 async function start() {
@@ -36,22 +37,25 @@ function setSession(stored) {
 
 function route() {
   closeDialogs(); // they belong to the page that is being left
-  if (!session && location.hash !== "#nodes") {
-    view?.stop();
-    view = null;
-    return show(loginPage(cluster, logIn, farewell));
-  }
-  const wanted = location.hash === "#nodes" ? ClusterView : ChatList;
-  if (view instanceof wanted) return view.route?.();
-  view?.stop();
-  view = new wanted(cluster, session, { logOut, restored });
-  show(view.element);
+  if (session) chats ??= new ChatList(cluster, session, { logOut, restored });
+  if (location.hash === "#nodes") nodes ??= new ClusterView(cluster);
+  else closeNodes();
+
+  const page = (nodes ?? chats)?.element ?? loginPage(cluster, logIn, farewell);
+  if (!page.isConnected) show(page);
+  if (chats?.isLoaded) chats.route();
+}
+
+function closeNodes() {
+  nodes?.stop();
+  nodes = null;
 }
 
 /** Discard everything that was read before the cluster was restored. No page reload: the origin node may be gone. */
 function restored() {
-  view.stop();
-  view = null;
+  chats.stop();
+  chats = null;
+  closeNodes();
   cluster.configuration = -1; // log indexes have started over
   route();
   showToast("The cluster was restored from a backup. Recent messages may be lost.");
@@ -72,7 +76,7 @@ function show(element) {
 async function logOut({ endedBecause } = {}) {
   if (!session || session.isEnding) return;
   session.isEnding = true;
-  view?.stop();
+  chats?.stop();
   closeDialogs();
   const stored = JSON.parse(localStorage.getItem(SESSION) ?? "{}");
   if (stored.session_id === session.session_id) localStorage.removeItem(SESSION); // or another tab has logged in since
@@ -83,7 +87,9 @@ async function logOut({ endedBecause } = {}) {
     history.replaceState(null, "", "#"); // the next user would join the open chat
   }
   cluster.endSession();
+  chats = null;
   farewell = endedBecause;
+  if (nodes && farewell) showToast(farewell); // this page needs no login, but notifications do
   setSession(null);
 }
 
@@ -120,6 +126,6 @@ document.addEventListener("securitypolicyviolation", ({ blockedURI }) => {
 
 addEventListener("beforeunload", (event) => hasUnsavedFiles() && event.preventDefault());
 
-acceptFiles(() => view?.open?.composer);
+acceptFiles(() => chats?.open?.composer);
 ignoreInputMethodKeys();
 start();

@@ -1,4 +1,4 @@
-// The parsed Markdown of one chat's texts. A node parses them (see impl/chat/markdown.py), in batches.
+// The parsed Markdown and the mentions of one chat's texts. A node parses them (see impl/chat/markdown.py), in batches.
 
 import { sleep } from "./cluster.js";
 
@@ -7,13 +7,14 @@ const MAX_TEXTS = 100; // per request
 const MAX_BYTES = 60_000; // of the texts in a request
 const RETRY_MS = 15_000; // the pause after a failure, such as the 404 of a node of an earlier release
 const MARKUP = /[*`\\]|~~|(?<![a-z0-9_])_|\]\(|<(?:https?|mailto):|^(?: {4}|\t)|^[ \t]*(?:>|(?:[-+]|\d+[.)])(?:\s|$))/im;
+const NO_MENTIONS = { names: [], broadcasts: [] };
 
 export class MarkdownCache {
   /** ``changed`` is called when ``get`` is worth calling again. */
-  constructor(cluster, changed) {
+  constructor(cluster, changed = () => {}) {
     this.cluster = cluster;
     this.changed = changed;
-    this.trees = new Map(); // by text, least recently used first
+    this.trees = new Map(); // {tree, mentions} by text, least recently used first
     this.wanted = new Set(); // texts that wait for their trees
   }
 
@@ -24,13 +25,36 @@ export class MarkdownCache {
 
   /** Return a text's blocks if they have arrived. Otherwise request them, if it has markup. */
   treeOf(text) {
-    const tree = this.trees.get(text);
-    if (this.trees.delete(text)) this.trees.set(text, tree);
-    else if (MARKUP.test(text)) {
+    return MARKUP.test(text) ? this.lookUp(text)?.tree : undefined;
+  }
+
+  /** Return the ``names`` and ``broadcasts`` that a node finds in a text: none until they arrive. */
+  mentionsIn(text) {
+    if (!text.includes("@")) return NO_MENTIONS;
+    return this.lookUp(text)?.mentions ?? NO_MENTIONS;
+  }
+
+  lookUp(text) {
+    const parsed = this.trees.get(text);
+    if (this.trees.delete(text)) this.trees.set(text, parsed);
+    else {
       if (!this.wanted.size) setTimeout(() => this.load(), 0);
       this.wanted.add(text);
     }
-    return tree;
+    return parsed;
+  }
+
+  /** Make one attempt to have a text's blocks ready for ``get``. */
+  async prepare(text) {
+    if (MARKUP.test(text)) await this.parse([text], { timeout_ms: 0 }).catch(() => {});
+  }
+
+  async parse(texts, options) {
+    const { items, mentions } = await this.cluster.request("POST", "/v1/markdown", { body: { texts }, ...options });
+    for (const [at, text] of texts.entries()) {
+      this.trees.set(text, { tree: items[at], mentions: mentions?.[at] });
+      this.wanted.delete(text);
+    }
   }
 
   clear() {
@@ -52,8 +76,7 @@ export class MarkdownCache {
   async load() {
     const texts = this.nextBatch();
     try {
-      const { items } = await this.cluster.request("POST", "/v1/markdown", { body: { texts } });
-      texts.forEach((text, at) => (this.trees.set(text, items[at]), this.wanted.delete(text)));
+      await this.parse(texts);
     } catch {
       await sleep(RETRY_MS); // the texts are readable as they are
       this.wanted.clear();

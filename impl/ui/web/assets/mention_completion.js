@@ -1,20 +1,20 @@
-// Suggests members while the user types "@" and the start of a name.
+// Suggests members, and everyone, while the user types "@" and the start of a name.
 
 import { h, isolate } from "./dom.js";
 
 const MAX_SUGGESTIONS = 6;
+const EVERYONE = { username: "all", name: "Everyone in this chat" };
 const BEFORE_CARET = /(?<![a-z0-9._@/-])@([\p{L}\p{M}\p{N}._-]*)$/iu;
 const AFTER_CARET = /^[a-z0-9._-]*[a-z0-9] ?|^ ?/i; // the rest of the name, which a suggestion replaces too
 
 export class MentionCompletion {
   /** ``changed`` is called after a suggestion has been inserted into ``field``. */
-  constructor(field, members, changed) {
+  constructor(field, chat, changed) {
     this.field = field;
-    this.members = members;
+    this.chat = chat;
     this.changed = changed;
     this.users = []; // the suggestions
-    // Pressing a suggestion must not take the focus, which would close the list and an on-screen keyboard.
-    this.element = h("ul", { id: "suggestions", role: "listbox", "aria-label": "Members to mention", hidden: true, onmousedown: (event) => event.preventDefault() });
+    this.element = h("ul", { id: "suggestions", role: "listbox", "aria-label": "Members to mention", hidden: true });
     field.setAttribute("aria-autocomplete", "list");
     field.setAttribute("aria-controls", this.element.id);
     for (const name of ["input", "click", "keyup", "focus", "blur"]) field.addEventListener(name, () => this.update());
@@ -25,7 +25,7 @@ export class MentionCompletion {
     const { field } = this;
     const typed = document.activeElement === field ? BEFORE_CARET.exec(field.value.slice(0, field.selectionStart))?.[1] : undefined;
     if (typed !== this.typed) [this.typed, this.at, this.isDismissed] = [typed, 0, false];
-    const users = typed === undefined || this.isDismissed ? [] : this.members.matching(typed).slice(0, MAX_SUGGESTIONS);
+    const users = typed === undefined || this.isDismissed ? [] : this.matching(typed);
     if (users.length !== this.users.length || users.some((user, at) => user !== this.users[at])) {
       [this.users, this.at] = [users, 0];
       this.element.replaceChildren(...users.map((user, at) => this.option(user, at)));
@@ -33,6 +33,13 @@ export class MentionCompletion {
     this.element.hidden = !users.length;
     [...this.element.children].forEach((option, at) => option.setAttribute("aria-selected", at === this.at));
     field.setAttribute("aria-activedescendant", users.length ? `suggestion-${this.at}` : "");
+  }
+
+  /** ``EVERYONE`` comes last, so that a hasty Enter picks a person. */
+  matching(typed) {
+    const members = this.chat.members.matching(typed);
+    if (this.chat.other || !EVERYONE.username.startsWith(typed.toLowerCase())) return members.slice(0, MAX_SUGGESTIONS);
+    return [...members.slice(0, MAX_SUGGESTIONS - 1), EVERYONE];
   }
 
   option(user, at) {

@@ -21,3 +21,8 @@ export function writtenTextOf(message) {
 export function isChange({ kind }) {
   return CHANGES.has(kind);
 }
+
+/** Whether a user wrote a message. A bot's message has its creator as the author, but is not theirs. */
+export function isOwn({ author, bot }, user) {
+  return author === user.user_id && !bot;
+}

@@ -46,10 +46,10 @@ export class MessageList {
     return this.anchor === null;
   }
 
-  /** Whether the user can see the list. */
+  /** Whether the user is looking at the list. A window without the focus may be behind others, or unattended. */
   get isVisible() {
     const isCovered = Boolean(document.querySelector("dialog[open], #suggestions:not([hidden])"));
-    return this.chat.chats.open === this.chat && document.visibilityState === "visible" && !isCovered;
+    return this.chat.chats.open === this.chat && document.visibilityState === "visible" && document.hasFocus() && !isCovered;
   }
 
   // --- Navigation ---

@@ -1,11 +1,10 @@
 // Renders one message and its actions.
 
-import { isText, writtenTextOf } from "./message_kinds.js";
+import { isOwn, isText, writtenTextOf } from "./message_kinds.js";
 import { setTabStops } from "./message_keys.js";
 import { canDelete } from "./members_dialog.js";
 import { pickEmoji } from "./emoji_picker.js";
 import { confirmAction } from "./forms.js";
-import { namesIn } from "./mentions.js";
 import { previewOf, textOf } from "./message_text.js";
 import { isUploading, uploadsOf } from "./outbox.js";
 import { reactionsOf, showReactions, toggleReaction } from "./reactions.js";
@@ -70,8 +69,8 @@ export function unsentInputsOf(chat, unsent, follows) {
 }
 
 function textInputsOf(chat, text) {
-  const mentioned = text.includes("@") ? namesIn(text) : [];
-  return [chat.markdown.treeOf(text), ...mentioned.map((name) => name === chat.chats.me.username || chat.members.has(name))];
+  const mentions = chat.markdown.mentionsIn(text);
+  return [chat.markdown.treeOf(text), mentions, ...mentions.names.map((name) => name === chat.chats.me.username || chat.members.has(name))];
 }
 
 /** Whether a message is shown under the name of the one before it. */
@@ -131,8 +130,8 @@ function eventOf(chat, items) {
 }
 
 function articleOf(chat, message, follows) {
-  const isMine = message.author === chat.chats.me.user_id && !message.bot;
-  const mentionsMe = !isMine && chat.marker.isMention(message);
+  const isMine = isOwn(message, chat.chats.me);
+  const mentionsMe = !isMine && (chat.marker.isMention(message) || chat.markdown.mentionsIn(message.text).broadcasts.length > 0);
   const className = ["message", isMine && "mine", message.bot && "bot", follows && "follows", mentionsMe && "mentions-me"].filter(Boolean).join(" ");
   return h(
     "article",

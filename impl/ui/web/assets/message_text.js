@@ -1,7 +1,6 @@
 // Renders a message's text: its Markdown, bare links and mentions. Each block and line takes the direction of its own
 // first letter. Mentions, links and code are isolated, so they do not decide it.
 
-import { namesIn } from "./mentions.js";
 import { writtenTextOf } from "./message_kinds.js";
 import { h, isolate } from "./dom.js";
 import { authorNameOf, botMarkOf } from "./authors.js";
@@ -12,12 +11,13 @@ const SAFE_URL = /^(https?:\/\/|mailto:)/i;
 // A bare URL ends before closing punctuation, but may contain pairs of parentheses.
 const BARE_URL = /(\bhttps?:\/\/(?:[^\s<>"()]|\([^\s<>"()]*\))+(?<!['.,;:!?\]]))/;
 const SITE = /(?:https?:\/\/(?:www\.)?|\bwww\.)([^\s/?#]+)/i;
-const AT_NAME = /@([a-z0-9](?:[a-z0-9._-]*[a-z0-9_])?)/gi; // ``namesIn`` decides whether it is a mention
+const AT_NAME = /@([a-z0-9](?:[a-z0-9._-]*[a-z0-9_])?)/gi; // a node decides whether it is a mention
+const IN_WORD = /[\p{Script=Latin}0-9._-]/u; // before the "@" of an email address
 const PREVIEW_CHARACTERS = 200;
 
 /** Return the element for a text in a chat. */
 export function textOf(chat, text) {
-  const names = namesIn(text);
+  const { names, broadcasts } = chat.markdown.mentionsIn(text);
 
   function node(one, dir) {
     if (typeof one === "string") return one.split(BARE_URL).flatMap((part, at) => (at % 2 ? link(chat, part, "ltr", isolate(part)) : withMentions(part)));
@@ -39,9 +39,9 @@ export function textOf(chat, text) {
     let end = 0;
     for (const { 0: { length }, 1: written, index: start } of part.matchAll(AT_NAME)) {
       const name = written.toLowerCase();
-      const context = part.slice(Math.max(start - 1, 0), start + length + 1);
-      if (!names.includes(name) || !namesIn(context).includes(name)) continue;
-      const className = name === chat.chats.me.username ? "mention me" : chat.members.has(name) ? "mention" : null;
+      if (!names.includes(name) || IN_WORD.test(part.charAt(start - 1))) continue;
+      const isMe = name === chat.chats.me.username || broadcasts.includes(name);
+      const className = isMe ? "mention me" : chat.members.has(name) && "mention";
       nodes.push(part.slice(end, start), h("bdi", { className }, part.slice(start, (end = start + length))));
     }
     return [...nodes, part.slice(end)];

@@ -1,57 +1,58 @@
-// Desktop notifications for mentions and direct messages, and the count in the page's title.
+// Announces the messages that notify the user, and counts them in the page's title.
 //
-// The event stream delivers each message once, also after a reconnection. Of a user's tabs, only the one that holds a
-// lock notifies. A tab takes the lock when it gets the focus, and another one inherits it when that tab is closed.
+// A node decides which messages those are. One is announced if it is the ``last_notification`` of a summary and newer than
+// the chat's previous summary. That excludes the backlog at load, and what a new level or a deletion brings to light.
+// Every tab tries, since any other may be frozen; ``showNotification`` lets only the first one through.
 
+import { formatCount } from "./chat_header.js";
+import { coalesced, isChatLost, sleep } from "./cluster.js";
 import { h, isolate, setChildren } from "./dom.js";
-import { namesIn } from "./mentions.js";
-import { isText } from "./message_kinds.js";
+import { MarkdownCache } from "./markdown_cache.js";
+import { writtenTextOf } from "./message_kinds.js";
 import { startOf } from "./message_text.js";
+import { claimAlert } from "./notification_content.js";
+import { showNotification, withdrawAllNotifications, withdrawNotification } from "./notification_display.js";
 
-const DELAY_MS = 1500; // lets a device on which the user is reading move the read marker first
-const MAX_PENDING = 200; // messages; older ones are dropped
+const DELAY_MS = 1000; // lets a device on which the user is reading move the read marker first
 const OFFER_DISMISSED = "telegraft.notifications.dismissed";
 
 const STATES = {
-  default: "Get desktop notifications for mentions and direct messages.",
-  granted: "Desktop notifications are on while this page is open. Mute a chat to stop them for it.",
-  denied: "Your browser blocks desktop notifications. Allow them in its settings for this site.",
-  unavailable: "Desktop notifications need HTTPS and a browser that supports them.",
+  default: "Get notified of messages that are addressed to you.",
+  granted: "Notifications are on. The bell in a chat's header chooses which of its messages notify you.",
+  denied: "Your browser blocks notifications. Allow them in its settings for this site.",
+  unavailable: "Notifications need HTTPS and a browser that supports them.",
 };
 
-/** Return the number of a chat's unread messages that are addressed to the user. */
-function addressedCount(chat) {
-  return chat.other ? chat.marker.unread : chat.marker.mentions;
+export function countNotifications(chats) {
+  return chats.reduce((sum, chat) => sum + chat.marker.notifications, 0);
 }
 
-/** Return the page's title: a count of mentions, direct messages and invitations, or a dot for other unread messages. */
+/** Return the page's title: a count of notifications and invitations, or a dot for other unread messages. */
 export function titleOf(chats, invitationCount) {
-  const heard = chats.filter((chat) => !chat.item.muted);
-  const count = heard.reduce((sum, chat) => sum + addressedCount(chat), invitationCount);
-  if (count) return `(${count > 99 ? "99+" : count}) Telegraft`;
-  return heard.some((chat) => chat.marker.unread) ? "• Telegraft" : "Telegraft";
+  const count = countNotifications(chats) + invitationCount;
+  if (count) return `(${formatCount(count)}) Telegraft`;
+  return chats.some((chat) => chat.marker.unread && !chat.item.muted) ? "• Telegraft" : "Telegraft";
 }
 
-const isAvailable = () => Boolean(globalThis.Notification && globalThis.navigator?.locks);
+const isAvailable = () => Boolean(globalThis.Notification) && globalThis.isSecureContext !== false;
 const permission = () => (isAvailable() ? Notification.permission : "unavailable");
 
 export class Notifications {
   constructor(chats, signal) {
     this.chats = chats;
-    this.pending = []; // messages that may deserve a notification
-    this.shown = new Map(); // notifications by chat
+    this.signal = signal;
+    this.covered = new WeakMap(); // by chat: the length of its log in the previous summary
+    this.pending = new Map(); // by chat: the sequence number after which a message is still to be announced
+    this.reviewed = new WeakMap(); // by chat: {read, last} at the last look for outdated notifications
+    this.announceSoon = coalesced(() => this.announcePending());
     this.offer = h("div", { className: "permission" }); // asks once, in the sidebar
     this.setting = h("div", { className: "permission" }); // always shows the state
     this.drawPermission();
-    if (!isAvailable()) return;
-    this.requestLock({ steal: document.hasFocus() });
-    addEventListener("focus", () => (this.requestLock({ steal: true }), this.drawPermission()), { signal });
+    addEventListener("focus", () => this.drawPermission(), { signal });
   }
 
   stop() {
-    clearTimeout(this.timer);
-    this.lock?.release.abort();
-    for (const notification of this.shown.values()) notification.close();
+    withdrawAllNotifications();
   }
 
   drawPermission() {
@@ -65,75 +66,62 @@ export class Notifications {
     setChildren(this.offer, isOffered ? [h("p", null, STATES.default), h("button", { className: "plain", onclick: dismiss }, "Not now"), turnOn()] : []);
   }
 
-  async requestLock({ steal }) {
-    if (this.lock?.isHeld) return;
-    this.lock?.release.abort();
-    const lock = (this.lock = { isHeld: false, release: new AbortController() });
-    const { signal } = lock.release;
-    const hold = () => signal.aborted || new Promise((resolve) => ((lock.isHeld = true), signal.addEventListener("abort", resolve)));
-    try {
-      await navigator.locks.request(`telegraft.notifications.${this.chats.me.user_id}`, steal ? { steal } : { signal }, hold);
-    } catch (error) {
-      lock.isHeld = false;
-      if (error.name === "AbortError" && !signal.aborted) this.requestLock({ steal: false }); // another tab has taken it
+  /** Consider a chat's new summary. */
+  receive(chat, { isBacklog }) {
+    const { as_of: length, last_notification: last } = chat.item;
+    if (last === undefined && !isBacklog) return; // from a node of an earlier release; an upgraded one will tell
+    const covered = isBacklog ? length : (this.covered.get(chat) ?? 0);
+    this.covered.set(chat, Math.max(covered, length));
+    if (!last || last.seq <= covered || permission() !== "granted") return;
+
+    // The user has seen it, but unread messages above may hold the marker back, which is all that other tabs know of.
+    if (chat.marker.isCleared(last.seq)) claimAlert(this.addressOf(chat, last));
+    if (!this.pending.has(chat)) this.pending.set(chat, covered);
+    this.announceSoon();
+  }
+
+  async announcePending() {
+    const chats = [...this.pending.keys()];
+    if (!chats.length) return;
+    await sleep(DELAY_MS);
+    await this.chats.stream.refreshChats(chats.map(({ id }) => id)); // another device may have read or muted a chat
+
+    for (const chat of chats) {
+      const after = this.pending.get(chat);
+      this.pending.delete(chat);
+      try {
+        if (chat.marker.lastNotification > after) await this.announce(chat, chat.marker.lastNotification);
+      } catch (error) {
+        if (!isChatLost(error)) throw error;
+      }
     }
   }
 
-  /** Consider a message from the event stream. Its chat may not be in the list yet. */
-  receive(item) {
-    const chat = this.chats.chats.get(item.chat_id);
-    if (item.kind === "delete") this.pending = this.pending.filter((one) => one.chat_id !== item.chat_id || one.seq !== item.about);
-    if (permission() !== "granted") return;
-    if (!isText(item) || !item.text || item.author === this.chats.me.user_id) return;
-    if (chat && (!this.isAddressed(chat, item) || (chat.isShown && document.hasFocus()))) return;
-    chat?.markdown.get(item.text); // parsed during the delay
-    if (!this.pending.length) this.timer = setTimeout(() => this.flush(), DELAY_MS);
-    this.pending = [...this.pending, item].slice(-MAX_PENDING);
+  async announce(chat, seq) {
+    const isWanted = () => seq <= chat.marker.lastNotification && !chat.marker.isCleared(seq) && !this.signal.aborted;
+    if (!isWanted()) return;
+    const { items } = await chat.request("GET", `/timeline?seqs=${seq}`, { timeout_ms: Infinity, signal: this.signal });
+    const [item] = items;
+    if (!item || item.deleted) return;
+
+    const markdown = new MarkdownCache(this.chats.cluster);
+    await Promise.all([markdown.prepare(writtenTextOf(item)), this.chats.names.load([item.author])]);
+    const author = item.bot ? `${isolate(item.bot)} (bot)` : this.chats.nameOf(item.author);
+    const title = chat.other ? author : `${author} in ${isolate(chat.name)}`;
+    if (isWanted()) await showNotification({ ...this.addressOf(chat, item), title, body: startOf({ markdown }, item) });
   }
 
-  isAddressed(chat, item) {
-    return Boolean(chat.other) || namesIn(item.text).includes(this.chats.me.username);
+  addressOf(chat, { message_id, seq }) {
+    return { user_id: this.chats.me.user_id, chat_id: chat.id, message_id, seq };
   }
 
-  /** Show the newest pending message of each chat. */
-  async flush() {
-    const items = this.pending.splice(0);
-    if (!items.length || !this.lock.isHeld) return; // checked late, in case the other tab has just been closed
-    await this.chats.stream.refresh(); // another device may have read or muted a chat
-    await this.chats.names.load(items.map((item) => item.author));
-    const newest = new Map();
-    for (const item of items) {
-      const chat = this.chats.chats.get(item.chat_id);
-      if (!chat || chat.item.muted || !this.isAddressed(chat, item)) continue;
-      // A window behind others also marks its chat as read.
-      if (chat.isShown ? !document.hasFocus() : item.seq > chat.marker.read) newest.set(chat, item);
-    }
-    for (const [chat, item] of newest) this.show(chat, item);
-  }
-
-  show(chat, item) {
-    const author = this.chats.nameOf(item.author);
-    const body = startOf(chat, item);
-    let notification;
-    try {
-      notification = new Notification(chat.other ? author : `${author} in ${isolate(chat.name)}`, { body, tag: chat.id, renotify: true });
-    } catch (error) {
-      if (error instanceof TypeError) return; // browsers on phones allow only push notifications
-      throw error;
-    }
-    notification.onclick = () => {
-      focus();
-      location.hash = chat.id;
-      chat.find(item.seq);
-      notification.close();
-    };
-    this.shown.set(chat, notification);
-  }
-
-  /** Withdraw the notification about a chat that the user is now looking at. */
-  withdraw(chat) {
-    if (!this.shown.has(chat) || !document.hasFocus()) return;
-    this.shown.get(chat).close();
-    this.shown.delete(chat);
+  /** Withdraw a chat's notification if its message was read, deleted or muted. A push or another tab may have shown it. */
+  withdrawIfOutdated(chat) {
+    const { read, lastNotification } = chat.marker;
+    const last = chat.marker.isCleared(lastNotification) ? 0 : lastNotification;
+    const before = this.reviewed.get(chat);
+    this.reviewed.set(chat, { read, last });
+    const isOutdated = last < before?.last || (!last && read !== before?.read);
+    if (isOutdated && permission() === "granted") withdrawNotification(chat.id);
   }
 }

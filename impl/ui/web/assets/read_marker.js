@@ -3,10 +3,11 @@
 // The marker says that everything up to it has been read, so it must not pass a message that was never on screen. The
 // tab collects *cleared* ranges of the log: messages that the user has seen, and entries that never count as unread. The
 // marker moves through the range that touches it. Later ranges wait until the user has seen the messages in between.
+//
+// Unread messages are counted as they arrive. The numbers of mentions and notifications come only from a node's summaries.
 
 import { coalesced, sleep } from "./cluster.js";
-import { namesIn } from "./mentions.js";
-import { isText } from "./message_kinds.js";
+import { isOwn, isText } from "./message_kinds.js";
 
 const SAVE_DELAY_MS = 400; // moves within this time share one request
 const MAX_COUNT = 100; // a node counts no further
@@ -19,19 +20,21 @@ export class ReadMarker {
     this.saved = 0; // the cluster's marker is at least here
     this.unread = 0;
     this.mentions = 0;
+    this.notifications = 0;
+    this.lastNotification = 0; // the sequence number of the newest message that notifies
     this.hasUncounted = false; // whether events were skipped since the counts were taken
     this.cleared = []; // {after, last}, ascending and not adjacent
-    this.arrivals = []; // {seq, isMention} of the newest unread messages that came as events
+    this.arrivals = []; // {seq, text} of the newest unread messages that came as events
     this.save = coalesced(() => this.saveOnce());
   }
 
   /** Whether a message counts as unread while it is beyond the marker. */
   counts(message) {
-    return isText(message) && Boolean(message.text) && message.author !== this.chat.chats.me.user_id;
+    return isText(message) && Boolean(message.text) && !isOwn(message, this.chat.chats.me);
   }
 
   isMention({ text }) {
-    return text.includes("@") && namesIn(text).includes(this.chat.chats.me.username);
+    return this.chat.markdown.mentionsIn(text).names.includes(this.chat.chats.me.username);
   }
 
   isCleared(seq) {
@@ -48,13 +51,20 @@ export class ReadMarker {
     return range?.after <= this.read ? range.last : this.read;
   }
 
-  /** Take the counts from a summary of the chat that includes all events so far. */
-  update({ read, unread, mentions }) {
-    if (read < this.read) return; // the user has since read further
-    this.setRead(read);
-    this.saved = read;
+  /** Take the counts from a summary. Events may have overtaken it, in a busy chat every time. */
+  update(summary) {
+    const { as_of: length, read, unread, mentions, notifications, last_notification: last } = summary;
+    const isCurrent = length === this.chat.length && read >= this.read;
+    if (notifications !== undefined || summary.muted) { // a node of an earlier release reports none
+      this.notifications = notifications ?? 0;
+      this.lastNotification = last?.seq ?? 0;
+    }
+    this.mentions = this.read < length ? mentions : 0;
+    this.setRead(Math.max(read, this.read));
+    this.saved = Math.max(read, this.saved);
+    if (!isCurrent) return;
+
     this.unread = unread;
-    this.mentions = mentions;
     this.hasUncounted = false;
   }
 
@@ -70,10 +80,8 @@ export class ReadMarker {
     if (!this.counts(event)) return this.clear(event.seq - 1, event.seq);
     if (event.seq <= this.read) return; // a page of the timeline was ahead of the event stream
 
-    const isMention = this.isMention(event);
     this.unread += 1;
-    if (isMention) this.mentions += 1;
-    this.arrivals = [...this.arrivals, { seq: event.seq, isMention }].slice(-MAX_COUNT);
+    this.arrivals = [...this.arrivals, { seq: event.seq, text: event.text }].slice(-MAX_COUNT);
   }
 
   /** If ``items`` has all the unread messages that an earlier ``summary`` counted, clear what comes before them. */
@@ -112,9 +120,12 @@ export class ReadMarker {
   setRead(read) {
     this.read = read;
     this.cleared = this.cleared.filter(({ last }) => last > read);
+    if (read < this.lastNotification) return;
+    this.notifications = 0;
+    this.lastNotification = 0;
   }
 
-  /** Move the marker. The counts are estimated from ``items`` until the next summary arrives. */
+  /** Move the marker. The unread count is estimated from ``items`` until the next summary arrives. */
   moveTo(read, items) {
     if (read <= this.read) return;
     if (read >= this.chat.length) {
@@ -123,7 +134,6 @@ export class ReadMarker {
     } else {
       const passed = items.filter((item) => this.counts(item) && this.read < item.seq && item.seq <= read);
       this.unread = reduced(this.unread, passed.length);
-      this.mentions = reduced(this.mentions, passed.filter((item) => this.isMention(item)).length);
     }
     this.setRead(read);
     this.chat.chats.draw();
@@ -138,8 +148,8 @@ export class ReadMarker {
     const { stream, refresher } = chat.chats;
     await stream.requestInEpoch(stream.epoch, "PUT", `/v1/chats/${chat.id}/marker`, { body: { read }, timeout_ms: Infinity });
     this.saved = Math.max(read, this.saved);
-    refresher.tellOtherTabs(`${chat.id} read ${read}`);
-    if (this.read < chat.length) refresher.soon();
+    refresher.tellOtherTabs(chat);
+    if (this.read < chat.length) refresher.recount(chat);
   }
 }
 

@@ -45,8 +45,8 @@ export class UnreadButtons {
     const { items } = this.list.timeline;
     const loaded = items.filter((item) => item.seq >= boundary && marker.isUnseen(item));
     const arrived = marker.arrivals.filter(({ seq }) => seq > items.at(-1).seq && !marker.isCleared(seq));
-    const mentions = loaded.filter((item) => marker.isMention(item)).length + arrived.filter(({ isMention }) => isMention).length;
-    return { unread: loaded.length + arrived.length, mentions };
+    const unseen = [...loaded, ...arrived];
+    return { unread: unseen.length, mentions: unseen.filter((message) => marker.isMention(message)).length };
   }
 }
 

@@ -154,7 +154,9 @@ export class Upload {
       this.isStalled = attempt > cluster.urls.length;
       this.card.draw();
     };
-    return cluster.transfers.run("up", () => cluster.request(method, this.path + path, { ...options, timeout_ms: Infinity, isNewRoute: true, signal, onFailure }));
+    const send = (interrupted) =>
+      cluster.request(method, this.path + path, { ...options, timeout_ms: Infinity, isNewRoute: true, signal: AbortSignal.any([signal, interrupted]), onFailure });
+    return cluster.transfers.run("up", send);
   }
 
   async describe(error) {

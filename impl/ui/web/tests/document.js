@@ -190,6 +190,7 @@ globalThis.document = {
   body,
   activeElement: body,
   visibilityState: "visible",
+  hasFocus: () => true,
   createElement: (tag) => new Element(tag),
   createElementNS: (_, tag) => new Element(tag),
   getElementById: (id) => body.all.find((one) => one.id === id) ?? null,
@@ -197,7 +198,9 @@ globalThis.document = {
   querySelectorAll: (selector) => body.querySelectorAll(selector.replace("[open]", "")),
   addEventListener: Element.prototype.addEventListener,
 };
-globalThis.addEventListener = () => {};
+const listeners = [];
+globalThis.addEventListener = (type, listener, { signal } = {}) => listeners.push({ type, listener, signal });
+globalThis.dispatchEvent = (event) => listeners.filter(({ type, signal }) => type === event.type && !signal?.aborted).forEach(({ listener }) => listener(event));
 globalThis.location = { hash: "", origin: "http://a" };
 globalThis.requestAnimationFrame = (call) => setTimeout(call, 16);
 globalThis.visualViewport = { offsetTop: 0, height: Infinity, addEventListener };

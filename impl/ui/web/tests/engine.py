@@ -14,7 +14,7 @@ from impl.ui.web.static_files import assets
 
 HOST = "".join(Path(__file__).with_name(name).read_text() for name in ("host.js", "document.js"))
 IMPORT = re.compile(r'^import (\{.*?\}) from "\./(.*?)";$', re.MULTILINE)
-EXPORT = re.compile(r"^export ((?:async )?(?:class|function|const) (\w+))", re.MULTILINE)
+EXPORT = re.compile(r"^export ((?:async )?(?:class|function\*?|const) (\w+))", re.MULTILINE)
 
 
 class Engine:

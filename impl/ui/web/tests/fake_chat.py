@@ -2,9 +2,11 @@
 
 from types import SimpleNamespace
 
-from impl.ui.web.tests.fake_node import FakeNode, page_of
+from impl.ui.web.tests.fake_node import OPEN, FakeNode, page_of
 from spec import chat
-from spec.chat import timeline, user_views
+from spec.chat import notifications, timeline, user_views
+from spec.chat.mentions import names_in
+from spec.chat.types import User
 from spec.chat.unread import unread_messages
 
 ANN, BOB, CY = 7, 8, 9
@@ -39,6 +41,8 @@ class FakeChat(FakeNode):
     def __init__(self, length, *, read=None, **summary):
         super().__init__(setup=SETUP)
         self.log = []
+        self.bots = {}  # labels by sequence number
+        self.level = "addressed"
         self.events = []  # not yet delivered
         self.read = length if read is None else read
         self.roles = {"owner": str(ANN), "moderators": []}
@@ -47,17 +51,19 @@ class FakeChat(FakeNode):
             MARKER: self._move_marker,
             f"{TIMELINE}/1/reactions": self._list_reactions,
             "GET /v1/chats/5/roles": lambda _: self.roles,
+            "GET /v1/chats/5": lambda _: self._summary() | summary,
             "GET /v1/users/me/chats": lambda _: page_of([self._summary() | summary]),
         }
         self.post_many(length)
 
     # --- the node ---
 
-    def post(self, text="hello", *, kind="text", author=BOB, about=None):
+    def post(self, text="hello", *, kind="text", author=BOB, about=None, bot=""):
         seq = len(self.log) + 1
         message = chat.Message(seq, 100 + seq, kind, author, "", f"{about} {text}" if about else text)
         self.log.append(message)
-        self.events.append(as_json(message) | {"chat_id": "5", "text": text, "about": about})
+        self.bots[seq] = bot
+        self.events.append(as_json(message) | {"chat_id": "5", "text": text, "about": about, "bot": bot})
         if kind == "delete":
             self.erase(lambda other: other.seq == about)
         return seq
@@ -72,26 +78,36 @@ class FakeChat(FakeNode):
 
     @property
     def _subject(self):
-        return SimpleNamespace(messages=self.log, as_of=len(self.log))
+        return SimpleNamespace(messages=self.log, as_of=len(self.log), bots=self.bots)
 
     def _summary(self):
         unread = unread_messages(self._subject, ANN, self.read)
+        addressed = notifications.addressed_to(self._subject, User(ANN, "ann"))
+        notifying = {"all": unread, "addressed": [one for one in addressed if one in unread], "none": []}[self.level]
         return {
+            "notify": self.level,
+            "muted": self.level == "none",
+            "notifications": len(notifying),
+            "last_notification": as_json(notifying[-1]) if notifying else None,
             "chat_id": "5",
             "name": "tea",
             "as_of": len(self.log),
             "read": self.read,
             "unread": min(len(unread), user_views.UNREAD_WINDOW),
-            "mentions": sum(user_views.is_mentioned(ANN, "ann", message) for message in unread),
+            "mentions": sum("ann" in names_in(message.text) for message in unread),
         }
 
     def _read_timeline(self, query):
+        page = as_json(self._timeline_page(query))
+        return page | {"items": [item | {"bot": self.bots[item["seq"]]} for item in page["items"]]}
+
+    def _timeline_page(self, query):
         if "seqs" in query:
             seqs = tuple(map(int, query["seqs"].split(",")))
-            return as_json(timeline.find_items(self._subject, timeline.FindTimelineItems(ANN, 5, seqs)))
+            return timeline.find_items(self._subject, timeline.FindTimelineItems(ANN, 5, seqs))
         limit = int(query.pop("limit"))
         [(direction, seq)] = query.items() or [("before", len(self.log) + 1)]
-        return as_json(timeline.read_timeline(self._subject, timeline.ReadTimeline(ANN, 5, direction, int(seq), limit)))
+        return timeline.read_timeline(self._subject, timeline.ReadTimeline(ANN, 5, direction, int(seq), limit))
 
     def _list_reactions(self, query):
         command = timeline.ListReactions(ANN, 5, 1, chat.Page(int(query["after"]), 2))
@@ -103,6 +119,12 @@ class FakeChat(FakeNode):
         return {}
 
     # --- the tab ---
+
+    def load(self, setup):
+        """Load the page again."""
+        self.events.clear()
+        self.do(f"all.stop(); {setup}; ({OPEN})()")
+        return self
 
     def open(self):
         self.events.clear()

@@ -3,6 +3,7 @@
 import json
 from urllib.parse import parse_qsl, urlsplit
 
+from impl.api.endpoints import markdown
 from impl.ui.web.tests.engine import Engine
 
 USERS = [
@@ -25,6 +26,11 @@ def page_of(items):
     return {"items": items, "next": None}
 
 
+def parsed(texts):
+    """Return a node's response to a request to parse these texts."""
+    return json.loads(markdown._encoded([markdown._parse_some([text])[0][0] for text in texts]))
+
+
 class FakeNode:
     """A route maps a request's query and body to a response's content, to the reason for rejecting it, or to None for
     a lost connection. Other requests get no response."""
@@ -34,6 +40,8 @@ class FakeNode:
         self.routes = {
             "GET /v1/users/me/chats": lambda _: page_of(self.chats),
             "GET /v1/directory/users": lambda _: page_of(self.users),
+            "GET /v1/chats/5": lambda _: self.chats[0],
+            "POST /v1/markdown": lambda body: parsed(body["texts"]),
             "GET /v1/users": lambda _: {"items": self.users},
         }
         self.page = Engine("chat_list.js", answer=self._answer)

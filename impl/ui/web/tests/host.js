@@ -84,6 +84,25 @@ globalThis.fetch = (url, { method = "GET", headers = {}, body = null, signal }) 
   });
 globalThis.TextDecoderStream = class {};
 
+/** ``respond`` gives {frames, ends} for the method UPGRADE; anything else refuses it. Messages wait for credits. */
+globalThis.WebSocket = class {
+  credits = 0;
+  constructor(url) {
+    Object.assign(this, JSON.parse(respond(JSON.stringify({ method: "UPGRADE", url, headers: {}, body: null }))));
+    setTimeout(() => (this.frames ? this.onopen() : this.onclose()), 0);
+  }
+  send(text) {
+    this.credits += JSON.parse(text).credits;
+    while (this.frames.length && this.credits > 0) {
+      const frame = this.frames.shift();
+      this.credits -= frame.items?.length ?? 0;
+      this.onmessage({ data: JSON.stringify(frame) });
+    }
+    if (this.ends && !this.frames.length) this.onclose();
+  }
+  close() {}
+};
+
 // There is no IndexedDB, as in a browser that refuses to store files.
 globalThis.Blob = class Blob {
   constructor(parts, { type = "" } = {}) {

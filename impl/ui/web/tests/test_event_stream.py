@@ -1,5 +1,7 @@
 """The event stream delivers each message once and in order, wherever the connection breaks."""
 
+from urllib.parse import parse_qsl, urlsplit
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -15,6 +17,8 @@ OPEN = """() => {
     chats: (items) => received.push(items.length),
     message: ({ seq }) => received.push(seq),
     people: ({ here }) => received.push(here),
+    invitations: () => {},
+    polled: () => {},
     connected: () => {},
     restored: () => received.push("restored"),
   });
@@ -24,7 +28,7 @@ OPEN = """() => {
 
 class Nodes:
     """Fake nodes with a message at each position. ``cuts`` gives, for each of the first streams, its length, its chunk
-    size, and whether the client sees it close."""
+    size, and whether the client sees it close. They refuse WebSockets."""
 
     def __init__(self, cuts=(), *, gap_after=None):
         self.cuts = list(cuts)
@@ -34,6 +38,8 @@ class Nodes:
     def answer(self, request):
         if "/v1/users/me/chats" in request["url"]:
             return {"status": 200, "content": {"items": [], "next": None}}
+        if request["method"] != "GET":
+            return {"status": 200}
         self.urls.append(request["url"])
         position = int(request["headers"].get("Last-Event-ID", 0))
         text = f"retry: 1000\nevent: position\nid: {position}\ndata: {{}}\n\n"
@@ -96,7 +102,7 @@ def test_a_restore_ends_the_stream_and_holds_back_requests_about_its_messages(se
     streams, marked = [stream_in(7, ends=True), second], []
 
     def answer(request):
-        if "/v1/events" in request["url"]:
+        if request["method"] == "GET" and "/v1/events" in request["url"]:
             return streams.pop(0)
         if "/marker" in request["url"]:
             marked.append(request)
@@ -119,3 +125,31 @@ def test_a_node_that_does_not_know_invitations_still_delivers_messages():
     page.call(OPEN)
     page.run(5000)
     assert page.call("() => received") == [0, *range(1, MESSAGES + 1)]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("ends", [True, False], ids=["closed", "silent"])
+def test_sockets_resume_on_the_next_node_and_need_no_event_stream(ends):
+    hosts = []
+
+    def answer(request):
+        url = urlsplit(request["url"])
+        assert (request["method"], url.path) != ("GET", "/v1/events")
+        if request["method"] != "UPGRADE":
+            return {"status": 200, "content": {"items": [], "next": None}}
+        hosts.append(url.netloc)
+        since = int(dict(parse_qsl(url.query)).get("since", 0))
+        pages = [{"items": [{"seq": seq, "message_id": str(seq)}]} for seq in range(since + 1, since + 301)]
+        return {"frames": [{"progress": {"position": str(since)}}, *pages], "ends": ends and not since}
+
+    page = Engine("event_stream.js", answer=answer)
+    page.call(OPEN)
+    page.run(1000 if ends else 20_000)
+    assert (hosts, page.call("() => received")) == (["a", "b"], list(range(601)))
+
+
+def test_a_lost_position_is_noticed_although_a_socket_cannot_report_it():
+    page = Engine("event_stream.js", answer=lambda _: {"status": 410})
+    page.call(OPEN)
+    page.run(0)
+    assert page.call("() => received") == ["restored"]

@@ -94,6 +94,28 @@ def test_stalled_transfers_leave_connections_for_messages_and_for_the_other_dire
     assert page.call("() => started") == ["down", "down", "up"]
 
 
+START_DOWNLOADS = """() => {
+  const pool = new transfers.Transfers();
+  globalThis.running = 0;
+  const download = (signal) => until(signal, () => (running += 1)).finally(() => (running -= 1));
+  for (let count = 0; count < 3; count++) pool.run("down", download);
+}"""
+
+
+@pytest.mark.long
+def test_tabs_that_start_at_once_share_the_limit_and_outlast_a_tab_that_hangs():
+    tabs = [Engine("transfers.js"), Engine("transfers.js")]
+    for tab in tabs:
+        tab.call(START_DOWNLOADS)
+    tabs[0].storage = tabs[1].storage = tabs[0].storage | tabs[1].storage
+    for tab in tabs:
+        tab.run(2000)
+    tabs.sort(key=lambda tab: tab.call("() => running"))
+    assert [tab.call("() => running") for tab in tabs] == [0, 2]
+    tabs[0].run(15_000)
+    assert tabs[0].call("() => running") == 2
+
+
 @pytest.mark.parametrize("ends", [True, False], ids=["cut", "silent"])
 @pytest.mark.parametrize(("status", "pieces"), [(206, [[3, 4, 5]]), (200, [[1], [2, 3], [4, 5]])])
 def test_an_interrupted_download_continues_without_gaps_or_repeats(ends, status, pieces):

@@ -14,6 +14,7 @@ from impl.http import limits
 from impl.ui.web.static_files import assets
 from impl.ui.web.tests.chat_data import OPEN, RECEIVE, SHOW, entry, listed
 from impl.ui.web.tests.engine import Engine
+from impl.ui.web.tests.fake_node import parsed
 
 CONNECT = "() => { chats.cluster = tea.markdown.cluster = new cluster.Cluster('http://a'); }"
 FIND = """(tag) => tea.messages.querySelectorAll(tag).map(
@@ -40,7 +41,7 @@ class Node:
         self.batches.append(texts)
         if not self.has_markdown:
             return {"status": 404, "content": {"type": "urn:telegraft:problem:not-found"}}
-        return {"status": 200, "content": {"items": [*map(self.tree_of, texts)]}}
+        return {"status": 200, "content": parsed(texts) | {"items": [*map(self.tree_of, texts)]}}
 
 
 def showing(node, *texts):
@@ -125,6 +126,23 @@ def test_mentions_of_members_are_highlighted():
     assert page.call(FIND, "bdi")[2] == ["@cid", "mention"]
 
 
+@pytest.mark.long
+def test_broadcasts_are_highlighted_like_the_users_name():
+    page = showing(Node(), "@All and @here", "`@all` a@all example.org/@all")
+    page.run(0)
+    assert page.call(FIND, "bdi") == [["@All", "mention me"], ["@here", "mention me"]]
+
+
+@pytest.mark.long
+def test_all_is_suggested_after_the_members_except_in_a_direct_chat():
+    page = showing(Node(), "@bob")
+    page.run(0)
+    suggested = "(typed) => tea.composer.completion.matching(typed).map((user) => user.username)"
+    assert [page.call(suggested, typed) for typed in ("", "Al", "b")] == [["bob", "all"], ["all"], ["bob"]]
+    page.call("() => { tea.other = '8'; }")
+    assert page.call(suggested, "") == ["bob"]
+
+
 @pytest.mark.parametrize(
     ("typed", "names"), [("", ["bob"]), ("B", ["bob"]), ("emi", ["bob"]), ("zo", ["bob"]), ("a", [])]
 )
@@ -197,7 +215,7 @@ def test_a_list_has_room_for_its_longest_number(text, room):
 
 renderer = Engine("message_text.js")
 RENDER = """(text, tree) => {
-  const chat = { markdown: { get: () => tree }, members: new Set(), chats: { me: {}, cluster: { urls: [] } } };
+  const chat = { markdown: { get: () => tree, mentionsIn: () => ({ names: [] }) }, members: new Set(), chats: { me: {}, cluster: { urls: [] } } };
   const element = message_text.textOf(chat, text);
   for (const list of element.querySelectorAll("ol")) {
     const start = Number(list.getAttribute("start") ?? 1);

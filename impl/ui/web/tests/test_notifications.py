@@ -1,106 +1,127 @@
-"""Which messages cause a desktop notification, and which are counted in the title."""
+"""When the notifications that a node reports are announced, counted and withdrawn."""
 
 import pytest
 
-from impl.ui.web.tests.chat_data import entry, listed
-from impl.ui.web.tests.fake_node import FakeNode
+from impl.ui.web.tests.fake_chat import ANN, CHAT, FakeChat
 
+pytestmark = pytest.mark.long
+
+SUMMARY = "GET /v1/chats/5"
 BROWSER = """
   globalThis.notified = [];
+  globalThis.displayed = null;
   globalThis.Notification = class {
     static permission = "granted";
-    constructor(title, { body }) { notified.push(`${title}: ${body}`); }
-    close() {}
+    constructor(title, { body }) { notified.push((displayed = `${title}: ${body}`)); }
+    close() { displayed = null; }
   };
-  globalThis.navigator = { locks: { request: async (name, options, hold) => %s } };
-  document.hasFocus = () => false
 """
-DIRECT = {"name": "", "user_id": "8"}
 
 
-def opened(*chats, has_lock=True):
-    return FakeNode(*chats, setup=BROWSER % ("hold()" if has_lock else "new Promise(() => {})"))
+@pytest.fixture
+def tab():
+    """A tab that has loaded its list, and has no chat open."""
+    tab = FakeChat(1)
+    tab.post("a question", author=ANN)
+    return tab.load(BROWSER)
 
 
-def notified(node):
-    return node.page.call("() => notified")
+def say(tab, text, **fields):
+    seq = tab.post(text, **fields)
+    tab.deliver()
+    return seq
 
 
-@pytest.mark.long
+def test_what_the_node_reports_is_announced_as_plain_text_and_counted(tab):
+    say(tab, "@anna hi")
+    assert tab.title == "• Telegraft"
+    say(tab, "**no**", kind="reply", about=2)
+    say(tab, "@channel down", author=ANN, bot="monitor")
+    say(tab, "lunch?")
+    assert tab.value("notified") == ["bob in tea: no", "monitor (bot) in tea: @channel down"]
+    assert tab.title == "(2) Telegraft"
+
+
+def test_the_backlog_at_load_is_only_counted():
+    tab = FakeChat(1)
+    tab.post("@ann")
+    say(tab.load(BROWSER), "lunch?")
+    assert (tab.value("notified"), tab.title) == ([], "(1) Telegraft")
+
+
+def test_the_first_message_of_a_new_direct_chat_is_announced():
+    tab = FakeChat(1, name="", user_id="8")
+    tab.do(BROWSER)
+    tab.level = "all"
+    say(tab, "hi")
+    assert tab.value("notified") == ["bob: hi"]
+
+
+def test_messages_in_a_gap_share_one_notification(tab):
+    for text in ("@ann 1", "@ann 2", "lunch?"):
+        tab.post(text)
+    tab.do("all.stream.handle({ event: 'gap' })")
+    assert tab.value("notified") == ["bob in tea: @ann 2"]
+
+
+def test_unmuting_announces_only_later_messages(tab):
+    tab.level = "none"
+    say(tab, "@ann early")
+    assert tab.title == "Telegraft"
+    tab.level = "addressed"
+    say(tab, "lunch?")
+    say(tab, "@ann late")
+    assert (tab.value("notified"), tab.title) == (["bob in tea: @ann late"], "(2) Telegraft")
+
+
+def test_a_deletion_withdraws_its_message_and_announces_no_older_one(tab):
+    tab.post("@ann 1")
+    say(tab, "", kind="delete", about=say(tab, "@ann 2"))
+    assert (tab.value("[notified, displayed]"), tab.title) == ([["bob in tea: @ann 2"], None], "(1) Telegraft")
+
+
+@pytest.mark.parametrize(("after_ms", "count"), [(700, 0), (3000, 1)])
+def test_reading_on_another_device_prevents_or_withdraws_the_notification(tab, after_ms, count):
+    seq = tab.post("@ann")
+    tab.page.call("(item) => all.onMessage(item)", tab.events.pop())
+    tab.page.run(after_ms)
+    tab.read = seq
+    tab.page.run(20_000)
+    assert (tab.value("[notified.length, displayed]"), tab.title) == ([count, None], "Telegraft")
+
+
+def test_a_message_that_the_user_watches_arrive_needs_no_summary(tab):
+    say(tab.open(), "@ann")
+    assert (tab.value("notified"), tab.requests.count(SUMMARY)) == ([], 0)
+
+
+def test_a_summary_that_events_have_overtaken_still_notifies(tab):
+    tab.post("@ann")
+    summary = tab.routes[SUMMARY]({})
+    tab.routes[SUMMARY] = lambda _: summary
+    say(tab, "lunch?")
+    assert (tab.value("notified"), tab.title) == (["bob in tea: @ann"], "(1) Telegraft")
+
+
+def test_a_burst_costs_one_request(tab):
+    tab.requests.clear()
+    tab.post_many(30)
+    tab.deliver()
+    assert [route for route in tab.requests if "chats" in route] == [SUMMARY]
+
+
+def test_logging_out_clears_the_title_and_notifies_no_more(tab):
+    say(tab, "@ann 1")
+    tab.post("@ann 2")
+    tab.do("all.onMessage(values[0]); all.stop()", *tab.events)
+    assert (tab.value("[notified.length, displayed]"), tab.title) == ([1, None], "Telegraft")
+
+
 @pytest.mark.parametrize(
-    ("chat", "message", "notifications", "title"),
-    [
-        ({}, entry(2, "@ann hi"), ["bob in tea: @ann hi"], "(1) Telegraft"),
-        (DIRECT, entry(2, "hi"), ["bob: hi"], "(1) Telegraft"),
-        (DIRECT, entry(2, "@ann", kind="reply", about=1), ["bob: @ann"], "(1) Telegraft"),
-        ({}, entry(2, "@anna hi"), [], "• Telegraft"),
-        ({}, entry(2, "@ann", author="7"), [], "Telegraft"),
-        ({}, entry(2, "@ann", kind="edit", about=1), [], "Telegraft"),
-        (DIRECT, entry(2, "+", kind="react", about=1), [], "Telegraft"),
-        ({"muted": True}, entry(2, "@ann hi"), [], "Telegraft"),
-        ({**DIRECT, "muted": True}, entry(2, "hi"), [], "Telegraft"),
-    ],
+    ("label", "methods"), [("Nothing", ["PUT"]), ("Addressed to me", ["DELETE"]), ("Every message", [])]
 )
-def test_only_mentions_and_direct_messages_by_others_notify(chat, message, notifications, title):
-    node = opened(listed(1) | chat)
-    node.receive(message)
-    assert (notified(node), node.title) == (notifications, title)
-
-
-def test_the_first_message_of_a_new_direct_chat_notifies():
-    node = opened()
-    node.chats.append(listed(2, read=0, unread=1) | DIRECT)
-    node.receive(entry(1, "7", kind="direct"), entry(2, "hi"))
-    assert notified(node) == ["bob: hi"]
-
-
-@pytest.mark.long
-def test_messages_that_were_missed_while_disconnected_share_one_notification():
-    node = opened(listed(1))
-    node.receive(*(entry(seq, f"@ann {seq}") for seq in range(2, 40)), entry(40, "to all"))
-    assert notified(node) == ["bob in tea: @ann 39"]
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("change", [{"read": 2}, {"muted": True}])
-def test_a_chat_that_another_device_has_read_or_muted_does_not_notify(change):
-    node = opened(listed(1))
-    node.chats = [listed(2) | change]
-    node.receive(entry(2, "@ann"))
-    assert notified(node) == []
-
-
-@pytest.mark.long
-def test_a_message_that_is_deleted_at_once_does_not_notify():
-    node = opened(listed(1))
-    node.receive(entry(2, "@ann oops"), entry(3, "", kind="delete", about=2))
-    assert notified(node) == []
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("has_focus", [True, False])
-def test_the_open_chat_notifies_only_from_a_window_in_the_background(has_focus):
-    node = opened(listed(1))
-    node.do("document.hasFocus = () => values[0]; location.hash = '#5'", has_focus)
-    node.receive(entry(2, "@ann"))
-    assert len(notified(node)) == (not has_focus)
-
-
-def test_a_tab_without_the_lock_only_counts():
-    node = opened(listed(1), has_lock=False)
-    node.receive(entry(2, "@ann"))
-    assert (notified(node), node.title) == ([], "(1) Telegraft")
-
-
-def test_logging_out_clears_the_title_and_notifies_no_more():
-    node = opened(listed(1))
-    node.do("all.onMessage(values[0]); all.stop()", entry(2, "@ann"))
-    assert (notified(node), node.title) == ([], "Telegraft")
-
-
-def test_a_notification_has_no_markup():
-    node = opened(listed(1) | DIRECT)
-    tree = [{"tag": "p", "children": [{"tag": "strong", "children": ["hi"]}]}]
-    node.routes["POST /v1/markdown"] = lambda _: {"items": [tree]}
-    node.receive(entry(2, "**hi**"))
-    assert notified(node) == ["bob: hi"]
+def test_a_cluster_without_levels_still_mutes_and_unmutes(tab, label, methods):
+    tab.routes["PUT /v1/chats/5/notifications"] = lambda _: "not-found"
+    tab.do(f"{CHAT}.header.bell['on click']()")
+    tab.click(label)
+    assert [route.split()[0] for route in tab.requests if route.endswith("/muted")] == methods

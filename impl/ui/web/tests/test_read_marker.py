@@ -80,6 +80,28 @@ def test_a_hidden_tab_reads_nothing_until_it_is_shown():
 
 
 @pytest.mark.long
+def test_a_window_without_the_focus_reads_nothing_until_it_regains_it():
+    tab = FakeChat(1).open()
+    tab.do("document.hasFocus = () => false")
+    tab.post("@ann")
+    tab.deliver()
+    assert (tab.read, tab.title) == (1, "(1) Telegraft")
+    tab.do("document.hasFocus = () => true; dispatchEvent({ type: 'focus' })")
+    assert (tab.read, tab.title) == (2, "Telegraft")
+
+
+@pytest.mark.long
+def test_a_message_of_the_users_bot_is_unread_and_is_not_edited_with_up():
+    tab = FakeChat(1).open()
+    tab.do("document.hasFocus = () => false")
+    tab.post("mine", author=ANN)
+    tab.post("alert", author=ANN, bot="monitor")
+    tab.deliver()
+    tab.do(f"{CHAT}.composer.editLast()")
+    assert tab.value(f"[{CHAT}.marker.unread, {CHAT}.composer.text.value]") == [1, "mine"]
+
+
+@pytest.mark.long
 def test_own_messages_outside_the_window_do_not_hold_the_marker_back():
     tab = FakeChat(0)
     tab.post_many(100, author=ANN)

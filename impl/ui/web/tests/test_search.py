@@ -104,8 +104,8 @@ def test_a_long_search_pauses_without_claiming_that_nothing_matches():
 
 def test_the_title_is_updated_while_results_are_shown():
     node = searched([[]])
-    node.receive(entry(2, "@ann"))
-    assert (node.title, node.text("all.sidebar.list")) == ("(1) Telegraft", "No results.")
+    node.receive(entry(2))
+    assert (node.title, node.text("all.sidebar.list")) == ("• Telegraft", "No results.")
 
 
 def test_a_search_without_words_is_explained_and_offers_no_retry(node, page):

@@ -31,7 +31,7 @@ async def test_the_content_security_policy_allows_only_the_cluster():
     assert policy["script-src"] == policy["style-src"] == "'self'"
     assert policy["img-src"] == "'self' blob:"
     known = ["http://127.0.0.1:8102", "http://127.0.0.1:8103", "http://node.example.org:8103"]
-    assert policy["connect-src"].split() == ["'self'", *known]
+    assert policy["connect-src"].split() == ["'self'", *known, *(url.replace("http", "ws") for url in known)]
 
 
 @pytest.mark.parametrize(
@@ -49,8 +49,9 @@ async def test_the_content_security_policy_allows_only_the_cluster():
 )
 async def test_the_policy_stays_valid_for_hosts_that_it_cannot_name(url, sources):
     policy = (await get("/", {3: url})).headers["content-security-policy"]
+    sockets = [source.replace("http", "ws") for source in sources]
     allowed = re.search("connect-src 'self' (.*?);", policy)[1].split()
-    assert [source for source in allowed if "127.0.0.1" not in source] == sources
+    assert [source for source in allowed if "127.0.0.1" not in source] == sources + sockets
 
 
 @pytest.mark.long
