@@ -166,10 +166,18 @@ async def fill(node, size, hashed):
     for user in crowd:
         subscriber = node.subscriptions.subscribe(user, position=ID_MAX, only_chat=big)
         await subscriber.read()
+    linked = (big, *chats[1 : commands.MAX_LINK_CHATS])
+    await write(commands.Join(crowd[1], chat, "join") for chat in linked)
+    tokens["issuer"] = await log_in(node, crowd[1], hashed)
     await write([commands.SetAdministrator(eve, eve, True)])
     issue = commands.IssueResetCode(eve, crowd[0], digest_of("code"))
     await write([commands.WriteInSession(read_token(tokens["eve"])[0], issue)])
+    await write([commands.WriteInSession(read_token(tokens["eve"])[0], commands.SetAdministrator(eve, crowd[1], True))])
+    secrets = [digest_of(f"link{n}") for n in range(min(size, commands.MAX_JOIN_LINKS - 1))]
+    links = (commands.CreateJoinLink(crowd[1], secret, "", linked, commands.MAX_LINK_MS) for secret in secrets)
+    link, *_ = await write(commands.WriteInSession(read_token(tokens["issuer"])[0], create) for create in links)
     places = {"big": big, "quiet": quiet, "chats": chats, "edited": edited.seq, "recent": last.message_id - 1}
+    places |= {"linked": linked, "link": link.link_id}
     return SimpleNamespace(
         **users, **places, files=files, crowd=crowd, tokens=tokens, session=spare.session_id, last_seq=last.seq
     )
@@ -312,6 +320,11 @@ def chat_cases(data, config):
             caller="eve",
         ),
         case("POST /v1/users", "", {"username": "fay", "password": PASSWORD}),
+        case("POST /v1/join-links", "", {"chat_ids": [*map(str, data.linked)]}, caller="issuer"),
+        case("GET /v1/join-links", caller="eve"),
+        case("POST /v1/join-offers", "", {"secret": "link0"}),
+        case("POST /v1/users", "", {"username": "gus", "password": PASSWORD, "join_secret": "link0"}),
+        case("DELETE /v1/join-links/{link}", link=data.link, caller="eve"),
         case("POST /v1/sessions", "", {"username": "ann", "password": PASSWORD}),
         case("POST /v1/tokens", "", {"label": "bot"}),
         case("PUT /v1/users/me/profile", "", {"name": "Ann", "about": "!" * limits.ABOUT_MAX_CHARACTERS}),

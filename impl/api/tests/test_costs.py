@@ -23,7 +23,7 @@ from impl.runtime.limits import DEFAULT_LIMITS
 
 KIB = 1024
 WEBHOOK = f"/v1/webhooks/{WEBHOOK_TOKEN}"
-REVOCATIONS = ("end_session", "end_other_sessions", "set_password")
+REVOCATIONS = ("end_session", "end_other_sessions", "set_password", "revoke_join_link")
 DELETIONS = ("close_own_account", "close_account", "forget_own_messages", "forget_messages", "delete_chat")
 WRITE_UNITS = dict.fromkeys((*DELETIONS, "post_to_webhook"), 20) | dict.fromkeys(REVOCATIONS, 40)
 WRITE_UNITS |= {"put_chunk": 8, "upload_file": 8, "remove_files": 20}
@@ -36,7 +36,7 @@ READS = {
     **dict.fromkeys(("compare_states", "download_snapshot"), (8000, 1, False)),
     **dict.fromkeys(("type", "custom_query"), READ),
     "download_file": (64, 1, True),
-    "metrics": LIST,
+    **dict.fromkeys(("metrics", "join_links", "join_offer"), LIST),
     "read": (1, 1, True),
     "timeline": (8, 2, True),
     "search": (1000, 4, True),

@@ -35,6 +35,6 @@ async def test_requests_without_a_token_are_rejected(service, named):
         status = answer.status
         if operation.endpoint == "send_many" and status == 200:
             status = answer.json["outcomes"][0]["status"]
-        refusal = 403 if operation.endpoint == "redeem_reset_code" else 401  # the code takes the place of a token
+        refusal = 403 if operation.endpoint in ("redeem_reset_code", "join_offer") else 401  # a secret, not a token
         assert status == (200 if operation.endpoint in OPEN else refusal), (operation.endpoint, answer)
         assert b"secret" not in answer.body, operation.endpoint

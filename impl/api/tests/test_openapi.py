@@ -73,7 +73,7 @@ def test_bounds_are_in_the_schemas():
     assert set(schemas["Status"]["properties"]) == set(STATUS.__struct_fields__)
 
 
-SHORT = {"users", "cluster", "cluster_health", "send_many", "parse_markdown"}
+SHORT = {"join_links", "join_offer", "users", "cluster", "cluster_health", "send_many", "parse_markdown"}
 """Lists without pages: a look-up of 250 users at most, the members of the cluster, and one result for each message
 or text that was sent."""
 
@@ -168,12 +168,12 @@ def test_no_response_fits_an_earlier_alternative():
 
 
 PUBLIC = {
-    *("log_in", "redeem_reset_code", "registration", "post_to_webhook", "cluster_health"),
+    *("log_in", "redeem_reset_code", "join_offer", "registration", "post_to_webhook", "cluster_health"),
     *("status", "metrics", "livez", "readyz", "openapi", "openapi_at_the_root"),
 }
 """The operations that ignore the header ``Authorization``."""
 
-MAY_BE_EMPTY = ("NewSession", "PasswordReset", "Claim", "NewTopic")
+MAY_BE_EMPTY = ("NewSession", "PasswordReset", "Claim", "JoinSecret", "NewTopic")
 """The bodies whose required texts are only compared, or remove something if they are empty."""
 
 
@@ -254,7 +254,7 @@ def test_every_success_has_an_extensible_schema_and_links_to_the_operations_that
 
             fields = [model.get("properties", {}) for model in models]
             assert len(fields[0]) == max(map(len, fields)), name
-            kinds = ("user", "chat", "session", "file")
+            kinds = ("user", "chat", "session", "file", "link")
             ids = [f"{{{kind}}}" for kind in kinds if all(f"{kind}_id" in one for one in fields)]
         assert success["links"].keys() == {other for other, path in paths.items() if any(one in path for one in ids)}
 

@@ -113,6 +113,7 @@ async def test_page_of_a_list_has_the_next_cursor(query, page):
         {"chat_id": str(BIG), "name": "b", "as_of": 1, "read": 0, "unread": 0, "mentions": 0},
     ]
     shown = [item | {"private": flag, "muted": flag} for item, flag in zip(shown, (True, False), strict=True)]
+    shown = [item | {"notify": "addressed", "notifications": 0, "last_notification": None} for item in shown]
     asked = commands.Page(*page)
     for path, command, reply, items in (
         ("/v1/users/me/chats", commands.ListOwnChats(7, asked), commands.OwnChats(chats, 3), shown),
