@@ -130,6 +130,8 @@ def test_every_command_has_a_smoke_test():
     [
         ("certs smoke 1", "certs"),
         ("cluster up --tls --nodes 1 --http-port {port}", "certs"),
+        ("push-key push.pem", "push"),
+        ("cluster up --push mailto:ops@example.org --nodes 1 --http-port {port}", "push"),
         ("harness run --secured", "certs"),
         ("bench load --workload team", "certs"),
         ("harness simulate --scheduler 127.0.0.1:{port}", "dask"),
@@ -169,6 +171,12 @@ def test_file_is_sent_downloaded_and_removed(shell):
     assert str(chat) in shell.run("files list")
     shell.run(f"files remove --chat {chat} --yes")
     assert shell.json("files usage --user ann")["used_bytes"] == 0
+
+
+@pytest.mark.smoke("push-key")
+def test_push_key_is_created_with_the_extra(shell, installation):
+    shell.environment = installation.variables(installation.addition("push"))
+    assert "push_key_file" in shell.run("push-key push.pem")
 
 
 @pytest.mark.smoke("manual")

@@ -83,6 +83,10 @@ def _node(node: ChatStatistics, status: NodeStatus) -> Iterator[Metric]:
         "telegraft_server_messages_told": ("Messages queued for subscribers.", node.subscriptions.delivered),
         "telegraft_server_listeners_behind": ("Times a subscriber fell behind.", node.subscriptions.fallen_behind),
         "telegraft_server_log_lines_dropped": ("Lines that standard error did not take.", ERROR.lost),
+        "telegraft_push_requests_accepted": ("Pushes that a push service accepted.", node.push.sent),
+        "telegraft_push_requests_failed": ("Pushes that got another response, or none.", node.push.failed),
+        "telegraft_push_notifications_abandoned": ("Failed pushes that are not retried.", node.push.abandoned),
+        "telegraft_push_subscriptions_dropped": ("Subscriptions dropped after a 404 or 410.", node.push.dropped),
         "telegraft_disk_wal_write_bytes": ("Payload of entries written to the log.", persistence.written_bytes),
     }  # fmt: skip
 
@@ -122,6 +126,8 @@ def _node(node: ChatStatistics, status: NodeStatus) -> Iterator[Metric]:
         "telegraft_server_files": ("Stored files and unsent uploads.", node.machine.files),
         "telegraft_server_file_used_bytes": ("Bytes of files and uploads.", node.machine.file_bytes),
         "telegraft_server_file_quota_bytes": ("This node's quota for files; 0 if they are off.", node.file_quota_bytes),
+        "telegraft_push_subscriptions": ("Push subscriptions; 0 except on the leader.", node.push.subscriptions),
+        "telegraft_push_subscriptions_unusable": ("Those that the leader's options rule out.", node.push.unusable),
         "telegraft_disk_wal_bytes": ("Bytes in the segments of the log.", persistence.log.bytes),
         "telegraft_disk_state_bytes": ("Bytes of the state machine's file.", node.machine.database_bytes),
     }  # fmt: skip

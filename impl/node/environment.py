@@ -82,6 +82,8 @@ class Environment:
     """The source of the metrics of the process. They are omitted if it does not exist."""
     wrap_service: Callable[[Any], Any] = lambda service: service
     """Given a chat node, returns the ``ChatService`` that its HTTP API and its subscribers call."""
+    push_transport: Callable[[], Any] | None = None
+    """Returns the transport to one Web Push service (``impl.chat.push.client``). None means HTTP."""
     limits: Limits = DEFAULT_LIMITS
 
     def new_random(self) -> Random:

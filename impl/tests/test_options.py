@@ -7,6 +7,7 @@ import trio
 
 from impl.chat.out_of_process import proxy
 from impl.chat.out_of_process.tests.in_thread import InThread
+from impl.chat.push.keys import new_key
 from impl.chat.tests.custom import KV
 from impl.node.tests.chatting import chatting
 from impl.node.tests.scripted_cluster import ScriptedCluster
@@ -48,6 +49,9 @@ OPTIONS = {
     "chat_process": ("none", "child"),
     "proxies": ((), ("10.0.0.5",)),
     "user_writes_per_s": (2000, 0),
+    "push_key_file": (None, "push.pem"),
+    "push_contact": ("", "mailto:ops@example.org"),
+    "push_hosts": ((), ("http://127.0.0.1:8090",)),
 }
 """Each before and after a change."""
 
@@ -58,6 +62,8 @@ SHORTEST_ELECTION_TIMEOUT_S = 0.3
 async def test_every_option_changes_node_by_node_without_downtime(tmp_path, virtual_clock, monkeypatch):
     """There and back: every call is answered, none waits for an election timeout, and what was written is read."""
     monkeypatch.setattr(proxy, "Process", InThread)
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "push.pem").write_bytes(new_key())
     assert set(OPTIONS) == set(NodeConfig.model_fields) - NO_OPTIONS
     before, after = ({name: values[side] for name, values in OPTIONS.items()} for side in (0, 1))
     async with chatting(tmp_path, **before) as chat:

@@ -56,18 +56,24 @@ def _bootstrap(release, archive, folder):
 
 
 def download_wheels(folder):
-    """Download the pinned packages that build and run Telegraft with the extra ``certs``."""
+    """Download the pinned packages that build and run Telegraft with the extras ``certs`` and ``push``."""
     _, python_version = STAND_INS[base_name()]
     settings = tomllib.loads((DEPLOY.parent / "pyproject.toml").read_text())
     requirements = [
         *settings["build-system"]["requires"],
         *settings["project"]["dependencies"],
         *settings["project"]["optional-dependencies"]["certs"],
+        *settings["project"]["optional-dependencies"]["push"],
     ]
+    constraint = f"--constraint={DEPLOY.parent / 'constraints.txt'}"
+    # http-ece is pure Python, but publishes no wheel.
+    output_of(sys.executable, "-m", "pip", "wheel", "--no-deps", constraint, f"--wheel-dir={folder}", "http-ece")
+
     options = [
         f"--python-version={python_version}",
         "--only-binary=:all:",
-        f"--constraint={DEPLOY.parent / 'constraints.txt'}",
+        constraint,
+        f"--find-links={folder}",
         f"--dest={folder}",
     ]
     output_of(sys.executable, "-m", "pip", "download", *options, *requirements)

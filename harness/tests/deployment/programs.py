@@ -22,11 +22,13 @@ SOURCES = {
     "kube-controller-manager": "micromamba install -c conda-forge kubernetes-server",
     "kubectl": "micromamba install -c conda-forge kubernetes-client",
     "nginx": "apt install nginx-light",
+    "node": "apt install nodejs",
     "openapi-python-client": "pipx install openapi-python-client",
     "prometheus": "apt install prometheus",
     "prometheus-alertmanager": "apt install prometheus-alertmanager",
     "promtool": "apt install prometheus",
     "systemd-analyze": "apt install systemd",
+    "web-push-testing": "npm install --global web-push-testing@1.2.2",
 }
 
 

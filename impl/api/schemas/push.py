@@ -7,12 +7,10 @@ from pydantic import Field
 from impl.api.schemas.fields import Body
 from impl.runtime.push_hosts import MAX_ENDPOINT_CHARACTERS
 
-_BASE64URL = r"^[A-Za-z0-9_-]+={0,2}$"
-
 
 class PushKeys(Body):
-    p256dh: str = Field(max_length=88, pattern=_BASE64URL, description="The browser's public key, in base64url.")
-    auth: str = Field(max_length=24, pattern=_BASE64URL, description="The browser's secret, in base64url.")
+    p256dh: str = Field(max_length=88, description="The browser's public key, in base64url.")
+    auth: str = Field(max_length=24, description="The browser's secret, in base64url.")
 
 
 class NewPushSubscription(Body):

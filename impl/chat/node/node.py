@@ -66,7 +66,9 @@ from impl.chat.node.search_worker import SearchWorker
 from impl.chat.node.snapshot_replay import recorded_effects, replay
 from impl.chat.node.stamps import Stamper
 from impl.chat.node.version_gate import VersionGate
+from impl.chat.push.sender import PushSender
 from impl.chat.push.settings import load_push_settings
+from impl.chat.push.statistics import PushStatistics
 from impl.chat.rules.dispatch import is_short
 from impl.chat.search_index import SearchQuery
 from impl.chat.service import ChatService, Outcome, execute_each
@@ -117,6 +119,7 @@ class ChatStatistics(NodeStatistics, frozen=True):
     search_backlog: int = 0  # messages that the search index lacked after its last step
     startup_rebuilds: int = 0  # 1 if the database differed from the log when this process started
     file_quota_bytes: int = 0  # as configured
+    push: PushStatistics = msgspec.field(default_factory=PushStatistics)
 
 
 class ChatNode:
@@ -196,6 +199,7 @@ class ChatNode:
         self._purge_wakeup = Wakeup()
         self._chunks: ChunkWindow = ChunkWindow(raft, CHUNK_KIND, self._versions.check)
         self._large_queries = LargeQueries(raft, environment.thread_pool(1))
+        self._push = PushSender(raft, self, self.subscriptions, self.push_settings, environment)
         self._batches = RequestKind(
             BATCH_KIND,
             self.write_batch,
@@ -210,6 +214,7 @@ class ChatNode:
 
         raft.requests.register(self._batches)
         raft.alarms.on_change.append(self._on_alarms_changed)
+        raft.on_leader_change.append(self._push.check)
         raft.invariant_checks.append(self.subscriptions.check_invariants)
         raft.on_broadcast[PRESENCE_KIND] = self.subscriptions.presence.receive_report
         self.subscriptions.presence.broadcast = partial(raft.requests.broadcast, PRESENCE_KIND)
@@ -264,6 +269,7 @@ class ChatNode:
     def _on_commit(self) -> None:
         self._search.notify()
         self._log_shortener.notify()
+        self._push.check()
         if self.raft.machine.needs_purge:
             self._purge_wakeup.notify()
 
@@ -362,6 +368,7 @@ class ChatNode:
             search_backlog=self._search.status.backlog,
             startup_rebuilds=self._startup_rebuilds,
             file_quota_bytes=self.config.file_quota_bytes,
+            push=msgspec.structs.replace(self._push.statistics),
         )
 
     def _combine(self, commands: Sequence[Write | BatchEntry]) -> BatchEntry:

@@ -35,6 +35,8 @@ class State(Protocol):
     """The limit on the work of the write that is being applied (``impl.chat.rules.steps``); 0 for none."""
     rules_version: int
     """The version of the rules for the write that is being applied; see ``commands.WriteInSteps``."""
+    push_change_index: int
+    """A hint for the push sender, which a rollback need not undo; see ``BaseStateMachine``."""
     plugin: PluginProcess | None
     """The process of the plug-in state machine, if this node has one."""
 

@@ -9,7 +9,7 @@ from impl.chat.commands import Done, Rejected, Reply
 from impl.chat.rules.context import Handlers, State
 from impl.chat.snowflake import ID_MAX
 from impl.chat.store.database import update_user_version
-from impl.chat.store.logical_state import Progress, bounds_of, storable
+from impl.chat.store.logical_state import Progress, bounds_of, storable, stored_progress
 from impl.chat.store.statements import MultiRow
 
 raise_positions: Final = MultiRow(
@@ -31,13 +31,16 @@ def subscribe(state: State, progress: Progress, command: commands.SubscribePush,
         row = (session_id, *target, progress.last_id)
         connection.execute("REPLACE INTO push_subscriptions VALUES (?, ?, ?, ?, ?, ?)", row)
         update_user_version(connection)
+        state.push_change_index = progress.applied_index
     return Done()
 
 
-def unsubscribe(state: State, _progress: Progress, _command: commands.UnsubscribePush, session_id: int) -> Reply:
+def unsubscribe(state: State, progress: Progress, _command: commands.UnsubscribePush, session_id: int) -> Reply:
     if not session_id:
         return Rejected("session-needed", 0)
-    state.database.conn.execute("DELETE FROM push_subscriptions WHERE session_id = ?", (session_id,))
+    deletion = state.database.conn.execute("DELETE FROM push_subscriptions WHERE session_id = ?", (session_id,))
+    if deletion.rowcount:
+        state.push_change_index = progress.applied_index
     return Done()
 
 
@@ -53,6 +56,14 @@ def record_pushes(state: State, _progress: Progress, command: commands.RecordPus
     positions = {storable(session_id): min(position, ID_MAX) for session_id, position in pairs}
     raise_positions(state.database.conn, positions.items())
     return Done()
+
+
+def initial_change_index(state: State) -> int:
+    """Return ``State.push_change_index`` for a database that was just opened."""
+    connection = state.database.conn
+    if connection.execute("SELECT 1 FROM push_subscriptions LIMIT 1").fetchone() is None:
+        return 0
+    return max(int(stored_progress(connection)["applied_index"]), 1)
 
 
 def list_subscriptions(state: State, query: commands.ListPushSubscriptions) -> commands.PushSubscriptions:

@@ -61,7 +61,7 @@ IDLE_CHECK_S: Final = 1.0
 class SubscriptionStatistics(msgspec.Struct, frozen=True):
     """The number of subscribers, and delivery counters since the start of the process."""
 
-    subscribers: int  # current subscribers (gauge)
+    subscribers: int  # current subscribers that are clients (gauge)
     delivered: int  # messages, counted once per live subscriber
     fallen_behind: int  # times a live subscriber had to read from the state
 
@@ -87,7 +87,9 @@ class Dispatcher:
         self._machine = machine
         self._needs_sessions = machine.needs_sessions
         self._subscribers: dict[Subscriber, None] = {}
-        self._has_subscribers = trio.Event()  # wakes ``keep_alive`` when a subscriber arrives
+        self._clients: dict[Subscriber, None] = {}  # the subscribers that have a connection
+        self._clients_by_user: dict[int, dict[Subscriber, None]] = {}
+        self._has_clients = trio.Event()  # wakes ``keep_alive`` when a client arrives
         self._by_chat: dict[int, dict[Subscriber, None]] = {}
         self._by_user: dict[int, dict[Subscriber, None]] = {}
         self._unfollowed: deque[tuple[Subscriber, set[int]]] = deque()  # to be removed from ``_by_chat``
@@ -128,15 +130,19 @@ class Dispatcher:
         skips: bool = False,
         wants_presence: bool = False,
         wants_invitations: bool = False,
+        is_client: bool = True,
     ) -> Subscriber:
         """Subscribe a user to the messages with ids above ``position``. The caller must close the subscriber.
 
         A position beyond the last id means "from now". With ``skips``, a subscriber that is far behind gets a ``Gap``
         notice instead of the old messages. With ``wants_presence``, it also learns who is online or typing. With
         ``wants_invitations``, it is told to list the user's invitations now, and whenever they may have changed.
+
+        Without ``is_client``, the node itself is the reader. Then the user does not appear online, and the subscriber
+        costs nothing while idle: it gets no keep-alives, and its reader must notice that the session has expired.
         """
         subscriber = Subscriber(self, user_id, session_id, position, only_chat, skips=skips)
-        subscriber.end_reason = self.close_reason
+        subscriber.end_reason = self.close_reason if is_client else ""
         subscriber.wants_invitations = wants_invitations
         subscriber.has_invitation_news = wants_invitations
 
@@ -145,22 +151,26 @@ class Dispatcher:
         if wants_presence:
             self.presence.add(subscriber)
 
-        self._has_subscribers.set()
+        if is_client:
+            self._clients[subscriber] = None
+            self._clients_by_user.setdefault(user_id, {})[subscriber] = None
+            self._has_clients.set()
+
         if not self._machine.changes.is_enabled:
             self._machine.changes.drop()  # a partial entry may be left from earlier subscribers
             self._machine.changes.is_enabled = True
         return subscriber
 
     def close(self, reason: str) -> None:
-        """End all current and future subscriptions."""
+        """End all current and future subscriptions of clients."""
         self.close_reason = reason
         self.end_all(reason)
 
     def end_all(self, reason: str) -> None:
         """End the current subscriptions, so that their clients reconnect to another node."""
-        for subscriber in self._subscribers:
+        for subscriber in self._clients:
             subscriber.end_reason = reason
-        self.wake(self._subscribers)
+        self.wake(self._clients)
 
     def wake(self, subscribers: Iterable[Subscriber]) -> None:
         """Ask the background task to wake these subscribers, a batch at a time, so that they check for new data."""
@@ -172,9 +182,9 @@ class Dispatcher:
         a leader, because the node may be partitioned."""
         leader_seen_at = trio.current_time()
         while True:
-            if not self._subscribers:  # an idle node sleeps
-                self._has_subscribers = trio.Event()
-                await self._has_subscribers.wait()
+            if not self._clients:  # an idle node sleeps
+                self._has_clients = trio.Event()
+                await self._has_clients.wait()
                 leader_seen_at = trio.current_time()
             await trio.sleep(IDLE_CHECK_S)
             now = trio.current_time()
@@ -183,7 +193,7 @@ class Dispatcher:
             if now - leader_seen_at >= self.limits.leaderless_s:
                 self.end_all("no-leader")
 
-            async for subscribers in in_steps([*self._subscribers], self.limits.fan_out_batch):
+            async for subscribers in in_steps([*self._clients], self.limits.fan_out_batch):
                 for subscriber in subscribers:
                     # No change announces that a session has expired, so even a busy subscriber must ask.
                     if subscriber.session_id and now - subscriber.authorized_at >= self.limits.session_recheck_s:
@@ -347,6 +357,8 @@ class Dispatcher:
 
         After the last page the subscriber is live: it reads from its queue instead of the state machine.
         """
+        if subscriber not in self._subscribers:
+            return  # it was closed during its query
         if missed.index < self._dispatched_index:
             return  # newer changes were dispatched without it, so it must read again
         if subscriber.only_chat and not missed.chats:
@@ -376,6 +388,8 @@ class Dispatcher:
         """Unregister a closed subscriber. Idempotent."""
         self._subscribers.pop(subscriber, None)
         _discard(self._by_user, subscriber.user_id, subscriber)
+        self._clients.pop(subscriber, None)
+        _discard(self._clients_by_user, subscriber.user_id, subscriber)
         self.presence.remove(subscriber)
         subscriber.wake = lambda: None  # its connection is closed
         self._forget(subscriber)
@@ -425,8 +439,8 @@ class Dispatcher:
                 self.wake([subscriber])
 
     def users(self) -> Iterable[int]:
-        """Return the ids of the subscribed users."""
-        return self._by_user.keys()
+        """Return the ids of the users whose clients are subscribed."""
+        return self._clients_by_user.keys()
 
     def followers_of(self, chat_id: int) -> Iterable[Subscriber]:
         """Return the subscribers that follow a chat."""
@@ -443,7 +457,8 @@ class Dispatcher:
         assert sum(map(len, self._by_user.values())) == len(self._subscribers), "only open subscribers are indexed"
         for subscriber in self._subscribers:
             subscriber.check_invariants()
-            assert subscriber.end_reason or not self.close_reason, "a closed dispatcher serves nobody"
+            if subscriber in self._clients:
+                assert subscriber.end_reason or not self.close_reason, "a closed dispatcher serves nobody"
             assert subscriber in self._by_user.get(subscriber.user_id, ()), "a subscriber is indexed by its user"
             for chat_id in subscriber.chats:
                 assert subscriber in self._by_chat.get(chat_id, ()), "a subscriber is indexed by each of its chats"
@@ -454,7 +469,7 @@ class Dispatcher:
             assert sum(map(len, self._by_chat.values())) == followed, "every outdated entry is due for removal"
 
     def statistics(self) -> SubscriptionStatistics:
-        return SubscriptionStatistics(len(self._subscribers), self._delivered, self._fallen_behind)
+        return SubscriptionStatistics(len(self._clients), self._delivered, self._fallen_behind)
 
     def queue_statistics(self) -> QueueStatistics:
         """Measure the queues. Unlike ``statistics``, this visits every subscriber and every recent message."""

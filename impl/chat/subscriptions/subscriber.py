@@ -10,6 +10,7 @@ from typing import NamedTuple, Protocol
 import msgspec
 
 from impl.chat.commands import CatchUp, Cursor, ListMembers, Message, Missed, Rejected, Reply
+from impl.chat.snowflake import ID_MAX
 from impl.chat.store.files import listed_bytes
 from impl.runtime.byte_limit import take_bytes
 from impl.runtime.event_loop import current_time, next_turn
@@ -161,6 +162,20 @@ class Subscriber:
         if self.end_reason or count > limit or count > self._limits.read_events:
             return ()
         return self._pop(count)
+
+    def skim(self) -> Sequence[SharedMessage]:
+        """Return all queued messages, including evicted ones, for a reader that needs only their chats and ids."""
+        events = self._queue
+        if events:
+            self._queue = []
+            self.position = events[-1].message_id
+        return events
+
+    async def skip_to_now(self) -> None:
+        """Become live without reading what was missed. Raises ``Ended`` or ``NotDone``."""
+        while not self.is_live:
+            self.position = ID_MAX
+            await self.read()
 
     def _pop(self, limit: int) -> Sequence[SharedMessage]:
         """Remove and return up to ``limit`` messages from the queue; none if the first was evicted."""

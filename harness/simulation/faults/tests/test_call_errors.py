@@ -42,6 +42,7 @@ WITHOUT_FAULT = {
     "process": "a plan with out_of_process kills it",
     "entropy": "getrandom(2) does not fail",
     "free_bytes": "the tests of the search index exhaust it",
+    "push_transport": "the tests of the push sender make it fail and hang",
     "wrap_service": "the API workloads fail the calls that pass through it",
     **dict.fromkeys(("database_dir", "password_cost", "open_files", "proc_dir", "limits"), "a value, not a call"),
 }

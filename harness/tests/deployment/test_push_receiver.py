@@ -1,0 +1,83 @@
+"""Three real nodes push to web-push-testing, which verifies and decrypts with other libraries than ours."""
+
+import json
+from pathlib import Path
+
+import httpx2
+import pytest
+
+from harness.cluster.ports import free_ports
+from harness.tests.deployment.nginx import TELEGRAFT, Nodes, is_listening, running, wait_until
+from harness.tests.deployment.programs import output_of, program
+from impl.client.client import SyncClient
+
+pytestmark = pytest.mark.deploy
+
+PASSWORD = "kq7 zebra wolke 91"
+
+# The package's own command listens on all interfaces.
+RECEIVER = """
+const [, source, port] = process.argv;
+const model = new (require(`${source}/PushApiModel.js`).PushApiModel)();
+const server = new (require(`${source}/server.js`))(model, Number(port));
+model.notifyUrl = `http://127.0.0.1:${port}/notify/`;
+server.setRequestHandlers();
+server._app.listen(Number(port), "127.0.0.1");
+"""
+
+
+@pytest.fixture
+def receiver(tmp_path):
+    source = Path(program("web-push-testing")).resolve().parents[1]
+    (port,) = free_ports(1)
+    with running([program("node"), "-e", RECEIVER, source, str(port)], tmp_path / "receiver.log"):
+        wait_until(lambda: is_listening(port))
+        yield f"http://127.0.0.1:{port}"
+
+
+@pytest.fixture
+def nodes(tmp_path, monkeypatch, receiver):
+    output_of(*TELEGRAFT, "push-key", tmp_path / "push.pem")
+    monkeypatch.setenv("TELEGRAFT_PUSH_KEY_FILE", str(tmp_path / "push.pem"))
+    monkeypatch.setenv("TELEGRAFT_PUSH_CONTACT", "mailto:ops@example.org")
+    monkeypatch.setenv("TELEGRAFT_PUSH_HOSTS", json.dumps([receiver]))
+    with Nodes(tmp_path).run() as nodes:
+        yield nodes
+
+
+def test_pushes_continue_after_a_leader_kill_until_the_subscription_expires(tmp_path, receiver, nodes):
+    with SyncClient(nodes.urls, timeout_s=30) as anyone, httpx2.Client(trust_env=False, timeout=30) as http:
+        anyone.create_user("ann", password=PASSWORD)
+        bob = anyone.create_user("bob", password=PASSWORD).user_id
+        ann = anyone.log_in("ann", PASSWORD)
+        chat = ann.open_direct(bob).chat_id
+
+        follower = nodes.urls[ann.status().leader_id % 3]
+        session = http.post(f"{follower}/v1/sessions", json={"username": "bob", "password": PASSWORD}).json()
+        as_bob = {"Authorization": f"Bearer {session['token']}"}
+        key = http.get(f"{follower}/v1/push", headers=as_bob).json()["server_key"]
+        subscription = http.post(f"{receiver}/subscribe", json={"applicationServerKey": key}).json()["data"]
+        browser = subscription.pop("clientHash")
+        http.put(f"{follower}/v1/push/subscription", json=subscription, headers=as_bob).raise_for_status()
+
+        def bodies():
+            received = http.post(f"{receiver}/get-notifications", json={"clientHash": browser}).json()
+            return [json.loads(message)["body"] for message in received["data"]["messages"]]
+
+        ann.send(chat, "\u8336" * 2000)
+        wait_until(bodies)
+        assert bodies()[0].startswith("\u8336" * 1000)
+
+        leader = ann.status().leader_id - 1
+        ann.send(chat, "just before the kill")
+        nodes.kill(leader)
+        wait_until(lambda: bodies()[1:] == ["just before the kill"])
+
+        http.post(f"{receiver}/expire-subscription/{browser}").raise_for_status()
+        ann.send(chat, "too late")
+        survivors = [url for url in nodes.urls if url != nodes.urls[leader]]
+        dropped = 'telegraft_push_subscriptions_dropped_total{group="0"} 1'
+        wait_until(lambda: any(dropped in http.get(f"{url}/metrics").text for url in survivors))
+
+    logs = "".join(file.read_text() for file in tmp_path.glob("?.log"))
+    assert [text for text in (browser, *subscription["keys"].values(), "Traceback") if text in logs] == []

@@ -1,0 +1,54 @@
+"""Schedules the recipients of one push service. Each service has its own queue, so a slow one delays no other."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Awaitable, Callable
+from heapq import heappop, heappush
+from itertools import count
+
+import trio
+
+from impl.chat.push.client import REQUESTS_PER_SERVICE
+from impl.chat.push.recipient import Recipient
+
+
+class ServiceQueue:
+    """Calls ``step`` for each recipient that is due, for ``REQUESTS_PER_SERVICE`` at a time."""
+
+    def __init__(self, step: Callable[[Recipient], Awaitable[None]]) -> None:
+        self._step = step
+        self._heap: list[tuple[float, int, Recipient]] = []
+        self._arrivals = count()  # breaks ties
+        self._scheduled: set[Recipient] = set()  # in the heap or in a step
+        self._slots = trio.Semaphore(REQUESTS_PER_SERVICE)
+        self._sleep = trio.CancelScope()
+
+    def schedule(self, recipient: Recipient) -> None:
+        """Queue a recipient if it has work and is not queued yet."""
+        if recipient in self._scheduled:
+            return
+        due_at = recipient.due_at
+        if due_at < math.inf:
+            self._scheduled.add(recipient)
+            heappush(self._heap, (due_at, next(self._arrivals), recipient))
+            self._sleep.deadline = self._first_due_at()
+
+    async def run(self) -> None:
+        async with trio.open_nursery() as nursery:
+            while True:
+                await self._slots.acquire()
+                with trio.move_on_at(self._first_due_at()) as self._sleep:
+                    await trio.sleep_forever()
+                _, _, recipient = heappop(self._heap)
+                nursery.start_soon(self._serve, recipient)
+
+    def _first_due_at(self) -> float:
+        return self._heap[0][0] if self._heap else math.inf
+
+    async def _serve(self, recipient: Recipient) -> None:
+        if not recipient.is_closed:
+            await self._step(recipient)
+        self._slots.release()
+        self._scheduled.remove(recipient)
+        self.schedule(recipient)

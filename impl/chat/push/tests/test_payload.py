@@ -1,0 +1,30 @@
+import json
+
+import pytest
+
+from impl.chat.commands import File, Message, OwnChat, User
+from impl.chat.push.payload import Notification, encode_payload
+from impl.chat.push.tests.browsers import SERVER_KEY, Browser
+
+
+def payload_of(text, kind="text", name="Ann", files=()):
+    message = Message(9, 2**62, kind, 1, "t", text, files=files)
+    return encode_payload(Notification(2, OwnChat(3, name, 9, 0, 1), message, User(1, "ann", name)))
+
+
+@pytest.mark.parametrize("character", ["a", '"', "\x01", "\u8336", "\N{TEAPOT}"])
+def test_long_text_and_names_are_cut_to_what_every_service_accepts(character):
+    browser = Browser(1)
+    payload = payload_of(character * 16_000, name=character * 1000)
+    assert 4090 < len(SERVER_KEY.encrypt(payload, browser.p256dh, browser.auth)) <= 4096
+    assert json.loads(payload)["body"].endswith(character + "\N{HORIZONTAL ELLIPSIS}")
+
+
+def test_reply_loses_its_markup_and_keeps_its_lines():
+    payload = payload_of("4 **down** <b>\n- [one](https://example.org)\n- `two`", "reply")
+    assert json.loads(payload)["body"] == "down <b>\none\ntwo"
+
+
+def test_message_without_text_names_its_files():
+    files = (File(1, "a.png", 1), File(2, "b.txt", 1))
+    assert json.loads(payload_of("", files=files))["body"] == "a.png, b.txt"

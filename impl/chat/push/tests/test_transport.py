@@ -1,0 +1,123 @@
+"""The HTTP transport, against servers that the tests run on loopback."""
+
+import socket
+import ssl
+import threading
+from contextlib import aclosing, asynccontextmanager, suppress
+
+import pytest
+import trio
+import trustme
+
+from impl.chat.push.responses import Response
+from impl.chat.push.transport import HttpTransport
+from impl.runtime.push_hosts import Destination, Origin
+
+pytestmark = pytest.mark.long
+
+CREATED = b"HTTP/1.1 201 Created\r\nContent-Length: 2\r\n\r\nok"
+
+
+class Service:
+    def __init__(self, response, tls, port):
+        self._response = response
+        self._tls = tls
+        self.destination = Destination("", Origin("https" if tls else "http", "127.0.0.1", port), "/secret?a=%2b")
+        self.connections = 0
+        self.received = b""
+
+    async def serve(self, stream):
+        self.connections += 1
+        if self._tls:
+            stream = trio.SSLStream(stream, self._tls, server_side=True, https_compatible=True)
+        with suppress(trio.BrokenResourceError):
+            async for data in stream:
+                self.received += data
+                if self.received.endswith(b"body"):
+                    await stream.send_all(self._response)
+
+
+@asynccontextmanager
+async def serving(response, tls=None):
+    (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
+    service = Service(response, tls, listener.socket.getsockname()[1])
+    async with trio.open_nursery() as nursery:
+        await nursery.start(trio.serve_listeners, service.serve, [listener])
+        with trio.fail_after(30):
+            yield service
+        nursery.cancel_scope.cancel()
+
+
+async def post_twice(service, tls=None):
+    async with aclosing(HttpTransport(tls or ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), 2)) as transport:
+        await transport.post(service.destination, {}, b"body")
+        return await transport.post(service.destination, {}, b"body")
+
+
+async def test_redirect_and_proxy_variables_lead_to_no_other_server(monkeypatch):
+    async with serving(CREATED) as other:
+        url = str(other.destination.origin)
+        for name in ("http_proxy", "HTTP_PROXY", "ALL_PROXY"):
+            monkeypatch.setenv(name, url)
+        for name in ("no_proxy", "NO_PROXY"):
+            monkeypatch.delenv(name, raising=False)
+        redirect = f"HTTP/1.1 307 Go\r\nLocation: {url}/\r\nRetry-After: 7\r\nContent-Length: 0\r\n\r\n"
+        async with serving(redirect.encode()) as service:
+            assert await post_twice(service) == Response(307, "7")
+
+    assert (service.connections, other.connections) == (1, 0)
+    assert service.received.startswith(b"POST /secret?a=%2b HTTP/1.1\r\n")
+
+
+@pytest.mark.parametrize(
+    ("response", "status"),
+    [
+        (b"HTTP/1.1 201 Created\r\nContent-Length: 1000000\r\n\r\n" + b"a" * 1_000_000, 201),
+        (b"HTTP/1.1 201 Created\r\nTransfer-Encoding: chunked\r\n\r\nnot a chunk\r\n", 201),
+        (b"HTTP/1.1 201 Created\r\nA: " + b"a" * 1_000_000, 0),
+        (b"POST /secret\r\n\r\n", 0),
+    ],
+    ids=["long body", "broken body", "long header", "echo"],
+)
+async def test_oversized_or_malformed_response_ends_its_connection(response, status):
+    async with serving(response) as service:
+        result = await post_twice(service)
+    assert (result.status, service.connections) == (status, 2)
+    assert "secret" not in result.error
+
+
+@pytest.mark.parametrize(("name", "status"), [("127.0.0.1", 201), ("other.invalid", 0)])
+async def test_certificate_must_name_the_host(name, status):
+    authority = trustme.CA()
+    server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    authority.issue_cert(name).configure_cert(server)
+    client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    authority.configure_trust(client)
+
+    async with serving(CREATED, server) as service:
+        response = await post_twice(service, client)
+    assert response.status == status
+    assert ("CERTIFICATE_VERIFY_FAILED" in response.error) == (status == 0)
+
+
+async def test_hanging_name_lookups_hold_few_threads_and_none_of_the_shared_pool(monkeypatch):
+    release = threading.Event()
+    lookups = []
+
+    def hang(host, *_, **__):
+        lookups.append(host)
+        release.wait(30)
+        raise socket.gaierror("no such host")
+
+    monkeypatch.setattr(socket, "getaddrinfo", hang)
+    transport = HttpTransport(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), 2)
+    destination = Destination("", Origin("https", "push.invalid", 443), "/")
+    try:
+        for _ in range(5):
+            with trio.move_on_after(0.02):
+                await transport.post(destination, {}, b"")
+        assert len(lookups) <= 2
+        assert trio.to_thread.current_default_thread_limiter().borrowed_tokens == 0
+    finally:
+        release.set()
+    assert await transport.post(destination, {}, b"") == Response(0, error="no such host")
