@@ -8,6 +8,17 @@ from typing import Any
 SIZES = {"phone": {"width": 390, "height": 800}, "desk": {"width": 1400, "height": 900}}
 WAIT_MS = 60_000
 
+OFFLINE_FLAGS = [
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-gpu",
+    "--disable-quic",
+    "--disable-sync",
+    "--no-first-run",
+    "--no-sandbox",
+]
+"""For a Chromium that does not contact its vendor's services."""
+
 FAILED_REQUEST = re.compile(r"Failed to load resource: (net::|the server responded with a status of (4..|50[34]))")
 """Chromium logs each request that is rejected or meets a dead node. The web UI handles those."""
 
@@ -26,6 +37,13 @@ RECORD_NOTIFICATIONS = """window.Notification = class extends Notification {
     super(title, options);
     (window.notified ??= []).push(`${title}: ${options.body}`);
   }
+};
+if (window.ServiceWorkerRegistration) {
+  const { showNotification } = ServiceWorkerRegistration.prototype;
+  ServiceWorkerRegistration.prototype.showNotification = async function (title, options) {
+    await showNotification.call(this, title, options);
+    (window.notified ??= []).push(`${title}: ${options.body}`);
+  };
 }"""
 
 FIND_OVERFLOW = """() => [document.documentElement, ...document.querySelectorAll("dialog[open], dialog[open] > *")]

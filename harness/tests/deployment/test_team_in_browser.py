@@ -374,7 +374,7 @@ def post_with_a_token(team):
     posting = create_token(team, "builds", "Read and post")
     reading = create_token(team, "archive", "Read only")
     team.expect(ann.page.locator(".settings .summary > span")).to_have_text(["builds", "archive"])
-    team.expect(ann.page.locator(".settings .note", has_text="never notify you")).to_have_count(2)
+    team.expect(ann.page.locator(".settings .note", has_text="never notify you")).to_have_count(1)
     team.look(ann, "tokens")
     assert [team.run_example(example) for example in (posting, posting, reading)] == [201, 201, 200]
     bob.wait_for_message("The build passed")
@@ -474,7 +474,7 @@ def administer(team):
     ann.press("Close registration")
     ann.sees("Registration is closed.")
     cy = team.open_window("cy")
-    cy.sees("Registration is closed. If you need an account, ask an administrator.")
+    cy.sees("Registration is closed. If you need an account, ask an administrator for a join link.")
     assert cy.page.get_by_text("Create an account").count() == 0
     team.look(cy, "login_closed")
     ann.press("New account")

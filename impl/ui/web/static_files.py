@@ -14,20 +14,31 @@ from impl.http.origins import DEFAULT_PORTS, split_url
 from impl.ui.web.emoji_table import emoji_module
 
 ASSET_PREFIX = "/page/"
+SERVICE_WORKER = "service_worker.js"
 
 MEDIA_TYPES = {
     ".html": "text/html; charset=utf-8",
     ".css": "text/css; charset=utf-8",
     ".js": "text/javascript; charset=utf-8",
     ".json": "application/json",
+    ".png": "image/png",
     ".svg": "image/svg+xml",
+    ".webmanifest": "application/manifest+json",
 }
 
 POLICY = (
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' blob:; connect-src 'self' {urls}; "
+    "manifest-src 'self'; worker-src 'self'; trusted-types service-worker; "
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"
 )
 
+WORKER_HEADERS = {
+    "Content-Security-Policy": "default-src 'none'",  # a worker does not inherit the page's policy
+    "Service-Worker-Allowed": "/",
+}
+
+_IMPORT = re.compile(rb'^import \{.*\} from "\./(.+)";', re.MULTILINE)
+_EXPORT = re.compile(rb"^export ", re.MULTILINE)
 _LABEL = re.compile(r"[a-z0-9-]+")
 
 HEADERS = {
@@ -53,6 +64,10 @@ def assets() -> dict[str, Asset]:
         if media_type:
             content = file.read_bytes()
             found[file.name] = Asset(content, media_type, etag_of(content))
+
+    # Not every browser runs a module as a service worker, so the worker's imports are inlined.
+    worker = _IMPORT.sub(lambda line: _EXPORT.sub(b"", found[line[1].decode()].content), found[SERVICE_WORKER].content)
+    found[SERVICE_WORKER] = Asset(worker, MEDIA_TYPES[".js"], etag_of(worker))
     return found
 
 
@@ -74,6 +89,8 @@ def response(path: str, request_headers: Iterable[tuple[bytes, bytes]], urls: It
         asset = index._replace(etag=etag_of(index.content + policy.encode()))
     else:
         asset = assets()[path.removeprefix(ASSET_PREFIX)]
+    if path == ASSET_PREFIX + SERVICE_WORKER:
+        headers |= WORKER_HEADERS
 
     headers["ETag"] = asset.etag.decode("ascii")
     if is_not_modified(request_headers, asset.etag):

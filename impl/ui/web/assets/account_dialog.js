@@ -3,9 +3,10 @@
 import { administrationPage, hasAdministrationPage } from "./settings_administration.js";
 import { dataPage, passwordPage, profilePage } from "./settings_account.js";
 import { h, showModal } from "./dom.js";
+import { notificationsPage } from "./settings_notifications.js";
 import { sessionsPage, tokensPage } from "./settings_sessions.js";
 
-const PAGES = { Profile: profilePage, Password: passwordPage, Sessions: sessionsPage, "API tokens": tokensPage, "Your data": dataPage };
+const PAGES = { Profile: profilePage, Notifications: notificationsPage, Password: passwordPage, Sessions: sessionsPage, "API tokens": tokensPage, "Your data": dataPage };
 
 export async function showAccount(chats, logOut) {
   const { cluster, me } = chats;

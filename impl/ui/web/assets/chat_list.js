@@ -19,9 +19,10 @@ import { showNewChat } from "./new_chat_dialog.js";
 const MAX_RECENT = 8; // chats that keep their messages, so that they open at once and also offline
 
 export class ChatList {
-  constructor(cluster, session, { logOut, restored }) {
+  constructor(cluster, session, { logOut, restored, push }) {
     this.cluster = cluster;
     this.me = session;
+    this.push = push;
     this.chats = new Map(); // by id
     this.recent = []; // the chats opened last, newest first
     this.followed = null; // the URL fragment that the open chat has acted on
@@ -139,6 +140,7 @@ export class ChatList {
   onMessage(item) {
     const chat = this.chats.get(item.chat_id);
     chat?.receive(item);
+    this.names.receive(item);
     const isDeletion = item.kind === "delete";
     if (chat?.marker.unread && (isDeletion || chat.marker.counts(item))) this.refresher.recount(chat);
     if (this.shown === "mentions" && (isDeletion || item.text.toLowerCase().includes(`@${this.me.username}`))) this.pageList.reload();

@@ -38,15 +38,15 @@ export function newPasswordFields() {
 }
 
 /** Create an account. The server's own complaints would quote a regular expression. */
-export function createUser(cluster, username, password) {
+export function createUser(cluster, username, password, { join_secret, transaction } = {}) {
   if (!USERNAME.test(username)) throw new Error("A username starts with a letter or digit, and has only a to z, digits, dots, hyphens and underscores.");
   if ([...password].length < PASSWORD_MIN) throw new Error(`Choose ${PASSWORD_ADVICE}.`);
-  return cluster.request("POST", "/v1/users", { body: { username, password } });
+  return cluster.request("POST", "/v1/users", { body: { username, password, join_secret }, transaction });
 }
 
 /** Return a block of text with a button that copies it. */
 export function copyable(text, name) {
-  const block = h("pre", { tabIndex: 0, "aria-label": name }, text);
+  const block = h("pre", { tabIndex: 0, role: "group", "aria-label": name }, text);
   const copy = () => {
     const copied = navigator.clipboard?.writeText(text) ?? Promise.reject(); // requires a secure context
     return copied.then(() => (button.textContent = "Copied"), () => (getSelection().selectAllChildren(block), (button.textContent = "Selected")));

@@ -4,7 +4,7 @@ import { PASSWORD_ADVICE, createUser, newPasswordFields, passwordField, username
 import { actionForm } from "./forms.js";
 import { h } from "./dom.js";
 
-const CLOSED = "Registration is closed. If you need an account, ask an administrator.";
+const CLOSED = "Registration is closed. If you need an account, ask an administrator for a join link.";
 
 /** Names by the pattern in a user agent. The first match counts, because browsers also name their ancestors. */
 const BROWSERS = { Edge: /Edg/, Opera: /OPR/, Firefox: /Firefox|FxiOS/, Chrome: /Chrome|CriOS/, Safari: /Safari/ };
@@ -16,14 +16,21 @@ function sessionLabel() {
   return [find(BROWSERS) ?? "Browser", find(SYSTEMS)].filter(Boolean).join(" on ");
 }
 
+export async function openSession(cluster, username, password) {
+  const created = await cluster.request("POST", "/v1/sessions", { body: { username, password, label: sessionLabel() } });
+  return { ...created, username };
+}
+
+export function heading(title) {
+  return [h("img", { src: "/page/icon.svg", alt: "", width: 48, height: 48 }), h("h1", null, title)];
+}
+
 /** Return the page. ``onLogin`` receives the new session, and ``farewell`` says why the previous one ended. */
 export function loginPage(cluster, onLogin, farewell) {
   const page = h("main", { className: "log-in" });
-  const heading = (title) => [h("img", { src: "/page/icon.svg", alt: "", width: 48, height: 48 }), h("h1", null, title)];
 
   async function logIn(username, password) {
-    const created = await cluster.request("POST", "/v1/sessions", { body: { username, password, label: sessionLabel() } });
-    onLogin({ ...created, username });
+    onLogin(await openSession(cluster, username, password));
   }
 
   function show(form) {

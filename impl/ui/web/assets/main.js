@@ -1,4 +1,4 @@
-// Entry point: keeps the session and shows the login form, the chats or the cluster view (#nodes).
+// Entry point: keeps the session and shows the login form, the join page, the chats or the cluster view (#nodes).
 
 import { Cluster, NoResponse, RequestRejected, isChatLost, sleep } from "./cluster.js";
 import { ChatList } from "./chat_list.js";
@@ -7,24 +7,33 @@ import { discardDrafts } from "./drafts.js";
 import { acceptFiles } from "./file_input.js";
 import { hasUnsavedFiles } from "./file_store.js";
 import { ignoreInputMethodKeys } from "./input_method.js";
+import { JOIN_PAGE, joinPage, takeJoinSecret } from "./join_page.js";
 import { loginPage } from "./login.js";
 import { sweepDraftFiles } from "./outbox.js";
-import { showActionToast, showToast } from "./dom.js";
+import { Push, endNotifications } from "./push.js";
+import { RegistrationNotice } from "./registration_notice.js";
+import { h, showActionToast, showToast } from "./dom.js";
+import { startWorker } from "./worker_registration.js";
 
 const SESSION = "telegraft.session";
 const DISCOVERY_TIMEOUT_MS = 3000; // timeout for discovering the other nodes
 const PROBE_TIMEOUT_MS = 2000; // timeout for checking whether a reload would succeed
 const DRAFT_FILE_LIFETIME_MS = 7 * 86_400_000; // a tab that is closed leaves its files behind
 const cluster = new Cluster(location.origin);
+const banners = h("section", { className: "banners", "aria-label": "Notices" }); // above the chats
 let session = null; // null until login
 let chats = null; // runs for the whole session, also behind the cluster view
 let nodes = null; // the cluster view, while it is shown
 let farewell = null; // why the last session ended, unless the user logged out
 
+const storedSession = () => JSON.parse(localStorage.getItem(SESSION) ?? "null");
+
 async function start() {
+  takeJoinSecret();
+  startWorker(() => chats?.push.update());
   const others = cluster.request("GET", "/v1/status", { timeout_ms: Infinity }).then((status) => cluster.updateMembers(status));
   await Promise.race([others, sleep(DISCOVERY_TIMEOUT_MS)]); // until then, only the origin node is used
-  setSession(JSON.parse(localStorage.getItem(SESSION) ?? "null"));
+  setSession(storedSession());
   addEventListener("hashchange", route);
 }
 
@@ -32,18 +41,34 @@ function setSession(stored) {
   session = stored;
   cluster.token = session?.token;
   if (session) sweepDraftFiles(session.user_id, DRAFT_FILE_LIFETIME_MS);
+  else if (!storedSession()) endNotifications();
   route();
 }
 
 function route() {
   closeDialogs(); // they belong to the page that is being left
-  if (session) chats ??= new ChatList(cluster, session, { logOut, restored });
+  takeJoinSecret();
+  if (session && !chats) startChats();
   if (location.hash === "#nodes") nodes ??= new ClusterView(cluster);
   else closeNodes();
 
-  const page = (nodes ?? chats)?.element ?? loginPage(cluster, logIn, farewell);
+  const page = currentPage();
   if (!page.isConnected) show(page);
   if (chats?.isLoaded) chats.route();
+}
+
+function currentPage() {
+  if (location.hash === JOIN_PAGE) return joinPage(cluster, session, { onJoin: welcome, logOut });
+  return (nodes ?? chats)?.element ?? loginPage(cluster, logIn, farewell);
+}
+
+function startChats() {
+  const { session_id } = session;
+  const push = new Push(cluster, session, () => storedSession()?.session_id === session_id);
+  chats = new ChatList(cluster, session, { logOut, restored, push });
+  const { signal } = chats.stream.ended;
+  banners.replaceChildren(new RegistrationNotice(chats, signal).element);
+  push.start(signal);
 }
 
 function closeNodes() {
@@ -58,6 +83,7 @@ function restored() {
   closeNodes();
   cluster.configuration = -1; // log indexes have started over
   route();
+  chats.push.resend();
   showToast("The cluster was restored from a backup. Recent messages may be lost.");
 }
 
@@ -68,6 +94,8 @@ function closeDialogs() {
 function show(element) {
   document.querySelector("#page")?.remove();
   element.id = "page";
+  if (element === chats?.element) document.body.append(banners);
+  else banners.remove();
   document.body.append(element);
   element.querySelector("[autofocus]")?.focus();
 }
@@ -78,8 +106,7 @@ async function logOut({ endedBecause } = {}) {
   session.isEnding = true;
   chats?.stop();
   closeDialogs();
-  const stored = JSON.parse(localStorage.getItem(SESSION) ?? "{}");
-  if (stored.session_id === session.session_id) localStorage.removeItem(SESSION); // or another tab has logged in since
+  if (storedSession()?.session_id === session.session_id) localStorage.removeItem(SESSION); // or another tab has logged in since
   if (!endedBecause) {
     discardDrafts();
     sweepDraftFiles(session.user_id, 0);
@@ -106,6 +133,13 @@ async function reload() {
 function logIn(created) {
   localStorage.setItem(SESSION, JSON.stringify(created));
   setSession(created); // no reload: the origin node may be down
+}
+
+/** Log a newcomer in. The offer of notifications moves out of the sidebar, which a phone hides behind the open chat. */
+function welcome(created) {
+  logIn(created);
+  chats.notifications.offerAgain();
+  banners.append(chats.notifications.offer);
 }
 
 addEventListener("unhandledrejection", (event) => {

@@ -5,6 +5,7 @@ import { personRow, pickPeople } from "./directories.js";
 import { h, isolate, reuseIfEqual } from "./dom.js";
 import { actionButton, confirmAction, showPanel } from "./forms.js";
 import { PagedList } from "./paged_list.js";
+import { joinLinkButton } from "./settings_administration.js";
 import { shareLink } from "./share_link.js";
 
 const PAGE = 100;
@@ -53,7 +54,7 @@ class MembersDialog {
       `Members of ${this.name}`,
       { onclose: () => this.closed.abort() },
       h("p", { className: "note" }, chat.item.private ? "This chat is private. Only people who are invited can join." : "This chat is open. Anyone can find and join it."),
-      h("div", { className: "actions" }, actionButton("Invite", () => this.pickToInvite(), { className: null }), actionButton("Copy link", () => copyLink(chat))),
+      h("div", { className: "actions" }, actionButton("Invite", () => this.pickToInvite(), { className: null }), actionButton("Copy link", () => copyLink(chat)), joinLinkButton(this.chats)),
       this.members.element,
       h("section", { "aria-label": "Invited" }, h("header", null, h("h3", null, "Invited")), this.invited.element),
       this.banSection,

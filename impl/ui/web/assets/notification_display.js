@@ -49,7 +49,7 @@ function showWithoutWorker(payload) {
 
 /** Follow a notification's link, also if the URL has it already and the user has scrolled away. */
 export function openFragment(fragment) {
-  if (location.hash === fragment) dispatchEvent(new Event("hashchange"));
+  if (location.hash === fragment) dispatchEvent(new Event("popstate"));
   else location.hash = fragment;
 }
 

@@ -12,6 +12,7 @@ import { writtenTextOf } from "./message_kinds.js";
 import { startOf } from "./message_text.js";
 import { claimAlert } from "./notification_content.js";
 import { showNotification, withdrawAllNotifications, withdrawNotification } from "./notification_display.js";
+import { pushObstacle } from "./push.js";
 
 const DELAY_MS = 1000; // lets a device on which the user is reading move the read marker first
 const OFFER_DISMISSED = "telegraft.notifications.dismissed";
@@ -20,6 +21,7 @@ const STATES = {
   default: "Get notified of messages that are addressed to you.",
   granted: "Notifications are on. The bell in a chat's header chooses which of its messages notify you.",
   denied: "Your browser blocks notifications. Allow them in its settings for this site.",
+  "needs-installing": "To get notifications on an iPhone or iPad, tap Share, then Add to Home Screen, and log in there.",
   unavailable: "Notifications need HTTPS and a browser that supports them.",
 };
 
@@ -35,7 +37,13 @@ export function titleOf(chats, invitationCount) {
 }
 
 const isAvailable = () => Boolean(globalThis.Notification) && globalThis.isSecureContext !== false;
-const permission = () => (isAvailable() ? Notification.permission : "unavailable");
+
+export function permission() {
+  if (isAvailable()) return Notification.permission;
+  return pushObstacle() === "needs-installing" ? "needs-installing" : "unavailable";
+}
+
+export const describePermission = () => STATES[permission()];
 
 export class Notifications {
   constructor(chats, signal) {
@@ -55,15 +63,27 @@ export class Notifications {
     withdrawAllNotifications();
   }
 
+  async turnOn() {
+    await Notification.requestPermission();
+    this.drawPermission();
+    this.chats.push.update();
+  }
+
+  /** Repeat the offer, which an earlier user of this browser may have dismissed. */
+  offerAgain() {
+    localStorage.removeItem(OFFER_DISMISSED);
+    this.drawPermission();
+  }
+
   drawPermission() {
     const state = permission();
-    const turnOn = () => h("button", { onclick: () => Notification.requestPermission().then(() => this.drawPermission()) }, "Turn on");
+    const turnOn = () => (state === "default" ? [h("button", { onclick: () => this.turnOn() }, "Turn on")] : []);
     const dismiss = () => (localStorage.setItem(OFFER_DISMISSED, "true"), this.drawPermission());
-    const isOffered = state === "default" && !localStorage.getItem(OFFER_DISMISSED);
+    const isOffered = ["default", "needs-installing"].includes(state) && !localStorage.getItem(OFFER_DISMISSED);
     if (this.drawn === `${state} ${isOffered}`) return; // the click that gives the page the focus must find its button
     this.drawn = `${state} ${isOffered}`;
-    setChildren(this.setting, [h("p", null, STATES[state]), ...(state === "default" ? [turnOn()] : [])]);
-    setChildren(this.offer, isOffered ? [h("p", null, STATES.default), h("button", { className: "plain", onclick: dismiss }, "Not now"), turnOn()] : []);
+    setChildren(this.setting, [h("p", null, STATES[state]), ...turnOn()]);
+    setChildren(this.offer, isOffered ? [h("p", null, STATES[state]), h("button", { className: "plain", onclick: dismiss }, "Not now"), ...turnOn()] : []);
   }
 
   /** Consider a chat's new summary. */

@@ -4,6 +4,7 @@ import { chatDirectory, peopleDirectory } from "./directories.js";
 import { h } from "./dom.js";
 import { actionButton } from "./forms.js";
 import { mentionList } from "./found_messages.js";
+import { joinLinkButton } from "./settings_administration.js";
 
 /** The pages by URL fragment. ``list`` returns a ``PagedList``. */
 export const PAGES = {
@@ -11,6 +12,7 @@ export const PAGES = {
   browse: { title: "Browse chats", list: chatDirectory },
   people: {
     title: "People",
+    intro: joinLinkButton,
     list: (chats) => peopleDirectory(chats, (id, name) => actionButton("Message", () => chats.openDirect(id), { "aria-label": `Message ${name}` })),
   },
 };

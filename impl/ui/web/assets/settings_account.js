@@ -7,20 +7,22 @@ import { h } from "./dom.js";
 import { ERASURE, listAdministrators } from "./settings_administration.js";
 import { newPasswordFields, passwordField } from "./credentials.js";
 
+/** Replace control characters, such as pasted tabs. */
+export const oneLine = (text) => text.replace(/[\p{Cc}\u2028\u2029]+/gu, " ").trim();
+
 export async function profilePage({ chats, cluster, me, reload }) {
   const profile = await cluster.request("GET", "/v1/users/me");
   const name = h("input", { value: profile.name, dir: "auto", autocomplete: "name" });
   const about = h("input", { value: profile.about, dir: "auto", autocomplete: "off" });
 
   async function submit() {
-    const line = (input) => input.value.replace(/[\p{Cc}\u2028\u2029]+/gu, " ").trim(); // pasted tabs, for example
-    await cluster.request("PUT", "/v1/users/me/profile", { body: { name: line(name), about: line(about) } });
+    await cluster.request("PUT", "/v1/users/me/profile", { body: { name: oneLine(name.value), about: oneLine(about.value) } });
     chats.names.delete(me.user_id);
     chats.nameOf(me.user_id);
     await reload("Your profile is saved.");
   }
 
-  const note = h("p", { className: "note" }, `Others see your display name beside your username, and mention you as @${me.username}.`);
+  const note = h("p", { className: "note" }, `Others see your display name, and mention you as @${me.username}.`);
   return [actionForm({ action: "Save", submit }, h("h3", null, "Profile"), note, field("Display name", name, 64), field("About you", about, 200))];
 }
 

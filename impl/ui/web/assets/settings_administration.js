@@ -1,16 +1,28 @@
-// The settings page for administrators: registration, files and accounts. Until there is an administrator, it offers to become one.
+// The settings page for administrators: registration, join links, files and accounts. Until there is an administrator, it offers to become one.
 
 import { PASSWORD_ADVICE, USERNAME, createUser, passwordField, showSecret, usernameField, verbatimField } from "./credentials.js";
 import { PagedList, filterField, listRow } from "./paged_list.js";
-import { actionForm, confirmAction, field, formDialog } from "./forms.js";
+import { actionButton, actionForm, confirmAction, field, formDialog } from "./forms.js";
 import { formatDay, formatTime, h, isolate } from "./dom.js";
 import { filesSection } from "./settings_files.js";
+import { createJoinLink, joinLinksSection } from "./settings_join_links.js";
 
 export const ERASURE = { timeout_ms: 60_000 }; // for requests that erase in steps; a retry continues
 const PAGE = 50;
 
 export function listAdministrators(chats) {
   return chats.stream.readAll("/v1/administrators");
+}
+
+export async function isAdministrator(chats) {
+  return (await listAdministrators(chats)).includes(chats.me.user_id);
+}
+
+/** Return a button that creates a join link. It appears once the user is known to be an administrator. */
+export function joinLinkButton(chats) {
+  const button = actionButton("Invite by link", () => createJoinLink(chats), { className: "plain join-link", hidden: true });
+  isAdministrator(chats).then((mayInvite) => (button.hidden = !mayInvite), () => {});
+  return button;
 }
 
 export async function hasAdministrationPage(chats) {
@@ -30,9 +42,10 @@ export async function administrationPage(context) {
     await reload(open ? "Registration is closed." : "Registration is open.");
   }
 
-  const state = open ? "Open: anyone who can reach this page can create an account." : "Closed: only administrators can create accounts.";
+  const state = open ? "Open: anyone who can reach this page can create an account." : "Closed: a new account needs a join link or an administrator.";
   return [
     actionForm({ action: open ? "Close registration" : "Open registration", submit }, h("h3", null, "Registration"), h("p", { className: "note" }, state)),
+    await joinLinksSection(context),
     await filesSection(context),
     h("header", null, h("h3", null, "Accounts"), h("button", { onclick: () => createAccount(context) }, "New account")),
     ...(await accountList(context, administrators)),
@@ -49,7 +62,7 @@ async function firstAdministrator({ chats, cluster, me, reload }) {
     const note = "Paste the contents of the file first-administrator. It is in the data directory of the node that bootstrapped the cluster, whose log names it.";
     const submit = async () => {
       const claim = cluster.request("POST", "/v1/administrators", { body: { claim: secret.read() } });
-      await claim.catch(async (error) => (await listAdministrators(chats)).includes(me.user_id) || Promise.reject(error)); // a lost attempt may have used it
+      await claim.catch(async (error) => (await isAdministrator(chats)) || Promise.reject(error)); // a lost attempt may have used it
       await done();
     };
     return [actionForm({ action, submit }, title, h("p", { className: "note" }, note), secret)];
@@ -82,12 +95,12 @@ async function accountList(context, administrators) {
   return [filter, list.element];
 }
 
-function accountRow({ cluster, me, reload }, { user_id, username, name }, isAdministrator) {
+function accountRow({ cluster, me, reload }, { user_id, username, name }, hasRole) {
   const isMe = user_id === me.user_id;
 
   async function changeRole() {
-    const [question, note, action, method, notice] = isAdministrator
-      ? [`Take the administrator role from ${username}?`, "Their unused reset codes stop working, unless a node still runs version 0.2. Only an administrator can give the role back.", "Remove role", "DELETE", "is no longer an administrator"]
+    const [question, note, action, method, notice] = hasRole
+      ? [`Take the administrator role from ${username}?`, "Their join links stop working. So do their unused reset codes, unless a node still runs version 0.2. Only an administrator can give the role back.", "Remove role", "DELETE", "is no longer an administrator"]
       : [`Make ${username} an administrator?`, "Administrators can reset any password, close any account and delete any chat.", "Make administrator", "PUT", "is an administrator"];
     const submit = () => cluster.request(method, `/v1/administrators/${user_id}`);
     if (await confirmAction(question, { note, action, submit })) await reload(`${username} ${notice}.`);
@@ -119,9 +132,9 @@ function accountRow({ cluster, me, reload }, { user_id, username, name }, isAdmi
     if (isClosed) await reload(`The account ${username} is closed.`);
   }
 
-  const details = [name && isolate(name), isAdministrator && "Administrator", isMe && "You"].filter(Boolean).join(" · ");
+  const details = [name && isolate(name), hasRole && "Administrator", isMe && "You"].filter(Boolean).join(" · ");
   const buttons = [
-    h("button", { className: "plain", onclick: changeRole }, isAdministrator ? "Remove role" : "Make administrator"),
+    h("button", { className: "plain", onclick: changeRole }, hasRole ? "Remove role" : "Make administrator"),
     !isMe && h("button", { className: "plain", onclick: resetPassword }, "Reset password"),
     !isMe && h("button", { className: "plain danger", onclick: close }, "Close account"),
   ];

@@ -4,6 +4,7 @@ import { confirmAction, field, formDialog } from "./forms.js";
 import { copyable, showSecret } from "./credentials.js";
 import { h, isolate } from "./dom.js";
 import { listRow } from "./paged_list.js";
+import { currentRoute } from "./routes.js";
 
 const HOUR_S = 3600;
 const DAY_S = 24 * HOUR_S;
@@ -12,7 +13,7 @@ const SCOPES = {
   read: { name: "Read only", rights: "It can read messages, and changes nothing." },
   write: { name: "Read, post and manage", rights: "It can also edit and delete messages, join and leave, and use your roles: invite, ban, and give a chat away." },
 };
-const OWN_POSTS = "Its messages count as yours, so they never notify you. To be notified, create it from a separate account that has joined the chat.";
+const OWN_POSTS = "Its messages count as yours, so they never notify you. For alerts, use a webhook.";
 const LIFETIMES_S = { "In a day": DAY_S, "In 30 days": 30 * DAY_S, "In 90 days": 90 * DAY_S, "In a year": 365 * DAY_S, Never: "" };
 
 function formatDuration(seconds) {
@@ -80,7 +81,7 @@ export async function tokensPage({ chats, cluster, reload }) {
     list(tokens, "You have no tokens."),
     h("button", { onclick: () => createToken(cluster, chatOptions(chats), reload) }, "New token"),
     h("h3", null, "Incoming webhooks"),
-    h("p", { className: "note" }, `A webhook is a URL that posts to one of your chats in your name, and reads nothing. It accepts Slack's format. ${OWN_POSTS}`),
+    h("p", { className: "note" }, "A webhook is a URL that posts to one of your chats under its own label, marked as a bot. It accepts Slack's format, and reads nothing. With @all or <!channel>, it notifies the members, you too."),
     list(webhooks, "You have no webhooks."),
     h("button", { onclick: () => createWebhook(cluster, chatOptions(chats), reload) }, "New webhook"),
   ];
@@ -104,7 +105,7 @@ function lifetimeChoice(chosen) {
 
 async function createToken(cluster, chats, reload) {
   const label = labelInput("Build server");
-  const chat = choice([["", "All your chats"], ...chats], location.hash.slice(1));
+  const chat = choice([["", "All your chats"], ...chats], currentRoute().name);
   const lifetime = lifetimeChoice(90 * DAY_S);
   const scope = choice(Object.entries(SCOPES).map(([value, { name }]) => [value, name]), "post");
   const rights = h("p", { className: "note", "aria-live": "polite" }, SCOPES[scope.value].rights);
@@ -117,12 +118,12 @@ async function createToken(cluster, chats, reload) {
 
 async function createWebhook(cluster, chats, reload) {
   const label = labelInput("Alerts");
-  const chat = choice([["", "Choose a chat"], ...chats], location.hash.slice(1));
+  const chat = choice([["", "Choose a chat"], ...chats], currentRoute().name);
   chat.required = true;
   const lifetime = lifetimeChoice(LIFETIMES_S.Never); // nobody would notice that alerts have stopped
 
   const submit = () => requestToken(cluster, { label: label.value, scope: "webhook", chat_id: chat.value, lasts_s: Number(lifetime.value) || null }, showWebhook);
-  const fields = [field("Label", label, 100), field("Chat", chat), field("Expires", lifetime)];
+  const fields = [field("Label, shown as the author", label, 100), field("Chat", chat), field("Expires", lifetime)];
   if (await formDialog("New webhook", { action: "Create webhook", submit }, ...fields)) await reload("");
 }
 
@@ -153,9 +154,9 @@ function showToken(token, { scope, chat_id }) {
 
 function showWebhook(token) {
   const url = `${location.origin}/v1/webhooks/${token}`;
-  const lines = [`curl -X POST '${url}'`, `-H 'Content-Type: application/json'`, `-d '{"text": "The disk is full"}'`];
+  const lines = [`curl -X POST '${url}'`, `-H 'Content-Type: application/json'`, `-d '{"text": "@all The disk is full"}'`];
   const usage = example("Enter it wherever a tool asks for a Slack webhook URL, or post like this.", lines);
-  showSecret("Your new webhook", { name: "URL", secret: url, note: "Anyone who has it can post to this chat in your name." }, usage);
+  showSecret("Your new webhook", { name: "URL", secret: url, note: "Anyone who has it can post to this chat, and notify its members." }, usage);
 }
 
 function example(purpose, lines) {

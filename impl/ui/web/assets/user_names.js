@@ -43,6 +43,7 @@ export class UserNames {
     this.knowsEveryone = false;
     this.directoryExpires_ms = 0;
     this.pending = new Set(); // user ids
+    this.newcomers = new Set(); // ids of users who have joined a chat, and not written since
     this.lookUp = coalesced(() => this.readPending());
   }
 
@@ -88,6 +89,16 @@ export class UserNames {
   async reload(ids) {
     for (const id of ids) this.pending.add(id);
     if (ids.length) await this.lookUp();
+  }
+
+  /** Note a new message. Whoever registers by link joins before having a name, so their first message renews it. */
+  receive({ kind, author }) {
+    if (kind === "join") {
+      if (this.newcomers.size < MAX_KEPT) this.newcomers.add(author);
+    } else if (this.newcomers.has(author)) {
+      this.newcomers.delete(author);
+      if (this.known.has(author)) this.reload([author]);
+    }
   }
 
   /** Store users as the API describes them. */

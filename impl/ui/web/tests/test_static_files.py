@@ -1,6 +1,8 @@
 """The web UI's static files are complete, self-contained and always revalidated."""
 
+import json
 import re
+import struct
 
 import msgspec
 import pytest
@@ -11,7 +13,7 @@ from impl.api.tests.fake_service import STATUS, FakeService
 from impl.http.limits import PASSWORD_MIN_CHARACTERS
 from impl.ui.web.static_files import assets
 
-TEXTS = {name: asset.content.decode() for name, asset in assets().items()}
+TEXTS = {name: asset.content.decode() for name, asset in assets().items() if not name.endswith(".png")}
 
 
 PEERS = {3: "http://node.example.org:8103"}
@@ -28,7 +30,8 @@ async def test_the_content_security_policy_allows_only_the_cluster():
     assert (answer.status, answer.headers["content-type"]) == (200, "text/html; charset=utf-8")
     policy = dict(part.strip().split(" ", 1) for part in answer.headers["content-security-policy"].split(";"))
     assert policy["default-src"] == policy["base-uri"] == policy["frame-ancestors"] == "'none'"
-    assert policy["script-src"] == policy["style-src"] == "'self'"
+    assert policy["script-src"] == policy["style-src"] == policy["worker-src"] == policy["manifest-src"] == "'self'"
+    assert (policy["require-trusted-types-for"], policy["trusted-types"]) == ("'script'", "service-worker")
     assert policy["img-src"] == "'self' blob:"
     known = ["http://127.0.0.1:8102", "http://127.0.0.1:8103", "http://node.example.org:8103"]
     assert policy["connect-src"].split() == ["'self'", *known, *(url.replace("http", "ws") for url in known)]
@@ -74,12 +77,15 @@ async def test_after_a_node_was_added_the_page_is_sent_again_with_its_new_policy
 
 
 def test_every_asset_is_referenced_and_every_reference_exists():
-    named = set(re.findall(r'(?:src|href)="/page/([^"]+)"', TEXTS["index.html"]))
-    for name, text in TEXTS.items():
-        if name.endswith(".js"):
-            named |= set(re.findall(r'(?:from "\./|fetch\("/page/)([^"]+)"', text))
-    assert named <= TEXTS.keys()
-    assert TEXTS.keys() - named == {"index.html"}, "nothing is there for nobody"
+    named = {name for text in TEXTS.values() for name in re.findall(r'(?:from "\./|"/page/)([^"]+)"', text)}
+    assert named <= assets().keys()
+    assert assets().keys() - named == {"index.html"}, "nothing is there for nobody"
+
+
+def test_the_icons_have_the_sizes_that_the_manifest_states():
+    for icon in json.loads(TEXTS["manifest.webmanifest"])["icons"]:
+        width, height = struct.unpack_from(">II", assets()[icon["src"].removeprefix("/page/")].content, 16)
+        assert f"{width}x{height}" == icon["sizes"]
 
 
 def test_the_login_form_states_the_minimum_password_length():

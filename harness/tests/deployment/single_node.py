@@ -1,0 +1,41 @@
+"""Runs a cluster of one real node, for browser tests that inject no faults into nodes."""
+
+import secrets
+from contextlib import contextmanager
+
+import httpx2
+import tomli_w
+
+from harness.cluster.ports import free_ports
+from harness.tests.deployment.nginx import TELEGRAFT, is_listening, running, wait_until
+
+
+class SingleNode:
+    def __init__(self, url):
+        self.url = url
+
+    def call(self, token, method, path, **body):
+        headers = {"Authorization": f"Bearer {token}"} if token else {}
+        response = httpx2.request(
+            method, f"{self.url}/v1{path}", headers=headers, json=body or None, trust_env=False, timeout=30
+        )
+        return response.raise_for_status().json()
+
+    def new_account(self):
+        """Register a user, and return the response to its login."""
+        login = {"username": f"user-{secrets.token_hex(3)}", "password": secrets.token_urlsafe()}
+        self.call(None, "POST", "/users", **login)
+        return self.call(None, "POST", "/sessions", **login)
+
+
+@contextmanager
+def single_node(folder, **options):
+    http, peer = free_ports(2)
+    config = folder / "node.toml"
+    addresses = {"http": f"127.0.0.1:{http}", "peer": f"127.0.0.1:{peer}"}
+    config.write_text(tomli_w.dumps({"cluster": "chat", "node_id": 1, "data_dir": "data", **addresses, **options}))
+
+    url = f"http://127.0.0.1:{http}"
+    with running([*TELEGRAFT, "node", "--bootstrap", "--config", config], folder / "node.log"):
+        wait_until(lambda: is_listening(http) and httpx2.get(f"{url}/readyz", trust_env=False).is_success)
+        yield SingleNode(url)

@@ -1,0 +1,157 @@
+"""An administrator invites people by link, in Chromium, as docs/chat/team.md describes.
+
+With ``SCREENSHOTS=FOLDER``, each view is saved at 390 and 1,400 px.
+"""
+
+import pytest
+
+from harness.tests.deployment.accessibility import axe_violations, small_touch_targets
+from harness.tests.deployment.nginx import wait_until
+from harness.tests.deployment.programs import program
+from harness.tests.deployment.single_node import single_node
+from harness.tools.browser_user import OFFLINE_FLAGS, SIZES, User, inspect_layout
+
+pytestmark = pytest.mark.deploy
+
+# Playwright has granted the permission. The page sees that only once it has asked.
+ASK_FIRST = """Object.defineProperty(Notification, "permission", { get: () => localStorage.permission ?? "default" });
+Notification.requestPermission = async () => (localStorage.permission = "granted")"""
+
+
+@pytest.fixture
+def browser():
+    executable = program("chromium")
+    with pytest.importorskip("playwright.sync_api").sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=executable, args=OFFLINE_FLAGS)
+        yield browser
+        browser.close()
+
+
+def inspect(user, view):
+    inspect_layout(user.page, view, None)
+    assert small_touch_targets(user.page, view) + axe_violations(user.page, view, [SIZES["phone"]], ["light"]) == []
+
+
+def lose_response(user, path, respond):
+    """Let the next POST to this path take effect, and call ``respond`` with its route in place of responding."""
+    lost = []
+
+    def handle(route):
+        if lost or route.request.method != "POST":
+            return route.continue_()
+        lost.append(route.fetch())
+        return respond(route)
+
+    user.page.route(f"**/v1{path}", handle)
+
+
+def test_a_newcomer_joins_by_link_and_is_notified_of_an_alert(browser, tmp_path):
+    with single_node(tmp_path) as node:
+        ann = User(browser, node.url, "ann", "desk")
+        chat = set_up_team(ann)
+        link = create_link(ann)
+        bob = User(browser, node.url, "bob", "phone")
+        open_link(bob, link)
+        join(bob, chat)
+        alert(node, ann, bob, chat)
+        revoke(ann, bob, link)
+    assert ann.errors + bob.errors == []
+    assert link.rpartition("/")[2] not in (tmp_path / "node.log").read_text()
+
+
+def set_up_team(ann):
+    ann.register()
+    ann.create_chat("general")
+    chat = ann.create_chat("operations", is_private=True)
+    assert ann.page.get_by_text("Registration is open").count() == 0
+    ann.open_settings("Administration")
+    ann.press("Become administrator")
+    ann.confirm()
+    ann.sees("There are no join links.")
+
+    ann.open_chat("operations")
+    ann.sees("Registration is open", ".banners")
+    inspect(ann, "open_registration")
+    ann.press("Close registration")
+    ann.page.wait_for_selector(".registration", state="hidden")
+    return chat
+
+
+def create_link(ann):
+    ann.press("Members")
+    ann.press("Invite by link")
+    ann.page.get_by_role("checkbox", name="general").check()
+    inspect(ann, "new_join_link")
+    lose_response(ann, "/join-links", lambda route: route.abort())
+    ann.confirm()
+    inspect(ann, "join_link")
+    return ann.page.inner_text("[aria-label='Join link']")
+
+
+def open_link(bob, link):
+    bob.sees("ask an administrator for a join link")
+    bob.page.add_init_script(ASK_FIRST)
+    bob.page.goto(link[:-1])
+    bob.sees("This link is incomplete")
+    bob.page.goto(f"{link}).")
+    bob.sees("ann invites you to operations and general.")
+    inspect(bob, "join")
+    history = bob.page.context.new_cdp_session(bob.page).send("Page.getNavigationHistory")["entries"]
+    assert [entry["url"] for entry in history if "#join/" in entry["url"]] == []
+
+
+def join(bob, chat):
+    bob.fill("Username", "ann")
+    bob.fill("Password", bob.password)
+    bob.press("Join")
+    bob.sees("This username is taken.")
+
+    lose_response(bob, "/users", lambda route: route.fulfill(status=400, json={}))  # as a proxy might
+    bob.submit_login("Join")
+    bob.sees("Reload the page")
+    bob.page.reload()
+    bob.fill("Your name", "Bob Builder")
+    bob.fill("Password", "copper heron 58 dune")
+    bob.press("Join")
+    bob.sees("Enter the password that you chose then.")
+    bob.log_in("Join")
+    bob.sees("Bob Builder", ".messages")
+    assert bob.page.url.endswith(f"/#{chat}")
+    assert "join" not in bob.page.evaluate("JSON.stringify(sessionStorage)")
+
+
+def alert(node, ann, bob, chat):
+    inspect(bob, "welcome")
+    bob.press("Turn on")
+    bob.open_settings("Notifications")
+    bob.sees("operator has not enabled push")
+    inspect(bob, "notification_settings")
+
+    webhook = node.call(ann.token(), "POST", "/tokens", label="monitor", scope="webhook", chat_id=chat)["token"]
+    ann.page.request.post(f"{node.url}/v1/webhooks/{webhook}", data={"text": "@all The disk is full"})
+    wait_until(lambda: bob.page.evaluate("window.notified"))
+    assert bob.page.evaluate("notified") == ["monitor (bot) in operations: @all The disk is full"]
+    bob.open_chat("operations")
+    bob.send("I will look")
+    ann.sees("Bob Builder", ".messages")  # he joined before he had this name
+
+
+def revoke(ann, bob, link):
+    bob.page.goto(link)
+    bob.sees("You are logged in as bob.")
+    inspect(bob, "join_logged_in")
+    bob.press("Log out and create another")
+    bob.sees("ann invites you")
+
+    ann.open_settings("Administration")
+    ann.sees("operations, general · By ann · Used 1 time")
+    inspect(ann, "join_links")
+    ann.press("Revoke")  # the only one: the lost response has left no second link
+    ann.confirm()
+    ann.sees("There are no join links.")
+
+    bob.name = "cy"
+    bob.submit_login("Join")
+    bob.sees("This link does not work")
+    bob.page.reload()
+    bob.sees("This link does not work")
