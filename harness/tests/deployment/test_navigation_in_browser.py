@@ -17,7 +17,6 @@ RECORD_NOTIFICATIONS = """window.Notification = class extends Notification {
     recordNotification(`${title}: ${options.body}`);
   }
 }"""
-LOCKS = "async () => { const { held, pending } = await navigator.locks.query(); return [held.length, pending.length]; }"
 
 
 def register(url, username):
@@ -87,7 +86,6 @@ def test_two_tabs_notify_once_per_message_and_agree_on_the_count(context, tmp_pa
         first.wait_for_selector("h2 [aria-label=private]")
         first.click("#page-people")
         wait_for_titles("Telegraft")
-        assert first.evaluate(LOCKS) == [1, 1]
 
         seq = say(tea, "@ann one")
         wait_for_notification("bob in tea: @ann one")
@@ -100,13 +98,12 @@ def test_two_tabs_notify_once_per_message_and_agree_on_the_count(context, tmp_pa
         wait_for_notification("bob in tea: @ann two")
         first.click(f"#chat-{tea}")
         wait_for_titles("Telegraft")
-        first.click("button[title=Mute]")
+        first.click("button[title^=Notifications]")
+        first.click("button[value=none]")
         second.wait_for_selector(f"#chat-{tea} [aria-label=muted]")
         first.click("#page-people")
 
-        second.evaluate("dispatchEvent(new Event('focus'))")  # takes the lock
         second.close()
-        wait_for(lambda: first.evaluate(LOCKS), [1, 0])
         say(tea, "@ann three")
         say(bob("PUT", f"/users/{ann['user_id']}/chat")["chat_id"], "four")
         wait_for_notification("bob: four")

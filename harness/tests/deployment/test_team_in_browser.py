@@ -326,8 +326,10 @@ def write(team):
 def notify(team):
     ann, bob = team.ann, team.bob
     bob.open_chat("tea")
-    bob.press("Mute")
-    bob.page.wait_for_selector("button[title=Unmute]")
+    bob.press("Notifications: Addressed to me")
+    team.look(bob, "levels")
+    bob.press("Nothing")
+    bob.page.wait_for_selector("button[title='Notifications: Nothing']")
     bob.show_list()
     team.expect(bob.page).to_have_title("Telegraft")
     team.kill_leader()

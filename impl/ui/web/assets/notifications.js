@@ -103,14 +103,22 @@ export class Notifications {
   async announcePending() {
     const chats = [...this.pending.keys()];
     if (!chats.length) return;
+    const waited = new Map(chats.map((chat) => [chat, chat.marker.lastNotification]));
     await sleep(DELAY_MS);
     await this.chats.stream.refreshChats(chats.map(({ id }) => id)); // another device may have read or muted a chat
 
     for (const chat of chats) {
+      const { read, lastNotification } = chat.marker;
+      const isBeingRead = waited.get(chat) <= read && lastNotification > 0; // a newer message gets its own delay
+      if (isBeingRead) {
+        this.announceSoon();
+        continue;
+      }
+
       const after = this.pending.get(chat);
       this.pending.delete(chat);
       try {
-        if (chat.marker.lastNotification > after) await this.announce(chat, chat.marker.lastNotification);
+        if (lastNotification > after) await this.announce(chat, lastNotification);
       } catch (error) {
         if (!isChatLost(error)) throw error;
       }

@@ -90,6 +90,16 @@ def test_reading_on_another_device_prevents_or_withdraws_the_notification(tab, a
     assert (tab.value("[notified.length, displayed]"), tab.title) == ([count, None], "Telegraft")
 
 
+def test_a_lively_conversation_on_another_device_is_not_announced(tab):
+    for _ in range(20):
+        seq = tab.post("@ann")
+        tab.page.call("(item) => all.onMessage(item)", tab.events.pop())
+        tab.page.run(450)
+        tab.read = seq
+    tab.page.run(3000)
+    assert tab.value("notified") == []
+
+
 def test_a_message_that_the_user_watches_arrive_needs_no_summary(tab):
     say(tab.open(), "@ann")
     assert (tab.value("notified"), tab.requests.count(SUMMARY)) == ([], 0)
