@@ -6,6 +6,8 @@ import pytest
 
 from harness.tools.browser_user import SIZES
 
+SCHEMES = ("dark", "light")
+
 # As in WCAG 2.5.5, links within a text are exempt, and a checkbox is as large as its label.
 FIND_SMALL_TARGETS = """() => {
   if (!matchMedia("(pointer: coarse)").matches) throw new Error("not a touch screen");
@@ -39,8 +41,12 @@ def small_touch_targets(page, view):
     return targets
 
 
-def axe_violations(page, view, sizes, schemes=("dark", "light")):
-    """Return what axe-core reports at each of these viewport sizes, in each color scheme."""
+def axe_violations(page, view, sizes, schemes=SCHEMES):
+    """Return what axe-core reports at these viewport sizes and in these color schemes. ``AXE=all`` overrides both."""
+    if os.environ.get("AXE") == "all":
+        sizes = SIZES.values()
+        schemes = SCHEMES
+
     axe = pytest.importorskip("axe_playwright_python.sync_playwright", reason="pip install '.[deploy]'").Axe()
     if not page.evaluate("'axe' in window"):
         page.evaluate(axe.axe_script)

@@ -15,7 +15,7 @@ import pytest
 from harness.tests.deployment.accessibility import axe_violations, small_touch_targets
 from harness.tests.deployment.nginx import Nodes, wait_until
 from harness.tests.deployment.programs import program
-from harness.tools.browser_user import SIZES, WAIT_MS, User, inspect_layout
+from harness.tools.browser_user import WAIT_MS, User, inspect_layout
 
 pytestmark = pytest.mark.deploy
 
@@ -61,10 +61,7 @@ class Team:
     def look(self, user, name):
         folder = os.environ.get("SCREENSHOTS")
         inspect_layout(user.page, name, Path(folder) if folder else None)
-        if os.environ.get("AXE") == "all":
-            user.errors += axe_violations(user.page, name, SIZES.values())
-        else:
-            user.errors += axe_violations(user.page, name, [user.page.viewport_size], ["light"])
+        user.errors += axe_violations(user.page, name, [user.page.viewport_size], ["light"])
         user.errors += small_touch_targets(user.page, name)
 
     def heal(self):
@@ -195,7 +192,32 @@ def test_settings_default_to_the_post_scope_and_manage_webhooks(team):
     ann.confirm()
     ann.sees("The webhook is revoked.")
     assert team.run_example(example) == 401
+    look_at_other_views(team)
     assert ann.errors == []
+
+
+def look_at_other_views(team):
+    ann = team.ann
+    ann.open_chat("alerts")
+    image = {"name": "screen.png", "mimeType": "image/png", "buffer": ann.page.screenshot()}
+    ann.page.set_input_files("[type=file]", [image, {"name": "a.log", "mimeType": "text/plain", "buffer": b"line"}])
+    ann.send("evidence")
+    ann.page.wait_for_selector(".frame img")
+    team.look(ann, "files")
+    for view, button in {"image": ".picture", "levels": "[title^=Notif]", "new_chat": "[title='New chat']"}.items():
+        ann.page.click(button)
+        ann.page.wait_for_selector("dialog")
+        team.look(ann, view)
+        ann.page.keyboard.press("Escape")
+
+    ann.show_list()
+    ann.fill("Search messages", "evidence")
+    ann.page.keyboard.press("Enter")
+    ann.sees("evidence", "nav")
+    team.look(ann, "search")
+    ann.page.click("a[href='#nodes']")
+    ann.page.wait_for_selector("tr.leader")
+    team.look(ann, "nodes")
 
 
 def register_and_claim(team):

@@ -6,7 +6,6 @@ import { coalesced, isChatLost, sleep } from "./cluster.js";
 import { Composer } from "./composer.js";
 import { h, setText } from "./dom.js";
 import { MarkdownCache } from "./markdown_cache.js";
-import { isChange } from "./message_kinds.js";
 import { MessageList } from "./message_list.js";
 import { ReadMarker } from "./read_marker.js";
 import { CLOSED_ACCOUNT } from "./user_names.js";
@@ -23,7 +22,6 @@ export class Chat {
     this.id = item.chat_id;
     this.other = item.user_id; // the other user of a direct chat, which has no name
     this.length = 0; // of the log, as far as the unread counts cover it
-    this.newestId = BigInt(this.id); // of the last activity
     this.roles = null; // until the chat is opened
     this.jumpTarget = 0; // the message at which to open
     this.membersDialog = null; // the last one opened
@@ -152,7 +150,6 @@ export class Chat {
   /** Take the chat's summary from the list of the user's chats. */
   update(item) {
     this.item = { notify: item.muted ? "none" : "addressed", ...item }; // a node of an earlier release has no levels
-    if (item.last_activity) this.noteActivity(item.last_activity); // a node of an earlier release reports none
     if (item.as_of > this.length) this.skipTo(item.as_of);
     this.marker.update(item);
     this.drawPresence();
@@ -168,10 +165,6 @@ export class Chat {
     if (this.isOpen) this.loadRoles();
   }
 
-  noteActivity({ message_id: id }) {
-    if (BigInt(id) > this.newestId) this.newestId = BigInt(id);
-  }
-
   /** Take an entry from the event stream. */
   receive(event) {
     if (event.seq > this.length + 1) {
@@ -183,7 +176,6 @@ export class Chat {
       this.marker.receive(event);
       this.list.timeline.receive(event);
     }
-    if (!isChange(event)) this.noteActivity(event);
     this.updateMembers(event);
     this.updatePresence(event);
 

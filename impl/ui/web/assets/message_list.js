@@ -97,7 +97,7 @@ export class MessageList {
   /** Handle a number that is not in the timeline: that of an edit or a reaction, or of nothing. */
   async showChangedBy(seq) {
     const { items } = await this.chat.request("GET", `/timeline?seqs=${seq}`);
-    if (this.target !== seq || !this.timeline.isOpen) return;
+    if (this.target !== seq || !this.timeline.isOpen || !this.element.isConnected) return;
     if (items.length) return this.showMessage(items[0].seq);
     showToast("This chat has no such message.");
     this.showEnd();

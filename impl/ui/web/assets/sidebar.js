@@ -172,7 +172,7 @@ function entryOf(chat) {
     signOf(chat),
     h("span", { className: "name", title: name }, name, isOnline && h("span", { className: "online", role: "img", "aria-label": "online" })),
     muted && icon("muted", "muted"),
-    chat.item.notify === "all" && icon("bell", "notifies of every message"),
+    chat.item.notify === "all" && icon("ringing", "notifies of every message"),
     h("span", { className: "quiet" }, mentions > 0 && badge("mentions you", "@"), unread !== notifications && countBadge(unread)),
     notificationBadge(chat.marker),
   );
