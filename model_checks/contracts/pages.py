@@ -22,10 +22,10 @@ class FakeStateMachine:
         self.database: Any = SimpleNamespace(conn=self)
         self.cache: Any = SimpleNamespace(pages={}, page_start=lambda *_: (), remember_page=lambda *_: None)
 
-    def execute(self, statement: str, parameters: tuple[int, int, int]) -> list[tuple[object, ...]]:
+    def execute(self, statement: str, parameters: tuple[int, int, int]) -> Any:
         """Emulate the SQL query for a page of messages: ``seq > after ORDER BY seq LIMIT limit``."""
         if "FROM files" in statement:
-            return []  # the messages have none
+            return SimpleNamespace(fetchall=list)  # the messages have neither files nor labels
         _, after, limit = parameters
         assert limit >= 0  # SQLite treats a negative limit as no limit
         rows = [(seq, seq, "text", 1, "txn", "") for seq in range(1, LENGTH + 1) if after < seq]

@@ -25,8 +25,10 @@ from impl.chat.rules import (
     steps,
     user_views,
 )
+from impl.chat.rules import join_links as link_rules
+from impl.chat.rules import push as push_rules
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store import change_runs, snapshots
+from impl.chat.store import bots, change_runs, mentions, message_details, snapshots
 from impl.chat.store.cache import TableCache
 from impl.chat.store.timeline_cache import TimelineCache
 from model_checks.cli import model_app
@@ -36,6 +38,9 @@ from model_checks.conformance.chat_rules import (
     files,
     grants,
     interruptions,
+    join_links,
+    notifications,
+    push,
     roles,
     sequences,
     texts,
@@ -130,6 +135,11 @@ def test_shrinking_removes_a_user_whose_commands_another_can_give(edit):
         (accounts, "MAX_TOKENS", boundaries.token_limit),
         (admission, "MAX_REPLACED", grants.replaced_limit),
         (commands, "MAX_FILES", boundaries.files_per_command),
+        (commands, "MAX_JOIN_LINKS", boundaries.link_limit),
+        (commands, "MAX_LINK_CHATS", boundaries.link_arguments),
+        (commands, "MAX_LINK_MS", boundaries.link_arguments),
+        (commands, "MAX_RECORDED_PUSHES", boundaries.recorded_pushes),
+        (chat.notifications, "MAX_BROADCASTS", boundaries.broadcast_limit),  # the state machine's is fixed in its SQL
         (commands, "MAX_REMOVALS", boundaries.files_per_command),
         (commands, "MAX_UPLOADS", boundaries.upload_limit),
         (commands, "STALE_UPLOAD_MS", boundaries.upload_limit),
@@ -231,6 +241,26 @@ def test_cached_result_that_outlives_a_change_is_found(edit, function, removed):
     assert failure_of(sequences.stale_results) is None
     edit(function, removed, "None")
     assert failure_of(sequences.stale_results) is not None
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("function", "old", "new", "scenario"),
+    [
+        (mentions.add, 'kind == "reply"', "False", notifications.replies),
+        (message_details._with, "bot=label", "bot=''", notifications.bot_labels),
+        (bots.erase_labels, "REPLACE INTO", "INSERT OR IGNORE INTO", notifications.bot_labels),
+        (push_rules.subscribe, "!= target", "!= ()", push.replacements),
+        (push_rules.drop, "AND endpoint", "OR endpoint", push.commands_of_the_sender),
+        (link_rules._unexpired, "ends_ms > ?", "ends_ms >= ?", boundaries.link_expiry),
+        (link_rules.use, "chats.settle_succession(state, chat.chat_id)", "pass", join_links.changed_chats),
+        (accounts.demote, "join_links WHERE issuer", "join_links WHERE link_id", join_links.ended_links),
+    ],
+)
+def test_bug_in_notifications_push_or_join_links_is_found(edit, function, old, new, scenario):
+    assert failure_of(scenario) is None
+    edit(function, old, new)
+    assert failure_of(scenario) is not None
 
 
 @pytest.mark.long
