@@ -32,7 +32,8 @@ def replacements(driver: Driver) -> None:
         command._replace(server_key="other"),
     ]
     for user, session in logins:
-        driver.try_each(InSession(session, variant._replace(actor=user)) for variant in variants)
+        for variant in variants:  # one per trial, because the next would overwrite a wrong row
+            driver.try_each([InSession(session, variant._replace(actor=user))])
         driver.try_each([InSession(session, account.UnsubscribePush(user))])
 
 

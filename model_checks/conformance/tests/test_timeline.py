@@ -89,7 +89,12 @@ BUGS = {
     "erased reactions count": (reactions, "remove", lambda *_: None, timelines.random_changes),
     "a page begins within a run": (change_runs, "_RUN_AT", ":seq", timelines.pages),
     "runs outlive their chat": (change_runs, "truncate", lambda *_: None, timelines.pages),
-    "an edit is activity": (view_rules, "NEWEST_ITEM", "mine.as_of", timelines.pages),
+    "an edit is activity": (
+        view_rules,
+        "SELECT_OWN_CHATS",
+        view_rules.SELECT_OWN_CHATS.replace(change_runs.NEWEST_ITEM, "mine.as_of"),
+        timelines.pages,
+    ),
 }
 
 

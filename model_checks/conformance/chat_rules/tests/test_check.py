@@ -139,7 +139,6 @@ def test_shrinking_removes_a_user_whose_commands_another_can_give(edit):
         (commands, "MAX_LINK_CHATS", boundaries.link_arguments),
         (commands, "MAX_LINK_MS", boundaries.link_arguments),
         (commands, "MAX_RECORDED_PUSHES", boundaries.recorded_pushes),
-        (chat.notifications, "MAX_BROADCASTS", boundaries.broadcast_limit),  # the state machine's is fixed in its SQL
         (commands, "MAX_REMOVALS", boundaries.files_per_command),
         (commands, "MAX_UPLOADS", boundaries.upload_limit),
         (commands, "STALE_UPLOAD_MS", boundaries.upload_limit),
@@ -151,12 +150,14 @@ def test_shrinking_removes_a_user_whose_commands_another_can_give(edit):
         (erasure, "PERIOD_SHIFT", boundaries.stored_registrations),
         (steps, "BYTES_PER_UNIT", boundaries.units_of_work),
         (steps, "MAX_MENTIONS", boundaries.units_of_work),
-        (user_views, "UNREAD_WINDOW", boundaries.unread_window),
         (user_views, "MENTION_SCAN_LIMIT", boundaries.mention_scan_limit),
         (plugin, "MAX_REPLY_BYTES", sequences.plugin_requests),
         (plugin, "ATTEMPTS", sequences.plugin_requests),
         (text, "MAX_MENTIONS", texts.longest_texts),
         (text, "MAX_KOREAN_STEM", texts.longest_texts),
+        # The state machine builds these into its SQL on import, so the specification's are changed.
+        (chat.user_views, "UNREAD_WINDOW", boundaries.unread_window),
+        (chat.notifications, "MAX_BROADCASTS", boundaries.broadcast_limit),
     ],
 )
 def test_a_limit_that_is_off_by_one_is_found(module, limit, scenario, error, monkeypatch):
@@ -175,7 +176,7 @@ def test_a_limit_that_is_off_by_one_is_found(module, limit, scenario, error, mon
         (admission.add_invitation, "announce(state, [user_id])", "pass", "their invitations changed"),
         (admission.ban, "update_user_version(state.database.conn)", "pass", "version of the database"),
         (erasure.delete_chat, "steps.record_erasure(state, progress)", "pass", "last erasure"),
-        (dispatch.execute, "type(request) is commands.Register", "False", "count of rejections"),
+        (dispatch.execute, "type(request) in REGISTRATIONS:", "False:", "count of rejections"),
         (idempotency.body_of, "getattr(command, field)", "[getattr(command, field)]", "state of responses"),
         (commands.with_step_limit, "step_limit, max(in_force))", "step_limit)", "invitations"),
     ],
