@@ -22,7 +22,7 @@ from impl.chat.secrets import digest_of
 from impl.chat.snowflake import unix_ms
 from impl.chat.text import MAX_FILE_NAME_BYTES
 from impl.http.header_formats import BINARY_MEDIA_TYPE, PROBLEM_PREFIX, TXN_HEADER, USER_HEADER, read_token
-from impl.http.limits import PAGE_DEFAULT_ITEMS
+from impl.http.limits import JOIN_LINK_DEFAULT_S, PAGE_DEFAULT_ITEMS
 from spec import chat
 from spec.chat import Page, directory, file_types, files, search, service, timeline
 from spec.chat import account_types as account
@@ -110,8 +110,8 @@ class Question:
         self.txn = request.headers.get(TXN_HEADER, ANY)
         self.request = request
         self._sessions = sessions
-        self.has_last_activity = True
-        """False for a request that was recorded before chats had this field."""
+        self.later_fields: Sequence[str] = ()
+        """The fields that a chat's summary gained after this request was recorded."""
         self.evaluated: set[type] = set()
         """The types of the specification's queries that were evaluated for this request."""
 
@@ -207,6 +207,8 @@ def _create_user(q: Question) -> object:
     username = q.body["username"]
     if q.body.get("password") is None:
         return chat.CreateUser(q.txn, username)
+    if q.body.get("join_secret") is not None:
+        return account.RegisterByLink(q.txn, username, password=ANY, secret=digest_of(q.body["join_secret"]))
     return account.Register(q.txn, username, password=ANY)
 
 
@@ -271,6 +273,13 @@ def _make_token(q: Question) -> object:
     )
 
 
+def _create_join_link(q: Question) -> object:
+    """Return the command for a request to create a join link. The server chooses the secret."""
+    chat_ids = tuple(map(_id, q.body["chat_ids"]))
+    lasts_s = q.body.get("lasts_s", JOIN_LINK_DEFAULT_S)
+    return account.CreateJoinLink(q.actor, ANY, q.body.get("label", ""), chat_ids, lasts_s * 1000)
+
+
 WRITES: dict[str, Callable[[Question], Any]] = {
     "create_user": _create_user,
     "log_in": lambda q: account.LogIn(ANY, ANY, ANY, q.body.get("label", "")),
@@ -291,6 +300,10 @@ WRITES: dict[str, Callable[[Question], Any]] = {
     "close_registration": lambda q: account.SetRegistration(q.actor, False),
     "open_registration": lambda q: account.SetRegistration(q.actor, True),
     "claim_administration": lambda q: account.ClaimAdministration(q.actor, digest_of(q.body["claim"])),
+    "create_join_link": _create_join_link,
+    "revoke_join_link": lambda q: account.RevokeJoinLink(q.actor, _id(q.path["link"])),
+    "subscribe_push": lambda q: account.SubscribePush(q.actor, q.body["endpoint"], **q.body["keys"], server_key=ANY),
+    "unsubscribe_push": lambda q: account.UnsubscribePush(q.actor),
     "create_chat": lambda q: chat.CreateChat(q.actor, q.txn, q.body["name"], private=_is_private(q)),
     "open_direct": lambda q: chat.OpenDirect(q.actor, q.txn, q.user),
     "rename": lambda q: chat.Describe(*q.on_chat, "name", q.body["name"]),
@@ -313,6 +326,7 @@ WRITES: dict[str, Callable[[Question], Any]] = {
     "move_marker": lambda q: views.MoveMarker(q.actor, q.chat, q.body["read"]),
     "mute": lambda q: views.SetMuted(q.actor, q.chat, True),
     "unmute": lambda q: views.SetMuted(q.actor, q.chat, False),
+    "set_notifications": lambda q: views.SetNotificationLevel(q.actor, q.chat, q.body["notify"]),
     "set_profile": lambda q: views.SetProfile(q.actor, q.body.get("name", ""), q.body.get("about", "")),
     "begin_upload": lambda q: _begin_upload(q, q.txn, q.body["name"], q.body["size"]),
     "put_chunk": lambda q: file_types.PutChunk(q.actor, q.chat, q.file, int(q.path["number"]), q.request.content),
@@ -371,6 +385,8 @@ def response_to_write(q: Question, write: CommittedWrite) -> Json:
                 expected["as_of"] = 2  # one message creates the chat, and a second makes it private
         case "issue_reset_code":
             expected["code"] = command.secret
+        case "create_join_link":
+            expected |= {"secret": command.secret, "path": f"/#join/{command.secret}"}
         case "post_to_webhook":
             expected = {}  # the response body is not JSON
         case "begin_upload":
@@ -410,9 +426,8 @@ def _whole_upload_json(q: Question, write: CommittedWrite) -> Json:
 
 # --- queries ---------------------------------------------------------------------------------------------------------
 
-_ID_FIELDS = frozenset(
-    {"user_id", "chat_id", "message_id", "session_id", "file_id", "author", "owner", "invited_by", "next"}
-)
+_USER_FIELDS = ("user_id", "author", "owner", "invited_by", "issuer")
+_ID_FIELDS = frozenset({*_USER_FIELDS, "chat_id", "message_id", "session_id", "file_id", "link_id", "next"})
 _ONLY_IF_SET = ("topic", "user_id", "is_administrator")
 _EMPTY = service.initial()
 
@@ -421,28 +436,38 @@ def problem(name: str) -> Json:
     return {"type": PROBLEM_PREFIX + name}
 
 
-def to_json(value: Any, state: State = _EMPTY) -> Any:
+def to_json(value: Any, state: State = _EMPTY, chat_id: int = 0) -> Any:
     """Encode a reply of the specification, or a part of one, as the API does. Ids become strings.
 
-    ``state`` supplies the files of messages, and the clock corrections that are needed to compute when one was sent.
+    ``state`` supplies the files and bots of messages, and the clock corrections that are needed to compute when one was
+    sent. ``chat_id`` is the chat of the messages that do not name theirs.
     """
     match value:
         case chat.Message():
-            return _message_json(value, chat.id_ahead_ms(state.chat, value.message_id)) | _files_json(value, state)
+            encoded = _message_json(value, chat.id_ahead_ms(state.chat, value.message_id))
+            return encoded | _files_json(value, state) | _bot_json(value.seq, state, chat_id)
+        case timeline.Quote():
+            return _fields_json(value._asdict(), state) | _bot_json(value.seq, state, chat_id)
         case timeline.TimelineItem() | timeline.Activity():
             fields = _without_unset(value._asdict(), ("about",))
-            encoded = _fields_json(fields, state)
-            if isinstance(value, timeline.TimelineItem) and not value.deleted:
-                encoded |= _files_json(value, state)
+            encoded = _fields_json(fields, state, chat_id)
+            if isinstance(value, timeline.TimelineItem):
+                encoded |= _bot_json(value.seq, state, chat_id)
+                if not value.deleted:
+                    encoded |= _files_json(value, state)
             return encoded | _time_json(value.message_id, chat.id_ahead_ms(state.chat, value.message_id))
         case file_types.StoredFile():
             created = _time_json(value.file_id, chat.id_ahead_ms(state.chat, value.file_id), "created_at")
             return _fields_json(value._asdict(), state) | created
+        case account.JoinLink():
+            encoded = _fields_json(value._asdict(), state)
+            del encoded["left_ms"]
+            return encoded | {"expires_at": ANY}  # it depends on the node's clock
         case timeline.Timeline():
             cursors = {"position": str(value.position), "previous": value.previous or None, "next": value.next or None}
-            return {"items": to_json(value.items, state), "as_of": value.as_of, **cursors}
+            return {"items": to_json(value.items, state, chat_id), "as_of": value.as_of, **cursors}
         case views.Found():
-            return {"chat_id": str(value.chat_id), **to_json(value.message, state)}
+            return {"chat_id": str(value.chat_id), **to_json(value.message, state, value.chat_id)}
         case chat.Rejected():
             name = "unauthenticated" if value.reason in SESSION_REASONS else value.reason
             return problem(name) | value._asdict()
@@ -451,9 +476,9 @@ def to_json(value: Any, state: State = _EMPTY) -> Any:
         case chat.ChatSummary() | views.OwnChat() | views.User():
             return _fields_json(_without_unset(value._asdict(), _ONLY_IF_SET), state)
         case tuple() if type(value) is tuple:  # a plain tuple becomes an array; any integers in it are ids
-            return [str(item) if type(item) is int else to_json(item, state) for item in value]
+            return [str(item) if type(item) is int else to_json(item, state, chat_id) for item in value]
         case tuple():  # any other named tuple
-            return _fields_json(value._asdict(), state)  # type: ignore[attr-defined]
+            return _fields_json(value._asdict(), state, chat_id)  # type: ignore[attr-defined]
     return value
 
 
@@ -466,8 +491,15 @@ def _files_json(message: chat.Message | timeline.TimelineItem, state: State) -> 
     return {"files": to_json(attached)} if attached else {}
 
 
-def _fields_json(fields: Json, state: State) -> Json:
-    return {key: _id_json(value) if key in _ID_FIELDS else to_json(value, state) for key, value in fields.items()}
+def _bot_json(seq: int, state: State, chat_id: int) -> Json:
+    label = chat.bot_of(chat.chat_of(state.chat, chat_id), seq)
+    return {"bot": label} if label else {}
+
+
+def _fields_json(fields: Json, state: State, chat_id: int = 0) -> Json:
+    return {
+        key: _id_json(value) if key in _ID_FIELDS else to_json(value, state, chat_id) for key, value in fields.items()
+    }
 
 
 def _id_json(value: int) -> str | None:
@@ -500,10 +532,11 @@ def _evaluate(q: Question, state: State, query: Any) -> Any:
 
 def ask(q: Question, state: State, query: Any) -> Json:
     """Return the specification's answer to a query in the request's session."""
-    answer: Json = to_json(_evaluate(q, state, query), state)
-    if not q.has_last_activity and isinstance(query, views.FindOwnChat | views.ListOwnChats):
+    answer: Json = to_json(_evaluate(q, state, query), state, getattr(query, "chat_id", 0))
+    if isinstance(query, views.FindOwnChat | views.ListOwnChats):
         for summary in answer.get("items", [answer]):
-            summary.pop("last_activity", None)
+            for name in q.later_fields:
+                summary.pop(name, None)
     return answer
 
 
@@ -818,6 +851,9 @@ QUERIES: dict[str, Callable[[Question, State], Json]] = {
     "open_chats": _open_chats,
     "administrators": _administrators,
     "registration": lambda q, state: ask(q, state, account.FindRegistration()),
+    "join_links": lambda q, state: ask(q, state, account.ListJoinLinks(q.actor)),
+    "join_offer": lambda q, state: ask(q, state, account.FindJoinLink(digest_of(q.body["secret"]))),
+    "push_settings": lambda q, state: _permission(q, state, chat.LookUpUsers(q.actor, ())),
     "chat": lambda q, state: ask(q, state, views.FindOwnChat(q.actor, q.chat)),
     "user": _user,
     "chats": _chats,

@@ -12,11 +12,23 @@ REQUEST_TYPES: Final[dict[str, Any]] = {kind.__name__: kind for kind in get_args
 
 ADMINISTRATIVE: Final = (
     account_types.ClaimAdministration,
+    account_types.CreateJoinLink,
+    account_types.FindJoinLink,
     account_types.IssueResetCode,
+    account_types.ListJoinLinks,
     account_types.RedeemResetCode,
+    account_types.RegisterByLink,
+    account_types.RevokeJoinLink,
     account_types.SetRegistration,
 )
-"""The commands that a cluster without an administrator or a claim always rejects."""
+"""The commands and queries that a cluster without an administrator or a claim always rejects."""
+
+OF_PUSH_SENDER: Final = (
+    account_types.DropPushSubscription,
+    account_types.ListPushSubscriptions,
+    account_types.RecordPushes,
+)
+"""No node of a run or a simulation sends pushes, so none uses these."""
 
 
 def accepted_counts(counts: Mapping[str, Mapping[str, int]]) -> dict[str, int]:
@@ -28,6 +40,7 @@ def required_names(*, is_secured: bool) -> list[str]:
     """Return the names of the commands and queries that must be accepted in a run."""
     exempt: list[type] = [account_types.CorrectClock]  # only after most clocks were set back
     exempt.append(file_types.ExpireUploads)  # only after a day
+    exempt += [account_types.SubscribePush, *OF_PUSH_SENDER]  # push is off
     if not is_secured:  # only a cluster that requires login from its start has claims
         exempt += [account_types.AskForSessions, account_types.OfferClaim, *ADMINISTRATIVE]
     return [name for name, kind in REQUEST_TYPES.items() if kind not in exempt]

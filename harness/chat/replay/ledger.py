@@ -26,7 +26,7 @@ Outcome: TypeAlias = Literal["done", "refused", "not done", "unknown"]
 _REFUSALS = (401, 403, 404, 409, 410, 416)
 """The statuses that depend on the replicated state, except for the problems in ``_GUARDS``."""
 
-_GUARDS = (problems.REACHABLE.type, problems.FOREIGN_PAGE.type, problems.CHANGE_REFUSED.type)
+_GUARDS = (problems.REACHABLE.type, problems.FOREIGN_PAGE.type, problems.CHANGE_REFUSED.type, problems.PUSH_OFF.type)
 
 PROPOSED_BY_NODES = (
     account.UseSession,
@@ -36,7 +36,13 @@ PROPOSED_BY_NODES = (
     ExpireUploads,
 )
 
-_SET_A_PASSWORD = (account.Register, account.SetPassword, account.ResetPassword, account.RedeemResetCode)
+_SET_A_PASSWORD = (
+    account.Register,
+    account.RegisterByLink,
+    account.SetPassword,
+    account.ResetPassword,
+    account.RedeemResetCode,
+)
 
 
 @dataclass(eq=False)
@@ -73,6 +79,10 @@ class Part:
             response["token"] = session_id, digest_of(secret)
         if "code" in response:
             response["code"] = digest_of(response["code"])
+        if "secret" in response:
+            digest = digest_of(response["secret"])
+            response["path"] = response.get("path", "").replace(response["secret"], digest)
+            response["secret"] = digest
         return response
 
     def describe(self, batch: Sequence[Part], *, has_ended: bool = True) -> str:
@@ -149,17 +159,25 @@ def _outcome_of(response: Json) -> Outcome:
     return "not done"
 
 
+def _requested_type(command: Any) -> type:
+    """Return the type that a command has in ``api_model``.
+
+    A webhook's ``Send`` is committed as ``SendAsBot`` unless a member runs an earlier release, which no log shows.
+    """
+    return chat.Send if isinstance(command, chat.SendAsBot) else type(command)
+
+
 def _key(command: Any) -> Hashable:
     """Return the key under which matching requests and writes are indexed. Unrelated commands may share a key."""
     if hasattr(command, "txn_id"):
-        return type(command), command.txn_id
+        return _requested_type(command), command.txn_id
     subject = [getattr(command, name, None) for name in ("actor", "chat_id", "seq", "session_id")]
     return type(command), *subject
 
 
 def _keys_of_requests(write: CommittedWrite) -> tuple[Hashable, Hashable]:
     """Return the index keys of the requests that may have caused a write: with its transaction id, and without one."""
-    return _key(write.command), (type(write.command), ANY)
+    return _key(write.command), (_requested_type(write.command), ANY)
 
 
 class Ledger(Generic[P]):
@@ -189,7 +207,7 @@ class Ledger(Generic[P]):
 
     def learn_password(self, write: CommittedWrite, may_be_cause: Callable[[P], bool]) -> None:
         """If a write stores a password hash, note the passwords of the requests that may have caused it."""
-        if isinstance(write.command, _SET_A_PASSWORD):
+        if isinstance(write.command, _SET_A_PASSWORD) and write.command.password:  # an ended link gets no hash
             questions = [part.question for part in self.askers(write) if may_be_cause(part)]
             passwords = {q.body.get(api_model.NEW_PASSWORDS[q.operation.endpoint]) for q in questions}
             self._passwords.setdefault(write.command.password, passwords)
@@ -236,7 +254,8 @@ class Ledger(Generic[P]):
 
         # Only the leader sets ``proposed_id``. Types are compared because named tuples are equal if their fields are.
         unstamped = command._replace(proposed_id=0)
-        if not any(type(requested) is type(command) and requested == unstamped for requested in part.commands):
+        kind = _requested_type(command)
+        if not any(type(requested) is kind and requested == unstamped for requested in part.commands):
             return False
         return self._has_password_for(question, command)
 
@@ -256,9 +275,13 @@ class Ledger(Generic[P]):
         """Yield the authentication errors with which a node in this state may refuse a write before proposing it."""
         if q.operation.endpoint in api_model.CHECKED_PASSWORDS:
             yield from self._password_refusals(q, state)
+        elif q.operation.endpoint == "subscribe_push":  # the caller must be allowed to learn whether push is off
+            if refusal := api_model.QUERIES["push_settings"](q, state):
+                yield refusal
         elif q.session_id:
-            answer = ask(q, state, account.FindSession(0))  # any query shows whether the session has ended
-            if answer.get("reason") == "session-ended":
+            answer = ask(q, state, account.FindJoinLink(""))  # any query shows whether the session has ended
+            looks_up_link = q.operation.endpoint == "create_user" and "join_secret" in q.body
+            if answer["reason"] == "session-ended" or (looks_up_link and answer["reason"] == "out-of-scope"):
                 yield answer
 
     def _password_refusals(self, q: Question, state: account.State) -> Iterator[Json]:

@@ -17,6 +17,7 @@ import msgspec
 from harness.chat.replay.coverage import REQUEST_TYPES
 from harness.chat.replay.run_files import (
     LOG_FILE,
+    PUSH_SECRETS,
     RecordWriter,
     UnusableFile,
     concealed,
@@ -88,7 +89,7 @@ def _stored_value(field: str, value: Any) -> Any:
     """Return the value to store for a command's field. Secrets and very long texts are replaced by digests."""
     if field in ("secret", "claim"):
         return concealed_digest(value)
-    if field in ("password", "before") or (field == "text" and len(value.encode()) > MAX_TEXT_BYTES):
+    if field in ("password", "before", *PUSH_SECRETS) or (field == "text" and len(value.encode()) > MAX_TEXT_BYTES):
         return concealed(value)
     if field == "data":
         return _stored_chunk(value)

@@ -39,7 +39,7 @@ from harness.chat.replay.differences import name_of, outcome_of
 from harness.chat.replay.ledger import PROPOSED_BY_NODES, Ledger, Outcome, Part, parts_asked_by, set_responses
 from harness.chat.replay.log_file import EntryRecord, commands_of
 from harness.chat.replay.request_file import RequestRecord
-from harness.chat.replay.run_files import LOG_FILE, REQUESTS_FILE, UnusableFile
+from harness.chat.replay.run_files import LOG_FILE, REQUESTS_FILE, SUMMARY_FIELDS_SINCE, VERSION, UnusableFile
 from harness.chat.replay.specified_log import CommittedWrite, SpecifiedLog, execute
 from impl.chat.store.logical_state import NEVER_AN_ID
 from linearizability import Operation
@@ -107,7 +107,7 @@ class OrderCheck:
         self._tick = tick
         self._faults = faults
         self._guests_since_ns = guests_since_ns
-        self._has_last_activity = True
+        self._later_fields: list[str] = []
 
         self._log = SpecifiedLog()
         self._ledger = Ledger[_Part](self._log)
@@ -118,15 +118,13 @@ class OrderCheck:
         self._taken: set[int] = set()  # positions of writes
         self._floors: list[_Rise] = []
 
-    def run(
-        self, entries: Sequence[EntryRecord], requests: Sequence[RequestRecord], *, has_last_activity: bool = True
-    ) -> None:
+    def run(self, entries: Sequence[EntryRecord], requests: Sequence[RequestRecord], *, version: int = VERSION) -> None:
         """Check that the order of the log ``entries`` is a linearization of the recorded ``requests``.
 
-        Raises ``Violation`` if it is not, or ``UnusableFile`` if either input is malformed. ``has_last_activity`` is
-        False for recordings made before responses had that field.
+        Raises ``Violation`` if it is not, or ``UnusableFile`` if either input is malformed. ``version`` is that of the
+        file of requests.
         """
-        self._has_last_activity = has_last_activity
+        self._later_fields = [name for name, since in SUMMARY_FIELDS_SINCE.items() if since > version]
         self._replay(entries)
 
         # Queries are most of the data, so each is decoded only when its turn comes.
@@ -175,7 +173,7 @@ class OrderCheck:
             if operation is None:
                 raise ValueError("the API has no such route")
             question = Question(request, operation, path, self._ledger.sessions)
-            question.has_last_activity = self._has_last_activity
+            question.later_fields = self._later_fields
 
             begin_s = record.begin_ns / 1e9
             outcome: Outcome = "unknown" if record.was_sent else "not done"
@@ -317,6 +315,8 @@ class OrderCheck:
         """Add a checked response to the coverage counts, including the lookups that authenticated its request."""
         question = part.question
         kinds = {type(part.commands[0])} if part.commands else set(question.evaluated)
+        if part.write is not None and isinstance(part.write.command, chat.SendAsBot):
+            kinds = {chat.SendAsBot}
         if part.write is not None and question.operation.endpoint in api_model.CHECKED_PASSWORDS:
             kinds.add(account.FindAccount)  # the command names the hash that this query returned
         if question.session_id and (question.session_id, part.record.node) not in self._looked_up:

@@ -8,8 +8,8 @@ from contextlib import suppress
 import httpx2
 import msgspec
 
-from harness.chat.replay.api_model import decode_body, find_operation, is_specified
-from harness.chat.replay.run_files import concealed, packed, unpacked
+from harness.chat.replay.api_model import Json, decode_body, find_operation, is_specified
+from harness.chat.replay.run_files import PUSH_SECRETS, concealed, packed, unpacked
 from impl.client.outcomes import NOTHING_SENT
 from impl.http.header_formats import TXN_HEADER, USER_HEADER, read_token, token_of
 
@@ -18,7 +18,7 @@ USER_AGENT = "telegraft-harness"
 
 STORED_HEADERS = (USER_HEADER, TXN_HEADER, "Range")
 
-SECRET_KEYS = ("password", "old", "new", "code", "claim", "token")
+SECRET_KEYS = ("password", "old", "new", "code", "claim", "token", "secret", "join_secret", *PUSH_SECRETS)
 """The keys of request and response bodies whose values are never stored."""
 
 
@@ -111,10 +111,19 @@ def _stored_body(media_type: str, body: bytes) -> msgspec.Raw:
         fields = dict(decode_body(media_type, body))
     except (ValueError, TypeError):
         fields = {}
-    for key in SECRET_KEYS:
-        if isinstance(fields.get(key), str):
-            fields[key] = _stand_in(fields[key])
+    _conceal(fields)
     return msgspec.Raw(msgspec.json.encode(fields))
+
+
+def _conceal(fields: Json) -> None:
+    """Replace the secrets in an object, and in the objects that are its values."""
+    if "secret" in fields and "path" in fields:  # a new join link
+        fields["path"] = fields["path"].replace(fields["secret"], _stand_in(fields["secret"]))
+    for key, value in fields.items():
+        if key in SECRET_KEYS and isinstance(value, str):
+            fields[key] = _stand_in(value)
+        elif isinstance(value, dict):
+            _conceal(value)
 
 
 def _stand_in(secret: str) -> str:

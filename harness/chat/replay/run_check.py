@@ -98,7 +98,7 @@ def _replay(check: OrderCheck, folder: Path, run_id: object, unknown: Result) ->
     try:
         entries = read_records(folder / LOG_FILE, run_id, EntryRecord)
         requests = read_records(folder / REQUESTS_FILE, run_id, RequestRecord)
-        check.run(entries.records, requests.records, has_last_activity=requests.version > 1)
+        check.run(entries.records, requests.records, version=requests.version)
     except UnusableFile as error:
         return replace(unknown, reason=f"{NO_VERDICT}{error}. Restore the file, or repeat the run")
     except Exhausted as error:

@@ -3,8 +3,9 @@
 The header names the run, and the trailer has a digest of the records. So a file that belongs to another run, is
 incomplete or was changed is reported as such, and never gives the verdict valid.
 
-Neither file holds a secret. Passwords, password hashes, tokens, reset codes and claims are replaced by stand-ins that
-are equal exactly if the originals are. Uploads are stored compressed, and downloads as digests.
+Neither file holds a secret. Passwords, password hashes, tokens, reset codes, claims, join links and push subscriptions
+are replaced by stand-ins that are equal exactly if the originals are. Uploads are stored compressed, and downloads as
+digests.
 """
 
 from __future__ import annotations
@@ -27,8 +28,12 @@ RECORDING_MARK = "recording"
 GUESTS_MARK = "guests"
 """Observations in a history: the run has these files, and clients whose requests are not recorded have written."""
 
-VERSION = 2
-"""The responses in a file of version 1 have no ``last_activity``."""
+VERSION = 3
+
+SUMMARY_FIELDS_SINCE = {"last_activity": 2, "notify": 3, "notifications": 3, "last_notification": 3}
+"""The first version of the files in which a chat's summary has each of these fields."""
+
+PUSH_SECRETS = ("endpoint", "p256dh", "auth")
 
 SECRET_CHARACTERS = 43
 """The length of a token's secret, which its stand-in must have too."""

@@ -24,7 +24,7 @@ CACHED_BLOCKS = 4
 MAX_LOOK_BACK = 1000
 """The number of entries that are searched for the cause of a wrong response."""
 
-_TRANSACTION_ON_CHAT = chat.WriteOnChat | chat.BeginUpload | chat.SendFiles
+_TRANSACTION_ON_CHAT = chat.WriteOnChat | chat.SendAsBot | chat.BeginUpload | chat.SendFiles
 
 
 class LoggedCommand(NamedTuple):

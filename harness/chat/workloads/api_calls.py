@@ -13,11 +13,11 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from harness.chat.workloads import files
+from harness.chat.workloads import files, push
 from impl.chat import commands
 from impl.client.client import Client
 from impl.client.credentials import session_of
-from impl.client.options import Role
+from impl.client.options import NotificationLevel, Role
 from impl.client.requests import Request, ignore_body, request_of
 from impl.http.header_formats import TXN_HEADER
 from impl.node.service import Consistency
@@ -47,6 +47,9 @@ class Arguments:
     file: int = 1
     size: int = files.SMALL  # of that file, or of a new one
     offset: int = 0  # of a chunk or a download
+    level: NotificationLevel = "all"
+    link_id: int = 1
+    link: str = "unknown"  # the secret of that join link
 
 
 class Call(NamedTuple):
@@ -140,6 +143,22 @@ async def _send_upload(client: Client, a: Arguments) -> object:
 
 async def _cancel_upload(client: Client, a: Arguments) -> object:
     return await client._send(request_of(commands.CancelUpload(client._actor(), a.chat, a.file)))
+
+
+async def _register_by_link(client: Client, a: Arguments) -> object:
+    return await client.register(a.word, a.new_password, join_link=a.link, **a.txn)
+
+
+async def _retry_after_revocation(client: Client, a: Arguments) -> object:
+    """Register by a link, revoke it, repeat the registration, and log in."""
+    await _register_by_link(client, a)
+    await client.revoke_join_link(a.link_id)
+    await _register_by_link(client, a)
+    return await client.log_in(a.word, a.new_password)
+
+
+async def _subscribe_push(client: Client, a: Arguments) -> None:
+    await client.subscribe_push(f"https://{push.HOST}/{a.word}", f"key-{a.seq}", f"secret-{a.seq}")
 
 
 DRAWN_CALLS: Final[dict[str, Call]] = {
@@ -252,6 +271,17 @@ ADDED_CALLS: Final[dict[str, Call]] = {
     "file_usage": Call("GET /v1/files/usage", lambda c, _: c.file_usage()),
     "list_files": Call("GET /v1/files", lambda c, a: a.get(c, f"/v1/files?limit={a.limit}")),
     "remove_files": Call("DELETE /v1/files", lambda c, a: c.remove_files([a.file]), "download"),
+    "set_notifications": Call(f"PUT {CHAT}/notifications", lambda c, a: c.set_notifications(a.chat, a.level), "chat"),
+    "broadcast": Call(f"PUT {MESSAGE}", lambda c, a: c.send(a.chat, f"@all {a.word}", **a.txn), "own_chats"),
+    "create_link": Call("POST /v1/join-links", lambda c, a: c.create_join_link([a.chat], label=a.word), "links"),
+    "create_brief_link": Call("POST /v1/join-links", lambda c, _: c.create_join_link(lasts_s=1)),
+    "links": Call("GET /v1/join-links", lambda c, _: c.join_links()),
+    "revoke_link": Call("DELETE /v1/join-links/{link}", lambda c, a: c.revoke_join_link(a.link_id), "links"),
+    "join_offer": Call("POST /v1/join-offers", lambda c, a: c.join_offer(a.link)),
+    "register_by_link": Call("POST /v1/users", _register_by_link),
+    "push_settings": Call("GET /v1/push", lambda c, _: c.push_server_key()),
+    "subscribe_push": Call("PUT /v1/push/subscription", _subscribe_push),
+    "unsubscribe_push": Call("DELETE /v1/push/subscription", lambda c, _: c.unsubscribe_push()),
 }
 """The calls of later routes. Real runs make them like the others, and so do simulations beyond the gate's seeds."""
 
@@ -259,6 +289,8 @@ CALLS: Final = DRAWN_CALLS | ADDED_CALLS
 
 ALL_CALLS: Final = CALLS | {
     "create_user": Call("POST /v1/users", lambda c, a: c.create_user(a.word, **a.txn), "find_user"),
+    "retry_after_revocation": Call("POST /v1/users", _retry_after_revocation),
+    "send_dozens": Call("POST /v1/messages", lambda c, a: c.send_many([(a.chat, a.word)] * 24)),
     "cluster": Call("GET /v1/cluster", lambda c, a: a.get(c, "/v1/cluster")),
 }
 """Also has the calls that only ``scenarios`` make. A simulation leaves them to its workload and its operator."""
@@ -288,6 +320,6 @@ THEMES: Final = (
 CLOSING: Final = ("close_account", "close_account_of")
 """The calls after which a visitor can do nothing more."""
 
-UNRECORDABLE: Final = ("register", "close_account", "close_account_of", "close_registration")
+UNRECORDABLE: Final = ("register", "register_by_link", "close_account", "close_account_of", "close_registration")
 """The calls that a history cannot account for. They change the number of users, which its responses include, or make
 the nodes reject new users."""

@@ -29,11 +29,13 @@ from impl.chat.commands import CHUNK_BYTES
 from impl.client.client import Client
 from impl.client.credentials import session_of
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from impl.client.join_links import NewJoinLink
 
 CAST: Final = ("actor-1", "actor-2", "actor-3")
 OWNER, MEMBER, OTHER = CAST
 ADMIN: Final = "admin"  # if the cluster requires no login it has no administrator, and this is ``OWNER``
 NEWCOMER: Final = "newcomer"  # the user whom the scenario created last, in its newest session
+STRANGER: Final = "stranger"  # has no account
 OLD_DEVICE: Final = "old device"  # that user in the session before
 PROGRAM: Final = "program"  # the API token that the scenario created last
 SLEEPER: Final = "sleeper"  # an API token from the setup, whose use a node records because an hour has passed
@@ -58,7 +60,7 @@ TOKEN_S: Final = 600
 
 
 class Step(NamedTuple):
-    """A call of ``ALL_CALLS`` about the scenario's newest chat and file, and about ``user``."""
+    """A call of ``ALL_CALLS`` about the scenario's newest chat, file and join link, and about ``user``."""
 
     actor: str
     call: str
@@ -129,7 +131,9 @@ _SCRIPTED: Final[Mapping[str, Sequence[Step]]] = {
         *_calls(NEWCOMER, "log_in", "set_password", new_password=SECOND_PASSWORD),
         *_calls(OLD_DEVICE, "me", "log_in"),
         *_calls(ADMIN, "reset_password", user=NEWCOMER, new_password=THIRD_PASSWORD),
-        *_calls(NEWCOMER, "me", "log_in", "close_account", "me", password=THIRD_PASSWORD),
+        *_calls(NEWCOMER, "me", "log_in", "push_settings", password=THIRD_PASSWORD),
+        *_calls(NEWCOMER, "subscribe_push", "unsubscribe_push", "subscribe_push", word="phone"),
+        *_calls(NEWCOMER, "close_account", "me", password=THIRD_PASSWORD),
     ],
     "administration": [
         *_calls(OTHER, "set_profile", "me", "claim", "cluster", "user_directory"),
@@ -175,6 +179,29 @@ _SCRIPTED: Final[Mapping[str, Sequence[Step]]] = {
         *_calls(OTHER, "send_whole", "forget_own", "download", "file_usage", size=0),
         *_calls(OWNER, "upload_whole", "cancel_upload", "put_chunk", "send_upload", "upload_whole"),
         *_calls(OWNER, "send_whole", "delete_chat", "download", "file_usage", size=CHUNK_BYTES),
+    ],
+    "notifications": [
+        *_calls(OWNER, "create_chat", "broadcast", "make_webhook"),
+        *_calls(OTHER, "join"),
+        Step(OTHER, "send", posts="question"),
+        *_calls(OWNER, "reply", "send", about="question"),
+        *_calls(OTHER, "chat", "set_notifications", "mute", "unmute", "chat", "leave", "join"),
+        Step(PROGRAM, "broadcast", posts="alert"),
+        *_calls(OTHER, "reply", "own_chats", about="alert"),
+        *_calls(PROGRAM, "post_to_webhook", text=f"Down, @{OWNER}"),
+        *_calls(OWNER, "chat", "mentions", "send_dozens", "chat"),  # a node counts few messages in another way
+        *_calls(OWNER, "end_session", "delete", "timeline", user=PROGRAM, about="alert"),
+        *_calls(OTHER, "chat", "set_notifications", "export_chat", level="none"),
+        *_calls(OWNER, "delete_chat"),
+    ],
+    "links": [
+        *_calls(ADMIN, "create_brief_link", "create_private", "create_link", "close_registration"),
+        *_calls(STRANGER, "join_offer", "register_by_link"),
+        *_calls(ADMIN, "open_registration", "links", "retry_after_revocation"),
+        *_calls(STRANGER, "register_by_link"),
+        *_calls(ADMIN, "broadcast", "promote", user=NEWCOMER),
+        *_calls(NEWCOMER, "export_chat", "subscribe_push", "create_link"),
+        *_calls(ADMIN, "demote", "links", "revoke_link", "delete_chat", user=NEWCOMER),
     ],
 }
 
@@ -309,6 +336,7 @@ class _Player:
         self._username = name
         self._chat = int(NO_SUCH_CHAT)
         self._file = 1
+        self._link: dict[str, Any] = {}  # the arguments that name the newest join link
         self._seqs: dict[str, int] = {}  # of the newest chat's messages, by name
 
     async def repeat(self) -> None:
@@ -387,6 +415,7 @@ class _Player:
             limit=self._rng.choice((2, 20, 250)),
             get=self._get,
             file=self._file,
+            **self._link,
         )
         return replace(usual, **overrides)
 
@@ -411,6 +440,8 @@ class _Player:
             case Client():
                 self._created[OLD_DEVICE] = self._identity(NEWCOMER)
                 self._created[NEWCOMER] = _identity_of(result)
+            case NewJoinLink():
+                self._link = {"link_id": result.link_id, "link": result.secret}
             case str():
                 self._created[PROGRAM] = actor._replace(token=result)
             case commands.ChatCreated():

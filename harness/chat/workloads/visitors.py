@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from itertools import chain, cycle, islice
 from random import Random
-from typing import Final, NamedTuple, get_args
+from typing import Any, Final, NamedTuple, get_args
 
 import httpx2
 import trio
@@ -40,7 +40,8 @@ from impl.chat import commands
 from impl.client.client import Client
 from impl.client.credentials import session_of
 from impl.client.errors import NotDone, RequestInvalid, RequestRejected
-from impl.client.options import Role, Scope
+from impl.client.join_links import NewJoinLink
+from impl.client.options import NotificationLevel, Role, Scope
 from impl.http import problems
 from impl.node import reasons
 
@@ -50,6 +51,8 @@ NAMES: Final = ("ann", "bob", "eve")
 PASSWORDS: Final = (PASSWORD, "another phrase for a visitor")
 WORDS: Final = ("tea", "kettle", "steam")
 TEXTS: Final = ("tea, @ann?", "@bob @eve the kettle is on", "Steam \\ TEA ☕", "@eve: kettle, steam and tea")
+
+LEVELS: Final = sorted(get_args(NotificationLevel))
 
 ANN, BOB, EVE = range(len(NAMES))
 
@@ -147,6 +150,7 @@ class Visitors:
         self._visitors: list[Visitor] = []
         self._lengths: dict[int, int] = {}  # of all chats that they ever had
         self._files: dict[int, int] = {}  # by chat, the id of its newest file
+        self._link: dict[str, Any] = {}  # the arguments that name the newest join link
         self._needs_login = False
         self._bodies: dict[str, bytes] = {}  # by ETag
         self._calling = trio.CancelScope()
@@ -460,6 +464,8 @@ class Visitors:
             get=self._get,
             file=self._files.get(chat, 1),
             size=SIZES[self._lengths.get(chat, 0) % len(SIZES)],  # a random choice would change every saved plan
+            level=LEVELS[self._lengths.get(chat, 0) % len(LEVELS)],
+            **self._link,
         )
 
     async def _call(self, name: str, visitor: Visitor, client: Client, arguments: Arguments) -> None:
@@ -505,6 +511,8 @@ class Visitors:
                     visitor.texts[chat] = result.seq
             case commands.UploadBegun() | Uploaded():
                 self._files[chat] = result.file_id
+            case NewJoinLink():
+                self._link = {"link_id": result.link_id, "link": result.secret}
             case str():
                 visitor.tokens.append(result)
             case None if name == "set_password":

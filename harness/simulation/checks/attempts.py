@@ -60,6 +60,7 @@ POLL_S = 0.1
 _MULTI_STEP = {
     "create_chat",
     "search",
+    "subscribe_push",
     "upload_file",
     "download_file",
     *api_model.EXPORTS,

@@ -20,6 +20,7 @@ from harness.simulation.cluster.outcome import Journal
 from model_checks.conformance.chat_lockstep import same, to_impl, to_spec
 from spec.chat import ReadMessages
 from spec.chat.account_types import FindSession, InSession, SessionOpened, State
+from spec.chat.user_views import FindOwnChat
 
 PAGE_MESSAGES = 6
 
@@ -60,6 +61,7 @@ class Audits:
         logins = {session.user_id: session.session_id for session in state.sessions if not session.scope}
         for user_id, chat_id in self._memberships:
             yield logins.get(user_id, 0), ReadMessages(user_id, chat_id, 0, PAGE_MESSAGES)
+            yield logins.get(user_id, 0), FindOwnChat(user_id, chat_id)
 
     def _audit(self, process: NodeProcess, *_batch: object) -> None:
         """After a node has applied a batch, sometimes compare its answers to queries with the specification.

@@ -51,6 +51,8 @@ class CommittedLog(SpecifiedLog):
         self.entries: list[Entry] = []
         self.sent_files: dict[int, tuple[File, ...]] = {}
         """By message id, also for messages that were deleted since."""
+        self.bot_labels: dict[int, str] = {}
+        """Likewise, as they were before any erasure."""
         self.on_write: list[Callable[[CommittedWrite], None]] = []
         """Observers of each command, when the first node applies it."""
         self.requests_for: Callable[[Sequence[CommittedWrite]], Sequence[Event]] = lambda _: ()
@@ -177,6 +179,9 @@ class CommittedLog(SpecifiedLog):
         for write in writes:
             if isinstance(write.command, chat.SendFiles) and write.is_effective:
                 self.sent_files[write.reply.message_id] = files_of(self.states[-1], write.reply.message_id)
+            if isinstance(write.command, chat.SendAsBot) and write.is_effective:
+                subject = chat.chat_of(self.states[-1].chat, write.command.chat_id)
+                self.bot_labels[write.reply.message_id] = chat.bot_of(subject, write.reply.seq)
             for observe in self.on_write:
                 observe(write)
 

@@ -37,7 +37,7 @@ from spec.chat.sessions import USE_STEP_MS
 COVERAGE = ("quota: read was refused", "quota: write was refused")
 
 SUBSCRIPTIONS = ("events", "socket", "sync")
-THROTTLED = {*CHECKED_PASSWORDS, *NEW_PASSWORDS, "claim_administration"}
+THROTTLED = {*CHECKED_PASSWORDS, *NEW_PASSWORDS, "claim_administration", "join_offer"}
 LOOKUPS = (commands.FindSession, commands.UseSession, commands.MayOperate)
 """The commands with which a node finds out who the caller is."""
 
@@ -205,6 +205,9 @@ def _step_errors(served: _Served) -> Iterator[str]:
             case commands.MakePrivate(chat_id=chat_id) if isinstance(previous, commands.ChatCreated):
                 if chat_id != previous.chat_id or previous.as_of > 1:
                     yield "makes a chat private that the request has not created as open"
+            case commands.Send() if served.question.operation.is_webhook:
+                if not isinstance(previous, NotDone) or previous.reason != reasons.EARLIER_RELEASE:
+                    yield "posts a webhook's text as its creator's own, although every member supports bots"
             case commands.ForgetTexts(after=after):
                 reached = previous.next if isinstance(previous, commands.DoneInPart) else 0
                 if after != reached:

@@ -14,6 +14,7 @@ from typing import Any
 
 from trio.lowlevel import Task, current_task
 
+from harness.chat.workloads import push
 from harness.simulation.cluster.machines import HTTP_PORT, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.faults.service_errors import disturbed
@@ -61,6 +62,8 @@ class RequestWork:
 
 class _ServiceProxy:
     """The ``ChatService`` of a simulated node. It records each call, and lets faults delay it or make it fail."""
+
+    push_settings = push.API_SETTINGS
 
     def __init__(self, work: RequestWork, process: NodeProcess, node: ChatNode) -> None:
         self._work = work

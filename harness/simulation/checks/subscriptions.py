@@ -48,6 +48,7 @@ from spec.chat import State as ChatState
 from spec.chat import affected_members, chat_of, id_ahead_ms, is_deleted, user_exists
 from spec.chat import subscriptions as spec
 from spec.chat.account_types import State
+from spec.chat.bots import DEFAULT_LABEL
 from spec.chat.sessions import open_session
 
 TICK_S: Final = 0.04
@@ -329,6 +330,8 @@ class SubscriptionChecks:
                 self._fail(watch, "wrong-delivery", f"receives message {event.message.seq} with the wrong time")
             if not self._has_right_files(event.message):
                 self._fail(watch, "wrong-delivery", f"receives message {event.message.seq} with the wrong files")
+            if event.message.bot != self._label_of(event.message):
+                self._fail(watch, "wrong-delivery", f"receives message {event.message.seq} with the wrong bot")
 
         if page.is_all or page.position != watch.position:
             self._check_nothing_skipped(watch, page)
@@ -356,6 +359,11 @@ class SubscriptionChecks:
         """Return whether a message lists the files that it was sent with, or none if it is deleted."""
         sent = () if is_deleted(to_spec(message)) else self._log.sent_files.get(message.message_id, ())
         return bool(to_spec(message.files) == sent)
+
+    def _label_of(self, message: Message) -> str:
+        """Return the label that a message must have, which is empty unless a bot sent it."""
+        label = self._log.bot_labels.get(message.message_id, "")
+        return DEFAULT_LABEL if label and is_deleted(to_spec(message)) else label
 
     def _check_message(self, watch: _Watch, event: spec.Event) -> None:
         """Check that a delivered message is the next one that the subscriber should get, and move past it."""

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from harness.randomness import substream
-from harness.simulation.cluster.client_mix import draw_added_calls, draw_key_value_clients
+from harness.simulation.cluster.client_mix import FIXED_SEEDS, draw_added_calls, draw_key_value_clients
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.service.plans import draw_embedded, draw_service_plan
 from harness.simulation.themes import (
@@ -70,6 +70,9 @@ ALL_THEMES = THEMES | {"aimed": aimed.draw_aimed}
 PLUGIN_CYCLE = ("calm", "aimed", "mixed", "mixed", "storm", "mixed")
 """Likewise for a plug-in. The other themes need the chat's clients, or hardly use the state machine."""
 
+ADDED_SCENARIOS = ("notifications", "links")
+"""General plans play these beyond the gate's seeds, if they have the administrator that join links need."""
+
 
 def draw_plan(seed: int, *, bug: str = "", state_machine: str = "", service: str = "", theme: str = "") -> Plan:
     """Return the plan for a seed. With a ``theme``, every seed has that one."""
@@ -86,6 +89,8 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "", service: str
     if plan.visits:
         plan = replace(plan, visits={**plan.visits, **draw_added_calls(seed)})
     if not state_machine:
+        if seed >= FIXED_SEEDS and theme in ("busy", "mixed") and plan.auth == "required":
+            plan = replace(plan, scenarios=ADDED_SCENARIOS)
         return plan
 
     clients = draw_key_value_clients(substream(seed, "key-value clients"), plan.duration_s)

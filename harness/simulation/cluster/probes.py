@@ -72,7 +72,9 @@ RULES: dict[str, list[Probe]] = {
         _invalid("body", "", {"username": "a", "password": "Passw0rd1987"}, "password"),
         _invalid("body", "", {"username": "a", "password": "7kq2x9vw4"}, "password", "10"),
         _invalid("body", "", {"username": "Ann"}, "username"),
+        _invalid("body", "", {"username": "a", "join_secret": "a"}, "password"),
     ],
+    "create_join_link": [_invalid("body", "", {"chat_ids": ["1", TOO_LARGE]}, "chat_ids.1")],
     "set_profile": [_invalid("body", "", {field: "a\nb"}, field) for field in ("name", "about")],
     "send": [
         *_probes("body", "", MALFORMED, 400),
@@ -247,6 +249,10 @@ def _may_send_as_valid(operation: Operation, where: str, name: str, value: Any) 
         return False  # a message's optional fields depend on each other
     if operation.endpoint == "begin_upload" and where == "body":
         return bool(value["size"] <= LARGEST)
+    if operation.endpoint == "subscribe_push":
+        return False  # the URL's host must be on the node's list
+    if operation.endpoint == "create_user" and where == "body":
+        return "join_secret" not in value  # it needs a password
     needs_chat = isinstance(value, dict) and value.get("scope") == "webhook"
     return not needs_chat
 

@@ -5,12 +5,15 @@ import re
 import pytest
 from msgspec.structs import replace
 
+from harness.simulation.cluster.draw import ADDED_SCENARIOS
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.core.seed_search import first_found, seeds_from
 from harness.simulation.themes.files import draw_expiry
 from harness.simulation.workloads.expiry import EXPIRED
+from impl.chat.commands import Done, RevokeJoinLink
 from impl.chat.node import maintenance
+from impl.chat.rules.dispatch import HANDLERS
 from model_checks.mutants import injected
 from model_checks.mutants.node import BUGS
 from model_checks.mutants.storage import NEVER_SYNCED
@@ -70,3 +73,16 @@ def test_abandoned_uploads_are_reported_only_if_they_never_expire(monkeypatch):
 
     monkeypatch.setattr(maintenance, "UPLOAD_LIFETIME_MS", 2 * maintenance.UPLOAD_LIFETIME_MS)
     assert run_plan(draw_expiry(0, 0)).failure.property == "kept-upload"
+
+
+def test_links_and_notifications_pass_under_faults_unless_a_revoked_link_stays(monkeypatch):
+    faults = (Fault("hung-disk", 0.05, 0.3), Fault("power-loss", 0.5, 0.1))
+    plan = replace(
+        FILES, duration_s=1.0, auth="required", attempt_timeout_s=0.1, scenarios=ADDED_SCENARIOS, faults=faults
+    )
+    outcome = run_plan(plan)
+    assert outcome.failure is None
+    assert outcome.coverage["route: PUT /v1/push/subscription"]
+
+    monkeypatch.setitem(HANDLERS, RevokeJoinLink, lambda *_: Done())
+    assert "RevokeJoinLink" in run_plan(plan).failure.detail

@@ -10,6 +10,7 @@ import trio
 from harness.chat.cluster import ENTRIES_SUFFIX
 from harness.chat.node_main import copy_entries
 from harness.chat.replay.recording import Recording
+from harness.chat.workloads import push
 from harness.chat.workloads.client_calls import PASSWORD, Service
 from harness.chat.workloads.scenarios import SCENARIOS, Scenarios
 from harness.chat.workloads.sessions import ADMINISTRATOR
@@ -35,6 +36,8 @@ async def _inline(function, *arguments):
 
 
 class _Node(InMemoryService):
+    push_settings = push.API_SETTINGS
+
     async def execute(self, command, **options):
         self.now_ms += 1
         reply = await super().execute(command, **options)

@@ -7,6 +7,7 @@ import pytest
 
 from harness.chat.replay.run_files import LOG_FILE, REQUESTS_FILE, RecordWriter
 from harness.chat.replay.tests.recorded_service import CLAIM, URLS, checked, record
+from harness.chat.workloads import push
 from harness.chat.workloads.client_calls import PASSWORD
 from impl.chat.commands import DECLARATIONS, SCHEMA_VERSION, Describe, UseSession
 from impl.chat.rules.accounts import USE_STEP_MS
@@ -51,15 +52,17 @@ def forge(folder, change):
 
 
 @pytest.mark.long
-def test_last_activity_is_required_except_in_files_of_version_1(folder):
-    def drop_activity(_log, requests):
+@pytest.mark.parametrize(("version", "later"), [(1, ["last_activity"]), (2, [])])
+def test_fields_of_a_summary_are_required_except_in_files_from_before_them(folder, version, later):
+    def drop_fields(_log, requests):
         for number in (READ_BEFORE, READ_AFTER, READ_AGAIN):
-            del requests[number]["response"]["last_activity"]
+            for name in (*later, "notify", "notifications", "last_notification"):
+                del requests[number]["response"][name]
 
-    forge(folder, drop_activity)
+    forge(folder, drop_fields)
     assert checked(folder).verdict == "invalid"
     requests = folder / REQUESTS_FILE
-    requests.write_bytes(requests.read_bytes().replace(b'"version":2', b'"version":1'))
+    requests.write_bytes(requests.read_bytes().replace(b'"version":3', b'"version":%d' % version))
     assert checked(folder).verdict == "valid"
 
 
@@ -68,7 +71,7 @@ def fields(entry):
 
 
 def stale_read(log, requests):
-    requests[READ_AGAIN]["response"]["muted"] = False
+    requests[READ_AGAIN]["response"] = requests[READ_BEFORE]["response"]
 
 
 def stale_read_on_request(log, requests):
@@ -83,7 +86,7 @@ def stale_read_after_a_read_of_an_unanswered_write(log, requests):
 
 def unanswered_write_that_takes_effect_late(log, requests):
     requests[MUTE]["status"] = 0
-    requests[READ_AFTER]["response"]["muted"] = False
+    requests[READ_AFTER]["response"] = requests[READ_BEFORE]["response"]
 
 
 def unanswered_write_without_effect(log, requests):
@@ -147,7 +150,9 @@ def test_other_legal_execution_is_valid(folder, change):
 VIOLATIONS = {
     "stale-read": stale_read,
     "stale-read: non-monotonic": stale_read_after_a_read_of_an_unanswered_write,
-    "query-response: from the future": lambda _, requests: requests[READ_BEFORE]["response"].update(muted=True),
+    "query-response: from the future": lambda _, requests: requests[READ_BEFORE]["response"].update(
+        muted=True, notify="none"
+    ),
     "write-response": lambda _, requests: requests[BATCH]["response"]["outcomes"][0].update(seq=9),
     "write-response: missing outcome": lambda _, requests: requests[BATCH]["response"]["outcomes"].pop(),
     "write-response: status": lambda _, requests: requests[PROFILE].update(status=403),
@@ -184,7 +189,7 @@ DAMAGE = {
     "is truncated": lambda data: data[: len(data) // 2],
     "does not end with its digest": lambda data: b"\n".join(data.splitlines()[:-1]),
     "belongs to another run": lambda data: data.replace(b'"run":"', b'"run":"0'),
-    "format version 3": lambda data: data.replace(b'"version":2', b'"version":3'),
+    "format version 4": lambda data: data.replace(b'"version":3', b'"version":4'),
     "line 2": lambda data: data.replace(b"\n", b"\n\xff", 1),
     "UTF-16": lambda data: data.decode().encode("utf-16"),
     "was changed after the run": lambda data: data.replace(b'"term":1', b'"term":2').replace(b'"node":1', b'"node":2'),
@@ -448,12 +453,19 @@ def test_node_may_record_the_use_of_an_old_session_without_a_recorded_request(tm
     assert checked(tmp_path).verdict == verdict
 
 
-def test_run_folder_holds_no_password_hash_token_or_code(tmp_path):
+def test_run_folder_holds_no_password_hash_token_code_link_or_push_subscription(tmp_path):
     new_password = "what a person might really use"
-    secrets = [PASSWORD, CLAIM, new_password, "argon2"]
+    subscription = (f"https://{push.HOST}/of-a-browser", "key-of-a-browser", "secret-of-a-browser")
+    secrets = [PASSWORD, CLAIM, new_password, "argon2", *subscription]
 
     async def with_secrets(run):
         session = await run.client.log_in("administrator", PASSWORD)
+        await session.subscribe_push(*subscription)
+        link = await session.create_join_link()
+        await run.client.join_offer(link.url)
+        await run.client.register("ann", PASSWORD, join_link=link.url)
+        secrets.extend([link.secret, digest_of(link.secret)])
+
         await session.set_password(PASSWORD, new_password)
         code = (await session.issue_reset_code(session.user_id)).code
         await session.redeem_reset_code("administrator", code, PASSWORD)

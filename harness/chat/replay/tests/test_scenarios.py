@@ -8,13 +8,18 @@ import pytest
 import trio
 
 from harness.chat.replay import specified_log
+from harness.chat.replay.coverage import OF_PUSH_SENDER
 from harness.chat.replay.tests.recorded_service import checked, play_scenarios, record
 from harness.chat.run import coverage_rows
 from harness.chat.workloads.api_calls import ALL_CALLS
 from harness.chat.workloads.scenarios import SCENARIOS, Scenarios
 from impl.api.endpoints import webhooks
+from impl.chat.commands import Done, RevokeJoinLink, SendAsBot, in_session
 from impl.chat.rules import accounts, admission, chats, reset_codes
-from impl.chat.store import reactions
+from impl.chat.rules.dispatch import HANDLERS
+from impl.chat.store import mentions, reactions
+from impl.node.reasons import EARLIER_RELEASE
+from impl.node.service import NotDone
 from model_checks.mutants import injected
 from model_checks.mutants.node import BUGS
 from spec.chat import account_types
@@ -37,6 +42,8 @@ def test_every_command_and_query_of_the_specification_is_accepted_and_checked(tm
     assert result.verdict == "valid", f"{result.reason}: correct the endpoint, or harness/chat/replay/api_model.py"
 
     assert result.coverage.keys() == {kind.__name__ for kind in get_args(account_types.Request)}
+    for kind in OF_PUSH_SENDER:
+        del result.coverage[kind.__name__]
     for name, counts in result.coverage.items():
         assert counts["checked"], (
             f"{name} is never checked: it needs a row in harness/chat/workloads/api_calls.py, "
@@ -52,12 +59,12 @@ def test_run_without_logins_checks_all_but_the_bootstrap_and_administration(tmp_
     record(tmp_path, play_scenarios)
     result = checked(tmp_path)
     coverage = result.coverage
-    assert f"to {len(coverage) - 6} of {len(coverage)} commands and queries" in result.reason
+    assert f"to {len(coverage) - 14} of {len(coverage)} commands and queries" in result.reason
     assert all(row.ok for row in coverage_rows(coverage, is_secured=False))
     unmet = [row.advice for row in coverage_rows(coverage, is_secured=True) if not row.ok]
     assert unmet == [
-        "never accepted: AskForSessions, ClaimAdministration, IssueResetCode, OfferClaim, "
-        "RedeemResetCode, SetRegistration"
+        "never accepted: AskForSessions, ClaimAdministration, CreateJoinLink, FindJoinLink, IssueResetCode, "
+        "ListJoinLinks, OfferClaim, RedeemResetCode, RegisterByLink, RevokeJoinLink, SetRegistration"
     ]
 
 
@@ -102,7 +109,7 @@ def test_evicted_states_are_replayed_with_the_same_result(tmp_path, monkeypatch)
 )
 def test_injected_bug_is_invalid_with_its_cause_and_two_requests(tmp_path, bug, explanation):
     # The scenarios are interleaved, so each additional one changes which request shows a bug first.
-    names = [name for name in SCENARIOS if name not in ("files", "uploads")]
+    names = [name for name in SCENARIOS if name not in ("files", "uploads", "notifications", "links")]
     if bug == "ignored-ban":
         names = ["admission"]  # others ban too
     with injected(BUGS[bug]):
@@ -155,3 +162,55 @@ def test_right_that_is_too_wide_or_outlives_its_grantor_is_invalid(
     result = checked(tmp_path)
     assert result.verdict == "invalid"
     assert explanation in result.reason
+
+
+@pytest.mark.long
+def test_revoked_link_that_registers_a_user_is_invalid(tmp_path, monkeypatch):
+    monkeypatch.setitem(HANDLERS, RevokeJoinLink, lambda *_: Done())
+    record(tmp_path, partial(play_scenarios, names=["links"]), needs_login=True)
+    result = checked(tmp_path)
+    assert result.verdict == "invalid"
+    assert "requires the error invalid-join-link after RevokeJoinLink" in result.reason
+
+
+def without_replies(add):
+    return lambda connection, messages: add(connection, [row for row in messages if "reply" not in row])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("name", "replacement", "explanation"),
+    [
+        ("add", without_replies(mentions.add), r"notifications = 0, .* 1 after SendAbout\(reply\)"),
+        ("BROADCAST_NAMES", frozenset(), "notifications = 0, .* 1 after SendAsBot"),
+        ("add_bots", lambda *_: None, "unread = 2, .* 4 after SendAsBot"),
+    ],
+    ids=["reply", "broadcast", "alert for its creator"],
+)
+def test_message_that_a_summary_does_not_count_is_invalid(tmp_path, monkeypatch, name, replacement, explanation):
+    monkeypatch.setattr(mentions, name, replacement)
+    record(tmp_path, partial(play_scenarios, names=["notifications"]))
+    result = checked(tmp_path)
+    assert result.verdict == "invalid"
+    assert re.search(explanation, result.reason)
+
+
+@pytest.mark.long
+def test_alerts_in_a_cluster_with_an_earlier_release_are_valid_but_cover_no_bot(tmp_path):
+    async def play(run):
+        execute = run.node.execute
+
+        async def refuse_bots(command, **options):
+            _, request = in_session(command)
+            if isinstance(request, SendAsBot):
+                raise NotDone(EARLIER_RELEASE, "upgrade node 2")
+            return await execute(command, **options)
+
+        run.node.execute = refuse_bots
+        with trio.fail_after(60):
+            await play_scenarios(run, names=["notifications"])
+
+    record(tmp_path, play)
+    result = checked(tmp_path)
+    assert result.verdict == "valid", result.reason
+    assert not result.coverage["SendAsBot"]["checked"]

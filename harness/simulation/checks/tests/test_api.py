@@ -13,7 +13,7 @@ from harness.simulation.cluster.workloads import WORKLOADS
 from harness.simulation.workloads.api import pressure, routes, streams
 from harness.simulation.workloads.api.caller import run_actions
 from impl.api import error_mapping
-from impl.api.auth.sessions import Authenticator, SessionService
+from impl.api.auth.sessions import Authenticator, SessionService, WebhookService
 from impl.api.endpoints.accounts import AccountEndpoints
 from impl.api.endpoints.chats import ChatEndpoints
 from impl.api.endpoints.exports import ExportEndpoints
@@ -64,6 +64,8 @@ HTTP_BUGS = {
     "service-call: open at first": (routes.read_lists, ChatEndpoints.create_chat, "private=private", ""),
     "service-call: private twice": (routes.read_lists, ChatEndpoints.create_chat, "as_of == 1", "True"),
     "service-call: cursor": (routes.change_chat, AccountEndpoints.forget_own_messages, "actor, 0", "actor, 1"),
+    "service-call: no bot": (pressure.alert_during_upgrade, Authenticator._authenticate, '== "webhook"', "is None"),
+    "http-refusal: no fallback": (pressure.alert_during_upgrade, WebhookService.execute, "not _needs_upgrade", ""),
     "token-cache: no expiry": (pressure.read_too_much, Authenticator.cached, "current_time()", "0"),
     "export: no retry": (pressure.interrupt_exports, ExportEndpoints._page, "PAGE_RETRIES", "0"),
 }
