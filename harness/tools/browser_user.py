@@ -19,7 +19,10 @@ OFFLINE_FLAGS = [
 ]
 """For a Chromium that does not contact its vendor's services."""
 
-FAILED_REQUEST = re.compile(r"Failed to load resource: (net::|the server responded with a status of (4..|50[34]))")
+FAILED_REQUEST = re.compile(
+    r"Failed to load resource: (net::|the server responded with a status of (4..|50[34]))"
+    r"|WebSocket connection to .* failed"
+)
 """Chromium logs each request that is rejected or meets a dead node. The web UI handles those."""
 
 REPORT_API_TEXT = r"""new MutationObserver(() => {

@@ -7,16 +7,12 @@ import pytest
 
 from harness.tests.deployment.nginx import Nodes
 from harness.tests.deployment.programs import program
+from harness.tools.browser_user import RECORD_NOTIFICATIONS
 
 pytestmark = pytest.mark.deploy
 
 WAIT_MS = 60_000
-RECORD_NOTIFICATIONS = """window.Notification = class extends Notification {
-  constructor(title, options) {
-    super(title, options);
-    recordNotification(`${title}: ${options.body}`);
-  }
-}"""
+SHARE_NOTIFICATIONS = "window.notified = { push: (text) => recordNotification(text) }"
 
 
 def register(url, username):
@@ -53,7 +49,7 @@ def context():
 def test_two_tabs_notify_once_per_message_and_agree_on_the_count(context, tmp_path):
     notified = []
     context.expose_function("recordNotification", lambda text: notified.append(text))
-    context.add_init_script(RECORD_NOTIFICATIONS)
+    context.add_init_script(f"{SHARE_NOTIFICATIONS}; {RECORD_NOTIFICATIONS}")
 
     def say(chat, text):
         return bob("PUT", f"/chats/{chat}/messages/{text.split()[-1]}", {"text": text})["seq"]

@@ -35,10 +35,11 @@ export class MentionCompletion {
     field.setAttribute("aria-activedescendant", users.length ? `suggestion-${this.at}` : "");
   }
 
-  /** ``EVERYONE`` comes last, so that a hasty Enter picks a person. */
+  /** ``EVERYONE`` comes last, and not before the members have loaded, so that a hasty Enter picks a person. */
   matching(typed) {
     const members = this.chat.members.matching(typed);
-    if (this.chat.other || !EVERYONE.username.startsWith(typed.toLowerCase())) return members.slice(0, MAX_SUGGESTIONS);
+    const mayAddressAll = !this.chat.other && this.chat.members.has(this.chat.chats.me.username);
+    if (!mayAddressAll || !EVERYONE.username.startsWith(typed.toLowerCase())) return members.slice(0, MAX_SUGGESTIONS);
     return [...members.slice(0, MAX_SUGGESTIONS - 1), EVERYONE];
   }
 

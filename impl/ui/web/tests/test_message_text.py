@@ -136,8 +136,9 @@ def test_broadcasts_are_highlighted_like_the_users_name():
 @pytest.mark.long
 def test_all_is_suggested_after_the_members_except_in_a_direct_chat():
     page = showing(Node(), "@bob")
-    page.run(0)
     suggested = "(typed) => tea.composer.completion.matching(typed).map((user) => user.username)"
+    assert page.call(suggested, "") == []
+    page.run(0)
     assert [page.call(suggested, typed) for typed in ("", "Al", "b")] == [["bob", "all"], ["all"], ["bob"]]
     page.call("() => { tea.other = '8'; }")
     assert page.call(suggested, "") == ["bob"]
