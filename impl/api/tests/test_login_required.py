@@ -18,7 +18,7 @@ OPEN = {"registration", "status", "metrics", "livez", "readyz", "cluster_health"
 async def service():
     subscribable = SubscribableService()
     await subscribable.begin()
-    await subscribable.say("a secret")
+    await subscribable.say("a confidential text")
     machine = subscribable.machine
     machine.auth = machine.cache.auth = AuthMode(frozenset(), "claim", frozenset(), needs_sessions=True)
     return subscribable
@@ -37,4 +37,4 @@ async def test_requests_without_a_token_are_rejected(service, named):
             status = answer.json["outcomes"][0]["status"]
         refusal = 403 if operation.endpoint in ("redeem_reset_code", "join_offer") else 401  # a secret, not a token
         assert status == (200 if operation.endpoint in OPEN else refusal), (operation.endpoint, answer)
-        assert b"secret" not in answer.body, operation.endpoint
+        assert b"confidential" not in answer.body, operation.endpoint
