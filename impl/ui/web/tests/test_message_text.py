@@ -216,7 +216,8 @@ def test_a_list_has_room_for_its_longest_number(text, room):
 
 renderer = Engine("message_text.js")
 RENDER = """(text, tree) => {
-  const chat = { markdown: { get: () => tree, mentionsIn: () => ({ names: [] }) }, members: new Set(), chats: { me: {}, cluster: { urls: [] } } };
+  const markdown = { get: () => tree, mentionsIn: () => ({ names: [] }) };
+  const chat = { markdown, members: new Set(), chats: { me: {}, cluster: { urls: [] } } };
   const element = message_text.textOf(chat, text);
   for (const list of element.querySelectorAll("ol")) {
     const start = Number(list.getAttribute("start") ?? 1);
