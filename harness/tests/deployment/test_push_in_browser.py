@@ -1,7 +1,7 @@
 """A real node's push reaches the real service worker in Chromium, while the web UI is closed.
 
-The test is the push service. It replaces ``PushManager``, so the browser contacts none, receives and decrypts the node's
-request on loopback, and delivers it through the DevTools protocol.
+The test is the push service. It replaces ``PushManager``, so the browser contacts none, receives and decrypts the
+node's request on loopback, and delivers it through the DevTools protocol.
 """
 
 import json
@@ -39,6 +39,7 @@ PUSH_MANAGER = """((subscription) => {
 })(%s)"""
 SHOWN = """async () => (await (await navigator.serviceWorker.ready).getNotifications())
   .map(({ tag, title, body, silent, renotify }) => [tag, title, body, renotify && !silent ? "alert" : "silent"])"""
+CLICK = "(payload) => openMessage(payload).catch(() => {})"  # only a real click may also focus the window
 IDLE_PATH = "/page/style.css"  # has the origin of the web UI, but runs none of its code
 
 
@@ -88,6 +89,14 @@ class Device:
         self.devtools.on("ServiceWorker.workerRegistrationUpdated", self._note_registrations)
         self.devtools.send("ServiceWorker.enable")
 
+        self._events = []
+        self.devtools.on("BackgroundService.backgroundServiceEventReceived", self._note_event)
+        self.devtools.send("BackgroundService.setRecording", {"service": "notifications", "shouldRecord": True})
+        self.devtools.send("BackgroundService.startObserving", {"service": "notifications"})
+
+    def _note_event(self, event):
+        self._events.append(event["backgroundServiceEvent"]["eventName"])
+
     def _note_registrations(self, event):
         self._registrations += [one for one in event["registrations"] if one["scopeURL"] == f"{self.node.url}/"]
 
@@ -98,14 +107,27 @@ class Device:
         return page
 
     def post(self, text):
-        assert self.context.request.post(f"{self.node.url}/v1/webhooks/{self._webhook['token']}", data={"text": text}).ok
+        assert self.context.request.post(
+            f"{self.node.url}/v1/webhooks/{self._webhook['token']}", data={"text": text}
+        ).ok
 
     def deliver(self, data):
         target = {"origin": self.node.url, "registrationId": self._registrations[0]["registrationId"]}
         self.devtools.send("ServiceWorker.deliverPushMessage", {**target, "data": data})
 
     def shows(self, body, sound):
-        wait_until(lambda: self.shown() == [[self.chat, "monitor (bot) in operations", body, sound]])
+        assert self.next_shown() == [[self.chat, "monitor (bot) in operations", body, sound]]
+
+    def next_shown(self):
+        """Wait for a notification, and return all. Polling their list could make Chromium lose one that is underway."""
+
+        def is_displayed():
+            self.observer.evaluate("0")  # lets Playwright dispatch events
+            return "Notification displayed" in self._events
+
+        wait_until(is_displayed)
+        self._events.remove("Notification displayed")
+        return self.shown()
 
     def shown(self):
         return self.observer.evaluate(SHOWN)
@@ -168,6 +190,9 @@ def subscribe(device):
     assert devtools.send("Page.getAppManifest")["errors"] == []
     assert devtools.send("Page.getInstallabilityErrors") == {"installabilityErrors": []}
     assert page.evaluate("caches.keys()") == []
+
+    device.context.service_workers[0].evaluate(CLICK, {"chat_id": device.chat, "seq": 1})
+    page.wait_for_url(f"**/#{device.chat}/1")
     page.close()
 
 
@@ -194,7 +219,7 @@ def push_while_closed(device, service):
 def push_malformed(device):
     for data in ("", "{", "null", '"text"', '{"chat_id": [], "message_id": "x", "title": {}, "body": ""}'):
         device.deliver(data)
-        wait_until(lambda: device.shown() == [["telegraft", "Telegraft", "You have a new message.", "alert"]])
+        assert device.next_shown() == [["telegraft", "Telegraft", "You have a new message.", "alert"]], data
         device.dismiss()
 
 

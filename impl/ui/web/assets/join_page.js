@@ -63,7 +63,7 @@ export function joinPage(cluster, session, { onJoin, logOut }) {
 
     const text = `You are logged in as ${session.username}. This link from ${invited_by} creates a new account.`;
     const links = chats.map(({ chat_id, name }) => h("a", { href: `#${chat_id}` }, `Open ${isolate(name)}`));
-    explain("You already have an account", text, actionButton("Log out and create another", startOver, { className: null }), ...links);
+    explain("You already have an account", text, ...links, actionButton("Log out and create another", startOver));
   }
 
   function joinForm({ invited_by, chats }) {

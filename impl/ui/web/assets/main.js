@@ -34,6 +34,7 @@ async function start() {
   const others = cluster.request("GET", "/v1/status", { timeout_ms: Infinity }).then((status) => cluster.updateMembers(status));
   await Promise.race([others, sleep(DISCOVERY_TIMEOUT_MS)]); // until then, only the origin node is used
   setSession(storedSession());
+  if (!session) endNotifications(); // a tab may have been closed while it logged out
   addEventListener("hashchange", route);
 }
 
@@ -41,7 +42,6 @@ function setSession(stored) {
   session = stored;
   cluster.token = session?.token;
   if (session) sweepDraftFiles(session.user_id, DRAFT_FILE_LIFETIME_MS);
-  else if (!storedSession()) endNotifications();
   route();
 }
 
@@ -107,6 +107,7 @@ async function logOut({ endedBecause } = {}) {
   chats?.stop();
   closeDialogs();
   if (storedSession()?.session_id === session.session_id) localStorage.removeItem(SESSION); // or another tab has logged in since
+  if (!storedSession()) endNotifications();
   if (!endedBecause) {
     discardDrafts();
     sweepDraftFiles(session.user_id, 0);
