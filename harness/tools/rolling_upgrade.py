@@ -2,9 +2,12 @@
 
     python -m harness.tools.rolling_upgrade old/bin/telegraft
 
-The cluster uses TLS. Browsers with tokens send messages, replies, reactions and read markers to all nodes throughout.
+The cluster uses TLS. Throughout, browsers with tokens send messages, replies, reactions and read markers to all nodes
+and list their chats, and webhooks post alerts and retry them.
+
 Each node is stopped while it leads, and each mix of releases serves the load with a new and with an old leader. In the
-end, every node must have each acknowledged write exactly once, and the nodes' states must be equal.
+end, every node must have each acknowledged write exactly once and serve notification levels, bots and join links, and
+the nodes' states must be equal.
 
 Exit codes: 0 valid, 1 invalid, 2 usage, 3 unknown.
 """
@@ -24,7 +27,7 @@ import trio
 
 from harness.bench.framework import BenchmarkError
 from harness.bench.load.accounts import CALL_TIMEOUT_S, CONCURRENCY, Sessions, Setup
-from harness.bench.load.audited_writes import AuditedWrites
+from harness.bench.load.audited_writes import BOT, AuditedWrites, Writer
 from harness.bench.load.cluster import (
     THIS_RELEASE,
     Deployment,
@@ -39,9 +42,10 @@ from harness.bench.load.cluster import (
 from harness.bench.load.generator import Generator, Stats
 from harness.bench.load.workloads import new_run_id
 from harness.chat.cluster import Cluster
-from harness.chat.workloads.client_calls import ServiceCaller
+from harness.chat.workloads.client_calls import PASSWORD, ServiceCaller
 from impl.client.client import Client
 from impl.client.connections import open_http
+from impl.client.errors import RequestRejected
 from impl.client.operator import NodeApi, OperatorError
 from impl.runtime.extras import missing_for_certificates
 from linearizability.verdict import EXIT_CODES, Verdict
@@ -77,15 +81,20 @@ async def upgrade(cluster: Cluster, endpoints: Endpoints, violations: list[str])
                 await node.start()
                 await _lead(api, workload, f"node {node_id} leads with this release")
 
-        for url in endpoints.urls.values():
+        writer = workload.writers[0]
+        token = sessions.tokens[writer.user]
+        for node_id, url in endpoints.urls.items():
             violations += await _audit(url, workload, sessions)
-        comparison = await http.post(f"{api.url}/v1/cluster/comparisons")
+            violations += await _use_new_features(url, writer, token, f"newcomer-{node_id}")
+        comparison = await http.post(f"{api.url}/v1/cluster/comparisons", headers={"Authorization": f"Bearer {token}"})
     states = comparison.raise_for_status().json()["members"]
     if {"diverged", "disputed"} & set(states.values()):
         violations.append(f"the nodes' states differ: {states}")
     elif set(states.values()) != {"confirmed"}:
         raise BenchmarkError(f"not all states were compared: {states}")
-    print(f"{sum(map(len, workload.acknowledged.values())):,} acknowledged entries were checked at each node")
+    entries = sum(map(len, workload.acknowledged.values()))
+    alerts = sum(map(len, workload.alerts.values()))
+    print(f"{entries:,} acknowledged entries and {alerts:,} alerts were checked at each node")
 
 
 @contextmanager
@@ -141,6 +150,33 @@ async def _audit(url: str, workload: AuditedWrites, sessions: Sessions) -> list[
             messages = [message async for message in member.iter_messages(chat)]
             violations += [f"{url}: {violation}" for violation in workload.audit(chat, messages)]
     return violations
+
+
+async def _use_new_features(url: str, writer: Writer, token: str, username: str) -> list[str]:
+    """Let a person join by a link, and be notified by a webhook from before the upgrade. Describe what goes wrong."""
+    async with Client([url], timeout_s=CALL_TIMEOUT_S, follow_leader=False) as client:
+        creator = client.in_session(token, writer.user)
+        try:
+            await creator.set_administrator(writer.user)
+            await creator.set_registration(False)
+            link = await creator.create_join_link([writer.chat])
+            await client.register(username, PASSWORD, join_link=link.url)
+            newcomer = await client.log_in(username, PASSWORD)
+            for member in (creator, newcomer):
+                await member.set_notifications(writer.chat, "all")
+            alert = await client.in_session(writer.webhook, writer.user).send(writer.chat, "addressed to nobody")
+        except RequestRejected as error:
+            return [f"{url}: a valid request was rejected after the upgrade: {error}"]
+
+        violations = []
+        for member in (creator, newcomer):
+            newest = (await member.chat(writer.chat)).last_notification
+            if newest is None or newest.seq < alert.seq:
+                violations.append(f"{url}: an alert does not notify user {member.user_id} at the level all")
+        page = await newcomer.read(writer.chat, after=alert.seq - 1)
+        if page.items[0].bot != BOT:
+            violations.append(f"{url}: an alert lacks the label of its bot")
+        return violations
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

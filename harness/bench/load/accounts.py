@@ -129,6 +129,13 @@ class Setup:
         """Send a message, and return its sequence number."""
         return int((await self._call("send", actor=str(user), chat=str(chat), text=text))["seq"])
 
+    async def webhook(self, user: int, chat: int, label: str) -> str:
+        """Create a webhook of a user who is logged in, and return its token."""
+        try:
+            return await self._client.in_session(self.tokens[user]).make_token(label, scope="webhook", chat_id=chat)
+        except CLIENT_ERRORS as error:
+            raise BenchmarkError(f"cannot create a webhook for the load: {error}") from error
+
     async def fill(self, chat: int, users: Sequence[int], texts: Sequence[str]) -> list[int]:
         """Send the texts in batches, for which the users take turns. Return their sequence numbers, ascending."""
         seqs = []

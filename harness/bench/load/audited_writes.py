@@ -1,11 +1,11 @@
-"""A workload of browsers' writes that remembers what was acknowledged, so that it can be compared with the chats."""
+"""A workload of browsers and webhooks that remembers what was acknowledged, to compare it with the chats."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -16,9 +16,11 @@ from harness.http1 import message_body
 from impl.chat.commands import Message
 
 USERS = 6
+BOT = "alerts"
 
 ENTRY_KINDS = ("text", "reply", "react")
-STEPS = ("marker", *ENTRY_KINDS, "read marker")
+ALERTS = ("alert", "retry last alert", "retry first alert")
+STEPS = ("marker", *ENTRY_KINDS, "read marker", *ALERTS, "list chats")
 """What each client repeats. It reads its marker back before the next one could hide a loss."""
 
 RETRIED_STATUSES = (b"", b"429", b"503", b"504")
@@ -42,6 +44,7 @@ class Writer:
     user: int
     chat: int
     tabs: list[Tab]  # one per node
+    webhook: str  # its token
     last_text: int
     attempts: int  # selects the node
     done: int = 0  # steps
@@ -57,6 +60,12 @@ class Writer:
         about = 0 if self.step == "text" else self.last_text
         return Entry(f"audit-{self.user}-{self.chat}-{self.done}", self.user, self.step, about, f"n{self.done}")
 
+    @property
+    def alert(self) -> Entry:
+        """The entry that the current step posts, if it is one of ``ALERTS``."""
+        number = 0 if self.step == "retry first alert" else self.done // len(STEPS)
+        return Entry(f"alert-{self.user}-{number}", self.user, "text", 0, f"@all n{number}")
+
 
 class AuditedWrites(BrowserWorkload):
     """Each request goes to the next node, and one without an outcome is repeated with its transaction id.
@@ -67,6 +76,7 @@ class AuditedWrites(BrowserWorkload):
     async def prepare(self, setup: Setup, clients: int) -> None:
         self.writers: list[Writer] = []
         self.acknowledged: dict[int, list[tuple[int, Entry]]] = {}  # by chat, each after its sequence number
+        self.alerts: dict[int, set[Entry]] = {}  # by chat; a webhook's response has no sequence number
         self.successes = Counter({(node, step): 0 for node in range(self._nodes) for step in STEPS})
         self.violations: list[str] = []
 
@@ -75,9 +85,11 @@ class AuditedWrites(BrowserWorkload):
             chat = await setup.chat_of(users)
             first_text = await setup.send(users[0], chat, "hello")
             self.acknowledged[chat] = []
+            self.alerts[chat] = set()
             for user in users:
                 tabs = [Tab(self._endpoints, node, setup.tokens[user]) for node in range(self._nodes)]
-                self.writers.append(Writer(user, chat, tabs, first_text, attempts=len(self.writers)))
+                webhook = await setup.webhook(user, chat, BOT)
+                self.writers.append(Writer(user, chat, tabs, webhook, first_text, attempts=len(self.writers)))
 
     def next_request(self, client: int) -> RawRequest:
         writer = self.writers[client]
@@ -87,6 +99,11 @@ class AuditedWrites(BrowserWorkload):
             return tab.mark_read(writer.chat, writer.last_text)
         if writer.step == "read marker":
             return tab.get(b"/v1/chats/%d" % writer.chat)
+        if writer.step == "list chats":
+            return tab.get(b"/v1/users/me/chats?limit=100")
+        if writer.step in ALERTS:
+            route = b"POST /v1/webhooks/" + writer.webhook.encode()
+            return tab.write(route, {"text": writer.alert.text}, txn_id=writer.alert.txn_id.encode())
 
         entry = writer.entry
         reference = {"kind": entry.kind, "about": entry.about} if entry.about else {}
@@ -101,7 +118,16 @@ class AuditedWrites(BrowserWorkload):
             self.violations.append(f"a valid request ({writer.step}) was rejected: {body!r}")
             return
 
-        reply = msgspec.json.decode(body)
+        if writer.step in ALERTS:
+            self.alerts[writer.chat].add(writer.alert)
+        else:
+            self._record_reply(writer, msgspec.json.decode(body))
+        self.successes[writer.attempts % self._nodes, writer.step] += 1
+        writer.done += 1
+
+    def _record_reply(self, writer: Writer, reply: Any) -> None:
+        if writer.step == "list chats":
+            reply = next((item for item in reply["items"] if int(item["chat_id"]) == writer.chat), {"read": None})
         if writer.step == "marker":
             writer.marker = writer.last_text
         if writer.step in ENTRY_KINDS:
@@ -111,9 +137,6 @@ class AuditedWrites(BrowserWorkload):
         if writer.step == "text":
             writer.last_text = reply["seq"]
 
-        self.successes[writer.attempts % self._nodes, writer.step] += 1
-        writer.done += 1
-
     def audit(self, chat: int, messages: Sequence[Message]) -> Iterator[str]:
         """Describe each difference between what was acknowledged in a chat and all its messages."""
         stored = {one.seq: Entry(one.txn_id, one.author, one.kind, one.about, one.remark) for one in messages}
@@ -122,6 +145,8 @@ class AuditedWrites(BrowserWorkload):
         for seq, entry in self.acknowledged[chat]:
             if stored.get(seq) != entry:
                 yield f"chat {chat}: {entry} was acknowledged at {seq}, where there is {stored.get(seq)}"
+        for alert in sorted(self.alerts[chat].difference(stored.values())):
+            yield f"chat {chat}: {alert} was acknowledged, but is missing"
         for txn_id, count in Counter(one.txn_id for one in messages if one.kind in ENTRY_KINDS).items():
             if count > 1:
                 yield f"chat {chat}: {txn_id} was applied {count} times"

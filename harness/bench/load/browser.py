@@ -64,9 +64,11 @@ class Tab:
     def get(self, path: bytes) -> RawRequest:
         return RawRequest(self.node, b"GET " + path + self._read_head)
 
-    def write(self, method_and_path: bytes, fields: object = None, command: object = None) -> RawRequest:
+    def write(
+        self, method_and_path: bytes, fields: object = None, command: object = None, txn_id: bytes = b""
+    ) -> RawRequest:
         """Return a write with these fields as its JSON body, or without a body."""
-        return RawRequest(self.node, self._encode(method_and_path, fields, next(self._txn_ids)), command)
+        return RawRequest(self.node, self._encode(method_and_path, fields, txn_id or next(self._txn_ids)), command)
 
     def post(self, chat: int, fields: object, command: object = None, txn_id: bytes = b"") -> RawRequest:
         """Return a request that adds a message, reply, edit or reaction to a chat, by default with a new id."""

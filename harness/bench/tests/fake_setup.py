@@ -31,5 +31,8 @@ class FakeSetup:
         self.lengths[chat] += 1
         return self.lengths[chat]
 
+    async def webhook(self, user, chat, label):
+        return f"webhook{user}"
+
     async def fill(self, chat, users, texts):
         return [await self.send(users[0], chat, text) for text in texts]

@@ -60,3 +60,13 @@ def test_lost_marker_or_rejection_is_a_violation(workload):
     lost, rejected = workload.violations
     assert "a marker is at 0 instead of 1" in lost
     assert "was rejected" in rejected
+
+
+def test_lost_alert_or_unlisted_chat_is_a_violation(workload):
+    writer = workload.writers[0]
+    while writer.step != "list chats":
+        respond(workload, 200, seq=1, read=1)
+    respond(workload, 200, items=[])
+
+    assert "a marker is at None" in workload.violations[0]
+    assert "text='@all n0') was acknowledged, but is missing" in " ".join(workload.audit(writer.chat, []))
