@@ -55,12 +55,13 @@ from impl.chat.store.migration import ADDITIONS, FORMAT_3_SCHEMA, FORMAT_5_SCHEM
 from impl.chat.store.tests.files import copy_of
 from impl.cli.app import build
 from impl.cli.restore import restore
+from impl.client.credentials import session_of
 from impl.node.tests.scripted_cluster import ScriptedCluster, ask
 from impl.runtime.config import load_config
 from impl.storage.disk import RealDisk
 from model_checks.conformance.chat_lockstep import to_spec
 from spec import chat as spec
-from spec.chat import timeline
+from spec.chat import notifications, timeline
 
 pytestmark = pytest.mark.long
 
@@ -137,13 +138,31 @@ def retried_and_new_message(expected) -> list[dict]:
     ]
 
 
+async def wrong_notifications(query, user: spec.User) -> list[str]:
+    """Describe the chats of a user whose notifications differ from what the rule gives for their stored messages."""
+    found = []
+    for own in (await query(ListOwnChats(user.user_id, Page(0, 100)))).items:
+        messages = ()
+        while len(messages) < own.as_of:
+            messages += (await query(ReadMessages(user.user_id, own.chat_id, len(messages), 250))).items
+        bots = tuple((message.seq, message.bot) for message in messages if message.bot)
+        subject = spec.Chat(own.chat_id, "", to_spec(messages), frozenset({user.user_id}), bots=bots)
+        subject = subject._replace(owner=0 if own.user_id else user.user_id)  # only a direct chat has none
+
+        seqs = [message.seq for message in notifications.notifying(subject, user, own.notify, own.read)]
+        newest = [own.last_notification.seq] if own.last_notification else []
+        if (own.notifications, newest) != (min(len(seqs), 100), seqs[-1:]):
+            found.append(f"{seqs} notify {user.username}, unlike in {own}")
+    return found
+
+
 async def differences(node: ChatNode, expected) -> list[str]:
     """Return the differences between this node's responses and ``expected.json``."""
 
     async def query(question):
         if expected.get("login_required"):
             name = next(name for name, user_id in expected["users"].items() if user_id == question.actor)
-            question = QueryInSession(expected["sessions"][name][0][0], question)
+            question = QueryInSession(session_of(expected["tokens"][name]), question)
         return await ask(node, question)
 
     found = []
@@ -159,6 +178,8 @@ async def differences(node: ChatNode, expected) -> list[str]:
         shown = to_spec(await query(ReadTimeline(reader, chat, "after", 0, 250)))
         if shown != timeline.timeline_of(subject, reader, timeline.item_seqs(subject)):
             found.append(f"the timeline of chat {chat}: {shown}")
+    for name in ("ann", "bob", "cid"):
+        found += await wrong_notifications(query, spec.User(expected["users"][name], name))
     for name, sessions in expected.get("sessions", {}).items():
         living = (await query(ListSessions(expected["users"][name]))).items
         if [[session.session_id, session.label] for session in living] != sessions:
@@ -228,7 +249,7 @@ def test_a_database_opens_with_all_rows_and_stays_in_its_format(name: str, versi
         assert listed == machine.database.conn.execute(is_open).fetchall() != []
         assert machine.database.conn.execute("PRAGMA user_version").fetchone() == (version,)
     created = [event.get("creating") for event in events]
-    assert created == [*FORMAT_5_SCHEMA, None, *FORMAT_6_SCHEMA, None, "files", None]
+    assert created == [*FORMAT_5_SCHEMA, None, *FORMAT_6_SCHEMA, None, *ADDITIONS[9], None]
 
 
 @pytest.mark.nightly_except("format_1", "format_7")
@@ -288,7 +309,11 @@ async def test_released_backup_is_restored(released: Path, tmp_path: Path, virtu
     for chat in expected["chats"].values():
         chat["messages"] = [message for message in chat["messages"] if not message[5].startswith("last")]
     async with StoredCluster(tmp_path / "group").running() as group:
-        assert await differences(await group.leader(), expected) == []
+        leader = await group.leader()
+        assert await differences(leader, expected) == []
+
+        by_link = [write for write in expected.get("later_writes", ()) if "join_secret" in (write["sent"] or ())]
+        assert await wrong_responses(leader, expected, [write | {"status": 403} for write in by_link]) == []
 
 
 @pytest.mark.nightly_except("format_1")

@@ -178,7 +178,59 @@ def _files(api: Recording, phase: str) -> None:
     api.reads += [("cid", f"{chat}/messages"), ("cid", f"{chat}/timeline"), ("ann", "/v1/files")]
 
 
-FEATURES = (_conversation, _invitations_and_bans, _tokens, _reset_code, _plug_in, _files)
+def _notifications(api: Recording, phase: str) -> None:
+    if api.cluster.format < 9:
+        return
+    chat_id = api.open_chat(f"weather {phase}")
+    chat = f"/v1/chats/{chat_id}"
+    api.call("cid", f"PUT {chat}/notifications", {"notify": "all"})
+    seq = api.call("bob", f"PUT {chat}/messages/question", {"text": "Any frost?"})["seq"]
+    api.call("ann", f"PUT {chat}/messages/answer", {"kind": "reply", "about": seq, "text": "Not yet"})
+
+    bot = f"thermometer {phase}"
+    api.tokens[bot] = api.call("bob", "POST /v1/tokens", {"label": bot, "scope": "webhook", "chat_id": chat_id})[
+        "token"
+    ]
+    for name in ("kept", "deleted"):
+        alert = api.call(bot, f"PUT {chat}/messages/{name}", {"text": "@all frost"})
+    api.write("bob", f"DELETE {chat}/messages/{alert['seq']}")
+    api.reads += [*((user, chat) for user in REGULARS), ("ann", f"{chat}/timeline")]
+
+
+def _join_links(api: Recording, phase: str) -> None:
+    if api.cluster.format < 9:
+        return
+    chat_id = api.write("ann", "POST /v1/chats", {"name": f"gate {phase}", "private": True})["chat_id"]
+    for name, status in (("kept", 201), ("revoked", 403)):
+        link = api.call("ann", "POST /v1/join-links", {"chat_ids": [chat_id], "label": name})
+        registration = {"password": PASSWORD, "join_secret": link["secret"]}
+        api.write("", "POST /v1/users", registration | {"username": f"{name}_{phase}"})
+        api.later("", "POST /v1/users", registration | {"username": f"later_{name}_{phase}"}, status=status)
+    api.call("ann", f"DELETE /v1/join-links/{link['link_id']}")
+    api.reads.append(("ann", f"/v1/chats/{chat_id}/messages"))
+
+
+def _push_subscription(api: Recording, phase: str) -> None:
+    """Subscribe a user without chats, so that nothing is pushed. Only the digests of states show the subscription."""
+    if api.cluster.format < 9:
+        return
+    name = f"subscriber_{phase}"
+    api.register(name)
+    keys = {"p256dh": api.call(name, "GET /v1/push")["server_key"], "auth": "A" * 22}  # any point of the curve will do
+    api.call(name, "PUT /v1/push/subscription", {"endpoint": f"{api.cluster.urls[1]}/{name}", "keys": keys})
+
+
+FEATURES = (
+    _conversation,
+    _invitations_and_bans,
+    _tokens,
+    _reset_code,
+    _plug_in,
+    _files,
+    _notifications,
+    _join_links,
+    _push_subscription,
+)
 """Add what a new format stores here, for ``api.cluster.format`` from that one on."""
 
 

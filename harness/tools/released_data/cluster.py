@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import subprocess
 import time
@@ -79,6 +80,14 @@ def running_cluster(python: Path, format_number: int, folder: Path) -> Iterator[
     clock_file.touch()
 
     command = [str(python), "-P", "-c", LAUNCHER, str(format_number), str(clock_file)]
+    environment = os.environ | {"TELEGRAFT_STATE_MACHINE": str(PLUGIN)}
+    if format_number >= 9:
+        key_file = str(folder.with_name("push.key"))
+        subprocess.run([*command, "push-key", key_file], cwd=folder.parent, check=True, timeout=TIMEOUT_S)
+        environment["TELEGRAFT_PUSH_KEY_FILE"] = key_file
+        environment["TELEGRAFT_PUSH_CONTACT"] = "mailto:ops@example.org"
+        environment["TELEGRAFT_PUSH_HOSTS"] = json.dumps([f"http://{clients[1]}"])
+
     command += ["node", "--config", "node.toml", "--bootstrap"]
     with ExitStack() as stack:
         for node_id in NODES:
@@ -93,7 +102,7 @@ def running_cluster(python: Path, format_number: int, folder: Path) -> Iterator[
                 "peers": peers,
             }
             (home / "node.toml").write_text(tomli_w.dumps(config), encoding="utf-8")
-            process = subprocess.Popen(command, cwd=home, env=os.environ | {"TELEGRAFT_STATE_MACHINE": str(PLUGIN)})
+            process = subprocess.Popen(command, cwd=home, env=environment)
             stack.enter_context(process)
             stack.callback(process.terminate)
 
