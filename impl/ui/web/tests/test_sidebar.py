@@ -31,4 +31,5 @@ def test_chats_and_people_keep_their_alphabetical_places_and_the_focus_when_a_me
     ],
 )
 def test_badges_have_names_for_screen_readers(counts, labels):
-    assert FakeNode(listed(200) | counts).page.call(BADGES) == labels
+    last = {"last_notification": {"seq": 200} if counts["notifications"] else None}
+    assert FakeNode(listed(200) | counts | last).page.call(BADGES) == labels
