@@ -515,7 +515,7 @@ def test_typing_and_edits_build_the_same_rows_after_scrolling_far_back(team):
     assert count_rows() == (60, 0, 20)
     while page.get_attribute(".messages", "data-has-older") == "true":
         assert page.evaluate(SHIFT_BY_OLDER_PAGE) == pytest.approx(0, abs=1.5)
-    assert count_rows() == (180, 0, 20)
+    assert count_rows() == (179, 0, 20)  # of 180 items, two joins share a row
 
 
 # --- keyboard and accessibility ----------------------------------------------------------------------------------

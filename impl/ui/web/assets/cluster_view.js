@@ -60,7 +60,7 @@ export class ClusterView {
     this.pollHealth(); // not awaited: it can take longer than one poll
     await Promise.all([this.pollFaults(), ...this.cluster.urls.map((url) => this.pollNode(url))]);
     this.dropRemoved();
-    this.events.setAttribute("role", "log"); // set late, so that screen readers skip the initial content
+    this.events.setAttribute("aria-live", "polite"); // set late, so that screen readers skip the initial content
     const applied = Math.max(...[...this.states.values()].map((state) => state.applied_index ?? 0));
     const now = performance.now();
     if (this.last?.applied) {

@@ -171,7 +171,8 @@ export class Composer {
     this.files.list.hidden = this.isEditing;
     text.dir = directionOf(text.value);
 
-    element.style.minHeight = `${element.offsetHeight}px`; // measuring must not resize the messages, which would scroll them
+    // Measuring must not enlarge the list, which would scroll it. ``offsetHeight`` may be rounded down.
+    element.style.minHeight = `${element.offsetHeight + 1}px`;
     text.style.height = "auto";
     const borders = text.offsetHeight - text.clientHeight; // height includes borders, scrollHeight does not
     text.style.height = `${text.scrollHeight + borders}px`; // the style sheet sets the maximum
