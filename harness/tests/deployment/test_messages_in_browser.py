@@ -341,7 +341,7 @@ def test_a_button_leads_to_a_notification_that_is_scrolled_out_of_the_sidebar(te
     page.goto(f"{team.url}/#{first}")
     team.chat = team.call("bob", "PUT", f"/users/{team.sessions['ann']['user_id']}/chat")["chat_id"]
     team.say("hello")
-    page.wait_for_selector(f"#chat-{team.chat} .unread")
+    page.wait_for_selector(f"#chat-{team.chat}[data-notifications='1']")
     while page.is_visible(".more.below"):  # other tests leave notifications too
         page.click(".more.below")
         page.evaluate("new Promise(requestAnimationFrame)")
