@@ -22,6 +22,7 @@ from impl.chat.commands import (
     ListInvitations,
     Manage,
     ReadChunk,
+    SendAsBot,
     SetMuted,
     SetPassword,
 )
@@ -153,6 +154,12 @@ def _without_recovered_vote(open_log: Any) -> Any:
     return classmethod(wrong)
 
 
+def _without_session(original: Original, self: SessionService, command: Any) -> Any:
+    if isinstance(command, SendAsBot):  # it takes its label from the session
+        return original(self, command)
+    return command
+
+
 def _session_optional(
     original: Original, state: ChatStateMachine, now_ms: int, session_id: int, *arguments: Any
 ) -> Any:
@@ -217,7 +224,7 @@ BUGS = SUBSCRIPTION_BUGS | _by_name(
     _demo_bug("kept-key", wrap(TableCache, "forget_member", lambda original, self, chat_id, user_id: None)),
     _demo_bug(
         "late-log-out",
-        wrap(SessionService, "_wrap", lambda original, self, command: command),
+        wrap(SessionService, "_wrap", _without_session),
         wrap(accounts, "check_caller", _session_optional),
     ),
     _demo_bug("kept-chat", _wrap_handler(DeleteChat, lambda *_: Done())),

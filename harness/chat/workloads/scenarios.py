@@ -185,13 +185,15 @@ _SCRIPTED: Final[Mapping[str, Sequence[Step]]] = {
         *_calls(OTHER, "join"),
         Step(OTHER, "send", posts="question"),
         *_calls(OWNER, "reply", "send", about="question"),
-        *_calls(OTHER, "chat", "set_notifications", "mute", "unmute", "chat", "leave", "join"),
+        *_calls(OTHER, "chat", "set_notifications", "mute", "unmute", "chat"),
+        *_calls(OTHER, "set_notifications", level="addressed"),
         Step(PROGRAM, "broadcast", posts="alert"),
         *_calls(OTHER, "reply", "own_chats", about="alert"),
         *_calls(PROGRAM, "post_to_webhook", text=f"Down, @{OWNER}"),
         *_calls(OWNER, "chat", "mentions", "send_dozens", "chat"),  # a node counts few messages in another way
         *_calls(OWNER, "end_session", "delete", "timeline", user=PROGRAM, about="alert"),
         *_calls(OTHER, "chat", "set_notifications", "export_chat", level="none"),
+        *_calls(OTHER, "set_notifications", "leave", "join", "own_chats"),
         *_calls(OWNER, "delete_chat"),
     ],
     "links": [

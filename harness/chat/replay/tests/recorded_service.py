@@ -97,7 +97,8 @@ async def play_scenarios(run, names=SCENARIOS):
     run.node.now_ms += USE_STEP_MS
     await run.node.execute(CorrectClock(ahead_ms=60_000), timeout_s=1)
     await run.node.execute(ExpireUploads(), timeout_s=1)
-    await scenarios.finish()
+    with trio.fail_after(10):  # a step that always fails is repeated forever
+        await scenarios.finish()
     await scenarios.read_files(URLS)
 
 

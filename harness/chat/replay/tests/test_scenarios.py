@@ -182,7 +182,7 @@ def without_replies(add):
     ("name", "replacement", "explanation"),
     [
         ("add", without_replies(mentions.add), r"notifications = 0, .* 1 after SendAbout\(reply\)"),
-        ("BROADCAST_NAMES", frozenset(), "notifications = 0, .* 1 after SendAsBot"),
+        ("BROADCAST_NAMES", frozenset(), "notifications = 1, .* 2 after SendAsBot"),
         ("add_bots", lambda *_: None, "unread = 2, .* 4 after SendAsBot"),
     ],
     ids=["reply", "broadcast", "alert for its creator"],
@@ -207,8 +207,7 @@ def test_alerts_in_a_cluster_with_an_earlier_release_are_valid_but_cover_no_bot(
             return await execute(command, **options)
 
         run.node.execute = refuse_bots
-        with trio.fail_after(60):
-            await play_scenarios(run, names=["notifications"])
+        await play_scenarios(run, names=["notifications"])
 
     record(tmp_path, play)
     result = checked(tmp_path)

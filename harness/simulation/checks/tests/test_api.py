@@ -3,6 +3,7 @@
 import inspect
 import textwrap
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
@@ -13,7 +14,7 @@ from harness.simulation.cluster.workloads import WORKLOADS
 from harness.simulation.workloads.api import pressure, routes, streams
 from harness.simulation.workloads.api.caller import run_actions
 from impl.api import error_mapping
-from impl.api.auth.sessions import Authenticator, SessionService, WebhookService
+from impl.api.auth.sessions import Authenticator, SessionService
 from impl.api.endpoints.accounts import AccountEndpoints
 from impl.api.endpoints.chats import ChatEndpoints
 from impl.api.endpoints.exports import ExportEndpoints
@@ -65,7 +66,6 @@ HTTP_BUGS = {
     "service-call: private twice": (routes.read_lists, ChatEndpoints.create_chat, "as_of == 1", "True"),
     "service-call: cursor": (routes.change_chat, AccountEndpoints.forget_own_messages, "actor, 0", "actor, 1"),
     "service-call: no bot": (pressure.alert_during_upgrade, Authenticator._authenticate, '== "webhook"', "is None"),
-    "http-refusal: no fallback": (pressure.alert_during_upgrade, WebhookService.execute, "not _needs_upgrade", ""),
     "token-cache: no expiry": (pressure.read_too_much, Authenticator.cached, "current_time()", "0"),
     "export: no retry": (pressure.interrupt_exports, ExportEndpoints._page, "PAGE_RETRIES", "0"),
 }
@@ -76,6 +76,13 @@ def test_a_bug_of_the_http_layer_violates_its_property(name, inject, run_action)
     action, *bug = HTTP_BUGS[name]
     inject(*bug)
     assert run_action(action).failure.property == name.partition(":")[0]
+
+
+def test_a_webhook_must_post_while_a_member_runs_an_earlier_release(monkeypatch, run_action):
+    assert run_action(pressure.alert_during_upgrade).failure is None
+
+    monkeypatch.setattr("impl.api.auth.sessions.reasons", SimpleNamespace(EARLIER_RELEASE="misspelled"))
+    assert "during an upgrade" in run_action(pressure.alert_during_upgrade).failure.detail
 
 
 def test_a_request_in_a_counterexample_shows_the_detail_of_its_response(inject, run_action):
