@@ -202,15 +202,16 @@ class WebhookService(SessionService):
     """
 
     async def execute(self, command: Command, *, timeout_s: float, consistency: Consistency = "linearizable") -> Reply:
-        deadline = current_time() + timeout_s
         if isinstance(command, Send):
+            began_s = current_time()
             as_bot = SendAsBot(command.actor, command.chat_id, command.txn_id, command.text)
             try:
                 return await super().execute(as_bot, timeout_s=timeout_s)
             except NotDone as error:
                 if error.reason != reasons.EARLIER_RELEASE:
                     raise
-        return await super().execute(command, timeout_s=deadline - current_time(), consistency=consistency)
+            timeout_s -= current_time() - began_s
+        return await super().execute(command, timeout_s=timeout_s, consistency=consistency)
 
     async def execute_many(self, commands: Sequence[Write], *, timeout_s: float) -> Sequence[Outcome]:
         return await execute_each(self, commands, timeout_s=timeout_s)  # a bot's message shares no log entry
