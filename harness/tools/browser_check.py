@@ -27,7 +27,7 @@ from harness.tools.browser.files import run_file_checks
 from harness.tools.browser.nodes import Nodes, run_with_nodes
 from harness.tools.browser.patches import BUGS
 from harness.tools.browser.walkthrough import run_scenario
-from harness.tools.browser_user import inspect_layout
+from harness.tools.browser_user import OFFLINE_FLAGS, inspect_layout
 from impl.runtime.extras import missing_extra
 from linearizability.verdict import EXIT_CODES, Verdict
 
@@ -91,9 +91,7 @@ def check_in_browser(options: argparse.Namespace, nodes: Nodes) -> Verdict:
 
     with sync_playwright() as playwright:
         # Chromium's sandbox does not work as root, and this browser loads only our pages.
-        browser = playwright.chromium.launch(
-            executable_path=shutil.which("chromium"), args=["--no-sandbox", "--disable-gpu"]
-        )
+        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=OFFLINE_FLAGS)
         if options.files:
             return check_files(browser, nodes, options)
         check = check_seeds if options.seeds else check_walkthrough

@@ -35,17 +35,21 @@ REPORT_API_TEXT = r"""new MutationObserver(() => {
   }
 }).observe(document, { subtree: true, childList: true, characterData: true })"""
 
-RECORD_NOTIFICATIONS = """window.Notification = class extends Notification {
+RECORD_NOTIFICATIONS = """function recordNotification(title, options) {
+  (window.notified ??= []).push(`${title}: ${options.body}`);
+  dispatchEvent(new CustomEvent("notified", { detail: { title, ...options } }));
+}
+window.Notification = class extends Notification {
   constructor(title, options) {
     super(title, options);
-    (window.notified ??= []).push(`${title}: ${options.body}`);
+    recordNotification(title, options);
   }
 };
 if (window.ServiceWorkerRegistration) {
   const { showNotification } = ServiceWorkerRegistration.prototype;
   ServiceWorkerRegistration.prototype.showNotification = async function (title, options) {
     await showNotification.call(this, title, options);
-    (window.notified ??= []).push(`${title}: ${options.body}`);
+    recordNotification(title, options);
   };
 }"""
 

@@ -12,6 +12,9 @@ from collections.abc import Iterable, Mapping
 from impl.chat.commands import Message
 from impl.client.messages import as_logged
 from spec import chat as spec
+from spec.chat import user_views
+from spec.chat.chats import with_chat
+from spec.chat.notifications import notifying
 
 
 class Violation(Exception):
@@ -29,9 +32,30 @@ class Model:
         """By chat, the messages that were deleted, even if the log does not have the deletion yet."""
         self._state = spec.State(users=tuple(spec.User(user_id, name) for name, user_id in user_ids.items()))
         self._unlogged: defaultdict[tuple[str, str], deque[spec.Write]] = defaultdict(deque)  # by actor and chat
+        self._levels = user_views.State()
+        self._on_arrival: dict[tuple[str, int], spec.Chat] = {}  # each chat as of each of its entries
 
     def chat(self, name: str) -> spec.Chat:
         return spec.chat_of(self._state, self.chat_ids[name])
+
+    def level(self, user: str, chat: str) -> str:
+        return user_views.level_of(self._levels, self.user_ids[user], self.chat_ids[chat])
+
+    def summary(self, user: str, chat: str, marker: int) -> user_views.OwnChat:
+        state = self._levels._replace(markers=(user_views.Marker(self.user_ids[user], self.chat_ids[chat], marker),))
+        return user_views.own_chat(state, self.chat(chat), self.user_ids[user], user)
+
+    def notified_on_arrival(self, user: str, chat: str, seq: int, level: str) -> bool:
+        """Return whether a message notified at this level, before it could be read or deleted."""
+        return bool(notifying(self._on_arrival[chat, seq], spec.User(self.user_ids[user], user), level, seq - 1))
+
+    def record_level(self, user: str, chat: str, level: str) -> None:
+        command = user_views.SetNotificationLevel(self.user_ids[user], self.chat_ids[chat], level)
+        self._levels, _ = user_views.set_level(self._levels, self.chat(chat), command)
+
+    def record_direct(self, chat: str, chat_id: int, opener: str, other: str) -> None:
+        self.chat_ids[chat] = chat_id
+        self._unlogged[opener, chat].append(spec.OpenDirect(self.user_ids[opener], "", self.user_ids[other]))
 
     def record_chat(self, chat: str, chat_id: int, owner: str, members: Iterable[str]) -> None:
         self.chat_ids[chat] = chat_id
@@ -42,6 +66,10 @@ class Model:
     def record_text(self, actor: str, chat: str, text: str) -> None:
         self._unlogged[actor, chat].append(spec.Send(self.user_ids[actor], self.chat_ids[chat], "", text))
 
+    def record_alert(self, label: str, creator: str, chat: str, text: str) -> None:
+        """Record a webhook's post. The webhook is an actor of its own, under its label."""
+        self._unlogged[label, chat].append(spec.Send(self.user_ids[creator], self.chat_ids[chat], "", text))
+
     def record_about(self, actor: str, chat: str, kind: str, seq: int, text: str) -> None:
         command = spec.SendAbout(self.user_ids[actor], self.chat_ids[chat], "", kind, seq, text)
         self._unlogged[actor, chat].append(command)
@@ -51,13 +79,18 @@ class Model:
     def apply(self, chat: str, entries: Iterable[Message]) -> None:
         """Apply, for each of the next entries of a chat's log, the oldest outstanding write of its author."""
         for entry in entries:
-            author = self.usernames[entry.author]
+            author = entry.bot or self.usernames[entry.author]
             logged = f"entry {entry.seq} of {chat} ({entry.kind} {entry.remark!r} by {author})"
             if not self._unlogged[author, chat]:
                 raise Violation(f"{logged} is a duplicate, or was never written")
 
             command = self._unlogged[author, chat].popleft()
             self._state, _ = spec.write(self._state, command, entry.message_id)
+            if author not in self.user_ids:
+                subject = self.chat(chat)
+                self._state = with_chat(self._state, subject._replace(bots=(*subject.bots, (entry.seq, author))))
+            self._on_arrival[chat, entry.seq] = self.chat(chat)
+
             expected = self.chat(chat).messages[-1]
             texts = {expected.text}
             if (entry.about if entry.kind == "edit" else entry.seq) in self.deleted[chat]:

@@ -2,25 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 import msgspec
 
 from harness.tools.browser.model import Model, Violation
-from spec.chat import timeline, user_views
+from spec.chat import timeline
+from spec.chat.chats import Chat, bot_of
 from spec.chat.unread import unread_messages
+from spec.chat.user_views import OwnChat
 
 MAX_BADGE = 99
 QUOTE_CHARACTERS = 40
 """How much of a quote is compared; the web UI shortens long ones."""
 
-EVENTS = {"create": "created this chat", "join": "joined"}
+EVENTS = {"create": "created this chat", "direct": "started a direct chat", "join": "joined"}
 
 
 class Row(msgspec.Struct):
     seq: int
     text: str
-    author: str = ""  # "me" for the user's own messages; empty for events
+    author: str = ""  # "me" for the user's own messages, "[label]" for a bot's; empty for events
     edited: bool = False
     quote: str = ""
     reactions: list[tuple[str, bool]] = []  # each label, and whether it is shown as the user's own
@@ -30,6 +32,13 @@ class ListEntry(msgspec.Struct, rename="camel"):
     chat: str
     unread: str
     has_mention: bool
+    notifications: str
+
+
+class Notification(msgspec.Struct, rename="camel"):
+    chat_id: str
+    seq: int
+    title: str
 
 
 class Observation(msgspec.Struct, rename="camel"):
@@ -44,7 +53,9 @@ class Observation(msgspec.Struct, rename="camel"):
     entries: list[ListEntry]
     title: str
     activity: str  # what the page is still waiting for
-    seen: dict[str, list[int]]  # by chat, the messages that have ever been on screen
+    seen: dict[str, list[int]]  # by chat, the messages that have ever been on screen while the window had the focus
+    has_focus: bool
+    notifications: list[Notification]  # all that the page has shown
 
 
 def check_marker(model: Model, user: str, chat: str, passed: range, page: Observation) -> int:
@@ -60,18 +71,28 @@ def check_marker(model: Model, user: str, chat: str, passed: range, page: Observ
 
 
 def differences(model: Model, user: str, chat: str, markers: Mapping[str, int], page: Observation) -> Iterator[str]:
-    """Yield each way in which a page that should show ``chat`` differs from the specification."""
+    """Yield each way in which a page that should show ``chat`` differs from the specification.
+
+    ``chat`` is empty for the page Nodes, of which only the title is compared.
+    """
     if page.activity:
         yield f"has not settled: {page.activity}"
     if page.chat != chat:
         yield f"shows the chat {page.chat!r} instead of {chat}"
         return
 
+    summaries = {name: model.summary(user, name, marker) for name, marker in markers.items()}
+    if page.title != (title := _title_of(summaries.values())):
+        yield f"has the title {page.title!r} instead of {title!r}"
+    if not chat:
+        return
+
     yield from _row_differences(model, user, page)
-    yield from _list_differences(model, user, markers, page)
+    if page.entries != (entries := _entries_of(summaries)):
+        yield f"lists {page.entries} instead of {entries}, with the markers {markers}"
 
     unread = unread_messages(model.chat(chat), model.user_ids[user], markers[chat])
-    if unread and unread[0].seq in page.in_view:
+    if page.has_focus and unread and unread[0].seq in page.in_view:
         yield f"shows message {unread[0].seq}, the first unread one of {chat}, but has not marked it read"
 
 
@@ -86,7 +107,7 @@ def _row_differences(model: Model, user: str, page: Observation) -> Iterator[str
     drawn = [row.seq for row in page.rows]
     first = 0 if page.is_at_top else drawn[0]
     last = items[-1].seq if page.is_at_bottom or not page.has_newer else drawn[-1]
-    expected = {item.seq: _row_of(model, user, item) for item in items if first <= item.seq <= last}
+    expected = {item.seq: _row_of(model, user, chat, item) for item in items if first <= item.seq <= last}
     if missing := sorted(expected.keys() - drawn):
         yield f"lacks {len(missing)} rows of {page.chat}, from {missing[0]} to {missing[-1]}"
     elif drawn != list(expected):
@@ -97,15 +118,15 @@ def _row_differences(model: Model, user: str, page: Observation) -> Iterator[str
                 yield f"shows {row} in {page.chat} instead of {expected[row.seq]}"
 
 
-def _row_of(model: Model, user: str, item: timeline.TimelineItem) -> Row:
-    author = model.usernames[item.author]
+def _row_of(model: Model, user: str, chat: Chat, item: timeline.TimelineItem) -> Row:
+    author = _author_of(model, chat, item)
     if item.kind in EVENTS:
         return Row(item.seq, f"{author} {EVENTS[item.kind]}")
 
     quote = ""
     if item.quote is not None:
         quote = (
-            "a deleted message" if item.quote.deleted else f"{model.usernames[item.quote.author]}: {item.quote.text}"
+            "a deleted message" if item.quote.deleted else f"{_author_of(model, chat, item.quote)}: {item.quote.text}"
         )
     return Row(
         seq=item.seq,
@@ -117,22 +138,24 @@ def _row_of(model: Model, user: str, item: timeline.TimelineItem) -> Row:
     )
 
 
-def _list_differences(model: Model, user: str, markers: Mapping[str, int], page: Observation) -> Iterator[str]:
-    """The list must be ordered by last activity. Its badges and the title must have the counts for the markers."""
-    user_id = model.user_ids[user]
-    state = user_views.State(tuple(user_views.Marker(user_id, model.chat_ids[chat], markers[chat]) for chat in markers))
-    chats = sorted(map(model.chat, markers), key=lambda chat: -timeline.last_activity(chat).message_id)
-    summaries = [user_views.own_chat(state, chat, user_id, user) for chat in chats]
+def _author_of(model: Model, chat: Chat, message: timeline.TimelineItem | timeline.Quote) -> str:
+    label = bot_of(chat, message.seq)
+    return f"[{label}]" if label else model.usernames[message.author]
 
-    entries = [ListEntry(summary.name, _badge(summary.unread), summary.mentions > 0) for summary in summaries]
-    if page.entries != entries:
-        yield f"lists {page.entries} instead of {entries}, with the markers {markers}"
 
-    title = "• Telegraft" if any(summary.unread for summary in summaries) else "Telegraft"
-    if mentions := sum(summary.mentions for summary in summaries):
-        title = f"({_badge(mentions)}) Telegraft"
-    if page.title != title:
-        yield f"has the title {page.title!r} instead of {title!r}"
+def _entries_of(summaries: Mapping[str, OwnChat]) -> list[ListEntry]:
+    """Chats come before people, and both are ordered by name."""
+    entries = []
+    for name in sorted(summaries, key=lambda name: (bool(summaries[name].user_id), name)):
+        summary = summaries[name]
+        entries.append(ListEntry(name, _badge(summary.unread), summary.mentions > 0, _badge(summary.notifications)))
+    return entries
+
+
+def _title_of(summaries: Collection[OwnChat]) -> str:
+    if notifications := sum(summary.notifications for summary in summaries):
+        return f"({_badge(notifications)}) Telegraft"
+    return "• Telegraft" if any(summary.unread and not summary.muted for summary in summaries) else "Telegraft"
 
 
 def _badge(count: int) -> str:

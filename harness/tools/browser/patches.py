@@ -42,4 +42,12 @@ BUGS = {
         "this.problem = error;",
         "if (this.items.length) this.problem = error; else this.close();",
     ),
+    "read-without-focus": Patch("message_list.js", " && document.hasFocus()", ""),
+    # Only a mention by name is announced, although the counts are right.
+    "announce-only-mentions": Patch(
+        "notifications.js",
+        "if (!last || last.seq <= covered",
+        "if (!chat.item.mentions || !last || last.seq <= covered",
+    ),
+    "announce-the-backlog": Patch("notifications.js", "isBacklog ? length :", "isBacklog ? 0 :"),
 }

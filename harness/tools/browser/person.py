@@ -6,12 +6,14 @@ from typing import NamedTuple
 
 import msgspec
 
+from harness.tools.browser.announcements import Announcements
 from harness.tools.browser.model import Model
 from harness.tools.browser.nodes import Nodes
 from harness.tools.browser.oracle import Observation
-from harness.tools.browser.plan import CHATS, Action, text_of
+from harness.tools.browser.plan import CHATS, DIRECT, Action, text_of
 from harness.tools.browser_user import User
 from impl.client.sync import SyncClient
+from spec.chat.notifications import LEVELS
 
 OUTAGE_MS = 60_000
 """How long an outage seems to the page: longer than it retries a request."""
@@ -44,14 +46,23 @@ class Person:
         self.chat = ""  # the open one
         self.justified = dict.fromkeys(CHATS, 0)
         """By chat, how far the read marker was checked, or moved on purpose with "Mark as read"."""
+        self.announcements = Announcements(model, self.name)
+        self._absence = ""  # lasts until the next action
         self._window = window
         self._page = window.user.page
         self._nodes = nodes
         self._model = model
         self._is_offline = False
 
+    @property
+    def shown_chat(self) -> str:
+        return "" if self._absence == "nodes" else self.chat
+
     def arrive(self) -> None:
         self.errors.clear()
+        for chat, length in self._lengths().items():
+            self.announcements.forbid(chat, length)
+            self.announcements.waive(chat, length)
         self._page.goto(self._nodes.urls[self._window.node_id], wait_until="commit")
 
     def observe(self) -> Observation:
@@ -59,7 +70,10 @@ class Person:
 
     def markers(self) -> dict[str, int]:
         """Return the read markers that the cluster has stored."""
-        return {item.name: item.read for item in self._window.client.own_chats().items}
+        return {item.name or DIRECT: item.read for item in self._window.client.own_chats().items}
+
+    def _lengths(self) -> dict[str, int]:
+        return {item.name or DIRECT: item.as_of for item in self._window.client.own_chats().items}
 
     def perform(self, action: Action) -> str | None:
         """Perform an action and return its details, or None if it is impossible now."""
@@ -74,10 +88,14 @@ class Person:
             "scroll": self._scroll,
             "quote": self._follow_quote,
             "button": self._press_button,
+            "level": self._choose_level,
+            "blur": self._leave_window,
+            "nodes": self._open_nodes,
             "reload": self._reload,
             "offline": self._go_offline,
             "online": self._go_online,
         }
+        self._come_back()
         return handlers[action.kind](action)
 
     # --- Writing ---
@@ -142,6 +160,42 @@ class Person:
             self.justified[self.chat] = self._window.client.chat(self._model.chat_ids[self.chat]).as_of
         return f"{button} in {self.chat}" if button else None
 
+    # --- Attention ---
+
+    def _choose_level(self, action: Action) -> str | None:
+        if self._is_offline:
+            return None
+        others = [level for level in LEVELS if level != self._model.level(self.name, self.chat)]
+        level = others[action.choice % len(others)]
+        self._page.click("button[title^='Notifications: ']")
+        button = self._page.locator(f"dialog[open] button[value={level}]")
+        label = button.get_attribute("aria-label")
+        button.click()
+        self._page.wait_for_selector(f"button[title='Notifications: {label}']")
+
+        self.announcements.waive(self.chat, self._lengths()[self.chat])
+        self._model.record_level(self.name, self.chat, level)
+        return f"{level} in {self.chat}"
+
+    def _leave_window(self, action: Action) -> str | None:
+        self._absence = action.kind
+        self._page.evaluate("probe.setFocus(false)")
+        return f"in {self.chat}"
+
+    def _open_nodes(self, action: Action) -> str | None:
+        self._absence = action.kind
+        self._page.dispatch_event("a[href='#nodes']", "click")
+        self._page.wait_for_selector("textarea", state="detached")
+        return ""
+
+    def _come_back(self) -> None:
+        if self._absence == "blur":
+            self._page.evaluate("probe.setFocus(true)")
+        elif self._absence == "nodes":
+            self._page.go_back()
+            self._wait_for_chat()
+        self._absence = ""
+
     # --- Faults ---
 
     def _reload(self, _action: Action) -> str | None:
@@ -149,6 +203,8 @@ class Person:
             return None
         self._page.reload()
         self._wait_for_chat()
+        for chat, length in self._lengths().items():
+            self.announcements.waive(chat, length)
         return self.chat
 
     def _go_offline(self, _action: Action) -> str | None:

@@ -1,4 +1,4 @@
-// Runs in a page before the web UI. It observes only the DOM, and shares no code or state with the web UI.
+// Runs in a page before the web UI. It observes only the DOM and notifications, and shares no code or state with the web UI.
 
 (() => {
   const all = (selector, parent = document) => [...parent.querySelectorAll(selector)];
@@ -42,8 +42,10 @@
   const watched = new WeakMap(); // chat and sequence number by element, which may be detached when it is reported
   const intersections = new IntersectionObserver(record);
 
+  let hasFocus = true;
+
   function record(entries) {
-    for (const { target } of entries.filter((entry) => entry.isIntersecting)) {
+    for (const { target } of entries.filter((entry) => hasFocus && entry.isIntersecting)) {
       const { chat, seq } = watched.get(target);
       seen[chat] ??= [];
       if (!seen[chat].includes(seq)) seen[chat].push(seq);
@@ -63,9 +65,33 @@
     sessionStorage.setItem(SEEN, JSON.stringify(seen));
   });
 
+  // A headless page always has the focus, so its loss is simulated.
+  document.hasFocus = () => hasFocus;
+
+  function setFocus(isFocused) {
+    record([...intersections.takeRecords(), ...articlesInView().map((target) => ({ target, isIntersecting: true }))]);
+    hasFocus = isFocused;
+    record(articlesInView().map((target) => ({ target, isIntersecting: true })));
+    for (const article of all(".messages > [data-seq] > article")) {
+      intersections.unobserve(article); // so that it is reported again
+      intersections.observe(article);
+    }
+    dispatchEvent(new Event(isFocused ? "focus" : "blur"));
+  }
+
+  // --- Notifications ---
+
+  const NOTIFICATIONS = "probe.notifications";
+  const notifications = () => JSON.parse(sessionStorage.getItem(NOTIFICATIONS) ?? "[]");
+
+  addEventListener("notified", ({ detail: { title, tag, data } }) => {
+    sessionStorage.setItem(NOTIFICATIONS, JSON.stringify([...notifications(), { chatId: tag, seq: data.seq, title }]));
+  });
+
   /** Forget everything but the login. */
   function reset() {
     for (const chat of Object.keys(seen)) delete seen[chat];
+    sessionStorage.removeItem(NOTIFICATIONS);
     for (const key of Object.keys(localStorage)) if (key !== "telegraft.session") localStorage.removeItem(key);
   }
 
@@ -79,24 +105,48 @@
     });
   }
 
+  /** Return one row for each event, although a run of joins is drawn as one. */
+  function readEvents(row) {
+    const text = textIn(row, ".event");
+    if (!row.dataset.seqs) return [{ seq: seqOf(row), text }];
+    const names = text.replace(/ joined$/, "").split(/, | and /);
+    return row.dataset.seqs.split(" ").map((seq, at) => ({ seq: Number(seq), text: `${names[at]} joined` }));
+  }
+
+  function readAuthor(row) {
+    if (row.querySelector(".mine")) return "me";
+    const name = textIn(row, ".by b");
+    return row.querySelector(".by .bot-mark") ? `[${name}]` : name;
+  }
+
+  function readQuote(row) {
+    const text = textIn(row, ".quote");
+    return row.querySelector(".quote .bot-mark") ? text.replace(/^bot(.*?):/, "[$1]:") : text;
+  }
+
   function readRows() {
     let author = ""; // only the first message of a group names its author
-    return all(".messages > [data-seq]").map((row) => {
-      if (row.querySelector(".event")) return { seq: seqOf(row), text: textIn(row, ".event") };
-      author = row.querySelector(".mine") ? "me" : textIn(row, ".by b") || author;
+    return all(".messages > [data-seq]").flatMap((row) => {
+      if (row.querySelector(".event")) return readEvents(row);
+      author = readAuthor(row) || author;
       return {
         seq: seqOf(row),
         text: textIn(row, ".text"),
         author,
         edited: Boolean(row.querySelector(".edited")),
-        quote: textIn(row, ".quote"),
+        quote: readQuote(row),
         reactions: all(".reactions button", row).map((button) => [button.textContent, button.ariaPressed === "true"]),
       };
     });
   }
 
   function readEntry(link) {
-    return { chat: textIn(link, ".name"), unread: textIn(link, "[aria-label$=' new']"), hasMention: Boolean(link.querySelector("[aria-label='mentions you']")) };
+    return {
+      chat: textIn(link, ".name"),
+      unread: textIn(link, "[aria-label$=' new']"),
+      hasMention: Boolean(link.querySelector("[aria-label='mentions you']")),
+      notifications: textIn(link, ":scope > .unread"), // the badge that stands out
+    };
   }
 
   /** Return an ``Observation`` of oracle.py as JSON. */
@@ -115,6 +165,8 @@
       title: document.title,
       activity: activities.filter(Boolean).join("; "),
       seen,
+      hasFocus,
+      notifications: notifications(),
     });
   }
 
@@ -139,5 +191,5 @@
     return name;
   }
 
-  window.probe = { skipTime, reset, observe, clickInMessage, clickButton };
+  window.probe = { skipTime, setFocus, reset, observe, clickInMessage, clickButton };
 })();

@@ -19,8 +19,22 @@ from harness.tools.browser.model import Model, Violation
 from harness.tools.browser.nodes import Nodes
 from harness.tools.browser.patches import BUGS, NO_POLLS
 from harness.tools.browser.person import Person, Window
-from harness.tools.browser.plan import BOT, CHATS, CLUSTER, PEOPLE, Action, Plan, draw_plan
+from harness.tools.browser.plan import (
+    BOT,
+    CHATS,
+    CLUSTER,
+    DIRECT,
+    DIRECT_PARTNER,
+    GROUPS,
+    PEOPLE,
+    WEBHOOK,
+    WEBHOOK_CREATOR,
+    Action,
+    Plan,
+    draw_plan,
+)
 from harness.tools.browser_user import WAIT_MS, User
+from impl.client.credentials import session_of
 from impl.client.errors import TelegraftError
 from impl.client.sync import SyncClient
 from linearizability.verdict import Verdict
@@ -31,6 +45,7 @@ POLL_MS = 120
 gets more time."""
 
 DIFFERENCES_SHOWN = 5
+BOT_PASSWORD = "the password of the bot"
 
 
 @dataclass
@@ -52,12 +67,14 @@ def run_seeds(
         nodes.replace_script(patch.script, patch.apply())
 
     with SyncClient(nodes.direct_urls, timeout_s=WAIT_MS / 1000) as client:
-        bot = client.as_user(client.create_user(BOT).user_id)
+        bot_id = client.register(BOT, BOT_PASSWORD).user_id
+        bot = client.log_in(BOT, BOT_PASSWORD)
+        bot.set_administrator(bot_id)  # nobody else can delete a direct chat
         windows = []
         for name, node_id, size in zip(PEOPLE, (1, 2), ("desk", "phone"), strict=True):
             user = User(browser, nodes.urls[node_id], name, size)
             user.register()
-            windows.append(Window(user, node_id, client.as_user(client.in_session(user.token()).me().user_id)))
+            windows.append(Window(user, node_id, client.in_session(user.token())))
             user.page.add_init_script(files(__package__).joinpath("probe.js").read_text(encoding="utf-8"))
             windows[-1].reset(nodes)
 
@@ -81,9 +98,9 @@ class Session:
         self._nodes = nodes
         self._client = client
         self._windows = windows
-        clients = {BOT: client} | {window.user.name: window.client for window in windows}
-        self._model = Model({name: one.me().user_id for name, one in clients.items()})
-        self._bot = Bot(client, self._model)
+        self._clients = {BOT: client} | {window.user.name: window.client for window in windows}
+        self._model = Model({name: one.me().user_id for name, one in self._clients.items()})
+        self._bot = Bot(client, self._model, nodes.direct_urls)
         self._people = [Person(window, nodes, self._model) for window in windows]
 
     def run(self) -> SeedResult:
@@ -106,13 +123,23 @@ class Session:
             window.reset(self._nodes)
         for chat_id in self._model.chat_ids.values():
             self._client.delete_chat(chat_id)
+        for token in self._bot.webhook_tokens.values():
+            self._clients[WEBHOOK_CREATOR].end_session(session_of(token))
 
-    def _play(self, plan: Plan) -> None:
-        for chat in CHATS:
+    def _create_chats(self) -> None:
+        for chat in GROUPS:
             chat_id = self._client.create_chat(chat).chat_id
             for window in self._windows:
                 window.client.join(chat_id)
             self._model.record_chat(chat, chat_id, BOT, PEOPLE)
+            token = self._clients[WEBHOOK_CREATOR].make_token(WEBHOOK, scope="webhook", chat_id=chat_id)
+            self._bot.webhook_tokens[chat] = token
+
+        direct = self._client.open_direct(self._model.user_ids[DIRECT_PARTNER])
+        self._model.record_direct(DIRECT, direct.chat_id, BOT, DIRECT_PARTNER)
+
+    def _play(self, plan: Plan) -> None:
+        self._create_chats()
         for action in plan.history:
             self._perform(action)
 
@@ -123,6 +150,7 @@ class Session:
                 self._perform(action)
             self._settle()
         self._result.checked["log entries"] = sum(self._model.chat(chat).as_of for chat in CHATS)
+        self._result.checked["notifications"] = sum(person.announcements.count for person in self._people)
 
     def _perform(self, action: Action) -> None:
         actors = {BOT: self._bot.perform, CLUSTER: self._inject_fault} | {one.name: one.perform for one in self._people}
@@ -163,9 +191,9 @@ class Session:
         """Return the differences that may be temporary. Raises ``Violation`` for those that no waiting can undo."""
         # Markers are read first, so the logs and the observations include whatever has moved them.
         markers = {person.name: person.markers() for person in self._people}
-        for chat in CHATS:
-            self._bot.read_log(chat)
         pages = {person.name: person.observe() for person in self._people}
+        for chat in CHATS:  # last, so the model has every message that a page has shown
+            self._bot.read_log(chat)
         if crashes := self._nodes.take_crashes():
             raise NodeFailed("\n".join(crashes))
         if errors := self._page_errors():
@@ -175,10 +203,16 @@ class Session:
         for person in self._people:
             name = person.name
             self._check_markers(person, markers[name], pages[name])
-            found = oracle.differences(self._model, name, person.chat, markers[name], pages[name])
+            person.announcements.check_shown(pages[name])
+            found = [
+                *oracle.differences(self._model, name, person.shown_chat, markers[name], pages[name]),
+                *person.announcements.missing(markers[name], pages[name]),
+            ]
             differences += [f"{name}'s page {difference}" for difference in found]
 
         if not differences:
+            for person in self._people:
+                person.announcements.settle(markers[person.name])
             for page in pages.values():
                 self._result.checked.update({"pages": 1, "rows": len(page.rows), "unread counts": len(page.entries)})
         return differences

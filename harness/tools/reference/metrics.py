@@ -18,7 +18,14 @@ from harness.tools.reference.markdown import table
 from impl.api.metrics import metrics_of
 from impl.http.counters import HttpCounters
 
-HEADINGS = {"build": "Server", "server": "Server", "disk": "Disk", "network": "Network", "http": "HTTP"}
+HEADINGS = {
+    "build": "Server",
+    "server": "Server",
+    "disk": "Disk",
+    "network": "Network",
+    "http": "HTTP",
+    "push": "Web Push",
+}
 """The section of a metric, by the second word of its name."""
 
 ELECTION_S = 3

@@ -3,10 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
+from harness.tools.browser.announcements import Announcements
 from harness.tools.browser.model import Model, Violation
-from harness.tools.browser.oracle import ListEntry, Observation, Row, check_marker, differences
+from harness.tools.browser.oracle import ListEntry, Notification, Observation, Row, check_marker, differences
 from harness.tools.browser.patches import BUGS, NO_POLLS
-from harness.tools.browser.plan import BOT_ACTIONS, PERSON_ACTIONS, draw_plan
+from harness.tools.browser.plan import ABSENCES, BOT_ACTIONS, PERSON_ACTIONS, draw_plan
 from impl.chat.commands import Message
 
 ANN = 1
@@ -24,10 +25,12 @@ PAGE = Observation(
     is_at_top=True,
     is_at_bottom=False,
     has_newer=False,
-    entries=[ListEntry("tea", "1", has_mention=True)],
+    entries=[ListEntry("tea", "1", has_mention=True, notifications="1")],
     title="(1) Telegraft",
     activity="",
     seen={"tea": [3]},
+    has_focus=True,
+    notifications=[],
 )
 
 
@@ -69,8 +72,9 @@ def test_a_correct_page_has_no_differences(model, changes):
         ({"rows": [*ROWS, ROWS[3]]}, "[1, 2, 3, 4, 4]"),
         ({"rows": [*ROWS[:3], replace(ROWS[3], quote="bot: at three")]}, "bot: at three"),
         ({"rows": [*ROWS[:2], replace(ROWS[2], reactions=[]), ROWS[3]]}, "👍 1"),
-        ({"entries": [ListEntry("tea", "1", has_mention=False)]}, "lists"),
-        ({"entries": [ListEntry("tea", "2", has_mention=True)]}, "lists"),
+        ({"entries": [ListEntry("tea", "1", has_mention=False, notifications="1")]}, "lists"),
+        ({"entries": [ListEntry("tea", "1", has_mention=True, notifications="")]}, "lists"),
+        ({"entries": [ListEntry("tea", "2", has_mention=True, notifications="1")]}, "lists"),
         ({"title": "Telegraft"}, "title"),
         ({"in_view": [3, 4]}, "has not marked it read"),
         ({"activity": "loading"}, "has not settled"),
@@ -86,6 +90,38 @@ def test_a_marker_may_pass_only_messages_that_were_on_screen(model):
     assert check_marker(model, "ann", "tea", range(1, 4), PAGE) == 1
     with pytest.raises(Violation, match="from 4 to 4 were never on screen"):
         check_marker(model, "ann", "tea", range(4, 5), PAGE)
+
+
+def notified_of(*seqs, title="bot in tea"):
+    return replace(PAGE, notifications=[Notification("101", seq, title) for seq in seqs])
+
+
+def test_a_notifying_message_is_missing_until_it_is_announced(model):
+    announcements = Announcements(model, "ann")
+    (difference,) = announcements.missing({"tea": 3}, PAGE)
+    assert "no notification of message 4" in difference
+
+    announcements.check_shown(notified_of(4))
+    assert list(announcements.missing({"tea": 3}, PAGE)) == []
+
+
+@pytest.mark.parametrize(
+    ("level", "marker", "page", "reported"),
+    [
+        ("addressed", 0, notified_of(3), "does not notify"),
+        ("none", 0, notified_of(4), "does not notify"),
+        ("all", 0, notified_of(3, 5), "message 5 .* does not notify"),
+        ("all", 0, notified_of(4, 4), "second time"),
+        ("all", 4, notified_of(4), "was read"),
+        ("all", 0, notified_of(4, title="ann in tea"), "under the title"),
+    ],
+)
+def test_each_wrong_notification_is_reported(model, level, marker, page, reported):
+    model.record_level("ann", "tea", level)
+    announcements = Announcements(model, "ann")
+    announcements.settle({"tea": marker})
+    with pytest.raises(Violation, match=reported):
+        announcements.check_shown(page)
 
 
 def test_duplicated_lost_and_reordered_writes_are_reported(model):
@@ -107,7 +143,7 @@ def test_every_plan_kills_a_node_and_a_few_have_every_action():
         actions = [action for actions in draw_plan(seed).rounds for action in actions]
         assert [action.kind for action in actions if action.actor == "cluster"] == ["kill", "restart"]
         kinds.update(action.kind for action in actions)
-    assert kinds == {*BOT_ACTIONS, *PERSON_ACTIONS, "offline", "online", "kill", "restart"}
+    assert kinds == {*BOT_ACTIONS, *PERSON_ACTIONS, *ABSENCES, "offline", "online", "kill", "restart"}
 
 
 @pytest.mark.parametrize("patch", [NO_POLLS, *BUGS.values()])
