@@ -1,20 +1,22 @@
 """Many tabs, and a phone, in Chromium. The page comes from one node over plain HTTP, so it has no Web Locks."""
 
 import json
+import secrets
 
 import pytest
 
+from harness.tests.deployment.accessibility import axe_violations, small_touch_targets
 from harness.tests.deployment.nginx import Nodes
 from harness.tests.deployment.programs import program
 from harness.tests.deployment.test_navigation_in_browser import register
-from harness.tools.browser_user import SIZES, WAIT_MS
+from harness.tools.browser_user import OFFLINE_FLAGS, SIZES, WAIT_MS
 
 pytestmark = pytest.mark.deploy
 
 HOST = "chat"
 """Neither a secure origin, nor a member's URL from which the page would fail over."""
 
-FLAGS = [f"--host-resolver-rules=MAP {HOST} 127.0.0.1", "--no-proxy-server", "--disable-gpu", "--disable-quic"]
+FLAGS = [f"--host-resolver-rules=MAP {HOST} 127.0.0.1", "--no-proxy-server", *OFFLINE_FLAGS]
 
 REFUSE_SOCKETS = """window.WebSocket = class extends WebSocket {
   constructor(url, protocols) { super(`${url}&unknown=true`, protocols); }
@@ -63,7 +65,7 @@ class Reader:
         return tab
 
     def receive_direct_message(self):
-        self.writer("PUT", f"/chats/{self.direct}/messages/t", {"text": "hello"})
+        self.writer("PUT", f"/chats/{self.direct}/messages/{secrets.token_hex()}", {"text": "hello"})
 
 
 def wait_for_message(tab, text):
@@ -126,3 +128,60 @@ def test_a_phone_counts_news_on_every_page_and_keeps_its_keyboard(browser, url):
     tab.wait_for_selector(".upload >> text=ready")
     tab.tap(".upload .remove")
     assert tab.evaluate("[blurs, document.activeElement.tagName]") == [0, "TEXTAREA"]
+
+
+def test_a_phone_shows_news_above_dialogs_and_search_results(browser, url):
+    reader = Reader(browser, url, "di", viewport=SIZES["phone"])
+    tab = reader.open(reader.direct)
+    tab.get_by_role("button", name="More").click()
+    reader.receive_direct_message()
+    tab.wait_for_selector("dialog >> text=1 new in your chats")
+    tab.keyboard.press("Escape")
+    tab.wait_for_function("() => document.title === 'Telegraft'")
+
+    tab.click(".back")
+    tab.fill("[type=search]", "hello")
+    tab.keyboard.press("Enter")
+    tab.wait_for_selector(".found")
+    tab.click("button.me")
+    reader.receive_direct_message()
+    other = reader.writer("POST", "/chats", {"name": "coffee"})["chat_id"]
+    reader.writer("PUT", f"/chats/{other}/invitations/{reader.session['user_id']}")
+    tab.wait_for_selector("dialog >> text=2 new in your chats")
+    assert axe_violations(tab, "dialog_news", [SIZES["phone"]]) + small_touch_targets(tab, "dialog_news") == []
+
+    tab.keyboard.press("Escape")
+    tab.wait_for_selector(".invitations >> text=coffee")
+    assert axe_violations(tab, "search_news", [SIZES["phone"]]) + small_touch_targets(tab, "search_news") == []
+    tab.get_by_role("button", name="1 notification").click()
+    tab.wait_for_selector(f"#chat-{reader.direct}:focus")
+
+
+def test_uploads_and_the_outbox_continue_while_the_nodes_page_is_open(browser, url):
+    reader = Reader(browser, url, "ed", viewport=SIZES["desk"])
+    tab = reader.open(reader.direct)
+    tab.route("**/chunks/*", lambda route: route.abort())
+    tab.set_input_files("[type=file]", {"name": "a.bin", "mimeType": "text/plain", "buffer": bytes(300_000)})
+    for text in ("first", "second"):
+        tab.fill("textarea", text)
+        tab.keyboard.press("Enter")
+    tab.click("text=Nodes")
+    tab.wait_for_selector("main.nodes")
+
+    with tab.expect_response(lambda response: response.ok and b"second" in (response.request.post_data_buffer or b"")):
+        tab.unroute("**/chunks/*")
+    first, second = reader.writer("GET", f"/chats/{reader.direct}/timeline")["items"][-2:]
+    assert (first["text"], first["files"][0]["size"], second["text"]) == ("first", 300_000, "second")
+
+    tab.go_back()
+    wait_for_message(tab, "second")
+    assert tab.locator(".waiting article").count() == 0
+
+
+def test_tabs_announce_each_message_once_even_out_of_order_across_chats(browser, url):
+    reader = Reader(browser, url, "flo")
+    one, other = reader.open(reader.chat), reader.open(reader.chat)
+    claim = """async ([chat_id, message_id]) =>
+      (await import("/page/notification_content.js")).claimAlert({ user_id: "1", chat_id, message_id })"""
+    attempts = [(one, "5", "100"), (other, "5", "100"), (other, "6", "99"), (one, "6", "99"), (one, "5", "98")]
+    assert [tab.evaluate(claim, message) for tab, *message in attempts] == [True, False, True, False, False]

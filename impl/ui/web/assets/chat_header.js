@@ -50,16 +50,6 @@ export function formatCount(count) {
   return count > 99 ? "99+" : String(count); // the node counts only up to 100
 }
 
-/** Show on the current view's link to the sidebar how many notifications and invitations wait there. */
-export function drawBackLink(count) {
-  const link = document.querySelector("#page a.back");
-  const description = count ? `${formatCount(count)} new` : "";
-  if (!link || link.title === description) return;
-  link.title = description;
-  link.querySelector(".unread")?.remove();
-  if (count) link.append(countBadge(count));
-}
-
 export function countBadge(count) {
   const text = formatCount(count);
   return count > 0 && badge(`${text} new`, text);

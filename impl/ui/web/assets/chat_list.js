@@ -1,7 +1,6 @@
 // The user's chats: the sidebar, and the chat or page that is open beside it.
 
 import { Chat } from "./chat.js";
-import { drawBackLink } from "./chat_header.js";
 import { EventStream } from "./event_stream.js";
 import { Invitations } from "./invitations.js";
 import { ListRefresher, POLL_MS } from "./list_refresher.js";
@@ -12,6 +11,7 @@ import { Sidebar } from "./sidebar.js";
 import { UserNames } from "./user_names.js";
 import { NoResponse, isChatLost } from "./cluster.js";
 import { h, isolate, showToast } from "./dom.js";
+import { drawBackLink, drawDialogSigns } from "./news_signs.js";
 import { withdrawNotification } from "./notification_display.js";
 import { currentRoute } from "./routes.js";
 import { showNewChat } from "./new_chat_dialog.js";
@@ -28,6 +28,7 @@ export class ChatList {
     this.followed = null; // the URL fragment that the open chat has acted on
     this.isLoaded = false;
     this.isDisconnected = false;
+    this.newsCount = 0; // notifications and invitations, as last drawn
     this.presence = new Map(); // present and typing users, by chat id
     this.stream = new EventStream(cluster, {
       chats: (items) => this.updateList(items),
@@ -110,6 +111,7 @@ export class ChatList {
 
   /** Take the summaries of some chats. */
   updateChats(items) {
+    if (this.shown === "mentions" && items.some((item) => this.mayChangeMentions(item))) this.pageList.refresh();
     for (const item of items) {
       if (this.chats.has(item.chat_id)) this.chats.get(item.chat_id).update(item);
       else this.chats.set(item.chat_id, new Chat(this, item));
@@ -119,6 +121,12 @@ export class ChatList {
       if (chat.marker.needsNewerThan(item)) this.refresher.reread(chat);
     }
     this.draw();
+  }
+
+  /** Whether a new summary outdates the list of mentions. It does not count one that another device has read at once. */
+  mayChangeMentions({ chat_id, as_of, read, mentions }) {
+    const before = this.chats.get(chat_id)?.item;
+    return read !== before?.read || (mentions > 0 && as_of > before.as_of);
   }
 
   /** Handle a chat missing from the list: it was deleted, or the user is no longer a member. */
@@ -143,7 +151,7 @@ export class ChatList {
     this.names.receive(item);
     const isDeletion = item.kind === "delete";
     if (chat?.marker.unread && (isDeletion || chat.marker.counts(item))) this.refresher.recount(chat);
-    if (this.shown === "mentions" && (isDeletion || item.text.toLowerCase().includes(`@${this.me.username}`))) this.pageList.reload();
+    if (this.shown === "mentions" && (isDeletion || item.kind === "edit")) this.pageList.refresh();
     // This may have changed the members or the name of a chat.
     if (!chat || !["text", "reply", "edit", "delete", "react"].includes(item.kind)) this.stream.refresh();
   }
@@ -154,9 +162,12 @@ export class ChatList {
     this.sidebar.draw();
     document.title = titleOf(chats, this.invitations.items.length);
     if (chats.some((chat) => chat.marker.unread || chat.marker.mentions)) this.refresher.poll();
-    const { open } = this;
-    drawBackLink(countNotifications(chats.filter((chat) => chat !== open)) + this.invitations.items.length);
     for (const chat of chats) this.notifications.withdrawIfOutdated(chat);
+
+    const count = countNotifications(chats) + this.invitations.items.length;
+    drawBackLink(count - (this.open?.marker.notifications ?? 0));
+    drawDialogSigns(count, { hasGrown: count > this.newsCount });
+    this.newsCount = count;
   }
 
   // --- Navigation ---

@@ -53,12 +53,12 @@ export function openFragment(fragment) {
   else location.hash = fragment;
 }
 
-/** Close a chat's notification, whichever tab or push has shown it. */
-export function withdrawNotification(chatId) {
+/** Close a chat's notification, whichever tab or push has shown it, unless its message comes after ``lastSeq``. */
+export function withdrawNotification(chatId, lastSeq = Infinity) {
   return inOrder(() => {
     shownWithoutWorker.get(chatId)?.close();
     shownWithoutWorker.delete(chatId);
-    return closeInWorker({ tag: chatId });
+    return closeInWorker({ tag: chatId }, lastSeq);
   });
 }
 
@@ -67,13 +67,13 @@ export function withdrawAllNotifications() {
   return inOrder(async () => {
     for (const notification of shownWithoutWorker.values()) notification.close();
     shownWithoutWorker.clear();
-    await closeInWorker({});
+    await closeInWorker({}, Infinity);
     await forgetAlerts();
   });
 }
 
-async function closeInWorker(filter) {
+async function closeInWorker(filter, lastSeq) {
   const registration = await activeRegistration();
   const shown = await registration?.getNotifications?.(filter).catch(() => []);
-  for (const notification of shown ?? []) notification.close();
+  for (const notification of shown ?? []) if ((notification.data?.seq ?? 0) <= lastSeq) notification.close();
 }

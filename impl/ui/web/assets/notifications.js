@@ -4,6 +4,7 @@
 // the chat's previous summary. That excludes the backlog at load, and what a new level or a deletion brings to light.
 // Every tab tries, since any other may be frozen; ``showNotification`` lets only the first one through.
 
+import { authorNameOf } from "./authors.js";
 import { formatCount } from "./chat_header.js";
 import { coalesced, isChatLost, sleep } from "./cluster.js";
 import { h, isolate, setChildren } from "./dom.js";
@@ -134,7 +135,8 @@ export class Notifications {
 
     const markdown = new MarkdownCache(this.chats.cluster);
     await Promise.all([markdown.prepare(writtenTextOf(item)), this.chats.names.load([item.author])]);
-    const author = item.bot ? `${isolate(item.bot)} (bot)` : this.chats.nameOf(item.author);
+    const name = authorNameOf(this.chats, item);
+    const author = item.bot ? `${name} (bot)` : name;
     const title = chat.other ? author : `${author} in ${isolate(chat.name)}`;
     if (isWanted()) await showNotification({ ...this.addressOf(chat, item), title, body: startOf({ markdown }, item) });
   }
@@ -150,6 +152,7 @@ export class Notifications {
     const before = this.reviewed.get(chat);
     this.reviewed.set(chat, { read, last });
     const isOutdated = last < before?.last || (!last && read !== before?.read);
-    if (isOutdated && permission() === "granted") withdrawNotification(chat.id);
+    const known = Math.max(chat.item.as_of, read); // a tab that lags cannot judge later messages
+    if (isOutdated && permission() === "granted") withdrawNotification(chat.id, known);
   }
 }

@@ -6,6 +6,7 @@ import { badge, countBadge, formatCount } from "./chat_header.js";
 import { h, isolate, plural, reuseIfEqual, setChildren, setText } from "./dom.js";
 import { searchResults } from "./found_messages.js";
 import { icon, privateMark } from "./icons.js";
+import { countNotifications } from "./notifications.js";
 import { PAGES } from "./pages.js";
 
 const ALPHABET = new Intl.Collator(undefined, { numeric: true });
@@ -77,24 +78,19 @@ export class Sidebar {
 
   draw() {
     const chats = [...this.chats.chats.values()].sort((a, b) => ALPHABET.compare(a.name, b.name) || ALPHABET.compare(a.id, b.id));
-    if (this.results) this.showInstead(this.results.element);
-    else if (!chats.length) this.showInstead(this.noChats);
-    else this.drawChats(chats);
+    const groups = chats.filter((chat) => !chat.other);
+    const people = chats.filter((chat) => chat.other);
+    this.listed = [...groups, ...people];
+    if (this.results) setChildren(this.list, [this.results.element]);
+    else if (!chats.length) setChildren(this.list, [this.noChats]);
+    else this.drawChats(groups, people);
 
     const counts = { mentions: chats.reduce((sum, chat) => sum + chat.marker.mentions, 0) };
     setChildren(this.shortcuts, Object.entries(PAGES).map(([name, page]) => reuseIfEqual(this.lines, page, this.shortcut(name, counts[name]))));
     this.drawHints();
   }
 
-  showInstead(element) {
-    this.listed = [];
-    setChildren(this.list, [element]);
-  }
-
-  drawChats(chats) {
-    const groups = chats.filter((chat) => !chat.other);
-    const people = chats.filter((chat) => chat.other);
-    this.listed = [...groups, ...people];
+  drawChats(groups, people) {
     this.fill(this.groups, groups);
     this.fill(this.people, people);
     setChildren(this.list, [groups.length && this.groups, people.length && this.people].filter(Boolean));
@@ -108,10 +104,12 @@ export class Sidebar {
     setChildren(section.lastChild, chats.map((chat) => reuseIfEqual(this.lines, chat, h("li", null, entryOf(chat)))));
   }
 
-  /** Return the chats with notifications that are scrolled out of view. */
+  /** Return the chats with notifications that are scrolled out of view, or replaced by search results. */
   outOfView() {
     const { list } = this;
     const notifying = this.listed.filter((chat) => chat.marker.notifications > 0);
+    if (this.results) return { above: notifying, below: [] };
+
     const middleOf = (line) => line.offsetTop + line.offsetHeight / 2 - list.scrollTop;
     return {
       above: notifying.filter((chat) => middleOf(this.lines.get(chat)) < 0),
@@ -122,11 +120,14 @@ export class Sidebar {
   /** A chat keeps its place when a message arrives, so buttons lead to those that are out of view. */
   drawHints() {
     const { above, below } = this.outOfView();
-    drawHint(this.above, "↑", above);
+    drawHint(this.above, this.results ? "←" : "↑", above);
     drawHint(this.below, "↓", below);
   }
 
   reveal(chat) {
+    this.words.value = "";
+    this.search();
+
     const line = this.lines.get(chat);
     line?.scrollIntoView({ block: "center" });
     line?.firstChild.focus();
@@ -154,7 +155,7 @@ function sectionOf(title) {
 }
 
 function drawHint(button, arrow, chats) {
-  const count = chats.reduce((sum, chat) => sum + chat.marker.notifications, 0);
+  const count = countNotifications(chats);
   button.hidden = count === 0;
   setText(button, count ? `${arrow} ${plural(count, "notification")}` : "");
 }

@@ -86,12 +86,15 @@ def test_people_are_found_by_username_first_and_then_by_any_part_of_a_name(typed
     assert re.findall(r"(abe|ben|zoe)\)?Message", node.text("all.pageList.list")) == found
 
 
-def test_the_list_of_mentions_follows_new_and_deleted_messages():
-    node, mentions = FakeNode(listed(1)), []
+@pytest.mark.parametrize("counts", [{"unread": 1, "mentions": 1}, {"read": 2}], ids=["unread", "read elsewhere"])
+@pytest.mark.parametrize("event", ["message", "gap"])
+def test_the_list_of_mentions_follows_new_and_deleted_messages(event, counts):
+    node, mentions = FakeNode(listed(1) | {"read": 1}), []
     node.routes["GET /v1/users/me/mentions"] = lambda _: page_of(mentions)
     node.go_to("mentions")
     mentions.append(entry(2, "@ann, tea?"))
-    node.receive(*mentions)
+    node.chats[0] = listed(2) | {"read": 1} | counts
+    node.do("all.stream.handle(values[0])", {"event": event, "data": mentions[0]})
     assert "@ann, tea?" in node.text("all.pane")
     mentions.clear()
     node.receive(entry(3, "", kind="delete", about=2))

@@ -100,6 +100,39 @@ def test_a_lively_conversation_on_another_device_is_not_announced(tab):
     assert tab.value("notified") == []
 
 
+def test_a_steady_stream_delays_no_notification_until_its_end(tab):
+    for text in ["@ann down", *["noise"] * 30]:
+        tab.post(text)
+        tab.page.call("(item) => all.onMessage(item)", tab.events.pop())
+        tab.page.run(100)
+    assert tab.value("notified") == ["bob in tea: @ann down"]
+
+
+def test_a_message_below_the_screen_is_announced_and_stays_unread():
+    tab = FakeChat(40).load(BROWSER).open()
+    tab.scroll(-15)
+    say(tab, "@all down")
+    assert (tab.value("displayed"), tab.buttons, tab.read) == ("bob in tea: @all down", ["↓ 1 new"], 40)
+
+
+def test_a_tab_that_lags_withdraws_no_push_of_a_later_message(tab):
+    tab.do("""
+      const pushed = { data: { seq: 4 }, close: () => (displayed = null) };
+      const registration = { active: true, getNotifications: async () => [pushed] };
+      globalThis.navigator = { serviceWorker: { getRegistration: async () => registration } };
+      displayed = "pushed";
+    """)
+    for displayed in ("pushed", None):
+        tab.read = tab.post("@ann")
+        tab.deliver()
+        assert tab.value("displayed") == displayed
+
+
+def test_padding_in_a_label_does_not_push_the_mark_of_a_bot_out_of_the_title(tab):
+    say(tab, "@all down", bot="bob" + "\N{BRAILLE PATTERN BLANK}" * 90)
+    assert tab.value("notified") == ["bob (bot) in tea: @all down"]
+
+
 def test_a_message_that_the_user_watches_arrive_needs_no_summary(tab):
     say(tab.open(), "@ann")
     assert (tab.value("notified"), tab.requests.count(SUMMARY)) == ([], 0)
