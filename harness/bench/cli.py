@@ -188,7 +188,7 @@ def load_command(
     TELEGRAFT_CA for TLS, and TELEGRAFT_TOKEN to an administrator's token if registration is closed.
 
     In `team`, 24 people on all nodes have the web UI open, each in chats of 24, 6 and 2 members. For each message,
-    reply, reaction or edit, they send 3.2 typing notices and 2.3 read markers, and make 9 reads. Every member's event
+    reply, reaction or edit, they send 3.2 typing notices and 2.3 read markers, and make 13 reads. Every member's event
     stream must deliver it. `team` and the `browser` workloads imply --tls; add `send` to compare the latter with it.
 
     With --baseline or --tls-cost, the clusters take turns, and each is suspended during those of the others. A ratio
@@ -225,7 +225,7 @@ def load_command(
         browser-reaction     The same with reactions.
         browser-marker       The same with read markers, each of which moves.
         team                 The web UI's mix of requests, with subscribers. Version 0.2.0 gets `team-log` instead.
-        team-log             `team` with pages of the log instead of the timeline.
+        team-log             `team` with pages of the log instead of the timeline, and names by id.
 
     Columns:
         per second    Successful requests after the warm-up, or deliveries in `listen`.

@@ -5,11 +5,14 @@ is a connection of a tab. ``MIX`` is what ``impl/ui/web/assets`` requests if, in
 
 - adds an entry to a chat once a minute, and types for about 10 s for a text;
 - switches to another chat, and returns from another window, every two minutes;
-- has the tab visible half of the time, and has something unread half of the time;
-- has a chat open in proportion to its share of the entries. An entry then arrives in 2.6 tabs that have its chat open,
-  of which 1.8 are visible, including the author's.
+- has the tab visible and focused half of the time, and has something unread half of the time;
+- has a chat open in proportion to its share of the entries. An entry then arrives in 6.2 tabs. Its chat is open in 2.6
+  of them, of which 1.8 have the focus, including the author's.
 
 The mix is fixed instead of being driven by the UI's timers, so that a slow cluster gets the same as a fast one.
+
+It differs from the UI in two ways, so that it also runs on earlier releases. Its streams are server-sent events, which
+the UI uses only where its WebSocket is refused. And it does not ask on each return whether registration is open.
 """
 
 from __future__ import annotations
@@ -45,9 +48,10 @@ MIX = {
     "reaction": 20,
     "edit": 5,
     "typing": 320,  # at the first key and then every 3 s, for 80 texts
-    "marker": 230,  # 100 entries in 1.8 visible tabs, and 50 switches
-    "changed item": 90,  # 35 replies, reactions and edits in 2.6 tabs
-    "markdown": 20,  # a tenth of the texts, in 2.6 tabs
+    "marker": 230,  # 100 entries in 1.8 focused tabs, and 50 switches
+    "changed item": 100,  # 35 replies, reactions and edits in 2.6 tabs, and about 10 notifications
+    "summary": 340,  # 75 messages that stay unread in 4.4 tabs, and again before each notification
+    "markdown": 30,  # the 15% of the texts that have markup or a mention, in 2.6 tabs
     "newest page": 50,  # at a switch
     "roles": 50,  # at a switch
     "open page": 200,  # every 15 s in a visible tab
@@ -72,6 +76,7 @@ MARKUP_SHARE = 0.1
 MENTION_SHARE = 0.05
 
 EVENTS_PATH = b"/v1/events?people=true&invitations=true"
+DIRECTORY_PATH = b"/v1/directory/users?limit=250"
 
 _SEQ = re.compile(rb'"seq":([0-9]+)')
 
@@ -105,7 +110,7 @@ class _Person:
 
 
 class Team(BrowserWorkload):
-    """The web UI's mix of requests. A release without the timeline serves the same messages from the log."""
+    """The web UI's mix of requests. A release without the timeline serves messages from the log, and names by id."""
 
     uses_timeline = True
 
@@ -130,11 +135,12 @@ class Team(BrowserWorkload):
             "edit": self._edit,
             "typing": lambda member: member.tab.write(b"PUT /v1/chats/%d/typing" % member.chat.chat_id),
             "changed item": self._read_changed_item,
+            "summary": lambda member: member.tab.get(b"/v1/chats/%d" % member.chat.chat_id),
             "markdown": lambda member: member.tab.write(b"POST /v1/markdown", {"texts": [member.chat.markup]}),
             "newest page": self._read_newest_page,
             "roles": lambda member: member.tab.get(b"/v1/chats/%d/roles" % member.chat.chat_id),
             "open page": self._read_open_page,
-            "names": lambda member: member.tab.get(member.chat.names_path),
+            "names": lambda member: member.tab.get(DIRECTORY_PATH if self.uses_timeline else member.chat.names_path),
             "chat list": lambda member: member.tab.get(b"/v1/users/me/chats?after=0&limit=250"),
         }
         self._kinds = cycle(self._random.sample(list(MIX), sum(MIX.values()), counts=MIX.values()))
