@@ -229,6 +229,4 @@ def report(group: Json, *, as_json: bool) -> str:
     """Format the result of ``check`` or ``list_members``."""
     if as_json:
         return json.dumps(group)
-    lines = [table(group)] if group["members"] else []
-    lines += group.get("warnings", [])
-    return "\n".join([*lines, f"{group['status']}: {group['detail']}"])
+    return (f"{table(group)}\n" if group["members"] else "") + f"{group['status']}: {group['detail']}"

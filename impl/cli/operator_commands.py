@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import os
+import sys
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, TypeVar
@@ -224,6 +225,9 @@ def check_health(
     if not math.isfinite(timeout_s + wait_s):
         raise typer.BadParameter("expected a finite number of seconds", param_hint="--deadline or --wait")
     group = operate(cluster, lambda api: health.check(api, timeout_s, wait_s))
+    if not as_json:
+        for warning in group["warnings"]:
+            print(f"warning: {warning}", file=sys.stderr)  # scripts read the table and the verdict
     raise typer.Exit(print_result(health.report(group, as_json=as_json), health.EXIT_CODES[group["status"]]))
 
 

@@ -105,6 +105,8 @@ def _state_lines(report: Report) -> Iterator[str]:
         yield "    not checked: other nodes, and damage from before the snapshot; run `telegraft cluster compare`"
     if report.needs_sessions is not None:
         yield f"  access: {access(report)}"
+    if report.needs_sessions and report.is_registration_open:
+        yield f"    {OPEN_REGISTRATION}"
     if report.state_problem:
         yield (
             f"  chat.db: cannot be read ({report.state_problem}); the next start sets it aside and rebuilds it from "
@@ -123,8 +125,6 @@ def _certificate_lines(report: Report) -> Iterator[str]:
 
 def access(report: Report) -> str:
     """Return the report's sentence on whether the node requires login or trusts user ids."""
-    if report.needs_sessions and report.is_registration_open:
-        return f"login is required, but {OPEN_REGISTRATION}"
     if report.needs_sessions:
         return "login is required"
     if report.has_accounts and report.is_reachable:

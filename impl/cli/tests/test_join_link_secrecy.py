@@ -69,8 +69,12 @@ def test_secret_of_a_used_link_is_in_no_file_response_or_error(tmp_path):
             assert result.exit_code == 2
             shown.append(result.output)
 
-        assert "registration is open" in CliRunner().invoke(app, ["cluster", "health", "--cluster", url]).stdout
-    assert "registration is open" in CliRunner().invoke(app, ["doctor", str(tmp_path / "data")]).stdout
+        health = CliRunner().invoke(app, ["cluster", "health", "--cluster", url])
+        assert "registration is open" in health.stderr
+        assert (health.exit_code, "registration" in health.stdout) == (0, False)
+    doctor = CliRunner().invoke(app, ["doctor", str(tmp_path / "data")])
+    assert "access: login is required\n    registration is open" in doctor.stdout
+    assert doctor.exit_code == 0
 
     assert (tmp_path / "trace").stat().st_size > 0
     shown += [file.read_text("latin-1") for file in tmp_path.rglob("*") if file.is_file()]
