@@ -39,7 +39,7 @@ from impl.chat.commands import (
 from impl.chat.rules.accounts import USE_STEP_MS
 from impl.chat.search_index import SearchQuery
 from impl.chat.secrets import digest_of
-from impl.chat.service import ChatService, Outcome, execute_each, execute_many, search
+from impl.chat.service import ChatService, Outcome, execute_many, search
 from impl.http.header_formats import read_token
 from impl.http.problems import Problem, unauthenticated
 from impl.node import reasons
@@ -204,9 +204,8 @@ class WebhookService(SessionService):
     async def execute(self, command: Command, *, timeout_s: float, consistency: Consistency = "linearizable") -> Reply:
         if isinstance(command, Send):
             began_s = current_time()
-            as_bot = SendAsBot(command.actor, command.chat_id, command.txn_id, command.text)
             try:
-                return await super().execute(as_bot, timeout_s=timeout_s)
+                return await super().execute(_as_bot(command), timeout_s=timeout_s)
             except NotDone as error:
                 if error.reason != reasons.EARLIER_RELEASE:
                     raise
@@ -214,7 +213,25 @@ class WebhookService(SessionService):
         return await super().execute(command, timeout_s=timeout_s, consistency=consistency)
 
     async def execute_many(self, commands: Sequence[Write], *, timeout_s: float) -> Sequence[Outcome]:
-        return await execute_each(self, commands, timeout_s=timeout_s)  # a bot's message shares no log entry
+        deadline = current_time() + timeout_s
+        outcomes = list(await super().execute_many([*map(_as_bot, commands)], timeout_s=timeout_s))
+
+        refused = {
+            position: commands[position]
+            for position, outcome in enumerate(outcomes)
+            if isinstance(outcome, NotDone) and outcome.reason == reasons.EARLIER_RELEASE
+        }
+        if refused:
+            retried = await super().execute_many([*refused.values()], timeout_s=max(deadline - current_time(), 0))
+            for position, outcome in zip(refused, retried, strict=True):
+                outcomes[position] = outcome
+        return outcomes
+
+
+def _as_bot(command: Write) -> Write:
+    if isinstance(command, Send):
+        return SendAsBot(command.actor, command.chat_id, command.txn_id, command.text)
+    return command
 
 
 def session_id_of(service: ChatService) -> int:

@@ -5,8 +5,8 @@ messages of one request therefore form a batch, and the leader combines concurre
 machine applies the writes in order, as if each had its own entry, and returns a reply for each. Only the entry has a
 stamp, so the commands receive consecutive ids.
 
-The entry's schema version does not cover the commands in it. Only commands that every release with batch entries knows
-may share one; newer commands get an entry each.
+The entry's schema version does not cover the commands in it, so a node checks ``schema_of_batch`` before it forwards or
+proposes one. Of the commands that are newer than batch entries, only the messages of bots may be in one.
 
 Requests are combined only if their writes do little work, assign at most one id, depend on no rules version and change
 nobody's access. So memberships and sessions are the same throughout such an entry, which subscriptions rely on: they
@@ -20,7 +20,7 @@ from typing import Final
 
 import msgspec
 
-from impl.chat.commands import MoveMarker, Reply, Send, SendAbout, Write, WriteInSession, schema_of
+from impl.chat.commands import MoveMarker, Reply, Send, SendAbout, SendAsBot, Write, WriteInSession, schema_of
 from impl.runtime.formats import CHAT_VERSIONS
 
 BATCH_SCHEMA: Final = 3
@@ -48,8 +48,13 @@ class BatchEntry(msgspec.Struct, frozen=True, array_like=True):
 
 
 def can_batch(commands: Iterable[Write]) -> bool:
-    """Return whether these commands may share a log entry: none may be newer than the batch format itself."""
-    return max(map(schema_of, commands), default=0) <= BATCH_SCHEMA
+    """Return whether these commands may form a batch entry."""
+    return all(schema_of(command) <= BATCH_SCHEMA or shared_bytes(command) for command in commands)
+
+
+def schema_of_batch(commands: Iterable[Write]) -> int:
+    """Return the schema version that a node needs to read a batch of these commands."""
+    return max([BATCH_SCHEMA, *map(schema_of, commands)])
 
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -61,7 +66,7 @@ def shared_bytes(command: Write | BatchEntry) -> int:
     writes = command.commands if type(command) is BatchEntry else (command,)
     for write in writes:
         plain = write.command if type(write) is WriteInSession else write
-        if type(plain) is Send or type(plain) is MoveMarker:
+        if type(plain) is Send or type(plain) is MoveMarker or type(plain) is SendAsBot:
             continue
         if type(plain) is not SendAbout or plain.kind not in _SHARED_KINDS:
             return 0

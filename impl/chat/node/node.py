@@ -321,17 +321,19 @@ class ChatNode:
         """Execute several writes, and return each one's reply or exception, in order.
 
         The writes share one log entry, unless they cannot be batched or a member runs a release without batches.
+        If a member lacks a newer command in the batch, all of them are refused.
         """
-        if not can_batch(commands):
+        schema = batch_entry.schema_of_batch(commands)
+        if schema > BATCH_SCHEMA and not can_batch(commands):
             return await execute_each(self, commands, timeout_s=timeout_s)
 
         deadline = trio.current_time() + timeout_s
         try:
             self.raft.alarms.check_in_service()
-            self._versions.check_schema(BATCH_SCHEMA)
+            self._versions.check_schema(schema)
             return [*await self.raft.requests.run_on_leader(self._batches, BatchEntry(tuple(commands)), deadline)]
         except (NotDone, OutcomeUnknown) as error:
-            if isinstance(error, NotDone) and error.reason == reasons.EARLIER_RELEASE:
+            if isinstance(error, NotDone) and error.reason == reasons.EARLIER_RELEASE and schema == BATCH_SCHEMA:
                 return await execute_each(self, commands, timeout_s=timeout_s)
             return [error] * len(commands)
 

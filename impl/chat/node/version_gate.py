@@ -20,7 +20,7 @@ from impl.chat.commands import (
     in_session,
     schema_of,
 )
-from impl.chat.commands.batch_entry import BATCH_SCHEMA, BatchEntry
+from impl.chat.commands.batch_entry import BatchEntry, schema_of_batch
 from impl.node import reasons
 from impl.node.member_versions import MemberVersions
 from impl.node.service import NotDone
@@ -43,7 +43,7 @@ class VersionGate:
             return  # every release can apply a plain message
         if isinstance(command, BatchEntry):
             if not self.supports(SCHEMA_VERSION):  # if all members are up to date, no command needs checking
-                self.check_schema(max([BATCH_SCHEMA, *map(schema_of, command.commands)]))
+                self.check_schema(schema_of_batch(command.commands))
             return
 
         _, request = in_session(command)

@@ -123,7 +123,6 @@ def send_as_bot(
 
     posted = post(state, progress, command, membership, new_id, kind="text", text=command.text)
     state.cache.attach_label(command.chat_id, posted.seq, label)
-    update_user_version(state.database.conn)
     return posted
 
 

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from impl.chat.commands import DEFAULT_BOT
+from impl.chat.store.statements import Insert
 
 SCHEMA: Final = """
     CREATE TABLE bot_messages (
@@ -20,14 +21,12 @@ SCHEMA: Final = """
     ) STRICT, WITHOUT ROWID
 """
 
+insert_labels: Final = Insert("bot_messages (chat_id, seq, label)", 3)
+
 
 def is_from_bot(chat_id: str, seq: str) -> str:
     """Return an SQL condition: a bot has sent the message that these two outer columns identify."""
     return f"EXISTS (SELECT 1 FROM bot_messages AS bot WHERE bot.chat_id = {chat_id} AND bot.seq = {seq})"
-
-
-def save(connection: sqlite3.Connection, chat_id: int, seq: int, label: str) -> None:
-    connection.execute("INSERT INTO bot_messages VALUES (?, ?, ?)", (chat_id, seq, label))
 
 
 def erase_labels(connection: sqlite3.Connection, selection: str, values: Sequence[int]) -> None:

@@ -24,9 +24,10 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from impl.chat.commands import ABOUT, File, Message, Session, TimelineItem, User
+from impl.chat.commands import File, Message, Session, TimelineItem, User
 from impl.chat.store import bots, derived, mentions
 from impl.chat.store.change_log import ChangeLog, MessageRow
+from impl.chat.store.database import update_user_version
 from impl.chat.store.files import listed_bytes
 from impl.chat.store.logical_state import storable
 from impl.chat.store.statements import Insert, MultiRow
@@ -44,8 +45,6 @@ WITHOUT_TEXT: Final = "CASE kind WHEN 'text' THEN '' ELSE substr(text, 1, instr(
 
 IS_EMPTY: Final = f"text = {WITHOUT_TEXT}"
 """An SQL condition: the text or reply was deleted."""
-
-_ABOUT: Final = frozenset(ABOUT)
 
 insert_messages: Final = Insert("messages (message_id, chat_id, seq, kind, author, txn_id, text)", 7)
 insert_responses: Final = Insert("answers (log_index, scope, body, reply, time_ms)", 5)
@@ -143,6 +142,7 @@ class TableCache:
         self._new_responses: dict[bytes, tuple[int, bytearray, bytearray, bytearray, int]] = {}
         self._new_messages: dict[tuple[int, int], MessageRow] = {}
         self._new_markers: dict[tuple[int, int], int] = {}
+        self._new_labels: list[tuple[int, int, str]] = []  # rows of ``bot_messages``; empty between batches
         self._to_derive: list[MessageRow] = []  # the new messages that may have rows in derived tables
         self._next_response = 0  # the ``log_index`` of the next response
         self._buffered_bytes = 0
@@ -352,17 +352,15 @@ class TableCache:
         self._new_messages[chat_id, seq] = row
         if self._changes.is_enabled:
             self._changes.message(row)
-        if "@" in text or kind in _ABOUT:  # only these can have rows in derived tables
+        if "@" in text or kind in derived.ABOUT_KINDS:
             self._to_derive.append(row)
 
     def attach_label(self, chat_id: int, seq: int, label: str) -> None:
         """Mark the message that was just added as that of a bot."""
         assert self.is_buffered(chat_id, seq), "a label precedes the derived rows, which depend on it"
-        bots.save(self._connection, chat_id, seq, label)
+        self._new_labels.append((chat_id, seq, label))
         if self._changes.is_enabled:
             self._changes.add_details(bot=label)
-        self.flush_readable()  # so that the readers of buffered messages need not look for labels
-        mentions.add_bots(self._connection, "chat_id = ? AND seq = ?", chat_id, seq)
 
     def erase_texts(self, selection: str, *values: int) -> int:
         """Erase the texts, files and labels of the selected messages, and return the number of messages.
@@ -434,12 +432,22 @@ class TableCache:
             if self.timelines.chats:
                 self.timelines.follow(self._new_messages.values())
             self._new_messages = {}
+        if self._new_labels:
+            self._flush_labels()
         if self._to_derive:
             derived.add(self._connection, self._to_derive)
             self._to_derive = []
         if self._new_markers:
             save_markers(self._connection, [(*key, seq) for key, seq in self._new_markers.items()])
             self._new_markers = {}
+
+    def _flush_labels(self) -> None:
+        bots.insert_labels(self._connection, self._new_labels)
+        update_user_version(self._connection)
+        first_seqs = {chat_id: seq for chat_id, seq, _ in reversed(self._new_labels)}
+        for chat_id, seq in first_seqs.items():
+            mentions.add_bots(self._connection, "chat_id = ? AND seq >= ?", chat_id, seq)
+        self._new_labels = []
 
     @property
     def has_readable_rows(self) -> bool:
@@ -459,6 +467,8 @@ class TableCache:
         is_full = self._buffered_writes() >= self.limits.max_buffered_responses
         if is_full or self._buffered_bytes >= self.limits.max_buffered_bytes:
             self.flush()
+        elif self._new_labels:
+            self.flush_readable()  # so that the readers of buffered messages need not look for labels
         self.unused_scopes.clear()
         self._responses.clear()
         if len(self._targets) + len(self._markers) > self.limits.max_cached_positions:

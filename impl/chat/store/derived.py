@@ -10,14 +10,16 @@ does so with another ``RULES_OFFSET``, so ``rebuild_if_stale`` rebuilds them aft
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from functools import reduce
 from operator import xor
 from typing import Final
 
-from impl.chat.commands import CHANGES
+from impl.chat.commands import ABOUT, CHANGES
 from impl.chat.store import change_runs, mentions, reactions
 from impl.chat.store.change_log import MessageRow
+from impl.chat.store.statements import Insert
 
 RULES_OFFSET: Final = 1 << 50
 """Is added to the index in ``follows``. Double it when a table is added or its rules change, to have it rebuilt."""
@@ -30,10 +32,15 @@ MARK_CURRENT: Final = f"UPDATE follows SET applied_index = ? + {RULES_OFFSET}"
 TABLES: Final = ("mentions", "change_runs", "reaction_entries", "given_reactions", "reaction_totals")
 """In an order in which they can be emptied: the triggers of ``reaction_entries`` write to the last two."""
 
+ABOUT_KINDS: Final = frozenset(ABOUT)
+"""``add`` ignores a message that is of another kind and has no "@"."""
+
 REBUILD_ROWS: Final = 1000
 """The number of messages that a rebuild holds in memory."""
 
 _SELECT_MESSAGES: Final = "SELECT message_id, chat_id, seq, kind, author, txn_id, text FROM messages"
+
+_insert_deferred: Final = Insert("temp.deferred (message_id)", 1)
 
 
 def add(connection: sqlite3.Connection, messages: Sequence[MessageRow]) -> None:
@@ -81,7 +88,29 @@ def rebuild_if_stale(connection: sqlite3.Connection) -> None:
 
     # Only mentions, replies, changes and the messages of bots have derived rows.
     is_about = f"+kind != 'text' AND (+kind = 'reply' OR {change_runs.IS_CHANGE})"
-    messages = connection.execute(f"{_SELECT_MESSAGES} WHERE instr(text, '@') OR {is_about} ORDER BY message_id")
+    _fill(connection, f"instr(text, '@') OR {is_about}")
+
+
+@contextmanager
+def importing(connection: sqlite3.Connection) -> Iterator[None]:
+    """Fill the empty derived tables after the ``with`` block, which passes all messages to ``defer``.
+
+    They depend on the labels of bots and on the index of messages, which an import creates last.
+    """
+    connection.execute("CREATE TEMP TABLE deferred (message_id INTEGER PRIMARY KEY)")
+    yield
+    _fill(connection, "message_id IN temp.deferred")
+    connection.execute("DROP TABLE temp.deferred")
+
+
+def defer(connection: sqlite3.Connection, messages: Sequence[MessageRow]) -> None:
+    """Note which of these imported messages may have derived rows, so that the others are not read again."""
+    _insert_deferred(connection, [row[:1] for row in messages if "@" in row[6] or row[3] in ABOUT_KINDS])
+
+
+def _fill(connection: sqlite3.Connection, condition: str) -> None:
+    """Fill the empty derived tables from the messages that match an SQL condition, and from those of bots."""
+    messages = connection.execute(f"{_SELECT_MESSAGES} WHERE {condition} ORDER BY message_id")
     while rows := messages.fetchmany(REBUILD_ROWS):
         add(connection, rows)
     mentions.add_bots(connection)

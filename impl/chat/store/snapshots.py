@@ -649,14 +649,12 @@ def _fill(
 
     connection.execute("BEGIN")
     create_tables(connection, origin)
-    with _deferring_indexes(connection):
+    with _storing("the snapshot"), derived.importing(connection), _deferring_indexes(connection):
         if blocks is None:
             digest = digest_of(connection, horizon_ms=0)
         else:
             digest = _load(connection, blocks, origin, is_hollow=is_hollow)
     progress = progress_of(connection)
-    with _storing("the snapshot"):
-        derived.rebuild_if_stale(connection)  # last, because it needs the labels of bots and the index of messages
     connection.execute("COMMIT")
     return progress, digest
 
@@ -672,9 +670,8 @@ def _deferring_indexes(connection: sqlite3.Connection) -> Iterator[None]:
     for name in deferred:
         connection.execute(f"DROP INDEX {name}")
     yield
-    with _storing("the snapshot"):
-        for statement in deferred.values():
-            connection.execute(statement)
+    for statement in deferred.values():
+        connection.execute(statement)
 
 
 @contextmanager
@@ -729,6 +726,8 @@ def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origi
         rows = _decode_rows(block, table, after=last_row)
         with _storing(block.location):
             inserts[table.name](connection, rows)
+            if table.name == "messages":
+                derived.defer(connection, rows)
 
         digest.update(block.content[1 + _ARRAY.size :])  # without the table's number and the array's header
         counts[table_number] += len(rows)

@@ -9,7 +9,7 @@ from spec import chat
 from spec.chat import RULES_V7, user_views
 from spec.chat.account_types import Command
 
-SHARING = (chat.Send, chat.SendAbout, user_views.MoveMarker)
+SHARING = (chat.Send, chat.SendAsBot, chat.SendAbout, user_views.MoveMarker)
 """The writes of which a leader puts concurrent ones into one entry."""
 
 

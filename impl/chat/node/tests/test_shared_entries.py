@@ -9,19 +9,23 @@ from itertools import product
 import pytest
 import trio
 
+from impl.api.auth.sessions import WebhookService
 from impl.chat.commands import (
     ABOUT,
     SCHEMA_VERSION,
     EndSession,
+    FindOwnChat,
     Join,
     Leave,
     LogIn,
+    MakeToken,
     MarkerMoved,
     MoveMarker,
     Posted,
     Register,
     Send,
     SendAbout,
+    SendAsBot,
     WriteInSession,
     encode_command,
     with_step_limit,
@@ -266,6 +270,41 @@ async def test_writes_share_an_entry_only_if_all_members_can_apply_it(schema, en
         assert [reply.seq for reply in burst.outcomes] == [2, 3]
 
 
+async def webhook_at_follower(chat):
+    token = await ask(chat.leader, MakeToken(chat.user, "secret", "monitor", True, chat.chat, 0, scope="webhook"))
+    (follower,) = [node for node in chat.cluster.nodes.values() if node is not chat.leader]
+    return follower, WebhookService(follower, token.session_id)
+
+
+async def test_messages_of_webhooks_share_an_entry_with_those_of_users(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 2) as chat:
+        _, webhook = await webhook_at_follower(chat)
+        async with burst_in(chat) as burst:
+            await burst.add(send(chat, "a"), webhook)
+            await burst.add(send(chat, "b"))
+            await burst.add([send(chat, "c"), send(chat, "d")], webhook)
+        assert burst.entry_sizes == [4]
+        messages = (await ask(chat.leader, chat.query)).items
+        assert [message.bot for message in messages] == ["monitor", "", "monitor", "monitor"]
+
+
+@pytest.mark.parametrize("sees_older_member", ["nobody", "leader", "follower"])
+async def test_full_batch_of_a_webhook_takes_one_entry_even_during_an_upgrade(
+    sees_older_member, tmp_path, virtual_clock
+):
+    async with chatting(tmp_path, 2) as chat:
+        follower, webhook = await webhook_at_follower(chat)
+        if node := {"leader": chat.leader, "follower": follower}.get(sees_older_member):
+            (member,) = node.raft.versions.members()
+            node.raft.versions.members = lambda: (member._replace(schema=7),)
+
+        async with burst_in(chat) as burst:
+            await burst.add([send(chat, f"{number}") for number in range(512)], webhook, timeout_s=0.3)
+        assert burst.entry_sizes == [512]
+        assert [reply.seq for reply in burst.outcomes[0]] == [*range(2, 514)]
+        assert (await ask(chat.leader, FindOwnChat(chat.user, chat.chat))).unread == (0 if node else 100)
+
+
 async def test_limits_on_unapplied_entries_and_on_batches_count_each_shared_write(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1, limits=Limits(max_unapplied_entries=5, max_apply_entries=3)) as chat:
         raft = chat.leader.raft
@@ -295,8 +334,9 @@ async def test_each_write_of_a_lost_entry_is_repeated_only_if_that_is_safe(tmp_p
         assert (statistics.overtaken, statistics.shared_entries) == (2, 0)
 
 
-def test_writes_that_may_share_an_entry_need_no_step_limit_rules_version_or_newer_schema():
+def test_writes_that_may_share_an_entry_need_no_step_limit_or_rules_version():
     writes = [Send(1, 2, "t", "x"), MoveMarker(1, 2, 3), *(SendAbout(1, 2, "t", kind, 3, "") for kind in ABOUT)]
+    writes.append(SendAsBot(1, 2, "t", "x"))
     writes += [WriteInSession(4, write) for write in writes]
     sharing = [write for write in writes if shared_bytes(write)]
     assert sharing == [write for write in writes if with_step_limit(write, 5, SCHEMA_VERSION) is write]

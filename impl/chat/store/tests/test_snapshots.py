@@ -414,10 +414,13 @@ def test_an_import_inserts_many_rows_per_statement_before_it_has_indexes(tmp_pat
     inserts = [at for at, sql in enumerate(statements) if "INTO messages" in sql]
     assert len(inserts) == 10 + 1
     assert max(at for at, sql in enumerate(statements) if "INDEX messages_by_chat" in sql) > inserts[-1]
-    executed = [sql for sql in statements if not sql.startswith("CREATE TRIGGER")]
-    scans = [sql for sql in executed if "ORDER BY" in sql]
-    assert len(scans) == 1, "the messages are searched for the derived tables, and no table is read for the digest"
     imported, new = ChatStateMachine.open(prepared.path), ChatStateMachine.open(":memory:")
+    for sql in statements:
+        if sql.startswith("CREATE TEMP"):
+            new.database.conn.execute(sql)
+        elif "ORDER BY" in sql and not sql.startswith("CREATE TRIGGER"):
+            plan = new.database.conn.execute(f"EXPLAIN QUERY PLAN {sql}").fetchall()
+            assert "SCAN" not in str(plan), "no table is read again, for the digest or the derived tables"
     assert imported.database.conn.execute("PRAGMA temp_store_directory").fetchall() == [(str(folder),)]
     assert imported.digest() == prepared.digest
     assert imported.database.conn.execute("SELECT count(*) FROM mentions").fetchone() == (len(rows),)
