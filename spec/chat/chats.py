@@ -839,7 +839,7 @@ def reject_outsider(state: State, actor: int, chat_id: int) -> Rejected | None:
     return rejection
 
 
-def scope_of(command: Transaction) -> tuple[int | str, ...]:
+def scope_of(command: Transaction | SendAsBot) -> tuple[int | str, ...]:
     """Return the key that identifies retries of a command: its transaction id plus its actor and chat, or username."""
     if isinstance(command, CreateUser):
         return ("user", command.username, command.txn_id)

@@ -497,7 +497,7 @@ def link_expiry(driver: Driver) -> None:
     creation = account.CreateJoinLink(ann, "secret", "team", (), 2 * chat.LOG_TIME_STEP_MS)
     driver.do(InSession(session, creation))
     for _ in _around(driver, creation.lasts_ms):
-        requests = [account.ListJoinLinks(ann), creation, creation._replace(secret="other")]
+        requests: list[account.Request] = [account.ListJoinLinks(ann), creation, creation._replace(secret="other")]
         driver.try_each(InSession(session, request) for request in requests)
         use_link(driver, "secret")
 

@@ -29,8 +29,9 @@ def use_link(driver: Driver, secret: str) -> None:
     session = driver.log_in(user)
     driver.take(steps.CatchUp(user, position=0, limit=100, session_id=session))
     joined = driver.do(InSession(session, user_views.ListOwnChats(user, chat.Page(0, 100))))
-    for summary, kind in product(joined.items, (chat.Leave, chat.Join)):
-        driver.do(InSession(session, kind(user, summary.chat_id, driver.unique())))
+    for summary in joined.items:
+        driver.do(InSession(session, chat.Leave(user, summary.chat_id, driver.unique())))
+        driver.do(InSession(session, chat.Join(user, summary.chat_id, driver.unique())))
 
 
 def linked_chats(driver: Driver) -> None:

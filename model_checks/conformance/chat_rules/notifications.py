@@ -70,7 +70,7 @@ def replies(driver: Driver) -> None:
         alert = driver.send_as_bot(driver.make_webhook(bob, chat_id), "@all")
         for actor, seq, text in product(users, (own, alert), ("yes", "@bob @all")):
             last = _send_about(driver, actor, chat_id, "reply", seq, text)
-        batch = (
+        batch: tuple[account.Command, ...] = (
             chat.Send(bob, chat_id, driver.unique(), "tea?"),
             *(chat.SendAbout(ann, chat_id, driver.unique(), "reply", seq, "yes") for seq in (last, last + 1)),
         )
@@ -113,7 +113,8 @@ def memberships(driver: Driver) -> None:
         ask_at_each_level(driver, chat_id, [bob])
 
     removals = [chat.Manage(ann, chat_id, driver.unique(), kind, bob) for kind in ("remove", "ban")]
-    for ending in (chat.Leave(bob, chat_id, driver.unique()), *removals):
+    endings: list[account.Request] = [chat.Leave(bob, chat_id, driver.unique()), *removals]
+    for ending in endings:
         address()
         driver.do(user_views.SetNotificationLevel(bob, chat_id, "all"))
         driver.finish(ending)
@@ -173,7 +174,8 @@ def bot_labels(driver: Driver) -> None:
         account.CloseAccount(ann, ann, PASSWORD),
         account.DeleteChat(bob, chat_id),
     ]
-    for step_limit, ending in product((0, 1, 4), (account.ForgetTexts(ann, ann, 0), account.DeleteChat(ann, chat_id))):
+    endings: list[account.Request] = [account.ForgetTexts(ann, ann, 0), account.DeleteChat(ann, chat_id)]
+    for step_limit, ending in product((0, 1, 4), endings):
         driver.step_limit = step_limit
         with driver.trial():
             driver.finish(ending)
@@ -189,7 +191,11 @@ def bot_retries(driver: Driver) -> None:
     ann, bob = driver.register("ann", "bob")
     chat_id = driver.create_chat(bob, ann)
     tokens = [driver.make_webhook(ann, chat_id, label) for label in ("CI", "pager")]
-    senders = [*product(tokens, (chat.Send, chat.SendAsBot)), (driver.log_in(ann), chat.SendAsBot)]
+    kinds: list[type[chat.Send | chat.SendAsBot]] = [chat.Send, chat.SendAsBot]
+    senders: list[tuple[int, type[chat.Send | chat.SendAsBot]]] = [
+        *product(tokens, kinds),
+        (driver.log_in(ann), chat.SendAsBot),
+    ]
     for pair in product(senders, repeat=2):
         txn_id = driver.unique()
         for text, (session, kind) in product(("@ann", "other"), pair):

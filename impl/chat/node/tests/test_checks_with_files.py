@@ -9,7 +9,17 @@ import pytest
 import trio
 
 from impl.chat import recovery
-from impl.chat.commands import CHUNK_BYTES, BeginUpload, Posted, PutChunk, ReadChunk, RemoveFiles, Send, SendFiles
+from impl.chat.commands import (
+    CHUNK_BYTES,
+    BeginUpload,
+    Posted,
+    PutChunk,
+    ReadChunk,
+    RemoveFiles,
+    Send,
+    SendFiles,
+    SetNotificationLevel,
+)
 from impl.chat.node.tests.sole_voter import LIMITS, TICKS, sole_voter
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store import abridged, database, snapshots
@@ -53,6 +63,12 @@ async def in_snapshot(chat):
     assert await chat.leader.raft.snapshotter.take()
 
 
+async def beside_a_later_table(chat):
+    """A snapshot has that table's rows before the chunks."""
+    await chat.cluster.commit(SetNotificationLevel(chat.user, chat.chat, "all"))
+    await in_snapshot(chat)
+
+
 async def across_a_snapshot(chat):
     """What the later entries do depends on which chunks the snapshot has."""
     file_id = await upload(chat, CHUNKS - 1)
@@ -73,7 +89,7 @@ def three_nodes(folder):
     return chatting(folder, limits=replace(LIMITS, comparison_period_s=PERIOD_S, **SMALL), **TICKS)
 
 
-@pytest.mark.parametrize("store_file", [in_log, in_snapshot, across_a_snapshot, in_free_pages])
+@pytest.mark.parametrize("store_file", [in_log, in_snapshot, beside_a_later_table, across_a_snapshot, in_free_pages])
 async def test_start_finds_a_damaged_message_without_copying_files(store_file, tmp_path, virtual_clock, monkeypatch):
     copied_bytes = []
     compare = recovery._compare
