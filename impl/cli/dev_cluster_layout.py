@@ -8,7 +8,10 @@ authoritative and conflicting options are rejected.
 
 from __future__ import annotations
 
+import re
 import shlex
+import shutil
+import tomllib
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -18,7 +21,7 @@ import tomli_w
 
 from impl.cli.init import format_node
 from impl.cli.path_limits import check_path_length
-from impl.runtime.config import NodeConfig, checked_contact, load_config, parse_address, read_toml
+from impl.runtime.config import NodeConfig, checked_contact, decode_text, load_config, parse_address, read_toml
 from impl.runtime.port_conflicts import TIME_WAIT_MESSAGE, ephemeral_ports, port_conflict
 from impl.storage.identity import IDENTITY_FILE
 
@@ -128,12 +131,32 @@ def enable_push(data_dir: Path, configs: Mapping[int, NodeConfig], contact: str)
 
 
 def _set_options(file: Path, changes: dict[str, str]) -> None:
-    """Replace a node's file atomically, unless it has these values already. Comments are lost."""
+    """Change options in a node's file atomically, and keep its other lines. Raises ``ClusterError``."""
     options = read_toml(file, "--data-dir")
-    if options | changes != options:
-        draft = file.with_suffix(".new")
-        draft.write_text(tomli_w.dumps(options | changes), encoding="utf-8")
-        draft.replace(file)
+    if options | changes == options:
+        return
+
+    text = decode_text(file.read_bytes())
+    for name, value in changes.items():
+        text = _with_option(text, name, value)
+    try:
+        is_correct = tomllib.loads(text) == options | changes
+    except tomllib.TOMLDecodeError:
+        is_correct = False
+    if not is_correct:
+        raise ClusterError(f"{file} cannot be edited safely: set these options by hand:\n{tomli_w.dumps(changes)}")
+
+    draft = file.with_suffix(".new")
+    draft.write_text(text, encoding="utf-8")
+    shutil.copymode(file, draft)
+    draft.replace(file)
+
+
+def _with_option(text: str, name: str, value: str) -> str:
+    """Replace the assignment of a string in TOML. A new one comes first, where it belongs to no table."""
+    assignment = tomli_w.dumps({name: value}).rstrip()
+    old = re.search(rf"""^[ \t]*{name}[ \t]*=[ \t]*("[^"]*"|'[^']*')""", text, re.MULTILINE)
+    return text[: old.start()] + assignment + text[old.end() :] if old else f"{assignment}\n{text}"
 
 
 def check_ports(configs: Mapping[int, Mapping[str, Any]], http_port: int, peer_port: int) -> None:

@@ -9,6 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from impl.chat.push.settings import load_push_settings
+from impl.chat.push.transport import tls_context
 from impl.cli.init import check_name
 from impl.cli.node_process import OPERATOR_ERRORS, https
 from impl.cli.path_limits import check_paths
@@ -63,13 +64,18 @@ def _check_data_directory(config: NodeConfig, *, join: bool) -> None:
             check_name(config, join=join)
 
 
+def _check_push(config: NodeConfig) -> None:
+    if load_push_settings(config) is not None:
+        tls_context()
+
+
 CHECKS: tuple[Callable[[NodeConfig], object], ...] = (
     peer_security,
     _check_https,
     _check_urls,
     _check_peers,
     _check_state_machine,
-    load_push_settings,
+    _check_push,
     check_paths,
 )
 

@@ -107,8 +107,13 @@ def _ip_range(text: str) -> str:
 
 def checked_contact(text: str) -> str:
     """Return a value of ``push_contact``. Raises ``ValueError``."""
-    if text and not re.fullmatch(r"mailto:[!-~]{1,100}@[!-~]{1,200}|https://[!-~]{1,300}", text):
-        raise ValueError(f"{text!r} is not a contact: write one like mailto:ops@example.org or https://example.org")
+    domain = r"[\w-]{1,63}(\.[\w-]{1,63}){1,8}"  # Apple's service refuses every push with a contact at localhost
+    contact = rf"mailto:[\w.%+'=-]{{1,100}}@{domain}|https://{domain}([:/][!-~]{{0,200}})?"
+    if text and not re.fullmatch(contact, text, re.ASCII):
+        raise ValueError(
+            f"{text!r} is not a contact at a public domain: write one like mailto:ops@example.org or "
+            "https://example.org"
+        )
     return text
 
 
@@ -384,8 +389,14 @@ def _read_file(path: Path) -> dict[str, Any]:
     return values
 
 
+def decode_text(content: bytes) -> str:
+    """Decode UTF-8, or UTF-16 as Windows writes it, with any line endings. Raises ``UnicodeDecodeError``."""
+    is_utf_16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    return re.sub(r"\r\n?", "\n", content.decode("utf-16" if is_utf_16 else "utf-8-sig"))
+
+
 def read_toml(path: Path, flag: str) -> dict[str, Any]:
-    """Parse the TOML file that ``flag`` names, in UTF-8 or in UTF-16 as Windows writes it. Raises ``ConfigError``."""
+    """Parse the TOML file that ``flag`` names. Raises ``ConfigError``."""
     try:
         with path.open("rb") as file:
             content = file.read(MAX_FILE_BYTES + 1)
@@ -393,9 +404,8 @@ def read_toml(path: Path, flag: str) -> dict[str, Any]:
         raise ConfigError(f"{path}: cannot be read ({error.strerror}): pass an existing file with {flag}") from error
     if len(content) > MAX_FILE_BYTES:
         raise ConfigError(f"{path}: larger than {MAX_FILE_BYTES:,} bytes: pass a TOML file with {flag}")
-    is_utf_16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     try:
-        text = re.sub(r"\r\n?", "\n", content.decode("utf-16" if is_utf_16 else "utf-8-sig"))
+        text = decode_text(content)
         return tomllib.loads(text)
     except UnicodeDecodeError as error:
         line = content.count(b"\n", 0, error.start) + 1

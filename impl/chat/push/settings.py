@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from impl.runtime.config import ConfigError, NodeConfig
+from impl.runtime.config import ConfigError, NodeConfig, decode_text
 from impl.runtime.extras import missing_for_push
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ def load_push_settings(config: NodeConfig) -> PushSettings | None:
     remedy = "copy the key of the other nodes, or create the cluster's key with `telegraft push-key`"
     try:
         with path.open("rb") as file:
-            key = ServerKey(file.read(MAX_KEY_FILE_BYTES), config.push_contact)
+            key = ServerKey(decode_text(file.read(MAX_KEY_FILE_BYTES)).encode(), config.push_contact)
     except OSError as error:
         raise ConfigError(f"push_key_file: {path} cannot be read ({error.strerror}): {remedy}") from error
     except ValueError as error:

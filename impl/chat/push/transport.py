@@ -7,12 +7,14 @@ import ssl
 from collections.abc import Iterable, Mapping
 from contextlib import aclosing, suppress
 from functools import partial
+from itertools import zip_longest
 from typing import Any, Final
 
 import httpcore2
 import trio
 
 from impl.chat.push.responses import Response
+from impl.runtime.config import ConfigError
 from impl.runtime.push_hosts import Destination
 
 MAX_BODY_BYTES: Final = 8192
@@ -22,14 +24,20 @@ BODY_TIMEOUT_S: Final = 1.0
 KEEP_ALIVE_S: Final = 60.0
 
 CONNECT_TIMEOUT_S: Final = 3.0
-"""The time after which the next address family is tried."""
+"""The limit for connecting to one address, and for the TLS handshake."""
 
 _ERRORS: Final = (OSError, httpcore2.NetworkError, httpcore2.ProtocolError, httpcore2.TimeoutException)
 
 
 def tls_context() -> ssl.SSLContext:
-    """Load the system's certificate authorities, which blocks for tens of milliseconds."""
-    return httpcore2.default_ssl_context()
+    """Load the system's certificate authorities, which blocks for tens of milliseconds. Raises ``ConfigError``."""
+    try:
+        return httpcore2.default_ssl_context()
+    except OSError as error:
+        raise ConfigError(
+            f"the certificate authorities for Web Push cannot be loaded ({error.strerror}): set SSL_CERT_FILE to a "
+            "readable PEM file, or unset it"
+        ) from error
 
 
 class HttpTransport:
@@ -44,8 +52,11 @@ class HttpTransport:
         """Send a request and return its response or failure. The caller limits the time."""
         scheme, host, port = destination.origin
         url = httpcore2.URL(scheme=scheme, host=host, port=port, target=destination.target)
+        # The library closes the socket of a handshake that times out, but not of one that is cancelled.
+        extensions = {"timeout": {"connect": CONNECT_TIMEOUT_S}}
+        request = self._pool.stream("POST", url, headers=[*headers.items()], content=body, extensions=extensions)
         try:
-            async with self._pool.stream("POST", url, headers=[*headers.items()], content=body) as response:
+            async with request as response:
                 await _discard_body(response)
         except _ERRORS as error:
             return Response(0, error=_describe(error))
@@ -94,13 +105,14 @@ class _Backend(httpcore2.AsyncNetworkBackend):
     ) -> httpcore2.AsyncNetworkStream:
         look_up = partial(socket.getaddrinfo, host, port, type=socket.SOCK_STREAM)
         records = await trio.to_thread.run_sync(look_up, abandon_on_cancel=True, limiter=self._threads)
-        by_family: dict[int, str] = {}
+        by_family: dict[int, list[str]] = {}
         for family, _, _, _, address in records:
-            by_family.setdefault(family, str(address[0]))
+            by_family.setdefault(family, []).append(str(address[0]))
 
-        *preferred, last = by_family.values()
+        # The families alternate, because a whole one may be unreachable.
+        *preferred, last = (ip for ips in zip_longest(*by_family.values()) for ip in ips if ip)
         backend = httpcore2.TrioBackend()
         for ip in preferred:
             with suppress(*_ERRORS):
-                return await backend.connect_tcp(ip, port, CONNECT_TIMEOUT_S)
+                return await backend.connect_tcp(ip, port, timeout)
         return await backend.connect_tcp(last, port)

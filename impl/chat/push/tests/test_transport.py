@@ -9,8 +9,10 @@ import pytest
 import trio
 import trustme
 
+from impl.chat.push import transport as transport_module
 from impl.chat.push.responses import Response
-from impl.chat.push.transport import HttpTransport
+from impl.chat.push.transport import HttpTransport, tls_context
+from impl.node.tests.scripted_cluster import until
 from impl.runtime.push_hosts import Destination, Origin
 
 pytestmark = pytest.mark.long
@@ -24,6 +26,7 @@ class Service:
         self._tls = tls
         self.destination = Destination("", Origin("https" if tls else "http", "127.0.0.1", port), "/secret?a=%2b")
         self.connections = 0
+        self.closed = 0
         self.received = b""
 
     async def serve(self, stream):
@@ -35,6 +38,7 @@ class Service:
                 self.received += data
                 if self.received.endswith(b"body"):
                     await stream.send_all(self._response)
+        self.closed += 1
 
 
 @asynccontextmanager
@@ -76,8 +80,9 @@ async def test_redirect_and_proxy_variables_lead_to_no_other_server(monkeypatch)
         (b"HTTP/1.1 201 Created\r\nTransfer-Encoding: chunked\r\n\r\nnot a chunk\r\n", 201),
         (b"HTTP/1.1 201 Created\r\nA: " + b"a" * 1_000_000, 0),
         (b"POST /secret\r\n\r\n", 0),
+        (CREATED[:-1], 201),
     ],
-    ids=["long body", "broken body", "long header", "echo"],
+    ids=["long body", "broken body", "long header", "echo", "unfinished body"],
 )
 async def test_oversized_or_malformed_response_ends_its_connection(response, status):
     async with serving(response) as service:
@@ -87,17 +92,58 @@ async def test_oversized_or_malformed_response_ends_its_connection(response, sta
 
 
 @pytest.mark.parametrize(("name", "status"), [("127.0.0.1", 201), ("other.invalid", 0)])
-async def test_certificate_must_name_the_host(name, status):
+async def test_certificate_must_name_the_host(tmp_path, monkeypatch, name, status):
     authority = trustme.CA()
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     authority.issue_cert(name).configure_cert(server)
-    client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    authority.configure_trust(client)
+    authority.cert_pem.write_to_path(tmp_path / "ca.pem")
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca.pem"))
 
     async with serving(CREATED, server) as service:
-        response = await post_twice(service, client)
+        response = await post_twice(service, tls_context())
     assert response.status == status
     assert ("CERTIFICATE_VERIFY_FAILED" in response.error) == (status == 0)
+
+
+async def test_cancelled_requests_free_their_connections():
+    transport = HttpTransport(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), 1)
+    async with serving(b"HTTP/1.1 100 Continue\r\n\r\n") as silent, serving(CREATED) as working, aclosing(transport):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(transport.post, silent.destination, {}, b"body")
+            await until(lambda: silent.received.endswith(b"body"))
+            nursery.cancel_scope.cancel()
+        assert await transport.post(working.destination, {}, b"body") == Response(201)
+
+
+async def test_hanging_handshake_fails_and_closes_its_socket(monkeypatch):
+    monkeypatch.setattr(transport_module, "CONNECT_TIMEOUT_S", 0.05)
+    async with serving(b"") as service:
+        origin = service.destination.origin._replace(scheme="https")
+        service.destination = service.destination._replace(origin=origin)
+        assert (await post_twice(service)).status == 0
+        await until(lambda: service.closed == service.connections)
+
+
+async def test_address_that_refuses_connections_is_passed_over(monkeypatch):
+    connect = trio.open_tcp_stream
+    records = [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (ip, 0)) for ip in ("down", "127.0.0.1")]
+    look_up = socket.getaddrinfo
+
+    async def connect_unless_down(host, port, **options):
+        if host == "down":
+            raise ConnectionRefusedError
+        return await connect(host, port, **options)
+
+    def resolve(host, *arguments, **options):
+        return records if host == "push.invalid" else look_up(host, *arguments, **options)
+
+    monkeypatch.setattr(trio, "open_tcp_stream", connect_unless_down)
+    monkeypatch.setattr(socket, "getaddrinfo", resolve)
+    async with serving(CREATED) as service:
+        origin = service.destination.origin._replace(host="push.invalid")
+        service.destination = service.destination._replace(origin=origin)
+        assert await post_twice(service) == Response(201)
+    assert f"Host: push.invalid:{origin.port}\r\n".encode() in service.received
 
 
 async def test_hanging_name_lookups_hold_few_threads_and_none_of_the_shared_pool(monkeypatch):
