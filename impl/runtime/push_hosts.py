@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 BROWSER_SERVICES: Final = (
     "fcm.googleapis.com",  # Chrome
+    "jmt17.google.com",  # other builds of Chromium
     "updates.push.services.mozilla.com",  # Firefox
     "*.push.apple.com",  # Safari
     "*.notify.windows.com",  # Edge

@@ -53,12 +53,12 @@ def test_pushes_continue_after_a_leader_kill_until_the_subscription_expires(tmp_
         chat = ann.open_direct(bob).chat_id
 
         follower = nodes.urls[ann.status().leader_id % 3]
-        session = http.post(f"{follower}/v1/sessions", json={"username": "bob", "password": PASSWORD}).json()
-        as_bob = {"Authorization": f"Bearer {session['token']}"}
-        key = http.get(f"{follower}/v1/push", headers=as_bob).json()["server_key"]
-        subscription = http.post(f"{receiver}/subscribe", json={"applicationServerKey": key}).json()["data"]
-        browser = subscription.pop("clientHash")
-        http.put(f"{follower}/v1/push/subscription", json=subscription, headers=as_bob).raise_for_status()
+        with SyncClient([follower], timeout_s=30) as client:
+            as_bob = client.log_in("bob", PASSWORD)
+            options = {"applicationServerKey": as_bob.push_server_key()}
+            subscription = http.post(f"{receiver}/subscribe", json=options).json()["data"]
+            as_bob.subscribe_push(subscription["endpoint"], **subscription["keys"])
+        browser = subscription["clientHash"]
 
         def bodies():
             received = http.post(f"{receiver}/get-notifications", json={"clientHash": browser}).json()
@@ -66,7 +66,7 @@ def test_pushes_continue_after_a_leader_kill_until_the_subscription_expires(tmp_
 
         ann.send(chat, "\u8336" * 2000)
         wait_until(bodies)
-        assert bodies()[0].startswith("\u8336" * 1000)
+        assert bodies()[0].startswith("\u8336" * 500)
 
         leader = ann.status().leader_id - 1
         ann.send(chat, "just before the kill")

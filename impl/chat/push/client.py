@@ -85,7 +85,7 @@ class PushClient:
             "Authorization": authorization,
             "Content-Encoding": "aes128gcm",
             "Content-Type": "application/octet-stream",
-            "TTL": str(max(int(TTL_S - age_s), 0)),
+            "TTL": str(max(int(TTL_S - age_s), 1)),  # Microsoft's service refuses 0
             "Topic": _topic(subscription, notification.chat.chat_id),
             "Urgency": "high",  # a sleeping phone postpones anything less
         }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import unicodedata
 from bisect import bisect_right
 from collections.abc import Iterable
 from functools import lru_cache
@@ -13,14 +14,18 @@ from impl.chat import markdown
 from impl.chat.commands import Message, OwnChat, User
 from impl.chat.text import clean_line
 
-MAX_PAYLOAD_BYTES: Final = 3993
-"""Encryption adds 103 bytes, and every push service accepts 4,096 (RFC 8291, section 4)."""
+MAX_PAYLOAD_BYTES: Final = 2048 - 103
+"""Encryption adds 103 bytes. RFC 8030 promises room for 4,096, but Mozilla's service relays under 3,000 to phones."""
 
-MAX_NAME_CHARACTERS: Final = 80
+MAX_CHAT_CHARACTERS: Final = 80
+
+MAX_AUTHOR_CHARACTERS: Final = 30
+"""Devices cut off long titles, and the username must stay in view."""
 
 ELLIPSIS: Final = "\N{HORIZONTAL ELLIPSIS}"
 
 _LINES: Final = frozenset({"p", "pre"})
+_BRACKETS: Final = frozenset({"Ps", "Pe"})  # Unicode categories
 
 
 class Notification(NamedTuple):
@@ -54,19 +59,30 @@ def encode_payload(notification: Notification, *, is_minimal: bool = False) -> b
 
 def _title(notification: Notification) -> str:
     _, chat, message, author = notification
-    if message.bot:
-        name = f"{_name(message.bot)} (bot)"
-    elif author is None:
-        name = "Someone"
-    else:
-        name = _name(author.name) or author.username
-
+    name = _author_name(message, author)
     is_direct = bool(chat.user_id)
-    return name if is_direct else f"{name} in {_name(chat.name)}"
+    return name if is_direct else f"{name} in {_one_line(chat.name, MAX_CHAT_CHARACTERS)}"
 
 
-def _name(text: str) -> str:
-    return _cut(clean_line(text).strip(), MAX_NAME_CHARACTERS)
+def _author_name(message: Message, author: User | None) -> str:
+    """Return a name with a suffix that says who has chosen it. Only a username needs none."""
+    if message.bot:
+        return f"{_chosen_name(message.bot) or 'webhook'} (bot)"
+    if author is None:
+        return "A closed account"
+
+    name = _chosen_name(author.name) or author.username
+    return name if name.lower() == author.username.lower() else f"{name} (@{author.username})"
+
+
+def _chosen_name(text: str) -> str:
+    """Return a display name or a label without brackets, with which it could imitate a suffix."""
+    plain = "".join(" " if unicodedata.category(character) in _BRACKETS else character for character in text)
+    return _one_line(plain, MAX_AUTHOR_CHARACTERS)
+
+
+def _one_line(text: str, characters: int) -> str:
+    return _cut(" ".join(clean_line(text).split()), characters)
 
 
 def _body(message: Message) -> str:

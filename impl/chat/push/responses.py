@@ -33,8 +33,8 @@ class Response(NamedTuple):
 
     @property
     def is_transient(self) -> bool:
-        """Whether the same request may succeed later."""
-        return self.status in (0, 408, 429) or self.status >= 500
+        """Whether the same request may succeed later. Microsoft's service throttles with 406."""
+        return self.status in (0, 406, 408, 429) or self.status >= 500
 
     def pause_s(self, failures: int, now_s: float) -> float:
         """Return the time until the next request, after this many failures in a row. ``now_s`` is the Unix time."""

@@ -16,6 +16,7 @@ ENTRIES = [checked_entry(text) for text in ("Push.Example", "*.wild.example", "H
     "endpoint",
     [
         "https://fcm.googleapis.com/fcm/send/a_b:C-d",
+        "https://jmt17.google.com/fcm/send/a_b:C-d",
         "https://updates.push.services.mozilla.com/wpush/v2/gAAA=",
         "https://web.push.apple.com/QAbc",
         "https://wns2-par02p.notify.windows.com/w/?token=BQ%2bx%3d",
@@ -45,6 +46,7 @@ REFUSED = {
     "wildcard": [
         "https://wild.example/",
         "https://awild.example/",
+        "https://a.wild.example.other.example/",
         "https://.wild.example/",
         "https://*.wild.example/",
     ],

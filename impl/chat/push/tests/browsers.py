@@ -113,11 +113,18 @@ class Team:
         await self.commit(commands.Join(self.bob, chat, "join"))
         return chat
 
-    async def subscribe(self, host="one.invalid", session=0):
+    async def new_member(self):
+        name = f"user{next(self._numbers)}"
+        user = (await self.commit(commands.Register(name, name, "hash"))).user_id
+        await self.commit(commands.Join(user, self.chat, "join"), await self.log_in(user))
+        return user
+
+    async def subscribe(self, host="one.invalid", session=0, user=0):
+        user = user or self.bob
         browser = Browser(next(self._numbers), host)
-        browser.session = session or await self.log_in(self.bob)
+        browser.session = session or await self.log_in(user)
         self._browsers[browser.endpoint] = browser
-        command = commands.SubscribePush(self.bob, browser.endpoint, browser.p256dh, browser.auth, SERVER_KEY.public)
+        command = commands.SubscribePush(user, browser.endpoint, browser.p256dh, browser.auth, SERVER_KEY.public)
         await self.commit(command, browser.session)
         return browser
 

@@ -11,11 +11,12 @@ from py_vapid import Vapid02
 from impl.chat import commands
 from impl.chat.out_of_process import proxy
 from impl.chat.out_of_process.tests.in_thread import InThread
-from impl.chat.push import recipient, responses, sender
+from impl.chat.push import client, recipient, responses, sender
 from impl.chat.push.client import REQUESTS_PER_SERVICE
 from impl.chat.push.keys import new_key
 from impl.chat.push.responses import Response
 from impl.chat.push.tests.browsers import CONTACT, HANG, SERVER_KEY, subscribed_team
+from impl.chat.rules import accounts
 from impl.node.tests.scripted_cluster import capture_node_logs, until
 
 pytestmark = pytest.mark.long
@@ -75,34 +76,49 @@ async def test_bot_and_new_direct_chat_are_pushed_in_order_with_unrelated_topics
         requests = team.browser.requests + other.requests
         assert [request.payload["title"] for request in requests] == ["ann", "alerts (bot) in tea"] * 2
         assert len({request.headers["Topic"] for request in requests}) == 4
-        assert 4090 < requests[0].size_bytes <= 4096
+        assert 2040 < requests[0].size_bytes <= 2048
 
 
-WITHDRAWALS = {
+ENDINGS = {
+    "logged out": lambda team, _: team.commit(commands.EndSession(team.bob, team.browser.session)),
+    "logged out elsewhere": lambda team, _: team.commit(commands.EndOtherSessions(team.bob)),
+    "password changed": lambda team, _: team.commit(commands.SetPassword(team.bob, before="hash", password="new")),
+    "password reset": lambda team, _: team.commit(commands.ResetPassword(team.ann, team.bob, "new")),
+    "unsubscribed": lambda team, _: team.commit(commands.UnsubscribePush(team.bob), team.browser.session),
+    "replaced": lambda team, _: team.subscribe(session=team.browser.session),
+}
+WITHDRAWALS = ENDINGS | {
     "read": lambda team, seq: team.commit(commands.MoveMarker(team.bob, team.chat, seq)),
     "muted": lambda team, _: team.commit(commands.SetMuted(team.bob, team.chat, True)),
     "deleted": lambda team, seq: team.commit(commands.SendAbout(team.ann, team.chat, "d", "delete", seq, "")),
     "left": lambda team, _: team.commit(commands.Leave(team.bob, team.chat, "leave")),
     "chat deleted": lambda team, _: team.commit(commands.DeleteChat(team.ann, team.chat)),
-    "logged out": lambda team, _: team.commit(commands.EndSession(team.bob, team.browser.session)),
-    "unsubscribed": lambda team, _: team.commit(commands.UnsubscribePush(team.bob), team.browser.session),
-    "replaced": lambda team, _: team.subscribe(session=team.browser.session),
 }
 
 
 @pytest.mark.parametrize("how", WITHDRAWALS)
 async def test_notification_that_is_withdrawn_just_before_a_retry_is_skipped(tmp_path, virtual_clock, how):
     async with subscribed_team(tmp_path) as team:
+        other_chat = await team.new_chat()
         team.browser.responses = [Response(503)]
         seq = await team.say("@bob")
         await trio.sleep(4.9)
         await WITHDRAWALS[how](team, seq)
-        await team.say("@bob elsewhere", await team.new_chat())
+        await team.say("@bob elsewhere", other_chat)
         await trio.sleep(6)
 
-        has_ended = how in ("logged out", "unsubscribed", "replaced")
-        assert team.browser.bodies == (["@bob"] if has_ended else ["@bob", "@bob elsewhere"])
+        assert team.browser.bodies == (["@bob"] if how in ENDINGS else ["@bob", "@bob elsewhere"])
         assert team.statistics.subscriptions == len(await team.stored())
+
+
+async def test_expired_session_gets_no_push_although_its_row_remains(tmp_path, virtual_clock, monkeypatch):
+    monkeypatch.setattr(accounts, "LIFETIME_MS", 5000)
+    async with subscribed_team(tmp_path) as team:
+        await trio.sleep(5)
+        await team.commit(commands.Send(team.ann, team.chat, "late", "@bob"), await team.log_in(team.ann))
+        await trio.sleep(4)
+        assert team.browser.requests == []
+        assert len(await team.stored()) == 1
 
 
 async def test_user_who_reads_along_gets_no_push(tmp_path, virtual_clock):
@@ -172,6 +188,37 @@ async def test_deposed_leader_stops_sending_and_resumes_when_it_leads_again(tmp_
         assert team.browser.bodies == ["@bob 0", "@bob 1"]
 
 
+async def test_leader_that_is_cut_off_leaves_the_push_to_its_successor(tmp_path, virtual_clock):
+    async with subscribed_team(tmp_path, 3) as team:
+        first = team.leader
+        await team.say("@bob")
+        await trio.sleep(2.9)
+        team.cluster.isolate(first.config.node_id)
+        await until(lambda: team.browser.requests)
+        team.cluster.heal()
+        await trio.sleep(6)
+        assert (team.browser.bodies, first.statistics().push.sent) == (["@bob"], 0)
+
+
+async def test_leader_serves_a_subscription_that_it_received_in_a_snapshot(tmp_path, virtual_clock):
+    async with subscribed_team(tmp_path, snapshot_entries=5, keep_entries=0) as team:
+        for _ in range(10):
+            await team.say("for nobody")
+        await team.cluster.join(2)
+        await team.say("@bob")
+        await team.cluster.machines[1].call(team.leader.transfer, 2, timeout_s=3)
+        await trio.sleep(4)
+        assert (team.browser.bodies, team.statistics.sent) == (["@bob"], 1)
+
+
+async def test_message_in_its_last_second_has_a_positive_ttl(tmp_path, virtual_clock, monkeypatch):
+    monkeypatch.setattr(client, "TTL_S", 3.5)
+    async with subscribed_team(tmp_path) as team:
+        await team.say("@bob")
+        await until(lambda: team.browser.requests)
+        assert team.browser.requests[0].headers["TTL"] == "1"
+
+
 async def test_message_that_outlives_its_ttl_is_not_retried(tmp_path, virtual_clock, monkeypatch):
     monkeypatch.setattr(recipient, "TTL_S", 4)
     async with subscribed_team(tmp_path) as team:
@@ -184,11 +231,12 @@ async def test_message_that_outlives_its_ttl_is_not_retried(tmp_path, virtual_cl
 async def test_each_status_drops_shortens_retries_or_abandons(tmp_path, virtual_clock, monkeypatch):
     monkeypatch.setattr(recipient, "MAX_ATTEMPTS", 4)
     monkeypatch.setattr(responses, "MAX_BACKOFF_S", 5)
-    expected_pauses_s = {301: [], 403: [], 404: [], 410: [], 413: [0], 429: [6, 6, 6], 500: [2, 4, 5], 0: [2, 4, 5]}
+    expected_pauses_s = {301: [], 403: [], 404: [], 410: [], 413: [0]}
+    expected_pauses_s |= {406: [6, 6, 6], 429: [6, 6, 6], 500: [2, 4, 5], 0: [2, 4, 5]}
     async with subscribed_team(tmp_path) as team:
         browsers = {status: await team.subscribe() for status in expected_pauses_s}
         for status, browser in browsers.items():
-            browser.responses = [Response(status, "6" if status == 429 else "")] * 9
+            browser.responses = [Response(status, "6" if status in (406, 429) else "")] * 9
         await team.say("@bob")
         await trio.sleep(30)
 
@@ -196,22 +244,41 @@ async def test_each_status_drops_shortens_retries_or_abandons(tmp_path, virtual_
         assert browsers[413].bodies == ["@bob", ""]
         kept = {subscription.session_id for subscription in await team.stored()}
         assert [status for status, browser in browsers.items() if browser.session not in kept] == [404, 410]
-        assert (team.statistics.sent, team.statistics.abandoned, team.statistics.dropped) == (1, 6, 2)
+        assert (team.statistics.sent, team.statistics.abandoned, team.statistics.dropped) == (1, 7, 2)
 
 
 async def test_hanging_service_gets_few_requests_and_delays_no_other(tmp_path, virtual_clock, monkeypatch):
     monkeypatch.setattr(sender, "PAGE", 4)
     async with subscribed_team(tmp_path) as team:
-        slow = [await team.subscribe(f"{number}.two.invalid") for number in range(REQUESTS_PER_SERVICE + 3)]
+        users = [await team.new_member() for _ in range(REQUESTS_PER_SERVICE + 3)]
+        slow = [await team.subscribe(f"{user}.two.invalid", user=user) for user in users]
         for browser in slow:
             browser.responses = [HANG]
         for number in range(2):
-            await team.say(f"@bob {number}")
+            await team.say(f"@all {number}")
             await trio.sleep(3.5)
 
-        assert team.browser.bodies == ["@bob 0", "@bob 1"]
+        assert team.browser.bodies == ["@all 0", "@all 1"]
         assert sum(len(browser.requests) for browser in slow) == REQUESTS_PER_SERVICE
         await until(lambda: team.statistics.sent == 2 + len(slow), within_s=30)
+
+
+async def test_hanging_endpoints_of_one_user_delay_nobody_else_on_their_service(tmp_path, virtual_clock):
+    async with subscribed_team(tmp_path) as team:
+        user = await team.new_member()
+        slow = [await team.subscribe(user=user) for _ in range(REQUESTS_PER_SERVICE)]
+        for browser in slow:
+            browser.responses = [HANG]
+        for number in range(2):
+            await team.say(f"@all {number}")
+            await trio.sleep(3.5)
+        assert team.browser.bodies == ["@all 0", "@all 1"]
+
+        # Those that end while they wait must not strand the others.
+        waiting = [browser for browser in slow if not browser.requests]
+        for browser in waiting[:4]:
+            await team.commit(commands.UnsubscribePush(user), browser.session)
+        await until(lambda: team.statistics.sent == 2 + len(slow) - 4, within_s=30)
 
 
 async def test_positions_share_entries_and_an_idle_sender_does_nothing(tmp_path, virtual_clock):
