@@ -55,6 +55,8 @@ REFUSED = {
     "origin": ["http://127.0.0.1:809/", "http://127.0.0.1/", "https://127.0.0.1:8090/", "http://127.1:8090/"],
     "delimiter": [f"https://other.example{mark}.wild.example/" for mark in ("\\", "#", "?", "/", "%2f", ";", "\0")],
     "unicode": ["https://pu\u017fh.example/", "https://push\u3002example/", "https://\u00e9.wild.example/"],
+    "case folding": ["https://\u017f.wild.example/", "http\u017f://push.example/"],
+    "path": ["https://push.example/\u00e9"],
     "space": [" https://push.example/", "https://push.example/\n", "https://push.example/ HTTP/1.1\r\nHost: a"],
     "form": ["", "https://push.example./", "https://push.example/a#b", "https://push.example/" + "a" * 2048],
 }
