@@ -339,6 +339,7 @@ def test_cluster_can_be_changed_backed_up_and_restored(shell):
 @pytest.mark.smoke("auth register", "auth log-in", "auth claim", "auth require", "auth demote", "auth password")
 @pytest.mark.smoke("auth close-registration", "auth open-registration", "auth close", "auth reset-code", "auth redeem")
 @pytest.mark.smoke("auth token", "auth sessions", "auth end", "auth log-out", "auth new-claim")
+@pytest.mark.smoke("auth join-link", "auth join-links", "auth revoke-link")
 def test_auth_commands_work_on_a_real_node(shell):
     url = shell.environment["TELEGRAFT_URL"] = shell.configure("node", 1, proxies=["127.0.0.2"])
     shell.run("init --config node.toml")
@@ -350,6 +351,10 @@ def test_auth_commands_work_on_a_real_node(shell):
     shell.run(f"auth claim {shell.run('auth new-claim node').strip()}")
     shell.run("auth close-registration")
     shell.run("auth register bob", stdin=PASSWORD, exit_code=1)
+    link = shell.run("auth join-link")
+    shell.run("auth register cid --link -", stdin=f"{link}{PASSWORD}")
+    shell.run(f"auth revoke-link {shell.run('auth join-links').split()[0]}")
+    shell.run("auth register dee --link -", stdin=f"{link}{PASSWORD}", exit_code=1)
     shell.run("auth open-registration")
     shell.run("auth register bob", stdin=PASSWORD)
     shell.run("auth require bob")

@@ -8,6 +8,7 @@ from datetime import datetime
 import httpx2
 import msgspec
 
+from impl.chat.commands import LinkedChat
 from impl.client.errors import Unsendable
 from impl.http.header_formats import JOIN_FRAGMENT
 
@@ -38,6 +39,13 @@ class JoinLink(msgspec.Struct, frozen=True):
     chat_ids: tuple[int, ...]
     expires_at: datetime
     uses: int  # the number of users who registered with it
+
+
+class JoinOffer(msgspec.Struct, frozen=True):
+    """What a join link offers to the person who opens it."""
+
+    invited_by: str  # the username of its issuer
+    chats: tuple[LinkedChat, ...]
 
 
 class JoinLinkList(msgspec.Struct, frozen=True):

@@ -63,7 +63,7 @@ class JoinLinkRecord(NamedTuple):
     secret: str  # a digest
     label: str
     chat_ids: tuple[int, ...]
-    ends_ms: int  # log time at which it expires
+    ends_ms: int  # clock time at which it expires
     uses: int = 0
 
 
@@ -498,6 +498,7 @@ class PushSubscriptions(NamedTuple):
 
 class JoinLinkCreated(NamedTuple):
     link_id: int
+    ends_ms: int
 
 
 class JoinLink(NamedTuple):
@@ -507,7 +508,7 @@ class JoinLink(NamedTuple):
     issuer: int
     label: str
     chat_ids: tuple[int, ...]
-    left_ms: int  # until it expires
+    ends_ms: int
     uses: int
 
 
@@ -523,6 +524,7 @@ class LinkedChat(NamedTuple):
 class JoinOffer(NamedTuple):
     invited_by: str  # the issuer's username
     chats: tuple[LinkedChat, ...]  # those that a newcomer would join now, in the link's order
+    ends_ms: int
 
 
 REASONS = (

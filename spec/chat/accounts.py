@@ -157,7 +157,8 @@ def execute_write(state: State, command: AccountWrite, session_id: int, step_lim
         case UseSession():
             return use_session(state, command)
         case CorrectClock():
-            return state._replace(chat=chat.correct_clock(state.chat, command.ahead_ms, command.skip_to_ms)), Done()
+            corrected = state._replace(chat=chat.correct_clock(state.chat, command.ahead_ms, command.skip_to_ms))
+            return join_links.follow_correction(state, corrected), Done()
         case EndSession():
             return end_session(state, command)
         case EndOtherSessions():

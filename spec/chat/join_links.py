@@ -3,6 +3,9 @@
 A link lends its issuer's rights, and no more. It admits only to those of its chats of which the issuer is a member when
 it is used. It ends when it expires, when an administrator revokes it, and for good when the issuer stops being an
 administrator. An ended link is rejected exactly like one that never existed.
+
+Links expire by *clock time*: the latest stamp, without the offset of the latest correction. Unlike log time, it counts
+the days during which the cluster was switched off. A clock that jumps ahead thus ends links early, which is harmless.
 """
 
 from __future__ import annotations
@@ -33,7 +36,7 @@ MAX_LINK_CHATS = 20
 """Maximum number of chats of one link."""
 
 MAX_LINK_MS = 30 * 24 * 60 * 60 * 1000
-"""Maximum lifetime of a link, in log time."""
+"""Maximum lifetime of a link."""
 
 
 def create(state: State, command: CreateJoinLink) -> tuple[State, Reply]:
@@ -42,16 +45,16 @@ def create(state: State, command: CreateJoinLink) -> tuple[State, Reply]:
         return state, Rejected("not-an-administrator", 0)
     for link in state.join_links:
         if link.secret == command.secret:
-            return state, JoinLinkCreated(link.link_id)
+            return state, JoinLinkCreated(link.link_id, link.ends_ms)
     rejection = reject_new_link(state, command)
     if rejection is not None:
         return state, rejection
 
     new_id = chat.next_id(state.chat, command.proposed_id)
-    ends_ms = state.chat.time_ms + command.lasts_ms
+    ends_ms = clock_ms(state) + command.lasts_ms
     link = JoinLinkRecord(new_id, command.actor, command.secret, command.label, command.chat_ids, ends_ms)
     state = state._replace(chat=state.chat._replace(last_id=new_id), join_links=(*unexpired(state), link))
-    return state, JoinLinkCreated(new_id)
+    return state, JoinLinkCreated(new_id, ends_ms)
 
 
 def reject_new_link(state: State, command: CreateJoinLink) -> Rejected | None:
@@ -93,6 +96,12 @@ def admit(state: State, link: JoinLinkRecord, user_id: int) -> State:
     return state._replace(chat=service, join_links=links)
 
 
+def follow_correction(before: State, after: State) -> State:
+    """If a correction has set clock time back, move the ends of links with it, so that none is extended or revived."""
+    back_ms = max(clock_ms(before) - clock_ms(after), 0)
+    return after._replace(join_links=tuple(link._replace(ends_ms=link.ends_ms - back_ms) for link in after.join_links))
+
+
 # --- queries ---------------------------------------------------------------------------------------------------
 
 
@@ -100,7 +109,7 @@ def list_links(state: State, command: ListJoinLinks) -> JoinLinks | Rejected:
     if command.actor not in state.administrators:
         return Rejected("not-an-administrator", 0)
     items = [
-        JoinLink(link.link_id, link.issuer, link.label, link.chat_ids, link.ends_ms - state.chat.time_ms, link.uses)
+        JoinLink(link.link_id, link.issuer, link.label, link.chat_ids, link.ends_ms, link.uses)
         for link in unexpired(state)
     ]
     return JoinLinks(tuple(items))
@@ -111,14 +120,19 @@ def find_offer(state: State, command: FindJoinLink) -> JoinOffer | Rejected:
     if link is None:
         return Rejected("invalid-join-link", 0)
     chats = tuple(LinkedChat(subject.chat_id, subject.name) for subject in chats_of(state, link))
-    return JoinOffer(username_of(state.chat, link.issuer), chats)
+    return JoinOffer(username_of(state.chat, link.issuer), chats, link.ends_ms)
 
 
 # --- helpers ---------------------------------------------------------------------------------------------------
 
 
+def clock_ms(state: State) -> int:
+    corrections = state.chat.corrections
+    return state.chat.stamp_ms - (corrections[-1].ahead_ms if corrections else 0)
+
+
 def unexpired(state: State) -> list[JoinLinkRecord]:
-    return [link for link in state.join_links if state.chat.time_ms < link.ends_ms]
+    return [link for link in state.join_links if clock_ms(state) < link.ends_ms]
 
 
 def valid_link(state: State, secret: str) -> JoinLinkRecord | None:

@@ -459,10 +459,12 @@ def to_json(value: Any, state: State = _EMPTY, chat_id: int = 0) -> Any:
         case file_types.StoredFile():
             created = _time_json(value.file_id, chat.id_ahead_ms(state.chat, value.file_id), "created_at")
             return _fields_json(value._asdict(), state) | created
-        case account.JoinLink():
+        case account.JoinLink() | account.JoinLinkCreated():
             encoded = _fields_json(value._asdict(), state)
-            del encoded["left_ms"]
-            return encoded | {"expires_at": ANY}  # it depends on the node's clock
+            del encoded["ends_ms"]
+            return encoded | _time_json(value.ends_ms << chat.TIME_SHIFT, 0, "expires_at")
+        case account.JoinOffer():
+            return {"invited_by": value.invited_by, "chats": to_json(value.chats, state)}
         case timeline.Timeline():
             cursors = {"position": str(value.position), "previous": value.previous or None, "next": value.next or None}
             return {"items": to_json(value.items, state, chat_id), "as_of": value.as_of, **cursors}

@@ -201,8 +201,9 @@ def _join_links(api: Recording, phase: str) -> None:
     if api.cluster.format < 9:
         return
     chat_id = api.write("ann", "POST /v1/chats", {"name": f"gate {phase}", "private": True})["chat_id"]
+    lasts_s = 30 * 24 * 60 * 60  # must reach past the fixed date at which simulated clusters start
     for name, status in (("kept", 201), ("revoked", 403)):
-        link = api.call("ann", "POST /v1/join-links", {"chat_ids": [chat_id], "label": name})
+        link = api.call("ann", "POST /v1/join-links", {"chat_ids": [chat_id], "label": name, "lasts_s": lasts_s})
         registration = {"password": PASSWORD, "join_secret": link["secret"]}
         api.write("", "POST /v1/users", registration | {"username": f"{name}_{phase}"})
         api.later("", "POST /v1/users", registration | {"username": f"later_{name}_{phase}"}, status=status)

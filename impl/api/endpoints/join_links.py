@@ -12,6 +12,7 @@ from impl.api.parameters import Caller, ClientAddress, LinkId
 from impl.api.routing import Operation
 from impl.chat import commands
 from impl.chat.secrets import digest_of, new_secret
+from impl.chat.snowflake import EPOCH_MS
 from impl.http import problems
 from impl.http.header_formats import ID_MAX, JOIN_FRAGMENT
 
@@ -33,10 +34,9 @@ class JoinLinkEndpoints(EndpointGroup):
             raise problems.invalid([(f"chat_ids.{chat_ids.index(max(chat_ids))}", "too large for a chat id")])
 
         secret = new_secret(self._context.environment.entropy)
-        lasts_ms = body.lasts_s * 1000
-        expires_at = schemas.timestamp(self._context.now_ms() + lasts_ms)
-        command = commands.CreateJoinLink(actor, digest_of(secret), body.label, chat_ids, lasts_ms)
+        command = commands.CreateJoinLink(actor, digest_of(secret), body.label, chat_ids, body.lasts_s * 1000)
         created = await self._execute(command, commands.JoinLinkCreated)
+        expires_at = schemas.timestamp(EPOCH_MS + created.ends_ms)
         return schemas.JoinLinkCreated(
             link_id=str(created.link_id), secret=secret, path=f"/{JOIN_FRAGMENT}{secret}", expires_at=expires_at
         )
@@ -45,8 +45,7 @@ class JoinLinkEndpoints(EndpointGroup):
     async def join_links(self, actor: Caller) -> schemas.JoinLinkList:
         """List the join links that are valid, without their secrets. Administrators only."""
         reply = await self._execute(commands.ListJoinLinks(actor), commands.JoinLinks)
-        now_ms = self._context.now_ms()
-        return schemas.JoinLinkList(items=tuple(schemas.join_link(link, now_ms) for link in reply.items))
+        return schemas.JoinLinkList(items=tuple(map(schemas.join_link, reply.items)))
 
     @Operation("DELETE", "/v1/join-links/{link}", problems=(problems.NOT_AN_ADMINISTRATOR,), cost=costs.REVOCATION)
     async def revoke_join_link(self, actor: Caller, link_id: LinkId) -> schemas.Done:

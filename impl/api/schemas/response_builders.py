@@ -27,7 +27,7 @@ from impl.api.schemas.responses import (
     UserItem,
 )
 from impl.chat import commands
-from impl.chat.snowflake import unix_ms
+from impl.chat.snowflake import EPOCH_MS, unix_ms
 from impl.chat.text import CLEANERS, clean_line, clean_paragraph
 from impl.node.service import ClusterView, MemberView, NodeStatus, cluster_status
 from impl.runtime.steps import join_in_steps
@@ -243,14 +243,13 @@ def session_item(session: commands.Session, now_ms: int, current_id: int) -> Ses
     )
 
 
-def join_link(link: commands.JoinLink, now_ms: int) -> JoinLink:
-    """Describe a join link at the Unix time ``now_ms``."""
+def join_link(link: commands.JoinLink) -> JoinLink:
     return JoinLink(
         link_id=str(link.link_id),
         issuer=str(link.issuer),
         label=link.label,
         chat_ids=tuple(map(str, link.chat_ids)),
-        expires_at=timestamp(now_ms + link.left_ms),
+        expires_at=timestamp(EPOCH_MS + link.ends_ms),
         uses=link.uses,
     )
 

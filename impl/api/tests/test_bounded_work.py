@@ -29,6 +29,9 @@ from impl.api.tests.work_meter import Meter
 from impl.chat import commands
 from impl.chat.commands.batch_entry import can_batch
 from impl.chat.node import large_queries
+from impl.chat.node.node import ChatNode
+from impl.chat.push.settings import PushSettings
+from impl.chat.push.tests.browsers import HOSTS, SERVER_KEY, Browser
 from impl.chat.rules import dispatch, erasure, user_views
 from impl.chat.secrets import digest_of
 from impl.chat.store.unread import MAX_SEGMENTS
@@ -326,6 +329,7 @@ def chat_cases(data, config):
         case("POST /v1/users", "", {"username": "gus", "password": PASSWORD, "join_secret": "link0"}),
         case("DELETE /v1/join-links/{link}", link=data.link, caller="eve"),
         case("POST /v1/sessions", "", {"username": "ann", "password": PASSWORD}),
+        case("PUT /v1/push/subscription", "", Browser(1).to_json()),
         case("POST /v1/tokens", "", {"label": "bot"}),
         case("PUT /v1/users/me/profile", "", {"name": "Ann", "about": "!" * limits.ABOUT_MAX_CHARACTERS}),
         case("POST /v1/administrators", "", {"claim": "used up"}, status=403),
@@ -406,6 +410,14 @@ def plugin_cases(_data, _config):
 # --- measuring -------------------------------------------------------------------------------------------------------
 
 
+class NodeWithPushRoutes(ChatNode):
+    """Accepts push subscriptions, but sends nothing."""
+
+    def __init__(self, config, environment):
+        super().__init__(config, environment)
+        self.push_settings = PushSettings(SERVER_KEY, HOSTS)
+
+
 @asynccontextmanager
 async def running_node(folder, environment, **options):
     http, peer = (f"127.0.0.1:{port}" for port in free_ports(2))
@@ -413,7 +425,7 @@ async def running_node(folder, environment, **options):
         cluster="work", node_id=1, data_dir=folder, http=http, peer=peer, user_writes_per_s=0, **options
     )
     format_node(config, join=False)
-    server = NodeServer(config, environment)
+    server = NodeServer(config, environment, NodeWithPushRoutes)
     event_loop.install()
     async with trio.open_nursery() as nursery:
         await nursery.start(server.run)

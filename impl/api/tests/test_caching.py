@@ -1,5 +1,7 @@
 """The Cache-Control and ETag headers of each route."""
 
+import json
+
 import pytest
 
 from harness.chat.workloads.websocket_client import Socket
@@ -10,6 +12,8 @@ from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import FakeCluster, FakeService
 from impl.api.tests.minimal_requests import minimal_request
 from impl.api.tests.subscription_server import SubscribableService, subscription_server
+from impl.chat.push.settings import PushSettings
+from impl.chat.push.tests.browsers import HOSTS, SERVER_KEY, Browser
 
 KEPT = ("/v1/openapi.json", "/openapi.json", "/", "/page/main.js")
 """The same for everybody, until the node is of another release: a cache stores them, and asks each time."""
@@ -17,7 +21,7 @@ KEPT = ("/v1/openapi.json", "/openapi.json", "/", "/page/main.js")
 STREAMED = ("/metrics", "/v1/cluster/snapshot", "/v1/chats/{chat}/files/{file}")
 """Different each time, or too long to compare."""
 
-BODIES = {"post_to_webhook": b'{"text": "hello"}'}
+BODIES = {"post_to_webhook": b'{"text": "hello"}', "subscribe_push": json.dumps(Browser(1).to_json()).encode()}
 """By endpoint, where the smallest body that fits the schema is refused."""
 
 LISTENING = {
@@ -42,7 +46,9 @@ OTHERS = [
 def app(monkeypatch):
     monkeypatch.setattr(passwords, "_hash", lambda *_: "a hash")
     monkeypatch.setattr(passwords, "_verify", lambda *_: True)
-    return create_app(FakeService(), cluster=FakeCluster(), metrics=lambda: b"")
+    service = FakeService()
+    service.push_settings = PushSettings(SERVER_KEY, HOSTS)
+    return create_app(service, cluster=FakeCluster(), metrics=lambda: b"")
 
 
 async def check_headers(app, method, path, body, caching, *, has_etag):

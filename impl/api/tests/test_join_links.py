@@ -78,6 +78,13 @@ async def test_expired_link_registers_nobody(team):
     assert problem_of(await team.join("bob", link["secret"])) == "invalid-join-link"
 
 
+async def test_link_is_listed_with_the_expiry_that_its_creation_reported(team):
+    team.service.now_ms += JOIN_LINK_DEFAULT_S * 500
+    await team.join("bob", team.link["secret"])
+    (listed,) = (await team.ask(team.ann, "GET", "/v1/join-links")).json["items"]
+    assert listed["expires_at"] == team.link["expires_at"]
+
+
 async def test_invalid_requests_are_refused_with_their_cause(team):
     assert "password" in (await team.join("bob", team.link["secret"], None)).json["detail"]
     bodies = {

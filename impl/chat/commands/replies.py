@@ -518,6 +518,7 @@ class PushSubscriptions(msgspec.Struct, frozen=True, array_like=True, tag=130):
 
 class JoinLinkCreated(msgspec.Struct, frozen=True, array_like=True, tag=140):
     link_id: int
+    ends_ms: int  # as in ``JoinLink``
 
 
 class JoinLink(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -527,7 +528,7 @@ class JoinLink(msgspec.Struct, frozen=True, array_like=True, gc=False):
     issuer: int  # the user id of the administrator who created it
     label: str
     chat_ids: tuple[int, ...]
-    left_ms: int  # the log time until it expires
+    ends_ms: int  # the cluster time at which it expires, from the Snowflake epoch
     uses: int  # the number of users who registered with it
 
 
@@ -547,6 +548,7 @@ class JoinOffer(msgspec.Struct, frozen=True, array_like=True, tag=142):
 
     invited_by: str  # the username of its issuer
     chats: tuple[LinkedChat, ...]
+    ends_ms: int  # as in ``JoinLink``
 
 
 REASONS = (

@@ -52,6 +52,7 @@ from impl.chat.node.data_directory import DATABASE, is_disk_full, open_configure
 from impl.chat.node.file_quota import FileQuota
 from impl.chat.node.id_clock import IdClock
 from impl.chat.node.large_queries import MAY_BE_LARGE, LargeQueries
+from impl.chat.node.link_queries import LINK_QUERIES, query_links
 from impl.chat.node.log_shortener import LogShortener
 from impl.chat.node.maintenance import (
     LogEraser,
@@ -309,6 +310,8 @@ class ChatNode:
         query: Any = command
         in_session = isinstance(query, QueryInSession)
         request = query.command if in_session else query
+        if type(request) in LINK_QUERIES:
+            return query_links(self.raft, query, deadline)
         source = self._large_queries if type(request) in MAY_BE_LARGE else self.raft
 
         # A stale read without a session trusts the caller's user id, so it must not use a state that is too old to

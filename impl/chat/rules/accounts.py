@@ -292,11 +292,15 @@ def use_session(state: State, progress: Progress, command: commands.UseSession, 
 def correct_clock(state: State, progress: Progress, command: commands.CorrectClock, _session_id: int) -> Done:
     """Record how far the time in new ids is ahead of the true time, after a clock was set back."""
     state.cache.flush_readable()  # ``read_messages`` dates buffered messages by the latest correction
+    before_ms = progress.clock_ms
     progress.stamp_ms = max(progress.stamp_ms, min(command.skip_to_ms, TIME_MAX_MS))
     ahead_ms = min(max(command.ahead_ms, 0), progress.stamp_ms)
     progress.correction = Correction(progress.last_id, ahead_ms, progress.stamp_ms)
     save_correction(state.database.conn, progress.correction)
     update_user_version(state.database.conn)
+
+    if progress.clock_ms < before_ms:  # this must neither extend nor revive a join link
+        state.database.conn.execute("UPDATE join_links SET ends_ms = ends_ms - ?", (before_ms - progress.clock_ms,))
     return Done()
 
 

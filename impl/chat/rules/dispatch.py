@@ -188,7 +188,7 @@ def _lacks_actor(state: State, request: Any) -> bool:
 def _check_registration(state: State, progress: Progress, request: Write, scope: bytes) -> Rejected | None:
     """Return the rejection for a caller who may not create a user, or None. Retries of answered requests are exempt."""
     if type(request) is commands.RegisterByLink:
-        is_admitted = join_links.find(state, progress.time_ms, request.secret) is not None
+        is_admitted = join_links.find(state, progress.clock_ms, request.secret) is not None
         rejection = join_links.INVALID
     else:
         is_admitted = not accounts.is_registration_closed(state, state.session_id)
@@ -251,7 +251,7 @@ def register(
     if isinstance(reply, commands.UserCreated) and progress.last_id > previous_id:  # a retry assigns no id
         accounts.save_password(state, reply.user_id, command.password)
         if type(command) is commands.RegisterByLink:
-            link = join_links.find(state, progress.time_ms, command.secret)
+            link = join_links.find(state, progress.clock_ms, command.secret)
             assert link is not None, "the link was checked"
             join_links.use(state, progress, link, reply.user_id)
     return reply

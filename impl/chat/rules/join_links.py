@@ -25,22 +25,24 @@ def create(state: State, progress: Progress, command: commands.CreateJoinLink, _
     if command.actor not in accounts.load_administrators(state):
         return Rejected("not-an-administrator", 0)
     connection = state.database.conn
-    if existing := connection.execute("SELECT link_id FROM join_links WHERE secret = ?", (command.secret,)).fetchone():
+    select = "SELECT link_id, ends_ms FROM join_links WHERE secret = ?"
+    if existing := connection.execute(select, (command.secret,)).fetchone():
         return commands.JoinLinkCreated(*existing)
     if rejection := _check_terms(state, command):
         return rejection
-    (count,) = connection.execute("SELECT count(*) FROM join_links WHERE ends_ms > ?", (progress.time_ms,)).fetchone()
+    (count,) = connection.execute("SELECT count(*) FROM join_links WHERE ends_ms > ?", (progress.clock_ms,)).fetchone()
     if count >= commands.MAX_JOIN_LINKS:
         return Rejected("too-many-links", 0)
 
     link_id = progress.next_id(command.proposed_id)
     progress.last_id = link_id
     chat_ids = msgspec.json.encode(command.chat_ids).decode()
-    row = (link_id, command.actor, command.secret, command.label, chat_ids, progress.time_ms + command.lasts_ms)
-    connection.execute("DELETE FROM join_links WHERE ends_ms <= ?", (progress.time_ms,))
+    ends_ms = progress.clock_ms + command.lasts_ms
+    row = (link_id, command.actor, command.secret, command.label, chat_ids, ends_ms)
+    connection.execute("DELETE FROM join_links WHERE ends_ms <= ?", (progress.clock_ms,))
     connection.execute("INSERT INTO join_links VALUES (?, ?, ?, ?, ?, ?, 0)", row)
     update_user_version(connection)
-    return commands.JoinLinkCreated(link_id)
+    return commands.JoinLinkCreated(link_id, ends_ms)
 
 
 def _check_terms(state: State, command: commands.CreateJoinLink) -> Rejected | None:
@@ -87,7 +89,7 @@ def find(state: State, now_ms: int, secret: str) -> JoinLink | None:
 def _unexpired(state: State, now_ms: int, clause: str, *values: str) -> tuple[JoinLink, ...]:
     select = f"SELECT link_id, issuer, label, chat_ids, ends_ms, uses FROM join_links WHERE ends_ms > ? {clause}"
     return tuple(
-        JoinLink(link_id, issuer, label, tuple(msgspec.json.decode(chat_ids)), ends_ms - now_ms, uses)
+        JoinLink(link_id, issuer, label, tuple(msgspec.json.decode(chat_ids)), ends_ms, uses)
         for link_id, issuer, label, chat_ids, ends_ms, uses in state.database.conn.execute(select, (now_ms, *values))
     )
 
@@ -108,15 +110,15 @@ def _offered_chats(state: State, link: JoinLink) -> tuple[LinkedChat, ...]:
 def list_links(state: State, query: commands.ListJoinLinks) -> Reply:
     if query.actor not in accounts.load_administrators(state):
         return Rejected("not-an-administrator", 0)
-    return commands.JoinLinks(_unexpired(state, state.progress.time_ms, "ORDER BY link_id"))
+    return commands.JoinLinks(_unexpired(state, state.progress.clock_ms, "ORDER BY link_id"))
 
 
 def find_offer(state: State, query: commands.FindJoinLink) -> Reply:
-    link = find(state, state.progress.time_ms, query.secret)
+    link = find(state, state.progress.clock_ms, query.secret)
     if link is None:
         return INVALID
     (username,) = state.database.conn.execute("SELECT username FROM users WHERE user_id = ?", (link.issuer,)).fetchone()
-    return commands.JoinOffer(username, _offered_chats(state, link))
+    return commands.JoinOffer(username, _offered_chats(state, link), link.ends_ms)
 
 
 HANDLERS: Final[Handlers] = {

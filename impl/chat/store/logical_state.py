@@ -236,6 +236,11 @@ class Progress(msgspec.Struct):
     snapshots_abandoned: int = 0  # snapshots abandoned because the -wal file grew too large
     installs: int = 0  # snapshots installed
 
+    @property
+    def clock_ms(self) -> int:
+        """The cluster time of the latest stamp. Unlike log time, it includes downtime, and can be set back."""
+        return self.stamp_ms - self.correction.ahead_ms
+
     def next_id(self, proposed_id: int) -> int:
         """Return the next id to assign: ``proposed_id``, or ``last_id + 1`` if that is greater.
 

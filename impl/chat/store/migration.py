@@ -218,7 +218,7 @@ FORMAT_9_SCHEMA: Final[dict[str, tuple[str, ...]]] = {
             secret   TEXT NOT NULL UNIQUE,  -- a digest
             label    TEXT NOT NULL,
             chat_ids TEXT NOT NULL,         -- a JSON array
-            ends_ms  INTEGER NOT NULL,      -- log time
+            ends_ms  INTEGER NOT NULL,      -- clock time
             uses     INTEGER NOT NULL
         ) STRICT
         """,

@@ -30,7 +30,6 @@ if TYPE_CHECKING:
         FoundMessages,
         Invitation,
         Invitations,
-        JoinOffer,
         LinkedChat,
         MarkerMoved,
         Members,
@@ -69,7 +68,7 @@ if TYPE_CHECKING:
         Unsendable,
     )
     from impl.client.file_sources import FileSource
-    from impl.client.join_links import JoinLink, NewJoinLink
+    from impl.client.join_links import JoinLink, JoinOffer, NewJoinLink
     from impl.client.options import ClientOptions, NotificationLevel, Role, Scope
     from impl.client.requests import FileUsage
     from impl.client.retry_loop import Answer, ClientStatistics, SendOutcome
@@ -163,7 +162,7 @@ _NAMES_BY_MODULE = {
         "Unsendable",
     ),
     "impl.client.file_sources": ("FileSource",),
-    "impl.client.join_links": ("JoinLink", "NewJoinLink"),
+    "impl.client.join_links": ("JoinLink", "JoinOffer", "NewJoinLink"),
     "impl.client.options": ("ClientOptions", "NotificationLevel", "Role", "Scope"),
     "impl.client.requests": ("FileUsage",),
     "impl.client.retry_loop": ("Answer", "ClientStatistics", "SendOutcome"),

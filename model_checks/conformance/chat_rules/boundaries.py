@@ -505,6 +505,14 @@ def link_expiry(driver: Driver) -> None:
     driver.do(InSession(session, creation._replace(secret="brief", lasts_ms=1)))
     driver.write(account.RegisterByLink("t", "zoe", PASSWORD, "brief", driver.stamp(later_ms=1)))
 
+    # Downtime and jumps ahead count in full, and setting the clock back changes no lifetime.
+    lasts_ms = creation.lasts_ms
+    driver.do(InSession(session, creation._replace(secret="last")))
+    for ahead_ms, later_ms in ((lasts_ms, 0), (1, 0), (lasts_ms, 0), (lasts_ms, lasts_ms), (2 * lasts_ms, 0)):
+        driver.write(account.CorrectClock(ahead_ms, proposed_id=driver.stamp(later_ms=later_ms)))
+        driver.do(InSession(session, account.ListJoinLinks(ann)))
+        use_link(driver, "last")
+
 
 def link_limit(driver: Driver) -> None:
     (ann,) = driver.register("ann")

@@ -17,7 +17,7 @@ MAX_LINK_CHATS: Final = 20
 """The most chats of one join link."""
 
 MAX_LINK_MS: Final = 30 * 24 * 60 * 60 * 1000
-"""The longest lifetime of a join link, in log time."""
+"""The longest lifetime of a join link."""
 
 
 @declare(8, replies.JoinLinkCreated, Route("POST /v1/join-links"), access=Access.SESSION, rules=())
