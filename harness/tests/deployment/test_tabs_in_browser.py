@@ -24,7 +24,9 @@ REFUSE_SOCKETS = """window.WebSocket = class extends WebSocket {
 STALL_DOWNLOADS = """async (chat) => {
   const { Transfers } = await import("/page/transfers.js");
   const headers = { Authorization: `Bearer ${JSON.parse(localStorage.getItem("telegraft.session")).token}` };
-  const stall = (signal) => fetch(`/v1/events?chat=${chat}`, { headers, signal, cache: "no-store" });
+  // Requests with credentials would get six connections of their own.
+  const options = { headers, cache: "no-store", credentials: "omit" };
+  const stall = (signal) => fetch(`/v1/events?chat=${chat}`, { ...options, signal });
   new Transfers().run("down", async (signal) => (await stall(signal)).text());
 }"""
 
