@@ -27,7 +27,7 @@ from spec.chat.account_types import (
     State,
 )
 from spec.chat.types import Chat, Rejected
-from spec.chat.user_views import username_of
+from spec.chat.user_views import Marker, username_of
 
 MAX_JOIN_LINKS = 100
 """Maximum number of unexpired links in a cluster."""
@@ -84,16 +84,23 @@ def revoke(state: State, command: RevokeJoinLink) -> tuple[State, Reply]:
 
 
 def admit(state: State, link: JoinLinkRecord, user_id: int) -> State:
-    """Count a use of the link, and let the user who has just registered join its chats like an invited user."""
+    """Count a use of the link, and let the user who has just registered join its chats like an invited user.
+
+    The user's read markers start at the joins. Otherwise no new message could be marked read before the whole history.
+    """
     service = state.chat
+    markers = list(state.personal.markers)
     for subject in chats_of(state, link):
         if user_id not in subject.banned:  # an id can be banned before it is assigned
             service = chat.with_chat(service, chat.with_guest(subject, user_id))
-        service, _ = chat.write_on_chat(service, service.last_id + 1, chat.Join(user_id, subject.chat_id, txn_id=""))
+        join = chat.Join(user_id, subject.chat_id, txn_id="")
+        service, reply = chat.write_on_chat(service, service.last_id + 1, join)
+        if isinstance(reply, chat.Posted):
+            markers.append(Marker(user_id, subject.chat_id, reply.seq))
 
     used = link._replace(uses=link.uses + 1)
     links = tuple(used if other == link else other for other in state.join_links)
-    return state._replace(chat=service, join_links=links)
+    return state._replace(chat=service, personal=state.personal._replace(markers=tuple(markers)), join_links=links)
 
 
 def follow_correction(before: State, after: State) -> State:

@@ -62,6 +62,17 @@ async def test_wrong_links_cost_no_hash_and_share_a_rate_limit(team, monkeypatch
     assert problems == ["invalid-join-link"] * (burst - 2) + ["too-many-attempts"] * 2
 
 
+@pytest.mark.long
+async def test_only_messages_after_the_join_are_unread_for_a_newcomer(team):
+    await team.ask(team.ann, "PUT", f"/v1/chats/{team.chat}/messages/old", {"text": "@all before"})
+    await team.join("bob", team.link["secret"])
+    await team.ask(team.ann, "PUT", f"/v1/chats/{team.chat}/messages/new", {"text": "@all after"})
+
+    token = (await team.log_in("bob")).json["token"]
+    summary = (await team.ask(token, "GET", f"/v1/chats/{team.chat}")).json
+    assert (summary["unread"], summary["notifications"]) == (1, 1)
+
+
 async def test_revoked_link_answers_only_a_retry_and_keeps_its_password(team):
     secret = team.link["secret"]
     first = await team.join("bob", secret)

@@ -78,6 +78,7 @@ def use(state: State, progress: Progress, link: JoinLink, user_id: int) -> None:
         admission.add_guest(state, chat.chat_id, user_id)
         join = commands.Join(user_id, chat.chat_id, txn_id="")
         chats.join(state, progress, join, progress.next_id(user_id), membership_of(state, user_id, chat.chat_id))
+        state.cache.set_marker(user_id, chat.chat_id, membership_of(state, user_id, chat.chat_id).as_of)
 
 
 def find(state: State, now_ms: int, secret: str) -> JoinLink | None:
