@@ -1,4 +1,4 @@
-"""The seeded browser test passes on the web UI, and fails with each bug that hides messages."""
+"""The seeded browser test passes on the web UI, and fails with each bug that hides messages or misplaces notifications."""
 
 import re
 
@@ -11,9 +11,12 @@ from harness.tools.browser_check import main
 pytestmark = pytest.mark.deploy
 
 FINDINGS = {
-    "empty-after-edits": (4, r"page shows none of the \d+ rows"),
-    "read-while-scrolled-up": (5, r"ann's marker in tea .* were never on screen"),
-    "empty-after-offline": (7, r"bob: online\n +check\n(.*\n)*.*bob's page shows none of the \d+ rows of tea"),
+    "empty-after-edits": (3, r"page shows none of the \d+ rows"),
+    "read-while-scrolled-up": (1, r"marker in \w+ .* were never on screen"),
+    "empty-after-offline": (1, r"ann: online\n(.*\n)*.*ann's page shows none of the \d+ rows of milk"),
+    "read-without-focus": (1, r"ann: blur in tea\n(.*\n)*.*ann's marker in tea .* were never on screen"),
+    "announce-only-mentions": (4, r"bob's page has shown no notification of message \d+ of bot"),
+    "announce-the-backlog": (4, r"was notified of .* is older than the page"),
 }
 """For each bug, a seed that finds it early, and what it reports."""
 
@@ -25,11 +28,11 @@ def chromium():
 
 
 def test_the_seeds_that_find_the_bugs_are_valid_without_them(capsys):
-    code = main(["--seeds", "4..7"])
+    code = main(["--seeds", "1..4"])
     output = capsys.readouterr().out
     assert code == 0, output
     assert "4 kill" in output
-    assert re.search(r"\d messages marked read, 40 pages", output)
+    assert re.search(r"\d messages marked read, \d+ notifications, 40 pages", output)
 
 
 @pytest.mark.parametrize("bug", BUGS)
