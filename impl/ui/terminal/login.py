@@ -30,6 +30,11 @@ async def log_in(
     except RequestInvalid as error:
         if error.status != 401:
             raise
+    if await _is_registration_closed(client):
+        raise ChatStartError(
+            "wrong username or password. Registration is closed; with a join link, create an account by running "
+            "`telegraft auth register NAME --link -`"
+        )
     again = ask(f"Wrong password or unknown user. To create an account for {username}, type the password again: ")
     if again != password:
         raise ChatStartError("wrong username or password")
@@ -44,6 +49,13 @@ async def _is_name_free(client: Client, username: str) -> bool:
     except RequestRejected as error:
         if error.reply.reason != "session-needed":
             raise
+        return False
+
+
+async def _is_registration_closed(client: Client) -> bool:
+    try:
+        return not await client.is_registration_open()
+    except RequestInvalid:  # an earlier release lacks the route
         return False
 
 

@@ -53,3 +53,15 @@ async def test_registration_repeats_the_password_if_lookups_require_login():
     assert await typed(service, GOOD) == ["Password of ann: "]
     first, second = await typed(service, GOOD, GOOD, username="bob")
     assert (first, second[:30]) == ("Password of bob: ", "Wrong password or unknown user")
+
+
+@pytest.mark.long
+async def test_no_account_is_offered_while_registration_is_closed():
+    service = InMemoryService()
+    async with Client(["http://node"], transport=httpx2.ASGITransport(create_app(service))) as client:
+        user_id = (await client.register("ann", GOOD)).user_id
+        ann = await client.log_in("ann", GOOD)
+        await ann.set_administrator(user_id)
+        await ann.set_registration(False)
+    with pytest.raises(ChatStartError, match="join link"):
+        await typed(service, GOOD, username="bob")

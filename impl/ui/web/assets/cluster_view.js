@@ -209,7 +209,7 @@ export class ClusterView {
       : [...this.states.values()].filter(({ role }) => role === "leader");
     const { write_ms } = leaders.sort((one, other) => other.term - one.term)[0] ?? {};
     this.writes.hidden = !write_ms;
-    this.writeTime.textContent = `${write_ms < 10 ? write_ms : Math.round(write_ms)} ms`;
+    if (write_ms) this.writeTime.textContent = `${write_ms < 10 ? write_ms : Math.round(write_ms)} ms`;
     this.rate.textContent = String(Math.round(this.rates.at(-1) ?? 0));
   }
 }

@@ -61,7 +61,7 @@ export function joinPage(cluster, session, { onJoin, logOut }) {
       location.replace(JOIN_PAGE);
     }
 
-    const text = `You are logged in as ${session.username}. This link from ${invited_by} creates a new account.`;
+    const text = `You are logged in as ${session.username}. This link from ${invited_by} creates a new account. To enter a private chat with this one, ask ${invited_by} for an invitation.`;
     const links = chats.map(({ chat_id, name }) => h("a", { href: `#${chat_id}` }, `Open ${isolate(name)}`));
     explain("You already have an account", text, ...links, actionButton("Log out and create another", startOver));
   }

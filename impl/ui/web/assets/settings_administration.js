@@ -59,7 +59,7 @@ async function firstAdministrator({ chats, cluster, me, reload }) {
   const done = () => reload("You are the first administrator.");
   if (needs_sessions) {
     const secret = verbatimField("Claim secret", { type: "password" }, 200);
-    const note = "Paste the contents of the file first-administrator. It is in the data directory of the node that bootstrapped the cluster, whose log names it.";
+    const note = "Paste the contents of the file first-administrator. It is in the data directory of each node, whose log names it.";
     const submit = async () => {
       const claim = cluster.request("POST", "/v1/administrators", { body: { claim: secret.read() } });
       await claim.catch(async (error) => (await isAdministrator(chats)) || Promise.reject(error)); // a lost attempt may have used it

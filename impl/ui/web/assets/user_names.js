@@ -16,6 +16,7 @@ const BLANKS = /[\s\u115f\u1160\u2800\u3164\uffa0]+/g;
 const INVISIBLE = /[\s\p{Cc}\p{Cf}\p{Default_Ignorable_Code_Point}]/gu;
 const ACCENTS_AND_PUNCTUATION = /[\u0300-\u036f\p{P}]/gu;
 const LIKE_LATIN = /[\p{Script=Cyrillic}\p{Script=Greek}]/u;
+const BOT_SUFFIX = /\p{Ps}bot\p{Pe}/iu; // a notification's title has no other mark for a bot
 
 export const CLOSED_ACCOUNT = "a closed account";
 
@@ -67,7 +68,7 @@ export class UserNames {
 
   isAmbiguous({ name, key }) {
     this.bearers ??= this.countBearers();
-    return !this.knowsEveryone || !key || this.bearers.get(key) > 1 || mixesAlphabets(name);
+    return !this.knowsEveryone || !key || this.bearers.get(key) > 1 || mixesAlphabets(name) || BOT_SUFFIX.test(name.normalize("NFKD").replace(INVISIBLE, ""));
   }
 
   /** Return the number of users that each key may refer to: by display name, by username, or by both together. */

@@ -50,6 +50,10 @@ def test_a_name_that_reads_like_another_users_has_its_username(name):
     assert name_of_bob(node_with(name, "Zoë Weiß")) == f"{name} (bob)"
 
 
+def test_a_name_that_imitates_a_bot_is_shown_with_its_username():
+    assert name_of_bob(node_with("monitor (Bot)")) == "monitor (Bot) (bob)"
+
+
 def test_the_username_comes_and_goes_with_a_namesake():
     node = node_with("Sam")
     assert name_of_bob(node) == "Sam"
