@@ -1,4 +1,4 @@
-"""The seeded browser test passes on the web UI, and fails with each bug that hides messages or misplaces notifications."""
+"""The seeded browser test passes on the web UI, and fails with each injected bug."""
 
 import re
 
