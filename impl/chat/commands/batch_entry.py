@@ -49,7 +49,11 @@ class BatchEntry(msgspec.Struct, frozen=True, array_like=True):
 
 def can_batch(commands: Iterable[Write]) -> bool:
     """Return whether these commands may form a batch entry."""
-    return all(schema_of(command) <= BATCH_SCHEMA or shared_bytes(command) for command in commands)
+    return all(schema_of(command) <= BATCH_SCHEMA or _is_from_bot(command) for command in commands)
+
+
+def _is_from_bot(command: Write) -> bool:
+    return type(command) is WriteInSession and type(command.command) is SendAsBot
 
 
 def schema_of_batch(commands: Iterable[Write]) -> int:
