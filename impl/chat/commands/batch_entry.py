@@ -53,7 +53,8 @@ def can_batch(commands: Iterable[Write]) -> bool:
 
 
 def _is_from_bot(command: Write) -> bool:
-    return type(command) is WriteInSession and type(command.command) is SendAsBot
+    plain = command.command if type(command) is WriteInSession else command
+    return type(plain) is SendAsBot
 
 
 def schema_of_batch(commands: Iterable[Write]) -> int:
