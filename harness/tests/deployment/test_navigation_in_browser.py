@@ -12,7 +12,7 @@ from harness.tools.browser_user import RECORD_NOTIFICATIONS
 pytestmark = pytest.mark.deploy
 
 WAIT_MS = 60_000
-SHARE_NOTIFICATIONS = "window.notified = { push: (text) => recordNotification(text) }"
+SHARE_NOTIFICATIONS = "window.notified = { push: (text) => shareNotification(text) }"
 
 
 def register(url, username):
@@ -48,7 +48,7 @@ def context():
 
 def test_two_tabs_notify_once_per_message_and_agree_on_the_count(context, tmp_path):
     notified = []
-    context.expose_function("recordNotification", lambda text: notified.append(text))
+    context.expose_function("shareNotification", lambda text: notified.append(text))
     context.add_init_script(f"{SHARE_NOTIFICATIONS}; {RECORD_NOTIFICATIONS}")
 
     def say(chat, text):
