@@ -80,7 +80,12 @@ class SubscriptionEndpoints(EndpointGroup):
     ) -> Response:
         """Open a WebSocket for sending and receiving messages."""
         subscriber = self._subscribe(
-            actor, position, only_chat, skips=wants_progress, wants_presence=wants_presence, wants_invitations=wants_invitations
+            actor,
+            position,
+            only_chat,
+            skips=wants_progress,
+            wants_presence=wants_presence,
+            wants_invitations=wants_invitations,
         )
         # ``ID_MAX`` means "from now". Read at once to fix that position, before the client grants its first credits.
         if position == ID_MAX:

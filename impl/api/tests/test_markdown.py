@@ -35,7 +35,10 @@ async def test_each_text_gets_its_tree_from_a_worker_thread(monkeypatch):
 
 async def test_each_text_gets_its_mentions_and_broadcasts():
     answer = await post(create_app(FakeService()), "@Ann and @here", "`@all`")
-    assert answer.json["mentions"] == [{"names": ["ann", "here"], "broadcasts": ["here"]}, {"names": [], "broadcasts": []}]
+    assert answer.json["mentions"] == [
+        {"names": ["ann", "here"], "broadcasts": ["here"]},
+        {"names": [], "broadcasts": []},
+    ]
     MarkdownTrees.model_validate_json(answer.body)
 
 
