@@ -49,7 +49,7 @@ class Registration(Body):
 
 class JoinLinkCreated(Body):
     link_id: Id
-    secret: str = Field(repr=False, description="Whoever has it can register. It is shown only once.")
+    secret: str = Field(repr=False, description="Anyone with it can register. It is shown only once.")
     path: str = Field(repr=False, description="Append it to the web UI's origin to get the link.")
     expires_at: str = Field(description="RFC 3339, UTC, in milliseconds.")
 

@@ -113,7 +113,7 @@ function accountRow({ cluster, me, reload }, { user_id, username, name }, hasRol
       const note = `Pass it to ${username} privately, to enter under “Forgot your password?” on the login page. It works once. Expires: ${formatDay(expiry)}, ${formatTime(expiry)}.`;
       showSecret(`Reset code for ${username}`, { name: "Reset code", secret: code, note });
     };
-    const note = h("p", { className: "note" }, "You get a one-time code. Whoever has it can choose a new password, which ends the account's sessions and revokes its API tokens and webhooks.");
+    const note = h("p", { className: "note" }, "You get a one-time code. Anyone with it can choose a new password, which ends the account's sessions and revokes its API tokens and webhooks.");
     return formDialog(`Reset the password of ${username}?`, { action: "Create code", submit }, note);
   }
 

@@ -20,7 +20,7 @@ export async function joinLinksSection(context) {
   const { chats, reload } = context;
   const create = async () => (await createJoinLink(chats)) && reload("");
   const header = h("header", null, h("h3", null, "Join links"), h("button", { onclick: create }, "New join link"));
-  const note = h("p", { className: "note" }, "Whoever has a link can create an account and starts in its chats, also while registration is closed.");
+  const note = h("p", { className: "note" }, "Anyone with a link can create an account and starts in its chats, also while registration is closed.");
   return h("section", { className: "join-links", "aria-label": "Join links" }, header, note, await linkList(context));
 }
 

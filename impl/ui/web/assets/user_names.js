@@ -92,7 +92,7 @@ export class UserNames {
     if (ids.length) await this.lookUp();
   }
 
-  /** Note a new message. Whoever registers by link joins before having a name, so their first message renews it. */
+  /** Note a new message. A user who registers by link joins before having a name, so their first message renews it. */
   receive({ kind, author }) {
     if (kind === "join") {
       if (this.newcomers.size < MAX_KEPT) this.newcomers.add(author);
@@ -146,7 +146,7 @@ export class UserNames {
     this.knowsEveryone = isComplete;
     this.remember(users);
 
-    // Whoever is not listed may have closed the account, which frees its name.
+    // An unlisted user may have closed the account, which frees its name.
     if (isComplete) for (const [id, { username }] of this.known) if (username) this.pending.add(id);
     for (const user of users) this.pending.delete(user.user_id);
   }
