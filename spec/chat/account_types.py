@@ -345,7 +345,7 @@ class CreateJoinLink(NamedTuple):
 
 
 class RevokeJoinLink(NamedTuple):
-    """Let an administrator end a link, whoever issued it."""
+    """Let an administrator end any administrator's link."""
 
     actor: int
     link_id: int

@@ -6,10 +6,10 @@ With ``SCREENSHOTS=FOLDER``, each view is saved at 390 and 1,400 px.
 import pytest
 
 from harness.tests.deployment.accessibility import axe_violations, small_touch_targets
+from harness.tests.deployment.chromium import chromium
 from harness.tests.deployment.nginx import wait_until
-from harness.tests.deployment.programs import program
 from harness.tests.deployment.single_node import single_node
-from harness.tools.browser_user import OFFLINE_FLAGS, SIZES, User, inspect_layout
+from harness.tools.browser_user import SIZES, User, inspect_layout
 
 pytestmark = pytest.mark.deploy
 
@@ -20,11 +20,8 @@ Notification.requestPermission = async () => (localStorage.permission = "granted
 
 @pytest.fixture
 def browser():
-    executable = program("chromium")
-    with pytest.importorskip("playwright.sync_api").sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=executable, args=OFFLINE_FLAGS)
+    with chromium() as browser:
         yield browser
-        browser.close()
 
 
 def inspect(user, view):

@@ -6,8 +6,8 @@ import secrets
 import pytest
 
 from harness.tests.deployment.accessibility import axe_violations, small_touch_targets
+from harness.tests.deployment.chromium import chromium
 from harness.tests.deployment.nginx import Nodes
-from harness.tests.deployment.programs import program
 from harness.tests.deployment.test_navigation_in_browser import register
 from harness.tools.browser_user import OFFLINE_FLAGS, SIZES, WAIT_MS
 
@@ -39,11 +39,8 @@ def url(tmp_path_factory):
 
 @pytest.fixture
 def browser():
-    executable = program("chromium")
-    with pytest.importorskip("playwright.sync_api").sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=executable, args=FLAGS)
+    with chromium(FLAGS) as browser:
         yield browser
-        browser.close()
 
 
 class Reader:

@@ -13,8 +13,8 @@ import httpx2
 import pytest
 
 from harness.tests.deployment.accessibility import axe_violations, small_touch_targets
+from harness.tests.deployment.chromium import chromium
 from harness.tests.deployment.nginx import Nodes, wait_until
-from harness.tests.deployment.programs import program
 from harness.tools.browser_user import WAIT_MS, User, inspect_layout
 
 pytestmark = pytest.mark.deploy
@@ -119,11 +119,8 @@ class Team:
 
 @pytest.fixture
 def browser():
-    executable = program("chromium")
-    with pytest.importorskip("playwright.sync_api").sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=executable)
+    with chromium() as browser:
         yield browser
-        browser.close()
 
 
 @pytest.fixture
