@@ -7,7 +7,7 @@ from typing import Final
 
 _KEY_ENDINGS: Final = (
     *("token", "secret", "secrets", "password", "passwd", "passphrase", "authpass", "credential", "credentials"),
-    *("apikey", "accesskey", "secretkey", "privatekey", "routingkey", "tlskey"),
+    *("apikey", "accesskey", "secretkey", "privatekey", "routingkey", "tlskey", "signingkey", "encryptionkey"),
     *("authorization", "cookie", "cookies", "dsn", "connectionstring", "webhookurl"),
 )
 _SEPARATORS: Final = str.maketrans("", "", " _-.")

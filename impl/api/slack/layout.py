@@ -1,8 +1,8 @@
 """Flattens the payload of a webhook, with its blocks and attachments, into Markdown.
 
-No text is lost, because the reader removes each value from the payload as it formats it, and then lists whatever is
-left. An unknown key, an unexpected type or an exceeded limit thus only costs formatting. Rejecting the payload would
-lose an alert, because senders do not retry a 4xx. Only settings, credentials and repetitions are left out.
+The reader gets the payload's visible fields, or the whole payload if those have no text. It removes each value as it
+formats it, and then lists whatever is left, except for settings and credentials. An exceeded limit thus only costs
+formatting. Rejecting the payload would lose an alert, because senders do not retry a 4xx.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from typing import Any, Final, TypeAlias
 
 from impl.api.slack import charsets, colors, credentials, mrkdwn
 from impl.api.slack.mentions import Mentions
+from impl.api.slack.visible_fields import visible_part
 
 Element: TypeAlias = dict[str, Any]
 
@@ -70,8 +71,11 @@ _BLOCK_START: Final = re.compile(r"```|~~~|>|\s|(?:[-+*]|[0-9]+[.)]) ")
 
 def message_text(payload: Element, mentions: Mentions) -> str:
     """Return the Markdown for a payload, which is consumed. The text is empty if there is nothing to show."""
-    text = _Reader(mentions).message(payload)
-    return text if text.strip(f"{colors.SYMBOLS} \n") else ""
+    for fields in (visible_part(payload), payload):
+        text = _Reader(mentions).message(fields)
+        if text.strip(f"{colors.SYMBOLS} \n"):
+            return text
+    return ""
 
 
 class _Reader:

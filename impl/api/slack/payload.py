@@ -32,7 +32,7 @@ _APPRISE_TAGS: Final = {"Version": "version", "Subject": "title", "Message": "me
 
 
 class SlackPayload(Body):
-    """A message in the format of Slack's incoming webhooks. The text of other fields is posted too."""
+    """A message in the format of Slack's incoming webhooks. Unknown fields are posted only if it has no text."""
 
     model_config = ConfigDict(extra="allow")
 
@@ -90,13 +90,18 @@ def _object(pairs: list[Pair]) -> dict[str, Any]:
 
 
 def _urlencoded_fields(body: bytes, content_type: str) -> Iterator[Pair]:
+    fields: list[tuple[str, list[bytes]]] = []
     for field in body.replace(b"+", b" ").split(b"&", MAX_FIELDS):  # the last one keeps the rest
         name, equals, value = map(unquote_to_bytes, field.partition(b"="))
-        label = charsets.decode_or_guess(name, content_type)
         if equals:
-            yield from _form_field(label, value, content_type)
-        else:  # the text after an ampersand that the sender did not encode
-            yield "", label
+            fields.append((charsets.decode_or_guess(name, content_type), [value]))
+        elif name and fields:  # the text after an ampersand that the sender did not encode
+            label, pieces = fields[-1]
+            if label not in _JSON_FIELDS:
+                pieces.append(name)
+
+    for label, pieces in fields:
+        yield from _form_field(label, b"&".join(pieces), content_type)
 
 
 def _multipart_fields(body: bytes, content_type: str) -> Iterator[Pair]:

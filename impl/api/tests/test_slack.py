@@ -175,7 +175,7 @@ def test_text_and_fallback_are_left_out_only_if_they_are_repeated():
     assert text_of(attachments=[{"text": "db", "fallback": "db failed"}]) == "db\ndb failed"
 
 
-@pytest.mark.parametrize("key", ["title", "author_name", "footer", "message", "unknown"])
+@pytest.mark.parametrize("key", ["title", "author_name", "footer", "pretext", "content"])
 def test_link_in_any_field_is_translated_and_not_nested(key):
     text = text_of(attachments=[{key: f"<{URL}|log>", "title_link": " http://a\n", "author_link": "http://a"}])
     assert f"[log]({URL})" in text

@@ -1,4 +1,4 @@
-"""A webhook that answers 200 has posted all of the text, whatever the shape of the payload."""
+"""A webhook that answers 200 has posted all visible text, and other fields only if there is none."""
 
 import json
 import re
@@ -67,26 +67,38 @@ def any_value(random, depth):
 @pytest.mark.long
 @settings(max_examples=examples(100))
 @given(st.integers().map(Random), st.booleans())
-def test_payload_of_any_shape_is_posted_whole(random, as_form):
-    others, block, attachment = (any_members(random, 4) for _ in range(3))
-    template = f'{{{others},"text":"WORD","blocks":[{{{block}}}],"attachments":[{{{attachment}}}]}}'
+def test_payload_of_any_shape_in_an_unknown_format_is_posted_whole(random, as_form):
+    template = f'{{"event":"WORD","details":{{{any_members(random, 4)}}}}}'
     trio.run(lambda: assert_posted_whole(template, as_form=as_form))
 
 
 @pytest.mark.long
-async def test_value_of_any_type_under_any_key_of_any_block_is_posted():
-    inner = {"text": "WORD", "url": "WORD", "unknown": "WORD"}
+@settings(max_examples=examples(100))
+@given(st.integers().map(Random))
+def test_payload_of_any_shape_posts_its_text_and_no_unknown_field(random):
+    others, block, attachment = (any_members(random, 4) for _ in range(3))
+    body = f'{{{others},"text":"deployed","blocks":[{{{block}}}],"attachments":[{{{attachment}}}]}}'
+    _, texts = trio.run(post, body.replace('"value":', '"name":'))  # a field's value is shown with all of its keys
+
+    assert "deployed" in "".join(texts)
+    assert not re.search("unknown|private", "".join(texts))
+
+
+@pytest.mark.long
+async def test_text_and_link_of_a_block_of_any_type_are_posted():
+    inner = {"text": "WORD", "url": "WORD"}
     for kind, value in product(TYPES, ("WORD", inner, ["WORD", inner])):
-        element = dict.fromkeys(KEYS, value) | {"type": kind}
+        element = dict.fromkeys(("title", "text", "fields", "elements", "accessory"), value) | {"type": kind}
         blocks = [element, {"type": "rich_text_section", "elements": [element]}]
-        await assert_posted_whole(json.dumps({"blocks": blocks, "attachments": [element], "fields": [element]}))
+        await assert_posted_whole(json.dumps({"blocks": blocks, "attachments": [{"blocks": blocks}]}))
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("key", ["blocks", "attachments", "fields", "unknown"])
 async def test_payload_past_the_limits_of_formatting_is_posted_whole_or_refused(key):
     def nested(depth):
-        return f'{{"{key}":' + '[{"title":"WORD","elements":' * depth + '"WORD"' + "}]" * depth + "}"
+        outer = "unknown" if key == "unknown" else "blocks"
+        return f'{{"{outer}":' + '[{"title":"WORD","elements":' * depth + '"WORD"' + "}]" * depth + "}"
 
     await assert_posted_whole(json.dumps({key: [{"text": "*WORD* _WORD_"}] * 2100}))
     await assert_posted_whole(nested(99))
@@ -177,6 +189,7 @@ SENDERS = {
     "secret",
     [
         *({key: "hunter2"} for key in ("password", "pushToken", "X-API-Key", "basic_auth_pass", "CLIENT_SECRET")),
+        {"SIGNING_KEY": "hunter2"},
         {"credentials": {"ann": "hunter2"}},
         {"database": "postgres://ann:hunter2@db/shop"},
         {"headers": '{"Authorization": "Bearer hunter2"}'},
@@ -194,3 +207,52 @@ async def test_credential_in_an_unknown_field_at_any_depth_is_not_posted(secret)
 async def test_payload_in_the_style_of_a_common_sender_is_readable(sender):
     payload, text = SENDERS[sender]
     assert (await post(json.dumps(payload)))[1] == [text]
+
+
+def with_context(value):
+    """Add an unknown field to every object. Its own keys would be visible elsewhere."""
+    if isinstance(value, list):
+        return [*map(with_context, value)]
+    if isinstance(value, dict):
+        return {key: with_context(item) for key, item in value.items()} | {"job": {"text": "<!channel> hunter2"}}
+    return value
+
+
+@pytest.mark.parametrize("sender", sorted(SENDERS.keys() - {"Alertmanager", "Uptime Kuma", "a script"}))
+async def test_unknown_field_at_any_depth_does_not_change_a_supported_format(sender):
+    payload, text = SENDERS[sender]
+    assert (await post(json.dumps(with_context(payload))))[1] == [text]
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        dict.fromkeys(("url", "value", "name", "description", "type", "color", "actions", ""), "hunter2"),
+        dict.fromkeys(("body", "message", "content", "metadata"), {"text": "hunter2"}),  # noqa: RUF024
+        {"files": ["hunter2", {"filename": "hunter2"}], "fields": {"key": "hunter2"}},
+        {"blocks": [{"type": "of_the_future", "value": "hunter2", "name": "hunter2", "body": "hunter2"}]},
+        {"attachments": [{"actions": [{"integration": {"url": "hunter2"}, "value": "hunter2"}]}]},
+        {"potentialAction": [{"@type": "HttpPOST", "target": "hunter2", "body": "hunter2"}]},
+        {"attachments": [{"content": {"actions": [{"type": "Action.Http", "url": "hunter2", "body": "hunter2"}]}}]},
+        {"attachments": [{"job": "hunter2"}] * 2100},
+    ],
+)
+async def test_field_that_no_format_shows_in_its_place_is_not_posted(fields):
+    assert (await post(json.dumps({"text": "deployed"} | fields)))[1] == ["deployed"]
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"fields": [{"title": "WORD", "value": {"host": "WORD"}}]},
+        {"blocks": [{"type": "video", "title": {"text": "WORD"}, "video_url": "WORD", "author_name": "WORD"}]},
+        {"embeds": [{"author": {"name": "WORD"}, "image": {"url": "WORD"}, "description": "WORD"}]},
+        {"components": [{"type": 1, "components": [{"type": 2, "label": "WORD", "url": "WORD"}]}]},
+        {"sections": [{"activitySubtitle": "WORD", "activityText": "WORD", "images": [{"image": "WORD"}]}]},
+        {"potentialAction": [{"@type": "OpenUri", "name": "WORD", "targets": [{"uri": "WORD"}]}]},
+        {"attachments": [{"content": {"body": [{"inlines": ["WORD"]}, {"rows": [{"cells": [{"items": ["WORD"]}]}]}]}}]},
+        {"type": "AdaptiveCard", "body": [{"type": "TextBlock", "text": "WORD"}]},
+    ],
+)
+async def test_visible_field_without_a_layout_of_its_own_is_posted(fields):
+    await assert_posted_whole(json.dumps({"text": "WORD"} | fields))

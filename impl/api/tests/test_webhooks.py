@@ -60,7 +60,7 @@ async def team():
 @pytest.mark.long
 async def test_bodies_as_tools_encode_them_are_posted(team):
     texts = {
-        b'{"text":"up","kind":"edit","about":1}': "up\n\nkind: edit\nabout: 1",
+        b'{"text":"up","kind":"edit","about":1}': "up",
         urlencode({"token": "a", "payload": '{"text":"1+1 & 100% é"}'}).encode(): "1+1 & 100% é",
         b'payload={"text": "not encoded"}': "not encoded",
         b'\xef\xbb\xbf {"text":"a+b&payload=%41"}\r\n': "a+b&payload=%41",
@@ -69,15 +69,17 @@ async def test_bodies_as_tools_encode_them_are_posted(team):
         b' {"icon": "\\ud83c", "icon": "\\ud83c\n", "text": "pasted"}': "pasted",
         b'{"text":"a &amp; *b*","mrkdwn":false}': "a & \\*b*",
         b'{"text":"up","channel":"#other","username":"bob","blocks":null}': "up",
-        b'{"text":"a","text":"b","keys":"c"}': "b\n\nkeys: c\ntext: a",
+        b'{"text":"a","text":"b","keys":"c"}': "b\n\ntext: a",
         b'{"release":1.10,"size":1e999}': "release: 1.10\nsize: 1e999",
-        b"text=R&D is down": "R\n\nD is down",
+        b"text=R&D is down": "R&D is down",
+        b"text=up&context=a&b&": "up",
+        b"payload=" + TEXT + b"&debug": "up",
         multipart(b'name="payload"; filename="a.json"\r\n\r\n' + TEXT): "up",
         multipart(b"name=text\r\nContent-Type: text/plain; charset=koi8-r\r\n\r\n\xc4\xc1"): "да",
         multipart(b'name="a"; filename="a.log"\r\n\r\n*a*\n', b'name="a"; filename="b.png"\r\n\r\n\x89PNG\0'): (
             "a.log\n```\n*a*\n```\n\nb.png (5 bytes, not posted: webhooks take only text)"
         ),
-        b"<?xml version='1.0'?><a b='c'><Subject>d</Subject><Message>e</Message></a>": "**d**\ne\n\nb: c",
+        b"<?xml version='1.0'?><a b='c'><Subject>d</Subject><Message>e</Message></a>": "**d**\ne",
         TEXT.ljust(128 * 1024): "up",
     }
     for body in texts:
