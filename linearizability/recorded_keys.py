@@ -1,7 +1,8 @@
 """Decides whether a built-in model of one object applies to each ``Operation.key``, if nobody has asked for that.
 
 A key names an object if different operations share it, such as a write and a read. Otherwise it may also identify a
-request or a message. If every kind of operation has such keys, the verdict must not depend on what it means.
+request or a message. If every kind of operation has such keys, the verdict must not depend on what it means. The
+exception is a valid history in which no two successful operations share a key: those keys identify requests.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Sequence
 from typing import Any
 
-from linearizability.history import HistoryError, Operation
+from linearizability.history import OK, HistoryError, Operation
 from linearizability.key_shapes import Evidence, find_keys
 from linearizability.model import INITIAL, Model
 from linearizability.model_wrappers import ModelWrapper
@@ -45,10 +46,15 @@ def keys_name_objects(operations: Sequence[Operation]) -> bool:
     return any(first_names.setdefault(as_key(op.key), op.input[0]) != op.input[0] for op in _keyed(operations))
 
 
-def has_doubtful_keys(model: Model[Any], operations: Sequence[Operation]) -> bool:
-    """Return whether the result of ``with_recorded_keys`` ignores keys that every kind of operation has."""
-    with_key = {op.input[0] for op in _keyed(operations)} if is_one_object(model) else ()
-    return bool(with_key) and all(op.input[0] in with_key for op in operations)
+def has_doubtful_keys(model: Model[Any], operations: Sequence[Operation], verdict: Verdict) -> bool:
+    """Return whether ``verdict`` ignores keys that every kind of operation has, and that may name objects."""
+    keyed = _keyed(operations) if is_one_object(model) else []
+    with_key = {op.input[0] for op in keyed}
+    if not with_key or any(op.input[0] not in with_key for op in operations):
+        return False
+
+    keys = [as_key(op.key) for op in keyed if op.outcome is OK]  # a retry repeats the id of its request
+    return verdict is not Verdict.VALID or len(set(keys)) < len(keys)
 
 
 class DoubtfulKeys(HistoryError):

@@ -69,6 +69,8 @@ def _unread_sentence(examples: dict[Any, Operation], detailed: Sequence[Operatio
 
     missing = {name for op in detailed if op.details for name in getattr(op.details, "missing", ())}
     sentences += [f"Records have no {name!r}, {effect}" for name, effect in DEFAULTS.items() if name in missing]
+    if "time" in missing:
+        sentences.append("If a field is a clock that all clients share, record it as 'time', in whole nanoseconds")
     sentences.append("If a field names one of several objects, give it with --partition")
     return ". ".join(sentences)
 

@@ -1,17 +1,17 @@
 """Accounts for every field of a client's records, so that none is dropped in silence.
 
 A field is standard, an annotation, or else one of the operation's ``details``. The check warns about details that its
-model does not read (``unread_fields``). A file is refused if such a field evidently replaces ``value`` or ``time``.
+model does not read (``unread_fields``). A file is refused if such a field evidently replaces ``value``. One that may
+replace ``time`` gets only the warning, since it cannot be told from each client's own clock.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from itertools import islice, product
-from typing import Any, NamedTuple
+from typing import Any
 
-from linearizability.history import OK, Details, HistoryError, Operation, Order
+from linearizability.history import OK, Details, HistoryError, Operation
 
 FINAL = "final?"
 
@@ -48,9 +48,6 @@ NEEDS_VALUE: Mapping[str, frozenset[str]] = {
 
 MAX_NAMED_FIELDS = 20
 
-MAX_CLOCK_FIELDS = 20
-"""The most fields that are tried as a clock."""
-
 
 def details_of(draft: Any) -> Details:
     """Return the details of an operation that is being read, for adding to them."""
@@ -60,24 +57,14 @@ def details_of(draft: Any) -> Details:
     return details
 
 
-class _Untimed(NamedTuple):
-    """A record that has other fields, but no time."""
-
-    line: int
-    is_call: bool
-    fields: Mapping[Any, Any]
-    operation: Any
-
-
 class OtherFields:
-    """Collects the details of one file's operations, and the evidence that a field replaces a standard one."""
+    """Collects the details of one file's operations, and the evidence that a field replaces ``value``."""
 
     def __init__(self, source: str, name_key: Callable[[str], str]) -> None:
         self._source = source
         self._name_key = name_key
         self._without_value: dict[tuple[Any, str, str], int] = {}  # the first line, by field, type and operation
         self._beside_value: set[Any] = {NODE}
-        self._untimed: list[_Untimed] = []
 
     def collect(self, line: int, record: Mapping[Any, Any], kind: str, draft: Any, *, has_times: bool) -> None:
         """Add the other fields of a record of the type ``kind`` to its operation."""
@@ -103,36 +90,21 @@ class OtherFields:
 
         if not has_times and draft.details:
             draft.details.add_missing("time")
-            self._untimed.append(_Untimed(line, kind == "invoke", record, draft))
 
-    def reject_replacements(self, operations: Sequence[Operation], records: int) -> None:
-        """Raise ``HistoryError`` if a field evidently has the values or the times of the clients' ``records``."""
+    def reject_replacements(self, operations: Sequence[Operation]) -> None:
+        """Raise ``HistoryError`` if a field evidently has the values of the operations."""
         candidates = [entry for entry in self._without_value if entry[0] not in self._beside_value]
-        if candidates:
-            with_value = {("invoke", op.input[0]) for op in operations if op.input[1] is not None}
-            with_value |= {("ok", op.input[0]) for op in operations if op.outcome is OK and op.output is not None}
-            for name, kind, f in candidates:
-                if (kind, f) not in with_value:
-                    names = [other for other, *place in candidates if place == [kind, f]]
-                    advice = f"Record the {'reply' if kind == 'ok' else 'argument'} of {f} as {self._name_key('value')}"
-                    raise self._error(self._without_value[name, kind, f], "value", names, advice)
-
-        if len(self._untimed) < records:
+        if not candidates:
             return
-        first_call = next((each.fields for each in self._untimed if each.is_call), {})
-        first_end = next((each.fields for each in self._untimed if not each.is_call), {})
-        fields = list(islice((name for name in {**first_call, **first_end} if name not in KEYS), MAX_CLOCK_FIELDS))
-        for start, end in product(fields, repeat=2):
-            if line := _line_out_of_order(self._untimed, start, end):
-                advice = (
-                    "By this clock, the lines are not in the order of events. "
-                    f"Record the instant of each line as {self._name_key('time')}, in whole nanoseconds"
-                )
-                raise self._error(line, "time", list(dict.fromkeys((start, end))), advice)
 
-    def _error(self, line: int, missing: str, names: Sequence[Any], advice: str) -> HistoryError:
-        fault = f"the record has no {self._name_key(missing)}{unknown_suffix(names, self._name_key)}"
-        return HistoryError(fault, source=self._source, line=line, advice=advice)
+        with_value = {("invoke", op.input[0]) for op in operations if op.input[1] is not None}
+        with_value |= {("ok", op.input[0]) for op in operations if op.outcome is OK and op.output is not None}
+        for name, kind, f in candidates:
+            if (kind, f) not in with_value:
+                names = [other for other, *place in candidates if place == [kind, f]]
+                fault = f"the record has no {self._name_key('value')}{unknown_suffix(names, self._name_key)}"
+                advice = f"Record the {'reply' if kind == 'ok' else 'argument'} of {f} as {self._name_key('value')}"
+                raise HistoryError(fault, source=self._source, line=self._without_value[name, kind, f], advice=advice)
 
 
 def unknown_suffix(names: Sequence[Any], name_key: Callable[[str], str]) -> str:
@@ -141,30 +113,6 @@ def unknown_suffix(names: Sequence[Any], name_key: Callable[[str], str]) -> str:
         return ""
     listed = ", ".join(map(name_key, names[:MAX_NAMED_FIELDS]))
     return f", but the unknown field{'s' * (len(names) > 1)} {listed}"
-
-
-def _line_out_of_order(records: Sequence[_Untimed], start: Any, end: Any) -> int:
-    """Return the first line that is earlier than the one before, if ``start`` and ``end`` behave like a clock; else 0.
-
-    A clock advances during some call, and never goes back within a process.
-    """
-    by_process: dict[Any, Any] = {}
-    previous = None
-    advances = False
-    backward_line = 0
-    try:
-        for line, is_call, fields, op in records:
-            reading = fields[start if is_call else end]
-            last = by_process.get(op.process, reading)
-            if reading < last:
-                return 0
-            advances |= reading > last and not is_call and op.known_order is Order.REAL_TIME
-            if previous is not None and reading < previous:
-                backward_line = backward_line or line
-            previous = by_process[op.process] = reading
-    except (KeyError, TypeError):
-        return 0
-    return backward_line if advances else 0
 
 
 def values_have_keys(operations: Sequence[Operation]) -> bool:

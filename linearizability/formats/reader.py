@@ -195,9 +195,8 @@ class RecordReader(ABC):
         )
 
     def reject_renamed_fields(self) -> None:
-        """Raise ``HistoryError`` if an unknown field of the records so far evidently has their values or times."""
-        of_clients = self._count - len(self._faults) - len(self._observations)
-        self._other_fields.reject_replacements(self._operations, of_clients)
+        """Raise ``HistoryError`` if an unknown field of the records so far evidently has their values."""
+        self._other_fields.reject_replacements(self._operations)
 
     def add(self, line: int, found: Mapping[Any, Any]) -> tuple[Operation, ...]:
         """Process one record, and return the operation that it invoked or completed, if any. May raise

@@ -185,18 +185,35 @@ MISSED_WRITE = last_call_first(calls(("write", 1, 1), ("read", None, None)))
 
 
 @pytest.mark.parametrize("options", [{}, {"model": "register", "follow": True}])
-@pytest.mark.parametrize(
-    ("old", "new"), [("value", "val"), ("time", "timestamp"), ("f", "op"), ("type", "kind"), ("process", "client")]
-)
+@pytest.mark.parametrize(("old", "new"), [("value", "val"), ("f", "op"), ("type", "kind"), ("process", "client")])
 def test_renamed_field_is_refused_with_both_names(checked, old, new, options):
     verdict, messages = checked([*renamed(MISSED_WRITE, old, new), END_OF_RUN], **options)
     assert verdict == "refused"
     assert f"no '{old}', but the unknown field '{new}'" in messages
 
 
-def test_clock_in_two_fields_is_refused(checked):
+@pytest.mark.parametrize("options", [{}, {"model": "register", "follow": True}])
+def test_clocks_of_single_clients_that_contradict_the_lines_only_warn(checked, options):
+    records = calls(("write", 1, 1), ("read", None, 1))
+    records = [record | {"client_ms": n - 40 * record["process"]} for n, record in enumerate(records)]
+    verdict, messages = checked([*records, END_OF_RUN], **options)
+    assert verdict == "valid"
+    assert "'client_ms' was not read" in messages
+    assert "record it as 'time'" in messages
+
+
+@pytest.mark.parametrize("options", [{}, {"model": "register"}, {"model": "register", "follow": True}])
+def test_request_ids_under_the_name_key_only_warn(checked, options):
+    records = calls(("write", 1, 1, X), ("write", 1, 1, X), ("read", None, 1, Y))
+    records[1]["type"] = "info"
+    verdict, messages = checked([*records, END_OF_RUN], **options)
+    assert verdict == "valid"
+    assert "'key' was not read" in messages
+
+
+def test_clock_in_two_fields_gets_a_warning(checked):
     records = [renamed([each], "time", "start" if each["type"] == "invoke" else "end")[0] for each in MISSED_WRITE]
-    assert "no 'time', but the unknown fields 'start', 'end'" in checked(records)[1]
+    assert "the fields 'start', 'end' were not read" in checked(records)[1]
 
 
 def test_reply_beside_a_null_value_is_refused(checked):
