@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from itertools import product
 from typing import Any
 
 import trio
@@ -37,11 +38,8 @@ OPERATIONS_PER_KEY_SET = 40
 
 PROGRESS_KEY = "progress"
 
-MAX_FINAL_READERS = 12
-
 FEW_KEYS = 32
-"""One client reads up to this many keys at the end. Its connections have just been tested, whereas a dequeue on a
-broken one would have an unknown outcome, which could excuse a lost element."""
+"""One client reads up to this many keys at the end. With more, the pinned writers help."""
 
 STEP_TIMEOUTS = 3
 """After the faults, each operation and its retries get this many operation timeouts, even past their phase's limit."""
@@ -196,21 +194,33 @@ class KeyedWorkload:
                 if self._ledger.untested():
                     await self._act(self._lanes[0])
 
-        # The number of readers is a multiple of the number of nodes, so each needs a connection to only one node.
-        readers = min(len(self._lanes), MAX_FINAL_READERS) // len(self.nodes) * len(self.nodes) if self.nodes else 0
-        if not readers or len(reads) <= FEW_KEYS:
-            readers = 1
-        everything = [(key, node) for key in reads for node in self.nodes]
-        shares = [everything[reader::readers] for reader in range(readers)]
-        async with trio.open_nursery() as nursery:
-            for lane, unread in zip(self._lanes[1:], shares[1:], strict=False):
-                nursery.start_soon(self._read_share, lane, reads, unread)
-            await self._read_share(self._lanes[0], reads, shares[0])
+        # Pinned writers need no new connections, which the system may limit. But theirs may be broken, and a dequeue
+        # of unknown outcome could excuse a lost element. Those of the first client have just been tested.
+        keys_by_node = {node: list(reads) for node in self.nodes}
+        if len(reads) > FEW_KEYS and not self._workload.read_removes:
+            async with trio.open_nursery() as nursery:
+                for lane in self._writers:
+                    if lane.node in keys_by_node:
+                        nursery.start_soon(self._read_while_connected, lane, reads, keys_by_node[lane.node])
 
-        keys = {key for unread in shares for key, _ in unread}
+        left = {(key, node) for node, keys in keys_by_node.items() for key in keys}
+        unread = [pair for pair in product(reads, self.nodes) if pair in left]
+        await self._read_with_retries(self._lanes[0], reads, unread)
+        keys = {key for key, _ in unread}
         return f"{len(keys)} keys could not be read through every node at the end" if keys else ""
 
-    async def _read_share(self, lane: Lane, reads: Mapping[Any, Request], unread: list[tuple[Any, int]]) -> None:
+    async def _read_while_connected(self, lane: Lane, reads: Mapping[Any, Request], keys: list[Any]) -> None:
+        """Read keys through a pinned writer's node and remove them from ``keys``, until reads keep failing."""
+        failures = 0
+        while keys and failures < MAX_FAILED_READS:
+            key = keys.pop()
+            if await self._call(lane, reads[key], lane.node):
+                failures = 0
+            else:
+                keys.append(key)
+                failures += 1
+
+    async def _read_with_retries(self, lane: Lane, reads: Mapping[Any, Request], unread: list[tuple[Any, int]]) -> None:
         """Read keys through nodes and remove them from ``unread``, until one of them takes too long."""
         with self._move_on_after(FINAL_READ_TIMEOUT_S) as limit:
             self._allow_step(limit)

@@ -254,8 +254,13 @@ class RunParams(BaseModel):
         return self.nodes > 1 and self.duration_s >= MIN_LEADER_CHANGE_S
 
     @property
+    def may_be_short(self) -> bool:
+        """Whether the run can be valid with few operations."""
+        return False
+
+    @property
     def is_smoke_test(self) -> bool:
-        """Whether the run is only a smoke test of an adapter, which needs few operations."""
+        """Whether the run only tries an adapter, and reports whether that works."""
         return False
 
     def replay_command(self, out: Path) -> str:
@@ -430,9 +435,13 @@ class SystemParams(RunParams):
         return self.has_leader and self.nodes > 1
 
     @property
+    def may_be_short(self) -> bool:
+        return not self.faults and self.schedule is None
+
+    @property
     def is_smoke_test(self) -> bool:
         is_search = self.in_campaign or bool(self.shape.parts)
-        return not self.faults and self.schedule is None and not is_search
+        return self.may_be_short and not is_search
 
     def saved(self) -> dict[str, Any]:
         fields = super().saved() | {"adapter": portable(self.adapter, self.workdir)}

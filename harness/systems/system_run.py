@@ -22,7 +22,7 @@ from harness.run.adapter_error import call_method, describe_method, wrong_result
 from harness.run.checker_process import UNREADABLE, HistoryCheck
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.node_status import StatusObserver
-from harness.run.params import RunParams, SystemParams
+from harness.run.params import DEFAULT_CLIENTS, RunParams, SystemParams
 from harness.run.recorded_calls import PINNED_WRITERS, SetUpFailed
 from harness.run.runner import Run
 from harness.run.verdict import Findings
@@ -127,6 +127,12 @@ def _copy_data(directory: Path) -> None:
         shutil.copytree(directory, directory.with_suffix(".before-set-up"), symlinks=True)
 
 
+async def _close(callers: list[SystemCaller]) -> None:
+    async with trio.open_nursery() as closing:
+        for caller in callers:
+            closing.start_soon(caller.aclose)
+
+
 class SystemRun(Run[SystemCluster]):
     """A fault-injection run of the generic workload (``KeyedWorkload``) against a system, through its adapter."""
 
@@ -196,13 +202,16 @@ class SystemRun(Run[SystemCluster]):
             await self.work(workload, cluster)
             if self.params.is_smoke_test and never_succeeded(self.recorder.tallies):
                 return  # the smoke test has already failed
+
+            # The clients that a campaign has added may hold the last connections that the system allows. In a user's
+            # workload they stay connected, because closing may release a lock.
+            if type(self.system).workload is System.workload:
+                await _close(callers[DEFAULT_CLIENTS : params.clients])
             await self._check_recovery(workload, cluster)
             await self._read_under_damaged_leader(workload, cluster)
         finally:
             with trio.CancelScope(shield=True):
-                async with trio.open_nursery() as closing:
-                    for caller in callers:
-                        closing.start_soon(caller.aclose)
+                await _close(callers)
 
     async def _set_up(self, cluster: SystemCluster, *, retry: bool = False) -> None:
         """Call the adapter's ``set_up``; with ``retry``, until it succeeds or a node exits. Raises ``SetUpFailed``."""

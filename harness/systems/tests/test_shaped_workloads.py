@@ -4,13 +4,14 @@ import io
 import json
 import random
 from collections import Counter
+from types import SimpleNamespace
 
 import pytest
 import trio
 
 from harness.run.built_in_workloads import WORKLOADS
 from harness.run.checker_process import check_history
-from harness.run.keyed_workload import KeyedWorkload
+from harness.run.keyed_workload import FEW_KEYS, KeyedWorkload
 from harness.run.params import RunParams
 from harness.run.recorded_calls import FINAL_READ_TIMEOUT_S, PINNED_WRITERS
 from harness.run.recorder import Recorder
@@ -18,7 +19,7 @@ from harness.shape import KeyPool, Shape
 from harness.systems import Aborted, Client, NotDone
 from harness.systems.adapter_calls import SystemCaller
 from harness.systems.tests.scripted_system import SITES
-from harness.systems.tests.table_system import Table
+from harness.systems.tests.table_system import Table, system_run
 
 pytestmark = pytest.mark.long
 
@@ -156,4 +157,35 @@ async def test_many_keys_of_a_slow_store_are_read_concurrently_through_every_nod
     expected = {(key, node) for key in store.rows for node in SITES}
     assert {(read["request"]["key"], read["node"]) for read in reads} >= expected
     assert FINAL_READ_TIMEOUT_S < trio.current_time() - began_s < len(reads) * store.delay_s / 2
-    assert store.connections <= 12
+    assert store.connections == 0
+
+
+@pytest.mark.parametrize(("clients", "limit"), [(8, 20), (8, 14), (24, 20)])
+async def test_store_that_limits_its_connections_is_read_to_the_end(clients, limit, tmp_path, autojump_clock):
+    class Limited(Store):
+        async def connect(self, site):
+            if self.connections == limit:
+                raise ConnectionRefusedError
+            return await super().connect(site)
+
+        async def close(self, connection):
+            self.connections -= 1
+
+    async def work_briefly(workload, cluster):
+        if limit < 17:  # the first client gets its connections, so some pinned writers get none
+            await workload.wait_for_progress()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(workload.run)
+            await trio.sleep(1)
+            workload.stop()
+
+    store = Limited("register")
+    history = io.BytesIO()
+    run = system_run(store, tmp_path, history, clients=clients, shape=Shape(key_updates=1))
+    run.work = work_briefly
+    cluster = SimpleNamespace(sites=SITES, serving=set(SITES))
+    run._read_under_damaged_leader = lambda *_: trio.lowlevel.checkpoint()
+    await run.run_clients(cluster, run.params)
+
+    assert len(store.rows) > FEW_KEYS
+    assert run.liveness == ""
