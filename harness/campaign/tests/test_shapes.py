@@ -15,9 +15,10 @@ from harness.faults.schedule import draw_schedule
 from harness.run.options import schedule_command
 from harness.run.params import RunParams
 from harness.run.run_folder import create, load_params
+from harness.run.verdict import Findings, sanity_rows, success_row
 from harness.shape import Shape
 from harness.systems.adapters.etcd import Etcd
-from harness.systems.tests.table_system import Table
+from harness.systems.tests.table_system import VALID, Table
 
 pytestmark = pytest.mark.long
 
@@ -128,6 +129,14 @@ def test_a_single_run_and_a_fixed_shape_draw_nothing(campaign_of, single_run, sy
 def test_without_faults_only_a_single_run_is_a_smoke_test(campaign_of, single_run, system):
     assert single_run(system(), "--faults=none").is_smoke_test
     assert not campaign_of("--seeds=1", system(), "--faults=none", "--fixed-shape").params_of(1).is_smoke_test
+
+
+@pytest.mark.parametrize(("faults", "needs_many"), [("none", False), ("kill", True)])
+def test_seed_needs_many_operations_only_under_faults(campaign_of, system, faults, needs_many):
+    params = campaign_of("--seeds=1", system(), f"--faults={faults}").params_of(1)
+    required = {row.name: row.required for row in sanity_rows(params, Findings(VALID, {}, {}, 0))}
+    assert ("operations that succeeded" in required) == needs_many
+    assert all(required[success_row(kind, 0).name] for kind in params.kinds)
 
 
 @pytest.mark.parametrize("is_chat", [False, True])

@@ -5,6 +5,7 @@ import json
 import random
 from collections import Counter
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -183,8 +184,8 @@ async def test_store_that_limits_its_connections_is_read_to_the_end(clients, lim
     history = io.BytesIO()
     run = system_run(store, tmp_path, history, clients=clients, shape=Shape(key_updates=1))
     run.work = work_briefly
-    cluster = SimpleNamespace(sites=SITES, serving=set(SITES))
-    run._read_under_damaged_leader = lambda *_: trio.lowlevel.checkpoint()
+    cluster = SimpleNamespace(sites=SITES, serving=set(SITES), nodes={})
+    run._read_under_damaged_leader = AsyncMock()
     await run.run_clients(cluster, run.params)
 
     assert len(store.rows) > FEW_KEYS
