@@ -1,4 +1,4 @@
-"""Renders the HTML report of one check: verdict, contradiction, reproduction, partitions, tables and charts.
+"""Renders the HTML report of one check: verdict, contradiction, reproduction, charts, partitions and tables.
 
 The duration of the check is not on the page, so the same history and verdict give the same bytes.
 """
@@ -68,9 +68,9 @@ def render(
         banner(view, result, violations, notes, _where(model, result)),
         contradiction(model, view, result, command),
         examples(model, view, result, violations, parts),
+        section("timeline", "Timeline", sections.timeline(view, logs, has_core)),
         partitions(model, result),
         section("operations", "Operations", sections.operations_table(view)),
-        section("timeline", "Timeline", sections.timeline(view, logs, has_core)),
         section("faults", "Faults", sections.faults_table(view)) if view.faults else "",
         section("reading", "Legend", sections.legend(view, logs, has_core)),
     ]
