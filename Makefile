@@ -14,6 +14,7 @@ TEST_LIMIT_S ?= 300
 SOAK_S ?= 600
 MINUTES ?= 30
 SEEDS ?= 1..5
+TEST_LOGS := runs/tests
 REPORTS ?= runs/verify
 NEWEST_PYTHON ?= 3.15
 CONDA ?= $(firstword $(foreach program,micromamba mamba conda,$(shell command -v $(program))))
@@ -48,21 +49,32 @@ help:
 	@echo "make setup         create the virtual environment in $(VENV), with the development tools"
 	@echo "make clean         remove $(VENV) (recorded runs in runs/ are kept)"
 
+INSTALL_LOG := $(VENV)/install.log
+PIP_INSTALL := $(BIN)/python -m pip install --disable-pip-version-check --constraint constraints.txt
+# Reduces pip's output to a dot for each package.
+PIP_PROGRESS := { printf '  fetching '; while read -r line; do case "$$line" in \
+	Collecting*) printf .;; "Installing collected"*) printf '\n  unpacking ...';; esac; done; }
+
 # RUNTIME marks an environment with the runtime dependencies, READY one with the development tools too.
 # pip is upgraded first because the one bundled with Python 3.11 takes twice as long.
 $(READY): EXTRAS := [dev]
 $(RUNTIME) $(READY): pyproject.toml constraints.txt
 	@$(PYTHON) -c 'import sys; sys.exit(0 if sys.version_info >= (3, 11) else "Telegraft needs Python 3.11 or newer; " + sys.executable + " is " + sys.version.split()[0] + ". Choose another with: make PYTHON=python3.12 ...")'
+	@$(PYTHON) -c 'import ensurepip, venv' 2> /dev/null || \
+		{ echo "FAILED: $(PYTHON) cannot create a virtual environment. On Debian or Ubuntu: apt install python3-venv"; exit 1; }
 	@echo "Installing Telegraft and its dependencies into $(VENV); this may take a few minutes"
-	$(PYTHON) -m venv $(VENV)
-	$(BIN)/python -m pip install --disable-pip-version-check --quiet --constraint constraints.txt --upgrade pip
-	$(BIN)/python -m pip install --disable-pip-version-check --no-compile --constraint constraints.txt --editable '.$(EXTRAS)'
-	@touch $(RUNTIME) $@
+	@mkdir -p $(VENV) && rm -f $@
+	@{ $(PYTHON) -m venv $(VENV) && \
+		$(PIP_INSTALL) --quiet --upgrade pip && \
+		$(PIP_INSTALL) --no-compile --editable '.$(EXTRAS)' && \
+		touch $(RUNTIME) $@; } 2>&1 | tee $(INSTALL_LOG) | $(PIP_PROGRESS)
+	@test -e $@ || { echo; cat $(INSTALL_LOG); echo "FAILED: Telegraft could not be installed; see $(INSTALL_LOG)"; exit 1; }
+	@echo " done"
 
 setup: $(READY)
 
 demo: $(RUNTIME)
-	$(BIN)/telegraft demo
+	@$(BIN)/telegraft demo
 
 simulate: $(RUNTIME)
 	$(BIN)/telegraft harness simulate
@@ -96,11 +108,20 @@ style: $(READY)
 types: $(READY)
 	$(BIN)/mypy
 
-# mypy uses one core, so the checks run in parallel with the tests. Their output is printed last.
+# mypy uses one core, so the checks run in parallel with the tests. Their output is printed only if they fail.
+# A pipeline has the status of its last command, so a file records that the tests passed.
 test: $(READY)
-	$(MAKE) --no-print-directory --keep-going check > $(VENV)/checks 2>&1 & checks=$$!; \
-	$(MAKE) --no-print-directory test-default; status=$$?; \
-	wait $$checks || status=1; cat $(VENV)/checks; exit $$status
+	@mkdir -p $(TEST_LOGS) && rm -f $(TEST_LOGS)/.passed
+	@$(MAKE) --no-print-directory --keep-going check > $(TEST_LOGS)/checks.log 2>&1 & checks_pid=$$!; \
+	{ $(MAKE) --silent test-default && touch $(TEST_LOGS)/.passed; } 2>&1 | tee $(TEST_LOGS)/tests.log; \
+	verdict=PASSED; tests=passed; checks=passed; \
+	test -e $(TEST_LOGS)/.passed || { verdict=FAILED; tests=failed; }; \
+	wait $$checks_pid || { verdict=FAILED; checks=failed; cat $(TEST_LOGS)/checks.log; }; \
+	echo; \
+	echo "$$verdict: the tests $$tests, and the checks of style, types and imports $$checks."; \
+	sed -n 's/^=* \(.* in [0-9].*[s)]\) =*$$/tests: \1/p' $(TEST_LOGS)/tests.log | tail -n 1; \
+	echo "logs:  $(TEST_LOGS)/tests.log, $(TEST_LOGS)/checks.log"; \
+	test $$verdict = PASSED
 
 test-default: $(READY)
 	$(BIN)/python -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder --continue-on-collection-errors \
