@@ -43,10 +43,13 @@ def with_outcomes(text: str, outcomes: Mapping[str, int]) -> str:
     return f"{text} ({outcomes.get('tested', 0):,} tested, {', '.join(others)})" if others else text
 
 
+def operation_outcomes(totals: Mapping[str, int]) -> str:
+    return ", ".join(f"{totals[name]:,} {name}" for name in ("ok", "fail", "unknown"))
+
+
 def totals_sentence(record: Mapping[str, Any]) -> str:
     """Return both totals as a sentence, for CI reports."""
     operations = operation_totals(record)
-    by_outcome = ", ".join(f"{operations[name]:,} {name}" for name in ("ok", "fail", "unknown"))
     faults = fault_totals(record)
     started = with_outcomes(plural(faults["all"], "fault"), faults)
-    return f"{plural(operations['all'], 'operation')} ({by_outcome}) and {started}."
+    return f"{plural(operations['all'], 'operation')} ({operation_outcomes(operations)}) and {started}."

@@ -16,7 +16,7 @@ import sys
 import tempfile
 import textwrap
 import time
-from collections import Counter, deque
+from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from dataclasses import asdict, dataclass
@@ -31,6 +31,7 @@ from impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_resul
 from impl.runtime.shutdown import sigterm_as_interrupt
 from impl.runtime.supervisor import describe_exit
 from linearizability.ci_report import CheckResult, overall_verdict, write_ci_reports
+from linearizability.report.formatting import plural
 from linearizability.verdict import EXIT_CODES, Verdict
 
 Record = dict[str, Any]
@@ -135,6 +136,8 @@ async def _stop(process: trio.Process) -> None:
 MAX_REASON_CHARS = 600
 """Longer reasons are shortened on the terminal; the reports and the logs have them in full."""
 
+MAX_NAMED_CHECKS = 5
+
 
 class Results:
     """Runs the checks of one command invocation and collects their results. ``folder`` holds their logs and runs."""
@@ -212,9 +215,8 @@ class Results:
         verdict = overall_verdict(results)
         seconds = time.monotonic() - self._started
         errors = self.save()
-        counts = Counter(result.verdict for result in results)
-        totals = ", ".join(f"{counts[each]} {each}" for each in Verdict if counts[each]) or "no check finished"
-        last_line = f"{verdict.upper()}: {totals}; {seconds:.0f} s; logs in {self.folder}"
+        report = f"report in {self._markdown}; " if self._markdown and not errors else ""
+        last_line = f"{verdict.upper()}: {_totals(results)}; {seconds:.0f} s; {report}logs in {self.folder}"
         text = "\n".join([*_table(results), "", *self.notes, last_line])
         if as_json:
             ERROR.write_line(text)
@@ -231,6 +233,20 @@ class Results:
         for error in errors:
             ERROR.write_line(f"telegraft: {error}")
         return EXIT_USAGE if errors else exit_code
+
+
+def _totals(results: list[CheckResult]) -> str:
+    """Say how many checks passed, and which did not."""
+    if not results:
+        return "no check finished"
+
+    passed = [result for result in results if result.verdict is Verdict.VALID]
+    parts = [f"{len(passed)} of {plural(len(results), 'check')} passed"]
+    for verdict, outcome in ((Verdict.INVALID, "failed"), (Verdict.UNKNOWN, "gave no answer")):
+        if names := [result.name for result in results if result.verdict is verdict]:
+            more = ", ..." if len(names) > MAX_NAMED_CHECKS else ""
+            parts.append(f"{len(names)} {outcome} ({', '.join(names[:MAX_NAMED_CHECKS])}{more})")
+    return ", ".join(parts)
 
 
 def _table(results: list[CheckResult]) -> list[str]:

@@ -6,10 +6,12 @@ import json
 import re
 import time
 from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from linearizability import formats, models
 from linearizability.checker import check
+from linearizability.closing_lines import closing_lines
 from linearizability.command.arguments import Arguments, format_options
 from linearizability.command.heap import Heap
 from linearizability.command.inputs import Input, NothingRecorded, resolve_input
@@ -181,16 +183,25 @@ def _outcome(checked: _Checked, given: Input, started_s: float, *, is_brief: boo
 
     seconds = time.monotonic() - started_s  # measured last, to include the drawings and the report
     headline = verdict_line(result, seconds)
+    text = [headline, reason, *details]
+    if not arguments.more_histories:  # several end with their count
+        text += _ending(text, None if write_error else arguments.out)
     outcome = Outcome(
         EXIT_CODES[result.verdict],
         reason,
         fields | {"total_seconds": round(seconds, 6)},
-        text=[headline, reason, *details],
+        text=text,
         details="\n".join([headline, *details]),
         brief=brief_summary(model, result, seconds) + given.brief_notes,
         warnings=result.warnings,
     )
     return outcome.with_write_error(write_error) if write_error else outcome
+
+
+def _ending(text: list[str], report: Path | None) -> list[str]:
+    """Return the lines that follow a summary: the path of the report, and after a long summary its result too."""
+    named = [f"report: {report}"] if report else []
+    return closing_lines("\n".join(text + named), text[0], text[1], report) or named
 
 
 def _find_model(arguments: Arguments) -> Model[Any]:

@@ -9,6 +9,7 @@ from typing import Annotated
 import typer
 
 from impl.cli.options import JsonOption
+from linearizability.closing_lines import with_closing_lines
 from linearizability.verdict import EXIT_CODES
 from model_checks.cli.common import CommandError, parse_size, status_line
 from model_checks.mutants import injected
@@ -36,7 +37,7 @@ def chat_command(
     with _injection(bug), status_line() as show:
         result = check(parts_of(SIZES[parse_size(size)], seed), shrink=shrink, progress=show)
 
-    typer.echo(f"{result.verdict}: {result.reason}\n{result.details}".rstrip(), err=as_json)
+    typer.echo(with_closing_lines(f"{result.verdict}: {result.reason}\n{result.details}".rstrip()), err=as_json)
     if as_json:
         typer.echo(json.dumps(result._asdict()))
     raise typer.Exit(EXIT_CODES[result.verdict])

@@ -20,6 +20,7 @@ import typer
 
 from impl.cli.help import PlainCommand
 from impl.cli.options import JsonOption
+from linearizability.closing_lines import with_closing_lines
 from linearizability.verdict import ExitCode
 from model_checks import profiles
 from model_checks.ci_options import Junit, Markdown
@@ -175,7 +176,8 @@ def check_command(
     if as_json:
         record = {"profile": chosen.name, "constants": constants_json(constants), **to_json(result)}
         typer.echo(json.dumps(record, default=text_of, skipkeys=True))
-    typer.echo("\n".join(lines), err=as_json)
+    written_page = page if path is not None and not problems else None
+    typer.echo(with_closing_lines("\n".join(lines), written_page), err=as_json)
     for problem in problems:
         typer.echo(f"telegraft: {problem}", err=True)
     raise typer.Exit(ExitCode.USAGE if problems else exit_code)

@@ -13,6 +13,7 @@ import typer
 
 from impl.cli.options import JsonOption
 from impl.runtime.extras import missing_extra
+from linearizability.closing_lines import with_closing_lines
 from model_checks.ci_options import Junit, Markdown
 from model_checks.cli.common import CiReports, CommandError, parse_size, print_list, status_line
 from model_checks.contracts.contract import NoSuchContract, all_contracts, find_contract
@@ -77,7 +78,7 @@ def cover_command(
 
     totals = report.summary_lines(reports)
     exit_code = ci_reports.conclude(report.verdict(reports), [*totals, *details])
-    typer.echo("\n".join(totals), err=as_json)
+    typer.echo(with_closing_lines("\n".join(totals)), err=as_json)
     if as_json:
         typer.echo(json.dumps(report.to_json(reports)))
     raise typer.Exit(exit_code)
@@ -120,7 +121,7 @@ def trace_command(
     exit_code = ci_reports.conclude(result.verdict, lines)
     if as_json:
         typer.echo(json.dumps(_trace_json(result)))
-    typer.echo("\n".join(lines), err=as_json)
+    typer.echo(with_closing_lines("\n".join(lines)), err=as_json)
     raise typer.Exit(exit_code)
 
 

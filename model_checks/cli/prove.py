@@ -56,7 +56,7 @@ def prove_command(
     deciding = [part for part in parts if part.verdict == verdict]
     reason = "; ".join(part.reason for part in deciding)
 
-    typer.echo("\n".join(_lines(verdict, parts)), err=as_json)
+    typer.echo("\n".join(_lines(verdict, reason, parts)), err=as_json)
     if as_json:
         details = "\n".join(line for part in deciding for line in part.details)
         by_part = {part.name: part.verdict for part in parts}
@@ -114,8 +114,8 @@ def _refinement(chosen: Sequence[str] | None) -> Part:
     )
 
 
-def _lines(verdict: Verdict, parts: Sequence[Part]) -> Iterator[str]:
+def _lines(verdict: Verdict, reason: str, parts: Sequence[Part]) -> Iterator[str]:
     for part in parts:
         yield f"{part.name}: {part.verdict}: {part.reason}"
         yield from (f"  {line}" for line in part.details)
-    yield verdict.upper()
+    yield f"{verdict.upper()}: {reason}"

@@ -14,6 +14,7 @@ import typer
 
 from impl.cli.options import JsonOption
 from impl.cli.portable_paths import portable
+from linearizability.closing_lines import with_closing_lines
 from linearizability.verdict import ExitCode
 from model_checks import profiles
 from model_checks.cli.common import CommandError, write_file
@@ -64,7 +65,7 @@ def replay_command(
         print(json.dumps(_replay_json(model, trace, out)))
         print("\n".join(headlines(trace)), file=sys.stderr)
     else:
-        print(as_text(trace), end="")
+        print(with_closing_lines(as_text(trace).removesuffix("\n")))
     if out is not None:
         print(f"The page is in {out}.", file=sys.stderr)
     raise typer.Exit(ExitCode.INVALID if trace.violated else ExitCode.VALID)

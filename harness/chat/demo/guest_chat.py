@@ -16,7 +16,7 @@ from harness.chat.cluster import Cluster, Node, format_address
 from harness.cluster.fault_interface import NodeFailed
 from harness.cluster.ports import is_free
 from impl.chat.subscriptions.subscriber import ChatPresence
-from impl.cli.connection_hints import cluster_view_instructions, connection_instructions
+from impl.cli.connection_hints import connection_instructions
 from impl.cli.dev_cluster import node_command
 from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown
@@ -86,8 +86,7 @@ async def restart_for_guests(nodes: Path, echo: Callable[[str], None], open_s: f
         link = f"{urls[0]}/#{await open_chat(urls)}"
         echo(
             f"The nodes keep running for {open_s:.0f} s, and for as long as anyone is in this chat,\n"
-            f"without faults. Ctrl-C stops them.\n{connection_instructions(link)}\n"
-            f"{cluster_view_instructions(urls[0])}"
+            f"without faults. Ctrl-C stops them.\n{connection_instructions(link)}"
         )
         await wait_until_empty(urls, open_s)
     except NodeFailed as failure:

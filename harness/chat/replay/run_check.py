@@ -131,12 +131,8 @@ def _summary(check: OrderCheck) -> str:
     """Return a sentence that says how much a successful check covered."""
     counts = accepted_counts(check.coverage.counts)
     covered = len([count for count in counts.values() if count])
-    text = (
-        f"the committed log, replayed on the specification, explains {plural(check.responses, 'response')} "
-        f"to {covered} of {len(counts)} commands and queries"
-    )
-    if check.files:
-        text += f", with the bytes of {plural(len(check.files), 'file')}"
+    files = f", {plural(len(check.files), 'file')}" if check.files else ""
+    text = f"the replies also follow the chat's rules (tested: {covered} of {len(counts)} kinds of request{files})"
     if check.guest_writes:
         text += f" (not checked: {plural(len(check.guest_writes), 'write')} of unrecorded clients)"
     return text

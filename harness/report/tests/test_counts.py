@@ -38,7 +38,7 @@ def test_the_terminal_the_report_and_ci_reports_agree_with_the_verdict(tmp_path,
     record = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1)
     terminal = io.StringIO()
     show(record, Console(file=terminal, width=120))
-    assert f"total 2 1 0 0 faults kill 3 {SPLIT}" in " ".join(terminal.getvalue().split())
+    assert f"operations 2 (2 ok, 0 fail, 0 unknown) faults kill 3 {SPLIT}" in " ".join(terminal.getvalue().split())
     assert totals_sentence(record) == f"2 operations (2 ok, 0 fail, 0 unknown) and 3 faults {SPLIT}."
 
     page = report_text(tmp_path, **record)

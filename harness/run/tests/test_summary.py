@@ -18,6 +18,7 @@ from harness.report import write_report
 from harness.report.tests.fixtures import ALICE, GENERAL, History
 from harness.run.checker_process import HistoryCheck, check_history
 from harness.run.params import RunParams
+from harness.run.recorder import Tally
 from harness.run.summary import headline, headline_text, show
 from harness.run.verdict import Findings, verdict_record
 from linearizability import HistoryError, Verdict
@@ -228,4 +229,35 @@ def test_the_summary_has_the_reports_outcomes_and_leader_changes_only_with_a_lea
     record = verdict_record(RunParams(seed=1), found, run_dir="x", replay="y", duration_s=1)
     show(record | {"has_leader": has_leader}, Console(file=(stream := io.StringIO()), width=200))
     assert ("\nleader changes" in stream.getvalue()) == has_leader
-    assert "  fail  unknown" in stream.getvalue()
+    assert "0 fail, 0 unknown" in stream.getvalue()
+
+
+def screen(history_check: HistoryCheck, **more: Any) -> list[str]:
+    """Return what a run with many kinds of operations prints on a terminal of 80 columns."""
+    tallies = {f"kind {number}": Tally(ok=200, fail=1) for number in range(17)}
+    findings = Findings(history_check, tallies, {}, 0)
+    record = verdict_record(RunParams(seed=1, faults=()), findings, run_dir="x", replay="y", duration_s=1)
+    show(record | {"report": "x/report.html"} | more, Console(file=(stream := io.StringIO()), width=80))
+    return stream.getvalue().splitlines()
+
+
+def test_a_valid_run_prints_its_verdict_its_totals_and_its_report_on_one_screen() -> None:
+    coverage = {f"Command{number}": {"checked": 1, "rejected": 0} for number in range(81)}
+    lines = screen(HistoryCheck("valid", "fine"), coverage=coverage, fault_notes=["node 1 lost a page " * 9] * 9)
+    assert len(lines) <= 12
+    assert lines[0].startswith("VALID")
+    assert "3,417 (3,400 ok, 17 fail, 0 unknown)" in "".join(lines)
+    assert lines[-1].split() == ["report", "x/report.html"]
+
+
+@pytest.mark.parametrize("verdict", ["invalid", "unknown"])
+def test_a_run_with_a_long_explanation_ends_with_its_result(verdict: Any) -> None:
+    lines = screen(HistoryCheck(verdict, "node 1 is wrong" + "\na line of its log" * 30))
+    assert lines[-3:] == [lines[0], "node 1 is wrong ...", "report: x/report.html"]
+
+
+def test_the_report_of_a_valid_run_has_its_timeline_before_any_table(tmp_path: Path) -> None:
+    history = History()
+    history.send(5, 6, 0, "x", 2)
+    page = write_report(history.write(tmp_path, verdict="valid")).read_text()
+    assert page.index('id="lanes"') < page.index("<table")

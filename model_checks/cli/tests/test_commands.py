@@ -245,7 +245,10 @@ def test_a_counterexample_is_printed_saved_and_replayed(tmp_path: File) -> None:
     assert len(Document(page.read_text(encoding="utf-8")).of("article")) == 3
     replayed = run("replay", file)
     assert replayed.exit_code == 1
-    assert replayed.stdout in checked.stdout, "the same story"
+    trace, _, result = replayed.stdout.rpartition("\n\n")
+    assert trace in checked.stdout
+    assert result == "Violated: OneToken (this specification), at step 2.\n"
+    assert checked.stdout.endswith(f"\ninvalid: OneToken is violated\nreport: {page}\n")
 
 
 @pytest.mark.long

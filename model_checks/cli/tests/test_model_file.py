@@ -75,7 +75,7 @@ def test_counterexample_is_saved_and_replayed_by_the_printed_command(source, opt
     assert result.exit_code == 1, result.output
     assert "no &lt;overflow&gt;" in Path("page.html").read_text("utf-8")
 
-    replayed = run(result.stdout.rpartition("telegraft model ")[2])
+    replayed = run(result.stdout.rpartition("telegraft model ")[2].splitlines()[0])
     assert replayed.exit_code == 1, replayed.output
     assert "Violated: no <overflow>" in replayed.stdout
     assert "int(1) is enabled" in run("why path.json 'int(1)' --at 0 --model queue.py").stdout
