@@ -10,6 +10,7 @@ import gc
 import math
 import os
 import resource
+import selectors
 import statistics
 import subprocess
 import sys
@@ -34,6 +35,14 @@ Log: TypeAlias = Callable[[str], None]
 
 OUTPUT_TAIL = 500
 """Characters of a failed process's output that an error message quotes."""
+
+MAX_OUTPUT_BYTES = 64 * 1024 * 1024
+"""A process that prints more to one stream is killed."""
+
+READ_BYTES = 64 * 1024
+
+EXIT_POLL_S = 0.0001
+"""Short, because it adds to the measured time of a process."""
 
 MAXRSS_BYTES = 1 if sys.platform == "darwin" else 1024
 """The unit of ``ru_maxrss``."""
@@ -95,6 +104,7 @@ def launch(
         command,
         cwd=cwd,
         env={**os.environ, **(env or {})},
+        stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=stderr,
         errors="replace",
@@ -116,22 +126,13 @@ def run(
 ) -> ProcessResult:
     """Run a process to its end. Raise ``BenchmarkError``, which mentions ``name``, unless it exits with 0 in time."""
     start_s = time.perf_counter()
-    start_cpu_s = _children_cpu_s()
-    try:
-        with launch(command, cwd, env) as process:
-            stdout, stderr = process.communicate(timeout=timeout_s)
-    except subprocess.TimeoutExpired:
-        raise BenchmarkError(f"{name} did not finish within {timeout_s:g} s") from None
-    except OSError as error:
-        raise BenchmarkError(f"cannot run {name}: {error}") from None
+    with _named_failures(name, timeout_s), launch(command, cwd, env) as process:
+        (stdout, stderr), usage = _finish(name, process, timeout_s)
+        seconds = time.perf_counter() - start_s
+
     if process.returncode != 0:
-        raise BenchmarkError(f"{name} exited with {process.returncode}: {(stdout + stderr).strip()[-OUTPUT_TAIL:]}")
-    return ProcessResult(stdout, time.perf_counter() - start_s, _children_cpu_s() - start_cpu_s)
-
-
-def _children_cpu_s() -> float:
-    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return usage.ru_utime + usage.ru_stime
+        raise BenchmarkError(f"{name} {_ending(process.returncode)}: {output_tail(stdout + stderr)}")
+    return ProcessResult(stdout, seconds, usage.ru_utime + usage.ru_stime)
 
 
 class Usage(NamedTuple):
@@ -143,19 +144,84 @@ class Usage(NamedTuple):
     peak_bytes: int  # at least the RSS of this process, from which the child was forked
 
 
-def run_measured(name: str, command: Sequence[str], exit_code: int = 0) -> Usage:
-    """Run a process that limits its own time. Raise ``BenchmarkError`` unless it exits with ``exit_code``."""
+def run_measured(name: str, command: Sequence[str], exit_code: int = 0, timeout_s: float | None = None) -> Usage:
+    """Run a process to its end. Raise ``BenchmarkError`` unless it exits with ``exit_code`` in time."""
     start_s = time.perf_counter()
-    with launch(command, stderr=subprocess.STDOUT) as process:
-        assert process.stdout is not None
-        output = process.stdout.read()
-        _, status, usage = os.wait4(process.pid, 0)  # ``Popen.wait`` discards the peak RSS
+    with _named_failures(name, timeout_s), launch(command, stderr=subprocess.STDOUT) as process:
+        (output,), usage = _finish(name, process, timeout_s)
         seconds = time.perf_counter() - start_s
-        process.returncode = os.waitstatus_to_exitcode(status)
 
     if process.returncode != exit_code:
-        raise BenchmarkError(f"{name} exited with {process.returncode}, not {exit_code}: {output[-OUTPUT_TAIL:]}")
+        expected = f", not {exit_code}" if process.returncode >= 0 else ""
+        raise BenchmarkError(f"{name} {_ending(process.returncode)}{expected}: {output_tail(output)}")
     return Usage(output, seconds, usage.ru_utime + usage.ru_stime, usage.ru_maxrss * MAXRSS_BYTES)
+
+
+def output_tail(output: str) -> str:
+    """Return the end of a process's output, for an error message."""
+    return output.strip()[-OUTPUT_TAIL:] or "(no output)"
+
+
+def reported_seconds(text: str) -> float:
+    """Parse a time that another program has printed. Raises ``ValueError``."""
+    seconds = float(text)
+    if not 0 <= seconds < math.inf:
+        raise ValueError(f"{text} is not a duration")
+    return max(seconds, 1e-6)  # ratios divide by it
+
+
+def _ending(returncode: int) -> str:
+    return f"was killed by signal {-returncode}" if returncode < 0 else f"exited with {returncode}"
+
+
+@contextmanager
+def _named_failures(name: str, timeout_s: float | None) -> Iterator[None]:
+    try:
+        yield
+    except TimeoutError:
+        raise BenchmarkError(f"{name} did not finish within {timeout_s:g} s") from None
+    except OSError as error:
+        raise BenchmarkError(f"cannot run {name}: {error}") from None
+
+
+def _finish(
+    name: str, process: subprocess.Popen[str], timeout_s: float | None
+) -> tuple[list[str], resource.struct_rusage]:
+    """Wait for a process, and return the text of each of its pipes and its resource usage. Raises ``TimeoutError``.
+
+    ``Popen.communicate`` would discard the peak RSS, and collect any amount of output.
+    """
+    deadline_s = math.inf if timeout_s is None else time.monotonic() + timeout_s
+    outputs = _read_pipes(name, process, deadline_s)
+
+    # A process can close its pipes and keep running.
+    while time.monotonic() < deadline_s:
+        pid, status, usage = os.wait4(process.pid, os.WNOHANG)
+        if pid:
+            process.returncode = os.waitstatus_to_exitcode(status)
+            return outputs, usage
+        time.sleep(EXIT_POLL_S)
+    raise TimeoutError
+
+
+def _read_pipes(name: str, process: subprocess.Popen[str], deadline_s: float) -> list[str]:
+    outputs = {pipe.fileno(): bytearray() for pipe in (process.stdout, process.stderr) if pipe is not None}
+    with selectors.DefaultSelector() as selector:
+        for descriptor in outputs:
+            selector.register(descriptor, selectors.EVENT_READ)
+
+        while selector.get_map():
+            left_s = deadline_s - time.monotonic()
+            if left_s <= 0:
+                raise TimeoutError
+            for key, _ in selector.select(None if left_s == math.inf else left_s):
+                chunk = os.read(key.fd, READ_BYTES)
+                if not chunk:
+                    selector.unregister(key.fd)
+                outputs[key.fd] += chunk
+                if len(outputs[key.fd]) > MAX_OUTPUT_BYTES:
+                    raise BenchmarkError(f"{name} printed more than {MAX_OUTPUT_BYTES:,} bytes")
+    return [output.decode(errors="replace") for output in outputs.values()]
 
 
 Relation: TypeAlias = Literal["at least", "at most", "below"]
