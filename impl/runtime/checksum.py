@@ -19,10 +19,7 @@ crc32c: Callable[[bytes], int] = google_crc32c.value
 extend_crc32c: Callable[[int, bytes], int] = google_crc32c.extend
 """Return the checksum after appending bytes to data with the given checksum."""
 
-SLOW_CHECKSUM_ADVICE = (
-    "install google-crc32c with its C extension: use a Python for which it has a wheel, or build it with a C "
-    "compiler and libcrc32c"
-)
+SLOW_CHECKSUM_ADVICE = "install google-crc32c with its C extension: use a Python for which it has a wheel"
 
 
 def slow_checksum_warning() -> str:

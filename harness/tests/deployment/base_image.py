@@ -1,4 +1,4 @@
-"""Makes what a build of the image needs without a registry: a stand-in for its base, and the wheels to install."""
+"""Makes what a build of the image needs without a registry: a stand-in for its base, and the packages to install."""
 
 import re
 import sys
@@ -65,15 +65,12 @@ def download_wheels(folder):
         *settings["project"]["optional-dependencies"]["certs"],
         *settings["project"]["optional-dependencies"]["push"],
     ]
-    constraint = f"--constraint={DEPLOY.parent / 'constraints.txt'}"
-    # http-ece is pure Python, but publishes no wheel.
-    output_of(sys.executable, "-m", "pip", "wheel", "--no-deps", constraint, f"--wheel-dir={folder}", "http-ece")
+    constraints = DEPLOY.parent / "constraints.txt"
+    download = [sys.executable, "-P", "-m", "pip", "download", f"--constraint={constraints}", f"--dest={folder}"]
 
-    options = [
-        f"--python-version={python_version}",
-        "--only-binary=:all:",
-        constraint,
-        f"--find-links={folder}",
-        f"--dest={folder}",
-    ]
-    output_of(sys.executable, "-m", "pip", "download", *options, *requirements)
+    # http-ece is pure Python, but publishes no wheel. To install it, pip in the image needs setuptools.
+    output_of(*download, "--no-deps", "http-ece")
+    with_wheels = [requirement for requirement in requirements if not requirement.startswith("http-ece")]
+    output_of(
+        *download, f"--python-version={python_version}", "--only-binary=:all:", *with_wheels, "setuptools", "wheel"
+    )
