@@ -7,6 +7,7 @@ usage errors. The benchmarks are imported on demand, so that ``--help`` is fast.
 from __future__ import annotations
 
 import enum
+import os
 import shlex
 import sqlite3
 import sys
@@ -147,6 +148,15 @@ def show_figures(figures: Sequence[Figure], as_json: bool, **more: Any) -> None:
 def require_folder(folder: Path | None, option: str, hint: str = "Choose an existing folder.") -> None:
     if folder is not None and not folder.is_dir():
         raise typer.BadParameter(f"{folder} is not a folder.\n{hint}", param_hint=option)
+
+
+def require_program(program: Path | None, option: str, hint: str) -> None:
+    if program is None:
+        return
+    if not program.exists():
+        raise typer.BadParameter(f"{program} does not exist.\n{hint}", param_hint=option)
+    if not program.is_file() or not os.access(program, os.X_OK):
+        raise typer.BadParameter(f"{program} is not an executable file.\n{hint}", param_hint=option)
 
 
 @bench_app.command("load")
@@ -699,7 +709,15 @@ def check_command(
     json: JsonOption = False,
     quick: Quick = False,
     checkout: Annotated[
-        Path | None, typer.Option("--porcupine", metavar="DIR", help="Checkout of Porcupine to compare with.")
+        Path | None,
+        typer.Option(
+            "--porcupine",
+            metavar="DIR",
+            help="Checkout of Porcupine, for its test data. To compare, add --porcupine-program.",
+        ),
+    ] = None,
+    porcupine_program: Annotated[
+        Path | None, typer.Option("--porcupine-program", help="Executable that calls Porcupine, to compare with.")
     ] = None,
     rounds: Annotated[int, typer.Option("--rounds", min=1, max=MAX_TRIALS, help="Repetitions; medians are shown.")] = 5,
     only: Annotated[
@@ -707,13 +725,14 @@ def check_command(
         typer.Option("--only", metavar="PART", help="Run only this part."),
     ] = None,
     plot: Annotated[Path | None, typer.Option("--plot", help="Plot the growth to this SVG file.")] = None,
-    program: Annotated[Path | None, typer.Option("--polylin", help="PolyLin executable to compare with.")] = None,
+    polylin_program: Annotated[
+        Path | None, typer.Option("--polylin", help="PolyLin executable to compare with.")
+    ] = None,
     baseline: Baseline = None,
 ) -> None:
     """Benchmark the linearizability checker, optionally against Porcupine and PolyLin.
 
-    Porcupine (https://github.com/anishathalye/porcupine) needs Go. Build PolyLin
-    (https://github.com/solarrabbit99/PolyLin) with CMake.
+    You supply the programs to compare with. `telegraft manual reference/benchmarks` says what they must read and print.
 
     Parts:
         command    Whole processes: 100,000 operations, the etcd logs, a small file, and the memory for a set.
@@ -726,10 +745,10 @@ def check_command(
         polylin    Queues, stacks, priority queues and sets, against PolyLin.
 
     Examples:
-        telegraft bench check --only command --porcupine porcupine
+        telegraft bench check --only command --porcupine-program ./porcupine-check
         telegraft bench check --only growth --plot growth.svg
         telegraft bench check --only command --baseline old/bin/telegraft
-        telegraft bench check --only polylin --polylin PolyLin/build/polylin
+        telegraft bench check --only polylin --polylin ./polylin
     """
     from harness.bench.checker import (
         parsing,
@@ -742,14 +761,19 @@ def check_command(
     )
     from linearizability import HistoryError
 
-    require_folder(checkout, "--porcupine", porcupine.INSTALL_HINT)
+    require_folder(checkout, "--porcupine", f"It supplies only the test data. {porcupine.PROGRAM_HINT}")
+    require_program(porcupine_program, "--porcupine-program", porcupine.PROGRAM_HINT)
+    require_program(polylin_program, "--polylin", polylin.PROGRAM_HINT)
+
     parts = set(CheckPart) if only is None else {only}
     if plot is not None and CheckPart.GROWTH not in parts:
         message = f"--only {only} does not measure growth, so there is nothing to plot"
         raise typer.BadParameter(message, param_hint="--plot")
-    needs_polylin = program is not None or only is CheckPart.POLYLIN
-    if needs_polylin and not (program and program.is_file()):
-        raise typer.BadParameter(f"executable not found.\n{polylin.INSTALL_HINT}", param_hint="--polylin")
+    can_use_porcupine = bool(parts & {CheckPart.COMMAND, CheckPart.RECORDED})
+    if porcupine_program is not None and not can_use_porcupine:
+        raise typer.BadParameter(f"--only {only} does not compare with Porcupine", param_hint="--porcupine-program")
+    if only is CheckPart.POLYLIN and polylin_program is None:
+        raise typer.BadParameter(f"no program was given.\n{polylin.PROGRAM_HINT}", param_hint="--polylin")
     require_folder(plot and plot.parent, "--plot")
     if baseline is not None and CheckPart.COMMAND not in parts:
         raise typer.BadParameter(f"--only {only} does not compare with a baseline", param_hint="--baseline")
@@ -758,18 +782,24 @@ def check_command(
     rounds = 1 if quick else rounds
     slow_rounds = min(rounds, scaling.ROUNDS)
     corpora: list[porcupine.Corpus] = []
-    if checkout is None and parts & {CheckPart.COMMAND, CheckPart.RECORDED}:
-        log(porcupine.INSTALL_HINT)
+    if porcupine_program is None and checkout is not None:
+        log(f"telegraft: --porcupine supplies only the test data, and compiles nothing.\n{porcupine.PROGRAM_HINT}")
+    elif porcupine_program is None and can_use_porcupine:
+        log(porcupine.PROGRAM_HINT)
     if parts & {CheckPart.COMMAND, CheckPart.RECORDED, CheckPart.REASONS}:
         tolerated = () if CheckPart.RECORDED in parts else (InputError,)  # the others also generate histories
         with exit_on_error(HistoryError, code=EXIT_USAGE), suppress(*tolerated):
-            corpora = porcupine.read_corpora(porcupine.find_corpora(checkout), quick=quick)
+            folder = porcupine.find_corpora(checkout)
+            log(f"reading the recorded histories in {folder}")
+            corpora = porcupine.read_corpora(folder, quick=quick)
 
     figures: list[Figure] = []
     with exit_on_error(HistoryError):
         if CheckPart.COMMAND in parts:
-            figures += whole_command.figures(corpora, checkout, baseline, quick=quick, rounds=rounds, log=log)
-        rows = porcupine.measure(corpora, checkout, rounds=rounds, log=log) if CheckPart.RECORDED in parts else []
+            figures += whole_command.figures(corpora, porcupine_program, baseline, quick=quick, rounds=rounds, log=log)
+        rows = []
+        if CheckPart.RECORDED in parts:
+            rows = porcupine.measure(corpora, porcupine_program, rounds=rounds, log=log)
         cases = scaling.QUICK if quick else scaling.CASES
         growth = scaling.measure(cases, rounds=slow_rounds, log=log) if CheckPart.GROWTH in parts else []
         figures += [*porcupine.figures(rows), *scaling.figures(growth)]
@@ -782,10 +812,10 @@ def check_command(
             figures += violation_latency.follow_figures(quick=quick, rounds=slow_rounds, log=log)
         if CheckPart.READING in parts:
             figures += parsing.figures(quick=quick, rounds=slow_rounds, log=log)
-        if CheckPart.POLYLIN in parts and program is not None:
-            figures += polylin.figures(program, quick=quick, rounds=slow_rounds, log=log)
+        if CheckPart.POLYLIN in parts and polylin_program is not None:
+            figures += polylin.figures(polylin_program, quick=quick, rounds=slow_rounds, log=log)
         if plot is not None:
             plot.write_text(scaling.plot(growth), encoding="utf-8")
 
     more = {"rows": [row.to_json() for row in rows], "growth": [row.to_json() for row in growth]}
-    show_figures(figures, json, **more, quick=quick, compared_with_porcupine=checkout is not None)
+    show_figures(figures, json, **more, quick=quick, compared_with_porcupine=porcupine_program is not None)

@@ -12,16 +12,16 @@ from functools import partial
 from pathlib import Path
 
 from harness.bench.checker.scaling import COLLECTION_CLIENTS, TIMEOUT_S
-from harness.bench.framework import BenchmarkError, Figure, Log, medians, run, timed
+from harness.bench.framework import BenchmarkError, Figure, Log, medians, output_tail, reported_seconds, run, timed
 from harness.bench.histories.concurrent_clients import Shape, history
 from harness.bench.histories.objects import COLLECTIONS
 from linearizability import Operation, Verdict, check
 from linearizability.models import find
 
-INSTALL_HINT = """To compare with PolyLin, build it and pass the executable:
-  git clone https://github.com/solarrabbit99/PolyLin
-  cmake -S PolyLin -B PolyLin/build && cmake --build PolyLin/build
-  telegraft bench check --only polylin --polylin PolyLin/build/polylin"""
+PROGRAM_HINT = (
+    "To compare with PolyLin, pass its executable: --polylin FILE.\n"
+    "`telegraft manual reference/benchmarks` says what it must read and print."
+)
 
 SHAPE = Shape(100_000, COLLECTION_CLIENTS, unknown=0.0)
 QUICK = Shape(1_000, COLLECTION_CLIENTS, unknown=0.0)
@@ -77,8 +77,9 @@ def _ours_s(model: str, operations: Sequence[Operation]) -> float:
 
 
 def _polylin_s(program: Path, path: Path) -> float:
+    output = run(str(program), [str(program.resolve()), "-t", str(path)], timeout_s=TIMEOUT_S).stdout
     try:
-        _, seconds = run("PolyLin", [str(program.resolve()), "-t", str(path)], timeout_s=TIMEOUT_S).stdout.split()
-        return max(float(seconds), 1e-6)
-    except (BenchmarkError, ValueError) as error:
-        raise BenchmarkError(f"{program} did not print a verdict and a time: {error}\n{INSTALL_HINT}") from None
+        _, seconds = output.split()
+        return reported_seconds(seconds)
+    except ValueError:
+        raise BenchmarkError(f"{program} did not print a verdict and a time: {output_tail(output)}") from None

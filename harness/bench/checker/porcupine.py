@@ -1,11 +1,11 @@
-"""Benchmarks the checker on Porcupine's test data, and against Porcupine if a checkout is given.
+"""Benchmarks the checker on Porcupine's test data, and against Porcupine if a program is given.
 
 The data is 102 logs of a compare-and-set register and six histories of a key-value store. Only the check is timed,
 without parsing and without an explanation, which Porcupine does not give either. Both checkers must return the same
 verdicts, and the known ones, or nothing is compared.
 
-Porcupine is a Go library whose models and parsers are in its tests. The checkout is copied to a temporary folder, and
-compiled once together with ``DRIVER``. Porcupine is not distributed here, and the checkout is not modified.
+Porcupine is a library, so the user supplies a program that calls it. Its interface is in
+docs/reference/benchmarks.md#programs-to-compare-with.
 """
 
 from __future__ import annotations
@@ -14,15 +14,23 @@ import gc
 import json
 import os
 import re
-import shutil
 import statistics
-import tempfile
 from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from harness.bench.framework import BenchmarkError, Figure, InputError, Log, interleave, run, timed
+from harness.bench.framework import (
+    BenchmarkError,
+    Figure,
+    InputError,
+    Log,
+    interleave,
+    output_tail,
+    reported_seconds,
+    run,
+    timed,
+)
 from linearizability import Operation, Verdict, check, formats
 from linearizability.models import find
 
@@ -44,17 +52,13 @@ NO_HISTORIES = f"""there are no recorded histories to check. They are Porcupine'
 or set {CORPORA} to a folder that contains porcupine/jepsen and porcupine/kv.
 The scaling benchmark needs no recorded histories: --only growth"""
 
+PROGRAM_HINT = (
+    "To compare with Porcupine, pass a program that calls it: --porcupine-program FILE.\n"
+    "`telegraft manual reference/benchmarks` says what it must read and print."
+)
 
-INSTALL_HINT = """To compare with Porcupine, pass a checkout:
-  git clone https://github.com/anishathalye/porcupine
-  telegraft bench check --porcupine porcupine
-Go must be on the PATH (Debian: apt install golang)."""
-
-BUILD_TIMEOUT_S = 600.0
-RUN_TIMEOUT_S = 1_800.0
-"""Far longer than any of Porcupine's own tests."""
-
-DRIVER = Path(__file__).with_name("porcupine_driver.go")
+TIMEOUT_S = 600.0
+"""For one run of the program. Porcupine needs well under a minute for all of its test data."""
 
 
 class TimedVerdict(NamedTuple):
@@ -67,41 +71,27 @@ class Task(NamedTuple):
     path: Path
 
 
-class Porcupine:
-    """Compiles Porcupine in ``folder`` and runs it. Raises ``BenchmarkError``."""
+def time_program(program: Path, tasks: Sequence[Task]) -> list[TimedVerdict]:
+    """Have the program check each history once, and return its verdicts and times. Raises ``BenchmarkError``."""
+    command = [str(program.absolute()), "time"]
+    for task in tasks:
+        command += [task.model, str(task.path.absolute())]
 
-    def __init__(self, checkout: Path, folder: Path) -> None:
-        self._folder = folder
-        self._program = folder / "porcupine.test"
-        go = shutil.which("go")
-        if go is None:
-            raise BenchmarkError(f"go is not on the PATH.\n{INSTALL_HINT}")
-        if not (checkout / "go.mod").is_file() or not (checkout / "porcupine_test.go").is_file():
-            raise BenchmarkError(f"{checkout} has no go.mod and porcupine_test.go.\n{INSTALL_HINT}")
-        source = folder / "porcupine"
-        shutil.copytree(checkout, source, ignore=shutil.ignore_patterns(".git", "test_data"))
-        shutil.copyfile(DRIVER, source / "telegraft_timing_test.go")
-        command = [go, "test", "-c", "-vet=off", "-o", str(self._program), "."]
-        run("go", command, cwd=source, env={"GOFLAGS": "-mod=mod", "GOPROXY": "off"}, timeout_s=BUILD_TIMEOUT_S)
+    name = f"`{program} time`"
+    lines = run(name, command, timeout_s=TIMEOUT_S).stdout.strip().splitlines()
+    results = [_parse_result(name, line) for line in lines]
+    if len(results) != len(tasks):
+        raise BenchmarkError(f"{name} must print one line for each of {len(tasks)} files, but printed {len(results)}")
+    return results
 
-    @property
-    def command(self) -> list[str]:
-        """The command that checks the files named after it: etcd logs, or keyed registers in JSON Lines."""
-        return [str(self._program), "check"]
 
-    def check(self, tasks: Sequence[Task]) -> list[TimedVerdict]:
-        """Check each history once, and return the verdicts and times."""
-        task_file = self._folder / "tasks"
-        result_file = self._folder / "answers"
-        task_file.write_text("".join(f"{task.model}\t{task.path.resolve()}\n" for task in tasks), encoding="utf-8")
-        result_file.unlink(missing_ok=True)
-        command = [str(self._program), "-test.run", "^TestTelegraftTiming$", "-test.timeout", f"{RUN_TIMEOUT_S:.0f}s"]
-        env = {"TELEGRAFT_TASKS": str(task_file), "TELEGRAFT_ANSWERS": str(result_file)}
-        run("Porcupine", command, cwd=self._folder, env=env, timeout_s=RUN_TIMEOUT_S)
-        results = [json.loads(line) for line in result_file.read_text(encoding="utf-8").splitlines()]
-        if len(results) != len(tasks):
-            raise BenchmarkError(f"Porcupine returned {len(results)} results for {len(tasks)} tasks")
-        return [TimedVerdict(bool(result["valid"]), result["ns"] / 1e9) for result in results]
+def _parse_result(name: str, line: str) -> TimedVerdict:
+    try:
+        verdict, seconds = line.split()
+        return TimedVerdict({"valid": True, "invalid": False}[verdict], reported_seconds(seconds))
+    except (KeyError, ValueError):
+        expected = "`valid SECONDS` or `invalid SECONDS`"
+        raise BenchmarkError(f"{name} did not print {expected}: {output_tail(line)}") from None
 
 
 class Corpus(NamedTuple):
@@ -111,6 +101,10 @@ class Corpus(NamedTuple):
     name: str
     operations: Sequence[Operation]
     known: Verdict | None
+
+    def verdict(self) -> Verdict:
+        """Return the known verdict, or else our checker's."""
+        return self.known or check(find(self.task.model), self.operations, explain=False).verdict
 
 
 class Row(NamedTuple):
@@ -132,11 +126,13 @@ class Row(NamedTuple):
 
 
 def find_corpora(checkout: Path | None) -> Path:
-    """Return the folder that contains ``jepsen`` and ``kv``, from the environment or the checkout. Raises
+    """Return the folder that contains ``jepsen`` and ``kv``, from the checkout or else the environment. Raises
     ``InputError``."""
     named = os.environ.get(CORPORA)
     default = Path(__file__).parents[3] / ".." / "shared" / "corpora"
-    candidates = [Path(named or default) / "porcupine", *([checkout / "test_data"] if checkout is not None else [])]
+    candidates = [Path(named or default) / "porcupine"]
+    if checkout is not None:
+        candidates.insert(0, checkout / "test_data")
     for candidate in candidates:
         if (candidate / "jepsen").is_dir() and (candidate / "kv").is_dir():
             return candidate.resolve()
@@ -180,9 +176,11 @@ def _corpus_files(folder: Path, *, quick: bool) -> list[tuple[str, Path]]:
     return files
 
 
-def measure(corpora: Sequence[Corpus], checkout: Path | None, *, rounds: int, log: Log) -> list[Row]:
+def measure(corpora: Sequence[Corpus], program: Path | None, *, rounds: int, log: Log) -> list[Row]:
     """Time the checkers on each history and return one row of medians per history. Raises ``BenchmarkError``."""
     checkers = {"our checker": lambda: [_check(corpus) for corpus in corpora]}
+    if program is not None:
+        checkers["Porcupine"] = partial(time_program, program, [corpus.task for corpus in corpora])
 
     def check_all(checker: str) -> list[TimedVerdict]:
         log(f"recorded histories: {checker}")
@@ -191,11 +189,7 @@ def measure(corpora: Sequence[Corpus], checkout: Path | None, *, rounds: int, lo
     gc.collect()
     gc.freeze()  # Porcupine holds one history at a time, so our collections must not traverse all of them
     try:
-        with tempfile.TemporaryDirectory(prefix="telegraft-porcupine-") as folder:
-            if checkout is not None:
-                log("building Porcupine")
-                checkers["Porcupine"] = partial(Porcupine(checkout, Path(folder)).check, [one.task for one in corpora])
-            samples = interleave(checkers, check_all, rounds)
+        samples = interleave(checkers, check_all, rounds)
     finally:
         gc.unfreeze()
     ours = samples["our checker"]

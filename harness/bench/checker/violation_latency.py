@@ -61,8 +61,8 @@ def explanation_figures(*, quick: bool, rounds: int, log: Log) -> Iterator[Figur
 
 
 def recorded_explanation_figures(corpora: Sequence[Corpus], *, rounds: int, log: Log) -> Iterator[Figure]:
-    """Yield the mean extra time that the checker needs to explain the violations in the known-invalid etcd logs."""
-    if invalid := [one for one in corpora if one.task.model == "cas-register" and one.known is Verdict.INVALID]:
+    """Yield the mean extra time that the checker needs to explain the violations in the invalid etcd logs."""
+    if invalid := [one for one in corpora if one.task.model == "cas-register" and one.verdict() is Verdict.INVALID]:
         log("explaining a violation: etcd logs")
         times = [_time_explanation(corpus.task.model, corpus.operations, rounds)[:2] for corpus in invalid]
         check_s, explained_s = map(statistics.fmean, zip(*times, strict=True))

@@ -13,11 +13,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.bench.checker.porcupine import Corpus, Porcupine
-from harness.bench.framework import OUTPUT_TAIL, BenchmarkError, Figure, Log, Usage, interleave, python, run_measured
+from harness.bench.checker import porcupine
+from harness.bench.checker.porcupine import Corpus
+from harness.bench.framework import BenchmarkError, Figure, Log, Usage, interleave, output_tail, python, run_measured
 from harness.bench.histories import files
-from linearizability import Verdict, check
-from linearizability.models import find
+from linearizability import Verdict
 from linearizability.verdict import EXIT_CODES
 
 OPERATIONS = 100_000
@@ -60,13 +60,19 @@ CASES = (
 
 
 def figures(
-    corpora: Sequence[Corpus], checkout: Path | None, baseline: Path | None, *, quick: bool, rounds: int, log: Log
+    corpora: Sequence[Corpus],
+    porcupine_program: Path | None,
+    baseline: Path | None,
+    *,
+    quick: bool,
+    rounds: int,
+    log: Log,
 ) -> Iterator[Figure]:
     """Yield our times on generated files and on the etcd logs in ``corpora``, with the ratios to the other programs.
     Raises ``BenchmarkError``."""
     cases = list(CASES)
     if logs := [corpus for corpus in corpora if corpus.task.model == "cas-register"]:
-        verdicts = {str(corpus.task.path): _verdict_of(corpus) for corpus in logs}
+        verdicts = {str(corpus.task.path): corpus.verdict() for corpus in logs}
         cases.insert(0, Case(f"{len(logs)} etcd logs", verdicts, {PORCUPINE: 1.0}))
     if quick:  # the targets apply only to the full sizes
         cases = [case._replace(targets=dict.fromkeys(case.targets), target_rss_mb=None) for case in cases]
@@ -74,9 +80,8 @@ def figures(
     with tempfile.TemporaryDirectory(prefix="telegraft-commands-") as name:
         folder = Path(name)
         programs = {OURS: THIS_COMMAND}
-        if checkout is not None:
-            log("building Porcupine")
-            programs[PORCUPINE] = Porcupine(checkout, folder).command
+        if porcupine_program is not None:
+            programs[PORCUPINE] = [str(porcupine_program.absolute()), "check"]
         if baseline is not None:
             programs[BASELINE] = [str(baseline.absolute()), "check"]
 
@@ -88,10 +93,6 @@ def figures(
             yield from comparison(case, measure(case, programs, folder, rounds), size_mb)
 
 
-def _verdict_of(corpus: Corpus) -> Verdict:
-    return corpus.known or check(find(corpus.task.model), corpus.operations, explain=False).verdict
-
-
 def measure(case: Case, programs: Mapping[str, Sequence[str]], folder: Path, rounds: int) -> dict[str, list[Usage]]:
     """Run the programs that ``case`` compares in turns. Raise ``BenchmarkError`` if one gives a wrong verdict."""
     paths = [str(folder / file) for file in case.verdicts]
@@ -99,11 +100,12 @@ def measure(case: Case, programs: Mapping[str, Sequence[str]], folder: Path, rou
 
     def run_once(program: str) -> Usage:
         name = f"{case.name}: {program}"
-        usage = run_measured(name, [*programs[program], *paths, *case.options], EXIT_CODES[overall])
+        timeout_s = porcupine.TIMEOUT_S if program == PORCUPINE else None  # Telegraft limits its own time
+        usage = run_measured(name, [*programs[program], *paths, *case.options], EXIT_CODES[overall], timeout_s)
         if len(paths) > 1:
             _require_verdicts(name, case.verdicts, usage.output)
         elif overall not in VERDICT.findall(usage.output.replace(paths[0], "")):  # a crash may also exit with 1
-            raise BenchmarkError(f"{name} did not report {overall}: {usage.output[-OUTPUT_TAIL:]}")
+            raise BenchmarkError(f"{name} did not report {overall}: {output_tail(usage.output)}")
         return usage
 
     return interleave([name for name in programs if name == OURS or name in case.targets], run_once, rounds)
@@ -114,7 +116,8 @@ def _require_verdicts(name: str, verdicts: Mapping[str, Verdict], output: str) -
     for file, expected in verdicts.items():
         lines = [line.replace(file, "") for line in output.splitlines() if file in line]
         if not any(VERDICT.findall(line)[:1] == [expected] for line in lines):
-            raise BenchmarkError(f"{name} did not report {expected} for {file}")
+            printed = "\n".join(line for line in output.splitlines() if file in line) or output
+            raise BenchmarkError(f"{name} did not report {expected} for {file}: {output_tail(printed)}")
 
 
 def comparison(case: Case, samples: Mapping[str, Sequence[Usage]], size_mb: float) -> Iterator[Figure]:

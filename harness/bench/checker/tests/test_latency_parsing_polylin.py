@@ -97,6 +97,6 @@ def test_polylin_is_asked_for_its_time_alone(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("given", [[], ["--polylin", "nowhere"]])
-def test_missing_polylin_is_a_usage_error_with_install_advice(given):
+def test_missing_polylin_is_a_usage_error_that_cites_the_manual(given):
     done = CliRunner(env={"COLUMNS": "300"}).invoke(bench_app, ["check", "--only", "polylin", *given])
-    assert (done.exit_code, "git clone" in done.output) == (2, True)
+    assert (done.exit_code, "reference/benchmarks" in done.output) == (2, True)

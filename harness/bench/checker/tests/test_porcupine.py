@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from typer.testing import CliRunner
 
+from harness.bench import framework
+from harness.bench.checker import polylin, porcupine, whole_command
 from harness.bench.checker.porcupine import (
     CORPORA,
-    Porcupine,
     Row,
-    Task,
     TimedVerdict,
     figures,
     find_corpora,
@@ -72,7 +73,7 @@ def test_the_command_prints_one_object(recorded: Path) -> None:
     assert set(answer["rows"][0]) == {"corpus", "model", "operations", "verdict", "ours_ms", "porcupine_ms", "ratio"}
     assert answer["growth"] == []
     assert answer["compared_with_porcupine"] is False
-    assert "git clone https://github.com/anishathalye/porcupine" in done.stderr
+    assert "--porcupine-program" in done.stderr
 
 
 def test_an_empty_log_is_skipped_and_a_damaged_one_is_named(recorded: Path) -> None:
@@ -126,59 +127,137 @@ def test_ratios_to_porcupine_are_compared_with_targets() -> None:
     }
 
 
-def test_missing_prerequisite_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("shutil.which", lambda name: None)
-    with pytest.raises(BenchmarkError, match="go is not on the PATH"):
-        Porcupine(tmp_path, tmp_path / "build")
-    monkeypatch.setattr("shutil.which", lambda name: "/bin/true")
-    with pytest.raises(BenchmarkError, match=r"has no go.mod and porcupine_test.go"):
-        Porcupine(tmp_path, tmp_path / "build")
+STAND_IN = """
+verdict() { case "$1" in *etcd_001.log) echo invalid;; *) echo valid;; esac; }
+mode=$1
+shift
+echo progress >&2
+case $mode in
+check)
+    for file; do echo "$file: $(verdict "$file")"; done
+    exit 1;;
+time)
+    while test -s "$2"; do echo "$1" >> models; echo "$(verdict "$2") 0.002"; shift 2; done;;
+esac
+"""
+
+OPTIONS = {"command": "--porcupine-program", "recorded": "--porcupine-program", "polylin": "--polylin"}
+
+
+def bench(part: str, *options: str):
+    return CliRunner(env={"COLUMNS": "300"}).invoke(bench_app, ["check", "--quick", "--json", "--only", part, *options])
 
 
 @pytest.fixture
-def checkout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A checkout that looks like Porcupine, and a go that builds a program which answers each task."""
-    folder = tmp_path / "checkout"
-    folder.mkdir()
-    for name in ("go.mod", "porcupine_test.go"):
-        (folder / name).write_text("")
-    go = tmp_path / "go"
-    go.write_text(
-        "#!/bin/sh\n"
-        "test -f telegraft_timing_test.go || exit 3\n"
-        'while [ "$1" != -o ]; do shift; done\n'
-        'cat > "$2" <<"END"\n'
-        "#!/bin/sh\n"
-        'while read -r kind path; do echo \'{"valid": true, "ns": 2000000}\'; done'
-        ' < "$TELEGRAFT_TASKS" > "$TELEGRAFT_ANSWERS"\n'
-        "END\n"
-        'chmod +x "$2"\n'
-    )
-    go.chmod(0o755)
-    monkeypatch.setattr("shutil.which", lambda name: str(go))
-    return folder
+def compare(recorded: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    """A function that runs one part of the benchmark against a script, on tiny histories."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("gc.collect", lambda: 0)  # it is slow in a process that holds all tests
+    monkeypatch.setattr(whole_command, "CASES", ())
+    monkeypatch.setattr(whole_command, "THIS_COMMAND", ["/bin/sh", "-c", STAND_IN, "sh", "check"])
+    monkeypatch.setattr(polylin, "QUICK", replace(polylin.QUICK, operations=10))
+
+    def run(part: str, script: str, first_line: str = "#!/bin/sh"):
+        program = Path("my program")
+        program.write_text(f"{first_line}\n{script}\n")
+        program.chmod(0o755)
+        return bench(part, OPTIONS[part], str(program))
+
+    return run
 
 
-@pytest.mark.nightly
-def test_porcupine_is_built_once_and_run_in_its_own_folder(checkout: Path, tmp_path: Path) -> None:
-    (tmp_path / "build").mkdir()
-    built = Porcupine(checkout, tmp_path / "build")
-    tasks = [Task("kv", tmp_path / "a.txt"), Task("cas-register", tmp_path / "b.log")]
-    assert built.check(tasks) == [TimedVerdict(True, 0.002), TimedVerdict(True, 0.002)]
-    assert sorted(path.name for path in checkout.iterdir()) == ["go.mod", "porcupine_test.go"]
+def test_the_program_times_each_history_with_its_model(compare) -> None:
+    answer = json.loads(compare("recorded", STAND_IN).stdout)
+
+    assert Path("models").read_text().split() == ["cas-register", "cas-register", "kv", "kv", "kv-whole"]
+    assert answer["compared_with_porcupine"] is True
+    assert [row["porcupine_ms"] for row in answer["rows"]] == [2.0] * 5
+    assert all(row["ratio"] == row["ours_ms"] / 2.0 for row in answer["rows"])
 
 
-def test_a_build_that_fails_is_reported(checkout: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    (tmp_path / "build").mkdir()
-    monkeypatch.setattr("shutil.which", lambda name: "/bin/false")
-    with pytest.raises(BenchmarkError, match="go exited with 1"):
-        Porcupine(checkout, tmp_path / "build")
+def test_the_program_is_timed_as_a_whole_command(compare) -> None:
+    answer = json.loads(compare("command", STAND_IN).stdout)
+    assert answer["figures"][-1]["name"] == "whole command, 2 etcd logs, ours / Porcupine"
 
 
-@pytest.mark.nightly
-def test_rounds_are_compared(checkout: Path, recorded: Path) -> None:
-    with pytest.raises(BenchmarkError, match="etcd_001: the verdicts differ: valid=False, Porcupine True"):
-        measure(read_corpora(recorded, quick=False), checkout, rounds=1, log=lambda line: None)
-    rows = measure(read_corpora(recorded, quick=False)[:1], checkout, rounds=3, log=lambda line: None)
-    assert rows[0].porcupine_ms == 2.0
-    assert rows[0].ratio == rows[0].ours_ms / 2.0
+def test_a_time_of_zero_has_a_ratio(compare) -> None:
+    answer = json.loads(compare("recorded", STAND_IN.replace("0.002", "0")).stdout)
+    assert answer["rows"][0]["ratio"] > 0
+
+
+@pytest.mark.parametrize(
+    ("part", "script", "cause"),
+    [
+        *((part, "echo no license >&2; exit 7", "exited with 7") for part in OPTIONS),
+        *((part, "echo no license >&2; kill -9 $$", "was killed by signal 9: no license") for part in OPTIONS),
+        *((part, "head -c 20000 /dev/zero", "printed more than 10,000 bytes") for part in OPTIONS),
+        ("command", "echo hello; exit 1", "etcd_000.log: hello"),
+        ("recorded", "", "one line for each of 5 files, but printed 0"),
+        ("recorded", r"printf 'hello\377'", "did not print `valid SECONDS` or `invalid SECONDS`: hello"),
+        ("recorded", "echo unknown 1", "SECONDS`: unknown 1"),
+        ("recorded", "echo valid -1", "SECONDS`: valid -1"),
+        ("recorded", "echo valid inf", "SECONDS`: valid inf"),
+        ("recorded", "yes valid 1 | head -n 5", "etcd_001: the verdicts differ: valid=False, Porcupine True"),
+        ("polylin", "echo 1 nan", "did not print a verdict and a time: 1 nan"),
+    ],
+)
+def test_the_failure_of_a_program_is_named(compare, monkeypatch, part, script, cause) -> None:
+    monkeypatch.setattr(framework, "MAX_OUTPUT_BYTES", 10_000)
+    done = compare(part, script)
+    assert (done.exit_code, done.stdout) == (1, "")
+    assert cause in done.stderr
+
+
+@pytest.mark.parametrize("part", OPTIONS)
+@pytest.mark.parametrize("script", ["exec sleep 10", "exec sleep 10 >&- 2>&-"], ids=["open pipes", "closed pipes"])
+def test_a_program_that_hangs_is_stopped(compare, monkeypatch, part, script) -> None:
+    monkeypatch.setattr(porcupine, "TIMEOUT_S", 0.03)
+    monkeypatch.setattr(polylin, "TIMEOUT_S", 0.03)
+    done = compare(part, script)
+    assert done.exit_code == 1
+    assert "did not finish within 0.03 s" in done.stderr
+
+
+@pytest.mark.parametrize("part", OPTIONS)
+def test_a_program_that_cannot_start_is_named(compare, part) -> None:
+    done = compare(part, "", first_line="for another machine")
+    assert done.exit_code == 1
+    assert "cannot run" in done.stderr
+    assert "Exec format error" in done.stderr
+
+
+@pytest.mark.parametrize("part", ["recorded", "polylin"])
+@pytest.mark.parametrize(
+    ("name", "cause"),
+    [("absent", "does not exist"), ("kv", "is not an executable file"), ("expected.json", "is not an executable file")],
+)
+def test_a_missing_program_is_a_usage_error(recorded, monkeypatch, part, name, cause) -> None:
+    monkeypatch.chdir(recorded)
+    done = bench(part, OPTIONS[part], name)
+    assert done.exit_code == 2
+    assert f"{name} {cause}" in done.stderr
+
+
+def test_a_program_that_would_not_run_is_a_usage_error() -> None:
+    done = bench("reading", "--porcupine-program", "/bin/sh")
+    assert done.exit_code == 2
+    assert "does not compare with Porcupine" in done.stderr
+
+
+def test_a_checkout_supplies_only_the_test_data(recorded, tmp_path, monkeypatch) -> None:
+    data = tmp_path / "checkout" / "test_data"
+    (data / "jepsen").mkdir(parents=True)
+    (data / "kv").mkdir()
+    (data / "kv" / "c50-ok.txt").write_text(STORE)
+    monkeypatch.setattr("subprocess.Popen", lambda command, **_: pytest.fail(f"started {command}"))
+
+    done = bench("recorded", "--porcupine", str(data.parent))
+
+    answer = json.loads(done.stdout)
+    assert [row["corpus"] for row in answer["rows"]] == ["kv/c50-ok"]
+    assert answer["compared_with_porcupine"] is False
+    assert "--porcupine-program" in done.stderr
+
+
+def test_a_checkout_without_test_data_leaves_the_environment_in_effect(recorded, tmp_path) -> None:
+    assert find_corpora(tmp_path) == recorded
