@@ -22,7 +22,8 @@ _FIELDS: Final[dict[str, Fields]] = {
     "text": {},
     "label": _fields(text="text"),
     "message": _fields(
-        text="text pretext fallback title title_link footer message body content summary thread_name mrkdwn",
+        text="text pretext fallback title title_link footer message summary thread_name mrkdwn",
+        hidden="Message",  # Amazon SNS has it, beside other text
         block="blocks",
         field="fields",
         attachment="attachments",
@@ -86,6 +87,8 @@ _FIELDS_BY_TYPE: Final[dict[tuple[str, str], Fields]] = {
     ("block", "image"): _fields(text="alt_text image_url", link="slack_file"),
     ("block", "video"): _fields(text="alt_text title_url video_url author_name provider_name"),
     ("block", "card"): _fields(block="body hero_image actions"),
+    ("block", "plan"): _fields(block="tasks"),
+    ("block", "task_card"): _fields(block="details output sources", text="status"),
     ("block", "input"): _fields(label="label hint"),
     ("block", "checkboxes"): _fields(block="options"),
     ("block", "radio_buttons"): _fields(block="options"),
@@ -100,6 +103,7 @@ _FIELDS_BY_TYPE: Final[dict[tuple[str, str], Fields]] = {
     ("card", "Image"): _fields(text="url"),
     ("card", "Action.OpenUrl"): _fields(text="url"),
     ("card", "openUrl"): _fields(text="value"),
+    ("card", "messageBack"): _fields(hidden="text"),
     ("card", "Action.Http"): _fields(hidden="body"),
 }
 """Further fields, by kind of object and its ``type`` or ``@type``."""
@@ -133,7 +137,9 @@ def _select(value: Any, kind: str) -> Any:
     fields = _fields_of(value, kind)
     visible = {}
     for key, item in value.items():
-        item_kind = fields.get(key.rstrip(), "hidden")  # the parser appends a space to a repeated key
+        name = key.rstrip()  # the parser appends a space to a repeated key
+        uncapitalized = name[:1].lower() + name[1:]  # programs in Go and PowerShell capitalize their keys
+        item_kind = fields.get(name) or fields.get(uncapitalized, "hidden")
         if item_kind != "hidden":
             visible[key] = _select(item, item_kind)
     return visible
@@ -143,6 +149,12 @@ def _fields_of(element: dict[str, Any], kind: str) -> Fields:
     fields = _FIELDS[kind]
     if kind in ("attachment", "file") and "filename" in element and "base64" in element:
         return fields | _FILE_FIELDS
+
+    # No format shows these beside Slack's text.
+    if kind == "message" and not (element.get("text") or element.get("blocks")):
+        fields = fields | _fields(text="body content")
+        if element.get("title") and not element.get("attachments"):  # like one of Discord's embeds
+            fields = fields | _fields(text="description url")
 
     name = element.get("type") or element.get("@type")
     if isinstance(name, str) and (kind, name) in _FIELDS_BY_TYPE:

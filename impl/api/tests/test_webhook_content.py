@@ -181,6 +181,7 @@ SENDERS = {
         {"type": "message", "attachments": [{"contentType": "card", "content": ADAPTIVE_CARD}]},
         f"{RED} **Down**\n**Host**: db\n[Open]({URL})",
     ),
+    "a lone embed": ({"title": "Down", "description": "db", "url": URL}, f"**[Down]({URL})**\ndb"),
     "a script": ({"event": "locked out", "username": "bob", "token": "a"}, "event: locked out\nusername: bob"),
 }
 
@@ -227,7 +228,7 @@ async def test_unknown_field_at_any_depth_does_not_change_a_supported_format(sen
 @pytest.mark.parametrize(
     "fields",
     [
-        dict.fromkeys(("url", "value", "name", "description", "type", "color", "actions", ""), "hunter2"),
+        dict.fromkeys(("url", "value", "name", "description", "type", "color", "actions", "body", ""), "hunter2"),
         dict.fromkeys(("body", "message", "content", "metadata"), {"text": "hunter2"}),  # noqa: RUF024
         {"files": ["hunter2", {"filename": "hunter2"}], "fields": {"key": "hunter2"}},
         {"blocks": [{"type": "of_the_future", "value": "hunter2", "name": "hunter2", "body": "hunter2"}]},
@@ -251,6 +252,7 @@ async def test_field_that_no_format_shows_in_its_place_is_not_posted(fields):
         {"sections": [{"activitySubtitle": "WORD", "activityText": "WORD", "images": [{"image": "WORD"}]}]},
         {"potentialAction": [{"@type": "OpenUri", "name": "WORD", "targets": [{"uri": "WORD"}]}]},
         {"attachments": [{"content": {"body": [{"inlines": ["WORD"]}, {"rows": [{"cells": [{"items": ["WORD"]}]}]}]}}]},
+        {"Sections": [{"Title": "WORD", "Facts": [{"Name": "WORD", "Value": "WORD"}]}]},
         {"type": "AdaptiveCard", "body": [{"type": "TextBlock", "text": "WORD"}]},
     ],
 )
