@@ -2,7 +2,7 @@
 
 A key names an object if different operations share it, such as a write and a read. Otherwise it may also identify a
 request or a message. If every kind of operation has such keys, the verdict must not depend on what it means. The
-exception is a valid history in which no two successful operations share a key: those keys identify requests.
+exception is a valid history whose many successful operations all have different keys: those identify requests.
 """
 
 from __future__ import annotations
@@ -20,6 +20,9 @@ from linearizability.verdict import Verdict
 
 SPANNING_KEYS = frozenset(("txn", "send", "poll", "transfer", "generate"))
 """Operations that name their own keys or concern all. Splitting them by another key could hide a violation."""
+
+MIN_REQUEST_IDS = 10
+"""Fewer keys may all differ by chance, although they name objects."""
 
 MODELS_PACKAGE = Keyed.__module__.rpartition(".")[0]
 
@@ -54,7 +57,8 @@ def has_doubtful_keys(model: Model[Any], operations: Sequence[Operation], verdic
         return False
 
     keys = [as_key(op.key) for op in keyed if op.outcome is OK]  # a retry repeats the id of its request
-    return verdict is not Verdict.VALID or len(set(keys)) < len(keys)
+    are_request_ids = len(set(keys)) == len(keys) >= MIN_REQUEST_IDS
+    return verdict is not Verdict.VALID or not are_request_ids
 
 
 class DoubtfulKeys(HistoryError):

@@ -204,8 +204,11 @@ def test_clocks_of_single_clients_that_contradict_the_lines_only_warn(checked, o
 
 @pytest.mark.parametrize("options", [{}, {"model": "register"}, {"model": "register", "follow": True}])
 def test_request_ids_under_the_name_key_only_warn(checked, options):
-    records = calls(("write", 1, 1, X), ("write", 1, 1, X), ("read", None, 1, Y))
-    records[1]["type"] = "info"
+    records = calls(("write", 1, 1, X), ("write", 1, 1, X), *(("read", None, 1, {"key": n}) for n in range(9)))
+    assert checked([*records, END_OF_RUN], **options)[0] == "refused"
+
+    records[1]["type"] = "info"  # the second write is now a retry
+    assert checked([*records[:-2], END_OF_RUN], **options)[0] == "refused"
     verdict, messages = checked([*records, END_OF_RUN], **options)
     assert verdict == "valid"
     assert "'key' was not read" in messages
