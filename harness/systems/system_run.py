@@ -19,6 +19,7 @@ import trio
 
 from harness.faults.family import FaultMissed, Target
 from harness.run.adapter_error import call_method, describe_method, wrong_result
+from harness.run.built_in_workloads import ListAppend, Mix
 from harness.run.checker_process import UNREADABLE, HistoryCheck
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.node_status import StatusObserver
@@ -205,7 +206,7 @@ class SystemRun(Run[SystemCluster]):
 
             # The clients that a campaign has added may hold the last connections that the system allows. In a user's
             # workload they stay connected, because closing may release a lock.
-            if type(self.system).workload is System.workload:
+            if isinstance(generator, Mix | ListAppend):
                 await _close(callers[DEFAULT_CLIENTS : params.clients])
             await self._check_recovery(workload, cluster)
             await self._read_under_damaged_leader(workload, cluster)

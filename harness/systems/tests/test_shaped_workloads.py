@@ -164,6 +164,9 @@ async def test_many_keys_of_a_slow_store_are_read_concurrently_through_every_nod
 @pytest.mark.parametrize(("clients", "limit"), [(8, 20), (8, 14), (24, 20)])
 async def test_store_that_limits_its_connections_is_read_to_the_end(clients, limit, tmp_path, autojump_clock):
     class Limited(Store):
+        def workload(self):
+            return WORKLOADS["register"]
+
         async def connect(self, site):
             if self.connections == limit:
                 raise ConnectionRefusedError
