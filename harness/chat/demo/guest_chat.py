@@ -85,8 +85,8 @@ async def restart_for_guests(nodes: Path, echo: Callable[[str], None], open_s: f
         urls = list(cluster.client_urls().values())
         link = f"{urls[0]}/#{await open_chat(urls)}"
         echo(
-            f"The nodes keep running for {open_s:.0f} s, and for as long as anyone is in this chat,\n"
-            f"without faults. Ctrl-C stops them.\n{connection_instructions(link)}"
+            f"The nodes keep running for {open_s:.0f} s, and while anyone chats. Ctrl-C stops them.\n"
+            f"{connection_instructions(link)}"
         )
         await wait_until_empty(urls, open_s)
     except NodeFailed as failure:

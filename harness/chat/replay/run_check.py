@@ -131,8 +131,8 @@ def _summary(check: OrderCheck) -> str:
     """Return a sentence that says how much a successful check covered."""
     counts = accepted_counts(check.coverage.counts)
     covered = len([count for count in counts.values() if count])
-    files = f", {plural(len(check.files), 'file')}" if check.files else ""
-    text = f"the replies also follow the chat's rules (tested: {covered} of {len(counts)} kinds of request{files})"
+    files = f" and {plural(len(check.files), 'file')}" if check.files else ""
+    text = f"{covered} of the chat's {len(counts)} kinds of request{files} were tested, and follow its rules"
     if check.guest_writes:
         text += f" (not checked: {plural(len(check.guest_writes), 'write')} of unrecorded clients)"
     return text

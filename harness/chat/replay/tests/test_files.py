@@ -31,7 +31,7 @@ def test_scenarios_meet_the_rejections_of_files_and_leave_small_records(tmp_path
     record(tmp_path, play)
     result = checked(tmp_path)
     assert result.verdict == "valid", result.reason
-    assert "kinds of request, 6 files" in result.reason
+    assert "kinds of request and 6 files" in result.reason
 
     requests = (tmp_path / REQUESTS_FILE).read_text(encoding="utf-8")
     assert [reason for reason in REASONS if reason not in requests] == ["too-many-uploads"]
