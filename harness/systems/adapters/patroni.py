@@ -9,13 +9,14 @@ from __future__ import annotations
 
 import json
 import shutil
+import sys
 import urllib.request
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, ClassVar
 
-from harness.systems.adapters import executables, postgresql, sql
+from harness.systems.adapters import executables, patroni_node, postgresql, sql
 from harness.systems.adapters.etcd import INSTALL_HINT, Etcd
 from harness.systems.adapters.postgresql import Connection, PostgreSQL
 from harness.systems.system import HOST, NotDone, Site
@@ -38,7 +39,8 @@ class Patroni(PostgreSQL):
         config = site.directory / "patroni.json"  # which is YAML as well
         config.write_text(json.dumps(self._config(site), indent=2))
         patroni = [*postgresql.switch_user_command(site.directory), executables.find("patroni"), str(config)]
-        return [patroni, *Etcd().commands(site), *self._checkpoint_commands(site)]
+        launcher = [sys.executable, "-I", "-S", patroni_node.__file__, f"{HOST}:{site.bind['client']}"]
+        return [[*launcher, *patroni], *Etcd().commands(site), *self._checkpoint_commands(site)]
 
     def _config(self, site: Site) -> dict[str, Any]:
         def address(ports: Mapping[str, int], port: str) -> str:
