@@ -71,7 +71,8 @@ def main(url):
     check_history(ann, chat)
     assert paged(ann, "members", chat=chat) == call(ann, "members", chat=chat).items == [ann_id, bob_id]
     assert paged(ann, "roles", field="moderators", chat=chat) == [bob_id]
-    assert [(one.chat_id, one.unread) for one in paged(ann, "chats")] == [(one, 0) for one in chats]
+    # A bot's message is unread for its creator too.
+    assert [(one.chat_id, one.unread) for one in paged(ann, "chats")] == [(chat, 1), (chats[1], 0)]
     assert [one.chat_id for one in paged(bob, "open_chats")] == chats
     assert [one.username for one in paged(bob, "list_users")] == ["ann", "bob"]
     assert [one.label for one in paged(ann, "sessions")] == ["", "alerts"]
