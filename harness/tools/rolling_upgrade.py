@@ -2,12 +2,13 @@
 
     python -m harness.tools.rolling_upgrade old/bin/telegraft
 
-The cluster uses TLS. Throughout, browsers with tokens send messages, replies, reactions and read markers to all nodes
-and list their chats, and webhooks post alerts and retry them.
+The cluster uses TLS. Before, during and after each restart, browsers with tokens send messages, replies, reactions and
+read markers to all nodes and list their chats, and webhooks post alerts and retry them.
 
-Each node is stopped while it leads, and each mix of releases serves the load with a new and with an old leader. In the
-end, every node must have each acknowledged write exactly once and serve notification levels, bots and join links, and
-the nodes' states must be equal.
+Each node is stopped while it leads, and each mix of releases serves the load with a new and with an old leader. Under
+each leader, the nodes must report the versions that they are meant to run, and their states must be equal. Files,
+notification levels, bots and join links are used under each leader too, as soon as all nodes have them. In the end,
+every node must have each acknowledged write exactly once.
 
 Exit codes: 0 valid, 1 invalid, 2 usage, 3 unknown.
 """
@@ -15,19 +16,22 @@ Exit codes: 0 valid, 1 invalid, 2 usage, 3 unknown.
 from __future__ import annotations
 
 import argparse
+import re
 import sys
 import threading
 import traceback
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import CancelledError, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
+from http import HTTPStatus
 from pathlib import Path
 
 import trio
+from prometheus_client.parser import text_string_to_metric_families
 
 from harness.bench.framework import BenchmarkError
 from harness.bench.load.accounts import CALL_TIMEOUT_S, CONCURRENCY, Sessions, Setup
-from harness.bench.load.audited_writes import BOT, AuditedWrites, Writer
+from harness.bench.load.audited_writes import BOT, STEPS, AuditedWrites, Writer
 from harness.bench.load.cluster import (
     THIS_RELEASE,
     Deployment,
@@ -39,7 +43,7 @@ from harness.bench.load.cluster import (
     version_of,
     wait_for_nodes,
 )
-from harness.bench.load.generator import Generator, Stats
+from harness.bench.load.generator import Exchange, Generator, Stats
 from harness.bench.load.workloads import new_run_id
 from harness.chat.cluster import Cluster
 from harness.chat.workloads.client_calls import PASSWORD, ServiceCaller
@@ -47,7 +51,9 @@ from impl.client.client import Client
 from impl.client.connections import open_http
 from impl.client.errors import RequestRejected
 from impl.client.operator import NodeApi, OperatorError
+from impl.node.service import NodeStatus
 from impl.runtime.extras import missing_for_certificates
+from impl.runtime.version import version
 from linearizability.verdict import EXIT_CODES, Verdict
 
 NODES = 3
@@ -61,37 +67,71 @@ MAX_LOAD_S = 3600.0
 POLL_S = 0.2
 SHOWN_VIOLATIONS = 10
 
+FEATURES_SINCE = (0, 6)
+"""The first version with everything that ``_use_features`` uses."""
 
-async def upgrade(cluster: Cluster, endpoints: Endpoints, violations: list[str]) -> None:
-    """Upgrade a running cluster under load, and add what goes wrong to ``violations``."""
-    workload = AuditedWrites(endpoints, new_run_id())
+DIFFERENCES = frozenset({"diverged", "disputed"})
+FILE_CONTENT = bytes(range(256)) * 16
+
+
+class RotatingWrites(AuditedWrites):
+    """Begins each round of a client's steps one node later.
+
+    A round has a multiple of three steps, so a client would otherwise send each kind of request to one node only. After
+    their retries, all clients could then leave out the same node.
+    """
+
+    def record(self, exchange: Exchange) -> None:
+        writer = self.writers[exchange.client]
+        rounds = writer.done // len(STEPS)
+        super().record(exchange)
+        if writer.done // len(STEPS) > rounds:
+            writer.attempts = exchange.client + rounds + 1
+
+
+async def upgrade(cluster: Cluster, endpoints: Endpoints, violations: list[str], old_version: str = "") -> None:
+    """Upgrade a running cluster under load, and add what goes wrong to ``violations``.
+
+    The nodes must begin with ``old_version``, by default that of the first one.
+    """
+    workload = RotatingWrites(endpoints, new_run_id())
     sessions = Sessions()
     async with Client(endpoints.urls, timeout_s=CALL_TIMEOUT_S, attempt_timeout_s=CALL_TIMEOUT_S) as client:
         setup = Setup([ServiceCaller(client, {})] * CONCURRENCY, new_run_id(), client, sessions)
         await workload.prepare(setup, CLIENTS)
     workload.violations = violations
 
-    async with open_http(CALL_TIMEOUT_S) as http:
-        with _background_load(endpoints, workload):
-            for node_id, node in cluster.nodes.items():
-                api = NodeApi(endpoints.urls[node_id], http)
-                await _lead(api, workload, f"node {node_id} leads with the old release")
+    writer = workload.writers[0]
+    token = sessions.tokens[writer.user]
+    async with Client(endpoints.urls, timeout_s=CALL_TIMEOUT_S) as client:
+        await client.in_session(token, writer.user).set_administrator(writer.user)
+
+    async with open_http(CALL_TIMEOUT_S, token=token) as http:
+        apis = {node_id: NodeApi(url, http) for node_id, url in endpoints.urls.items()}
+        versions = dict.fromkeys(apis, old_version or (await apis[endpoints.ids[0]].status()).version)
+
+        for node_id, node in cluster.nodes.items():
+            await _make_leader(apis[node_id], violations)
+            violations += await _inspect(apis, versions, node_id, writer, token)
+            if violations:
+                return
+
+            with _background_load(endpoints, workload):
+                await _lead(apis[node_id], workload, f"node {node_id} leads with the old release")
                 await node.stop()
                 set_program(node, THIS_RELEASE)
+                versions[node_id] = version()
                 await node.start()
-                await _lead(api, workload, f"node {node_id} leads with this release")
+                await _lead(apis[node_id], workload, f"node {node_id} leads with this release")
+            if violations:
+                return
 
-        writer = workload.writers[0]
-        token = sessions.tokens[writer.user]
-        for node_id, url in endpoints.urls.items():
-            violations += await _audit(url, workload, sessions)
-            violations += await _use_new_features(url, writer, token, f"newcomer-{node_id}")
-        comparison = await http.post(f"{api.url}/v1/cluster/comparisons", headers={"Authorization": f"Bearer {token}"})
-    states = comparison.raise_for_status().json()["members"]
-    if {"diverged", "disputed"} & set(states.values()):
-        violations.append(f"the nodes' states differ: {states}")
-    elif set(states.values()) != {"confirmed"}:
-        raise BenchmarkError(f"not all states were compared: {states}")
+            violations += await _inspect(apis, versions, node_id, writer, token)
+            if violations:
+                return
+
+    for url in endpoints.urls.values():
+        violations += await _audit(url, workload, sessions)
     entries = sum(map(len, workload.acknowledged.values()))
     alerts = sum(map(len, workload.alerts.values()))
     print(f"{entries:,} acknowledged entries and {alerts:,} alerts were checked at each node")
@@ -121,17 +161,12 @@ async def _lead(api: NodeApi, workload: AuditedWrites, phase: str) -> None:
     """Make a node the leader, and wait until all nodes have served the load in one of its terms."""
     with trio.move_on_after(PHASE_TIMEOUT_S):
         while not workload.violations:
-            first = await api.status()
-            if first.leader_id != first.node_id:
-                with suppress(OperatorError):  # there is no leader, or the node is still catching up
-                    await api.post("/v1/cluster/transfer", {"target": first.node_id})
-                await trio.sleep(POLL_S)
-                continue
-
+            first = await _make_leader(api, workload.violations)
             before = workload.successes.copy()
             fewest = 0
             while fewest < PHASE_SUCCESSES and not workload.violations:
                 await trio.sleep(POLL_S)
+                await _status(api, workload.violations)
                 fewest = min(workload.successes[key] - count for key, count in before.items())
             last = await api.status()
             if last.term == first.term:
@@ -139,6 +174,71 @@ async def _lead(api: NodeApi, workload: AuditedWrites, phase: str) -> None:
                 print(f"{phase}: {requests:,} requests, {last.commit_index - first.commit_index:,} log entries")
                 return
     raise BenchmarkError(f"the load was not served while {phase}")
+
+
+async def _make_leader(api: NodeApi, violations: list[str]) -> NodeStatus:
+    """Return a node's status once it leads, or once there is a violation."""
+    with trio.move_on_after(PHASE_TIMEOUT_S):
+        while True:
+            status = await _status(api, violations)
+            if violations or status.leader_id == status.node_id:
+                return status
+            with suppress(OperatorError):  # there is no leader, or the node is still catching up
+                await api.post("/v1/cluster/transfer", {"target": status.node_id})
+            await trio.sleep(POLL_S)
+    raise BenchmarkError(f"the load was not served: {api.url} did not become the leader")
+
+
+async def _status(api: NodeApi, violations: list[str]) -> NodeStatus:
+    """Return a node's status. A diverged node stops serving, which is a violation rather than a timeout."""
+    status = await api.status()
+    if status.comparison is not None and status.comparison.result in DIFFERENCES:
+        violations.append(f"the state of node {status.node_id} is {status.comparison.result}")
+    return status
+
+
+async def _inspect(
+    apis: Mapping[int, NodeApi], versions: Mapping[int, str], leader_id: int, writer: Writer, token: str
+) -> list[str]:
+    """Check the nodes' versions, the features that the load omits, and the states. Describe what goes wrong."""
+    reported = {node_id: (await api.status()).version for node_id, api in apis.items()}
+    if reported != versions:
+        raise BenchmarkError(f"the nodes run {reported} instead of {versions}")
+
+    violations = []
+    oldest = min(tuple(map(int, re.findall(r"\d+", each))) for each in versions.values())
+    if oldest >= FEATURES_SINCE:
+        follower = apis[leader_id % len(apis) + 1]  # over the upgrade, each release follows each release
+        violations += await _use_features(follower.url, writer, token, f"newcomer-{new_run_id()}")
+
+    violations += await _compare_states(apis[leader_id])
+    for node_id, api in apis.items():
+        if await _rebuilds(api):  # a repair makes the states equal again
+            violations.append(f"node {node_id} has diverged, and has rebuilt its state")
+    return violations
+
+
+async def _compare_states(api: NodeApi) -> list[str]:
+    """Have the nodes compare their states, and describe a difference."""
+    states = {}
+    with trio.move_on_after(PHASE_TIMEOUT_S):
+        while True:  # a node that is catching up may miss a round
+            response = await api.http.post(f"{api.url}/v1/cluster/comparisons")
+            if response.status_code != HTTPStatus.SERVICE_UNAVAILABLE:
+                states = response.raise_for_status().json()["members"]
+            if DIFFERENCES & set(states.values()):
+                return [f"the nodes' states differ: {states}"]
+            if set(states.values()) == {"confirmed"}:
+                return []
+            await trio.sleep(POLL_S)
+    raise BenchmarkError(f"not all states were compared: {states}")
+
+
+async def _rebuilds(api: NodeApi) -> float:
+    """Return how often a node has rebuilt its state since it started."""
+    response = await api.http.get(f"{api.url}/metrics")
+    families = {family.name: family for family in text_string_to_metric_families(response.raise_for_status().text)}
+    return families["telegraft_server_state_rebuilds"].samples[0].value
 
 
 async def _audit(url: str, workload: AuditedWrites, sessions: Sessions) -> list[str]:
@@ -152,21 +252,21 @@ async def _audit(url: str, workload: AuditedWrites, sessions: Sessions) -> list[
     return violations
 
 
-async def _use_new_features(url: str, writer: Writer, token: str, username: str) -> list[str]:
-    """Let a person join by a link, and be notified by a webhook from before the upgrade. Describe what goes wrong."""
+async def _use_features(url: str, writer: Writer, token: str, username: str) -> list[str]:
+    """Let a person join by a link, and be sent a file and a webhook's alert. Describe what goes wrong."""
     async with Client([url], timeout_s=CALL_TIMEOUT_S, follow_leader=False) as client:
         creator = client.in_session(token, writer.user)
         try:
-            await creator.set_administrator(writer.user)
             await creator.set_registration(False)
             link = await creator.create_join_link([writer.chat])
             await client.register(username, PASSWORD, join_link=link.url)
             newcomer = await client.log_in(username, PASSWORD)
             for member in (creator, newcomer):
                 await member.set_notifications(writer.chat, "all")
+            sent = await creator.send(writer.chat, files=[(username, FILE_CONTENT)])
             alert = await client.in_session(writer.webhook, writer.user).send(writer.chat, "addressed to nobody")
         except RequestRejected as error:
-            return [f"{url}: a valid request was rejected after the upgrade: {error}"]
+            return [f"{url}: a valid request was rejected: {error}"]
 
         violations = []
         for member in (creator, newcomer):
@@ -176,6 +276,11 @@ async def _use_new_features(url: str, writer: Writer, token: str, username: str)
         page = await newcomer.read(writer.chat, after=alert.seq - 1)
         if page.items[0].bot != BOT:
             violations.append(f"{url}: an alert lacks the label of its bot")
+
+        page = await newcomer.read(writer.chat, after=sent.seq - 1, limit=1)
+        chunks = [chunk for file in page.items[0].files async for chunk in newcomer.download(writer.chat, file)]
+        if b"".join(chunks) != FILE_CONTENT:
+            violations.append(f"{url}: a file differs from what was sent")
         return violations
 
 
@@ -186,21 +291,23 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if missing := missing_for_certificates():
         parser.error(missing)
     try:
-        print(f"upgrading from version {version_of(program)}")
+        old_version = version_of(program)
     except BenchmarkError as error:
         parser.error(str(error))
+    print(f"upgrading from version {old_version}")
+    old_release = ["env", "-u", "PYTHONPATH", str(program.absolute())]  # it may lead to this release's code
 
     violations: list[str] = []
     verdict = Verdict.VALID
     try:
         with (
             temporary_authority(NODES) as authority,
-            deployed(Deployment(NODES, None, [str(program.absolute())], authority)) as cluster,
+            deployed(Deployment(NODES, None, old_release, authority)) as cluster,
         ):
             try:
                 urls = list(cluster.client_urls().values())
                 endpoints = wait_for_nodes(list(cluster.nodes.values()), lambda: trio.run(discover, urls))
-                trio.run(upgrade, cluster, endpoints, violations)
+                trio.run(upgrade, cluster, endpoints, violations, old_version)
             finally:
                 trio.run(cluster.stop)
                 violations += cluster.take_failures()

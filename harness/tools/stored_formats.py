@@ -41,6 +41,7 @@ CONSTANT_NAME = re.compile(r"(.*_)?(FORMATS?|VERSION|SCHEMA|MAGIC|FILE|FOLDER|NA
 SQL_DEFINITION = re.compile(r"\s*(CREATE|ALTER) ")
 ARRAY_RECORD = re.compile(r"(?P<name>\w+)\((?P<fields>.*)\) tag=(?P<tag>\S+) array=True")
 FIELD = re.compile(r"(\w+): (.*?)(?: = (.*?))?(?=, \w+: |$)")  # its name, type and default
+RELEASED_ROW = re.compile(r"^\| (\d+) \| (\d+\.\S+) \| *([^ |]+)", re.MULTILINE)
 
 RECORDED_NAMES = {
     "ADDED_TABLES": "FORMAT_2_TABLES",
@@ -58,6 +59,14 @@ class Release(NamedTuple):
     format: int
     version: str
     lines: frozenset[str] = frozenset()
+
+
+class ReleasedCommit(NamedTuple):
+    """A row of the manual's table of formats that names a commit."""
+
+    format: int
+    version: str
+    commit: str
 
 
 LAST_UNDESCRIBED = Release(5, "0.2.0")
@@ -138,9 +147,15 @@ def recorded() -> list[Release]:
     return sorted(releases)
 
 
+def released_commits() -> list[ReleasedCommit]:
+    """Return the releases that the manual lists, the oldest first."""
+    rows = RELEASED_ROW.findall(TABLE.read_text(encoding="utf-8"))
+    return sorted(ReleasedCommit(int(number), version, commit) for number, version, commit in rows)
+
+
 def last_released() -> int:
     """Return the newest released format: this one if the manual names its commit, and otherwise the one before."""
-    has_commit = re.search(rf"^\| {FORMAT} \|[^|]+\| *[^ |]", TABLE.read_text(encoding="utf-8"), re.MULTILINE)
+    has_commit = any(release.format == FORMAT for release in released_commits())
     return FORMAT if has_commit else FORMAT - 1
 
 

@@ -1,13 +1,9 @@
 """The image's entry point, with the commands and environments of the Compose file and the StatefulSet."""
 
-import io
 import json
-import os
+import shlex
 import shutil
 import signal
-import subprocess
-import sys
-import tarfile
 import time
 from dataclasses import replace
 
@@ -15,12 +11,12 @@ import pytest
 
 from harness.tests.deployment import manifests
 from harness.tests.deployment.namespaces import TIMEOUT_S, Engine
-from harness.tests.deployment.programs import DEPLOY
+from harness.tests.last_release import LAST_RELEASE, install_or_skip
 from impl.cli.certificates import Authority
+from impl.runtime.version import version
 
 pytestmark = pytest.mark.deploy
 
-EARLIER_RELEASE = "70af380"
 DATA = "/var/lib/telegraft"
 PASSWORD = "a long password\n"
 WAITING = "waiting for initial members"
@@ -238,32 +234,18 @@ def test_a_fourth_replica_waits_to_be_added(kubernetes):
     assert cluster.voters(fourth) == [1, 2, 3, 4]
 
 
-@pytest.fixture
-def earlier_release(tmp_path):
-    """A folder with a ``telegraft`` of the earlier release, which needs a configuration file and ``init``."""
-    archive = subprocess.run(["git", "archive", EARLIER_RELEASE], cwd=DEPLOY.parent, capture_output=True, check=False)
-    if archive.returncode:
-        pytest.skip(f"needs commit {EARLIER_RELEASE} in the git history: git fetch --unshallow")
-    folder = tmp_path / "earlier"
-    with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as files:
-        files.extractall(folder, filter="data")
-    run = f'"{sys.executable}" -m impl'
-    (folder / "run").write_text(
-        f'cd "{folder}"; {run} init --config {os.devnull}; exec {run} node --config {os.devnull}'
-    )
-    return ["sh", "-e", str(folder / "run")]
-
-
-def test_cluster_of_an_earlier_release_survives_a_rolling_upgrade(cluster, engine, earlier_release):
-    for node_id, node in enumerate(cluster.nodes, 1):
-        environment = node.environment | {"TELEGRAFT_NODE_ID": str(node_id)}
-        cluster.start(replace(node, command=earlier_release, environment=environment))
+def test_containers_of_the_last_release_are_replaced_one_at_a_time(cluster, engine, tmp_path):
+    """``test_rolling_upgrade`` tests the nodes. This adds the manifests, and volumes that ``init`` has formatted."""
+    old = shlex.quote(str(install_or_skip(tmp_path)))
+    for node in cluster.nodes:
+        cluster.start(replace(node, command=["sh", "-ec", f"{old} init; exec {old} node"]))
     cluster.claim()
+
     for node in reversed(cluster.nodes):
-        assert "snapshot_progress_bytes" not in cluster.status(node)
+        assert cluster.status(node)["version"] == LAST_RELEASE.version
         assert engine.stop(node) == 0
         cluster.check_messages(*(other for other in cluster.nodes if other is not node))
         cluster.start(node)
         cluster.check_messages(*cluster.nodes)
-        assert "snapshot_progress_bytes" in cluster.status(node)
+        assert cluster.status(node)["version"] == version()
     assert cluster.voters(cluster.nodes[0]) == [1, 2, 3]
