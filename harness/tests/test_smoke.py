@@ -243,6 +243,7 @@ def test_path_from_the_state_browser_can_be_replayed(shell):
     assert "Timeout" in shell.run("model why path.json 'Timeout(2)'")
 
 
+@pytest.mark.nightly
 @pytest.mark.smoke("bench load", "bench compare", "bench peers")
 def test_load_results_can_be_saved_and_compared(shell):
     short = "--workload send --clients 2 --duration 0.5 --warm-up 0"
@@ -254,6 +255,7 @@ def test_load_results_can_be_saved_and_compared(shell):
         shell.run(f"bench peers {short} --rounds 1", exit_code=2, error="`peers` extra")
 
 
+@pytest.mark.nightly
 @pytest.mark.smoke("bench growth")
 def test_growth_benchmark_measures_a_new_node_and_a_backup(shell):
     found = shell.json("bench growth --quick --messages 300")

@@ -205,7 +205,7 @@ def machine(**attributes: Any) -> type[LockstepMachine]:
     return type("Machine", (LockstepMachine,), {"seen": Counter(), "taken": Counter(), **attributes})
 
 
-@pytest.mark.long
+@pytest.mark.nightly
 def test_random_schedules_refine_the_specification() -> None:
     cluster = machine()
     run_machine(cluster, examples=8, steps=40)

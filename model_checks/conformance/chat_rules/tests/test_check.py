@@ -352,6 +352,7 @@ def test_the_command_prints_a_difference_as_json_and_exits_with_1(edit):
 
 
 @pytest.mark.long
+@pytest.mark.nightly_except("kept-bytes")
 @pytest.mark.parametrize("bug", IN_FILES)
 def test_the_command_finds_an_injected_bug_in_files(bug):
     evidence = {
