@@ -149,6 +149,7 @@ endif
 test-newest-python: setup-newest-python
 ifeq ($(CONDA),)
 	@echo "NOT RUN: the tests on Python $(NEWEST_PYTHON) need micromamba, mamba or conda to install it from conda-forge"
+	@test "$$FAIL_ON_SKIP" != 1
 else
 	$(MAKE) --no-print-directory test-default PACKAGES="impl linearizability" PYTHON=$(NEWEST)/bin/python VENV=$(NEWEST)-venv
 endif

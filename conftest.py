@@ -5,6 +5,8 @@ The default tier does not import a file whose ``pytestmark`` puts all of its tes
 ``--share K/N`` runs every Nth selected test, starting with the Kth, in collection order. The shares partition the tests
 and spread the cases of a parametrized test evenly.
 
+With ``FAIL_ON_SKIP=1``, a skipped test fails unless ``harness.tests.skips`` lists it.
+
 Hypothesis draws the same examples in every run and has no deadline, so a busy machine fails no test. It does not draw
 constants from the project's modules, which would make examples depend on the tests that ran earlier in the process.
 With ``--hypothesis-seed N``, it draws other examples, and more of them.
@@ -20,6 +22,7 @@ ignored ones, are reset by exec.
 from __future__ import annotations
 
 import gc
+import os
 import re
 import signal
 from collections.abc import Generator, Iterator
@@ -35,6 +38,7 @@ from hypothesis.internal.conjecture import providers
 from hypothesis.internal.entropy import deterministic_PRNG
 
 from harness.simulation.runtime.scheduler import VirtualClock
+from harness.tests import skips
 from impl.tests.cleanup import AFTER_TEST
 
 DEFAULT_TIER = "not long and not smoke and not nightly and not slow and not deploy"  # as in pyproject.toml
@@ -83,6 +87,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     _share(config)  # reject an invalid value before collection
     catch_ignored_signals()
+    if os.environ.get(skips.VARIABLE) == "1":
+        config.pluginmanager.register(skips)
     if config.getoption("--hypothesis-seed") is not None:
         settings.load_profile("fresh")  # a derandomized test would ignore the seed
 

@@ -12,45 +12,50 @@ on:
 permissions:
   contents: read
 
+env:
+  FAIL_ON_SKIP: "1"
+
 jobs:
   deploy:
     runs-on: ubuntu-latest
-    timeout-minutes: 35
+    timeout-minutes: 90
+    container:
+      image: python:3.11-bookworm
+      options: --init --privileged --shm-size 2g --volume /tmp # explained in docs/internals/ci.md
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
-          fetch-depth: 0 # the rolling upgrade starts from an earlier release
-      - uses: actions/setup-python@v5
+          fetch-depth: 0 # the rolling upgrade starts from the last release
+      - uses: ./.github/actions/setup
         with:
-          python-version: "3.11"
-      - run: sudo apt-get update && sudo apt-get install --yes buildah debian-archive-keyring debootstrap nginx prometheus
-      - run: make setup
-      - name: Test the deployment files, as root for the network namespaces
-        run: sudo --preserve-env=PATH make test-deploy
+          tier: deploy
+      - run: make test-deploy
 
   newest-python:
     runs-on: ubuntu-latest
-    timeout-minutes: 40
+    timeout-minutes: 50
+    container:
+      image: python:3.15-bookworm
+      options: --init --privileged --shm-size 2g --volume /tmp # explained in docs/internals/ci.md
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v7
         with:
-          python-version: "3.15"
+          fetch-depth: 0 # the rolling upgrade starts from the last release
+      - uses: ./.github/actions/setup
       - run: make test-default test-long
 
   nightly:
     runs-on: ubuntu-latest
     timeout-minutes: 355
+    container:
+      image: python:3.11-bookworm
+      options: --init --privileged --shm-size 2g --volume /tmp # explained in docs/internals/ci.md
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v7
         with:
-          python-version: "3.11"
-          cache: pip
-          cache-dependency-path: constraints.txt
-      - name: Install etcd, which the harness also tests
-        run: sudo apt-get update && sudo apt-get install --yes etcd-server
-      - run: make nightly MINUTES=300
+          fetch-depth: 0 # the rolling upgrade starts from the last release
+      - uses: ./.github/actions/setup
+      - run: make nightly MINUTES=270
         env:
           SEED: ${{ inputs.seed }}
       - name: Add the verdicts to the job summary
@@ -58,7 +63,7 @@ jobs:
         run: cat runs/nightly/summary.md >> "$GITHUB_STEP_SUMMARY"
       - name: Upload the reports
         if: ${{ !cancelled() }}
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: nightly-reports
           path: |

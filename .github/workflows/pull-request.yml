@@ -13,37 +13,61 @@ concurrency:
   cancel-in-progress: true
 
 env:
+  FAIL_ON_SKIP: "1"
   PYTEST_ADDOPTS: --junitxml=runs/tests/junit.xml
 
-jobs:
+jobs: # the steps of .ci/run, in parallel
   gate:
     name: make ${{ matrix.target }} (Python ${{ matrix.python }})
     runs-on: ubuntu-latest
-    timeout-minutes: 40
+    timeout-minutes: 50
     strategy:
       fail-fast: false
-      matrix: # the steps of .ci/run, in parallel
-        target: [verify, test, test-long]
+      matrix:
+        target: [test, test-long]
         python: ["3.11"]
         include:
           - target: test-default
             python: "3.15"
+    container:
+      image: python:${{ matrix.python }}-bookworm
+      options: --init --privileged --shm-size 2g --volume /tmp # explained in docs/internals/ci.md
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v7
         with:
-          python-version: ${{ matrix.python }}
+          fetch-depth: 0 # the rolling upgrade starts from the last release
+      - uses: ./.github/actions/setup
+      - run: make ${{ matrix.target }}
+      - name: Upload the reports
+        if: ${{ !cancelled() }}
+        uses: actions/upload-artifact@v7
+        with:
+          name: reports-${{ matrix.target }}
+          path: |
+            runs/
+            !runs/**/latest/**
+            !runs/**/*.data/**
+
+  verify: # needs no optional program, and shows that the harness works without root
+    name: make verify (Python 3.11)
+    runs-on: ubuntu-latest
+    timeout-minutes: 40
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
+        with:
+          python-version: "3.11"
           cache: pip
           cache-dependency-path: constraints.txt
-      - run: make ${{ matrix.target }}
+      - run: make verify
       - name: Add the verdicts to the job summary
         if: ${{ !cancelled() && hashFiles('runs/verify/summary.md') != '' }}
         run: cat runs/verify/summary.md >> "$GITHUB_STEP_SUMMARY"
       - name: Upload the reports
         if: ${{ !cancelled() }}
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
-          name: reports-${{ matrix.target }}
+          name: reports-verify
           path: |
             runs/
             !runs/**/latest/**

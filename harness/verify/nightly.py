@@ -149,6 +149,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     command = f"make nightly MINUTES={options.minutes:g} SEED={options.seed}"
     results.progress(command)
     results.notes.append(f"To repeat this run: {command}")
+    if missing := registry.load("etcd")().missing():  # with FAIL_ON_SKIP=1, its test in the nightly tier fails
+        results.notes.append(f"NOT RUN: the fresh seeds for etcd, because {missing}")
     results.collect(lambda: run_all(all_groups, options.minutes * 60, results))
     for group in all_groups:
         results.notes.append(f"{group.name}: {group.finished}{f' of {group.total}' if group.total else ''} finished")
