@@ -238,7 +238,7 @@ def test_files_saved_with_bom_and_crlf_stay_valid(folder):
 @pytest.mark.parametrize(
     ("second_copy", "verdict", "reason"),
     [
-        (lambda lines: [lines[2][:9], *lines[1:]], "valid", "explains"),
+        (lambda lines: [lines[2][:9], *lines[1:]], "valid", "follow its rules"),
         (lambda lines: lines[3:], "unknown", "entry 4 in place of entry 3"),
         (lambda lines: [lines[1].replace(b"[2,1,", b"[2,7,"), *lines[2:]], "invalid", "different entries at index 2"),
     ],

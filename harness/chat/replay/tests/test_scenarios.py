@@ -59,7 +59,7 @@ def test_run_without_logins_checks_all_but_the_bootstrap_and_administration(tmp_
     record(tmp_path, play_scenarios)
     result = checked(tmp_path)
     coverage = result.coverage
-    assert f"to {len(coverage) - 14} of {len(coverage)} commands and queries" in result.reason
+    assert f"{len(coverage) - 14} of the chat's {len(coverage)} kinds of request" in result.reason
     assert all(row.ok for row in coverage_rows(coverage, is_secured=False))
     unmet = [row.advice for row in coverage_rows(coverage, is_secured=True) if not row.ok]
     assert unmet == [
