@@ -190,7 +190,8 @@ SENDERS = {
     "secret",
     [
         *({key: "hunter2"} for key in ("password", "pushToken", "X-API-Key", "basic_auth_pass", "CLIENT_SECRET")),
-        {"SIGNING_KEY": "hunter2"},
+        {"SIGNING_KEY": "hunter2", "pwd": "hunter2"},
+        {"target": "https://ci.test/?job=7&access_token=hunter2"},
         {"credentials": {"ann": "hunter2"}},
         {"database": "postgres://ann:hunter2@db/shop"},
         {"headers": '{"Authorization": "Bearer hunter2"}'},
