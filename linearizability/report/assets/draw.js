@@ -202,7 +202,7 @@ function timeTicks() {
     const ticks = Array.from({ length: count }, (_, n) => timeAt(GUTTER + ((n + 0.5) / count) * timeWidth));
     return { ticks, step: Math.max((view.to - view.from) / (20 * count), 1) };
   }
-  const step = roundStep((view.to - view.from) / Math.max(timeWidth / 110, 2));
+  const step = Math.max(roundStep((view.to - view.from) / Math.max(timeWidth / 110, 2)), 1);
   const ticks = [];
   for (let n = Math.ceil(view.from / step); n * step <= view.to; n++) ticks.push(n * step);
   return { ticks, step };

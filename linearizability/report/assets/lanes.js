@@ -90,7 +90,7 @@ const HEIGHTS = [13, 13, 17, 17]; // failures are taller than successes
 const lanesScroll = byId("lanes-scroll");
 const lanesHeight = data.lanes.length * ROW;
 
-function paintOperation(ctx, i, y, x0, x1) {
+function paintOperation(ctx, i, y, x0, x1, isLabeled) {
   const height = HEIGHTS[outcome[i]], top = y + (ROW - height) / 2, width = x1 - x0;
   const color = colors.outcome[outcome[i]];
   if (outcome[i] === UNKNOWN) {
@@ -110,7 +110,7 @@ function paintOperation(ctx, i, y, x0, x1) {
       for (let x = x0 + 3; x < Math.min(x1, x0 + 30) - 1; x += 7) strokeLines(ctx, colors.paper, 1.5, [x - 2, top + height, x + 3, top]);
     }
   }
-  if (width > 44) {
+  if (isLabeled) {
     const from = Math.max(x0, GUTTER) + (outcome[i] === FAIL ? 34 : 5);
     const solid = outcome[i] === OK || outcome[i] === FAIL;
     ctx.fillStyle = solid ? colors.paper : colors.ink;
@@ -121,6 +121,7 @@ function paintOperation(ctx, i, y, x0, x1) {
 }
 
 function paintLane(ctx, list, y) {
+  let labeledUntil = -Infinity; // the operations of a client may overlap, but their labels must not
   let column = -1, worst = -1, isLit = false; // the current pixel column; it shows the greatest outcome
   const flush = () => {
     if (column < 0) return;
@@ -160,7 +161,11 @@ function paintLane(ctx, list, y) {
     }
     flush();
     ctx.globalAlpha = lit ? 1 : 0.16;
-    paintOperation(ctx, i, y, Math.max(x0, GUTTER - 6), Math.min(x1, GUTTER + timeWidth + 8));
+    const barStart = Math.max(x0, GUTTER - 6);
+    const barEnd = Math.min(x1, GUTTER + timeWidth + 8);
+    const isLabeled = barEnd - barStart > 44 && barStart >= labeledUntil;
+    if (isLabeled) labeledUntil = barEnd;
+    paintOperation(ctx, i, y, barStart, barEnd, isLabeled);
   }
   flush();
   ctx.globalAlpha = 1;
