@@ -22,7 +22,7 @@ from harness.campaign.seeds import BaseSummary, seed_name
 from impl.runtime.extras import missing_extra
 from impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error, print_result
 from linearizability.ci_report import CheckResult, write_ci_reports
-from linearizability.closing_lines import with_closing_lines
+from linearizability.closing_lines import closing_lines
 from linearizability.report.formatting import plural
 from linearizability.verdict import EXIT_CODES
 from model_checks.cli.common import status_line
@@ -138,8 +138,10 @@ def conclude(
     for message in errors:
         print_error(message)
     page = Path(summary.run_dir, "report.html")
-    text = f"{summary.verdict.upper()}: {summary.headline()}\n\n{details}"
-    text = with_closing_lines(text, page if page.exists() else page.with_name("verdict.json"))
+    report = page if page.exists() else page.with_name("verdict.json")
+    verdict = f"{summary.verdict.upper()}: {summary.headline()}"
+    text = f"{verdict}\n\n{details}"
+    text = "\n".join([text, *closing_lines(text, verdict, summary.explanation(), report)])
     if json:
         ERROR.write_line(text)
         text = msgspec.json.encode(summary).decode()

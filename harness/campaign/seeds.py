@@ -98,6 +98,10 @@ class BaseSummary(msgspec.Struct, kw_only=True):
     def headline(self) -> str:
         return self.reason
 
+    def explanation(self) -> str:
+        """Return what went wrong, if the headline leaves that out."""
+        return ""
+
     @property
     def faults_tested(self) -> int:
         """The faults that a valid campaign has survived."""

@@ -41,7 +41,7 @@ from harness.simulation.service import coverage as service_coverage
 from harness.simulation.service.diagnosis import UNUSABLE, ServiceUnusable
 from harness.simulation.service.loading import split_reference
 from impl.cli.portable_paths import portable, working_directory
-from linearizability.report.formatting import plural
+from linearizability.report.formatting import plural, visible
 from linearizability.verdict import Verdict
 
 MISSING_EVENTS_NAMED = 8
@@ -87,6 +87,9 @@ class Summary(BaseSummary, kw_only=True):
         if self.failed > 1:
             headline += f" ({self.failed:,} of {self.seeds:,} seeds failed)"
         return headline
+
+    def explanation(self) -> str:
+        return visible(self.counterexample.failure.detail) if self.counterexample else ""
 
 
 @dataclass(frozen=True)

@@ -85,7 +85,7 @@ async def restart_for_guests(nodes: Path, echo: Callable[[str], None], open_s: f
         urls = list(cluster.client_urls().values())
         link = f"{urls[0]}/#{await open_chat(urls)}"
         echo(
-            f"The nodes keep running for {open_s:.0f} s, and while anyone chats. Ctrl-C stops them.\n"
+            f"The nodes run again for {open_s:.0f} s, and while anyone chats. Ctrl-C stops them.\n"
             f"{connection_instructions(link)}"
         )
         await wait_until_empty(urls, open_s)

@@ -58,6 +58,7 @@ def test_the_table_has_the_command_of_each_check_and_the_reason_of_a_failure(ver
     assert (first.split()[:2], first.endswith(good.command)) == (["good", "valid"], True)
     assert (second.split()[:2], second.endswith(bad.command)) == (["bad", "invalid"], True)
     assert "bad is invalid: two leaders" in rest
+    assert rest[-1].startswith("INVALID: 1 of 2 checks passed, 1 failed (bad); ")
 
 
 def test_a_stage_starts_after_the_one_before(verify, script, tmp_path):
