@@ -80,7 +80,10 @@ class Node(SupervisedNode):
 
     def killable_children(self) -> list[int]:
         """Return the ids of the child processes that may be killed while the node runs."""
-        return children_of(self.process.pid) if self.process and self.state == "up" else []
+        # A node whose state machine dies during its start exits, which would count as a crash.
+        if self.process is None or self.state != "up" or not self._is_ready():
+            return []
+        return children_of(self.process.pid)
 
     async def before_start(self) -> None:
         """Initialize the data directory if it is new. Raises ``NodeFailed``."""
