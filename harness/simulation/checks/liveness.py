@@ -126,6 +126,7 @@ async def check_latency(cluster: SimulatedCluster, journal: Journal) -> None:
     A slower request must have waited for a timer, which means that a wakeup was lost.
     """
     cluster.network.conditions = replace(cluster.network.conditions, latency_s=(FAST_S, FAST_S))
+    cluster.set_links(None)
     cluster.disk_latency_s = FAST_S
     await trio.sleep(POLL_S)  # let messages and disk operations that began at the old latency finish
 

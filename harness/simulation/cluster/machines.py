@@ -31,7 +31,8 @@ from harness.simulation.cluster.state_machine_process import SimulatedProcess
 from harness.simulation.cluster.tls import client_context, tls_options, use_fixed_size_tickets
 from harness.simulation.disk import SECTOR_TEAR_BYTES, TEAR_BYTES, SimulatedDisk
 from harness.simulation.failing_disk import FailingDisk
-from harness.simulation.runtime.network import LinkConditions, Network
+from harness.simulation.runtime.links import Link
+from harness.simulation.runtime.network import LinkConditions, Network, Route
 from harness.simulation.runtime.scheduler import Process, VirtualClock
 from impl.chat.node.data_directory import DATABASE
 from impl.chat.node.node import ChatNode
@@ -426,6 +427,18 @@ class SimulatedCluster:
         self.initial_members = tuple(range(1, voters + 1))
         self.machines = {node_id: self.machine_class(self, node_id) for node_id in self.initial_members}
         self.fault_model = FaultModel(self.machines)
+
+    def set_links(self, peers: Link | None, clients: Link | None = None, *, distant_node: int = 0) -> None:
+        """Set the links between all nodes, or only those of ``distant_node``, and those between clients and nodes."""
+
+        def link_of(route: Route) -> Link | None:
+            if not {machine.host for machine in self.machines.values()}.issuperset(route):
+                return clients
+            if distant_node and node_host(distant_node) not in route:
+                return None
+            return peers
+
+        self.network.set_links(link_of)
 
     def permits_fine_tear(self, machine: Machine) -> bool:
         """Return whether a write of a log may tear within a sector, which its node cannot always tell from damage."""

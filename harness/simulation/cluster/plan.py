@@ -11,6 +11,7 @@ from typing import Any, Literal
 import msgspec
 
 from harness.chat.workloads.subscribers import Behavior
+from harness.simulation.runtime.links import Link
 
 BURST_MARGIN_S = 0.15
 """The time by which a burst begins before its fault, and outlasts it."""
@@ -72,6 +73,12 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     latency_s: tuple[float, float] = (0.0002, 0.001)
     window_bytes: int = 256 * 1024
     split_rate: float = 0.0
+    peer_link: Link | None = None
+    """The delay and bandwidth between any two nodes, from their start on."""
+    distant_node: int = 0
+    """If set, only the links of this node are like ``peer_link``."""
+    client_link: Link | None = None
+    """The delay and bandwidth between any client and any node."""
     disk_latency_s: float = 0.001
     clock_errors_ms: tuple[int, ...] = ()
     """The errors of the first machines' wall clocks, until the faults end."""

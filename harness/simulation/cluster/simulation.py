@@ -75,6 +75,7 @@ def new_cluster(kind: type[C], plan: Plan, clock: VirtualClock, folder: Path) ->
         limits=limits_of(plan.limits),
         tls=plan.tls,
     )
+    cluster.set_links(plan.peer_link, plan.client_link, distant_node=plan.distant_node)
 
     for machine, error_ms in zip(cluster.machines.values(), plan.clock_errors_ms, strict=False):
         machine.set_clock(error_ms)

@@ -66,6 +66,7 @@ def check_plan(plan: Plan) -> None:
 def _check_ranges(plan: Plan) -> None:
     """Raise ``ValueError`` if a number in the plan is out of range."""
     fault_times_s = [time_s for fault in plan.faults for time_s in (fault.at_s, fault.duration_s, fault.delay_s)]
+    links = [link for link in (plan.peer_link, plan.client_link) if link is not None]
     ranges: tuple[tuple[str, Iterable[float], float, float], ...] = (
         ("seed and timing_seed", (plan.seed, plan.timing_seed), 0, 2**32),
         ("voters, alone and with the learners,", (plan.voters, plan.voters + plan.learners), 1, MAX_NODES),
@@ -80,6 +81,10 @@ def _check_ranges(plan: Plan) -> None:
         ("tour_rounds", (plan.tour_rounds,), 0, 100),
         ("trace_bytes", plan.trace_bytes, 4096, 2**30),
         ("window_bytes", (plan.window_bytes,), 1024, 2**30),
+        ("round_trip_s", (link.round_trip_s for link in links), 0, 2),
+        ("queue_s", (link.queue_s for link in links), 0, 2),
+        ("mbit_per_s, unless it is 0,", (link.mbit_per_s for link in links if link.mbit_per_s), 0.01, 100_000),
+        ("distant_node", (plan.distant_node,), 0, plan.voters + plan.learners),
     )
 
     for name, values, least, most in ranges:

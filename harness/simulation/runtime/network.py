@@ -2,7 +2,8 @@
 
 A connection delivers bytes in order, each segment after a random latency, and may split a segment in two. A sender
 blocks while a window of bytes is unread. Closing sends a FIN, or a reset if input is unread; data for a closed socket
-is answered with a reset; a port without a listener refuses connections.
+is answered with a reset; a port without a listener refuses connections. ``Network.set_links`` adds a steady delay
+and a bandwidth (see ``links``).
 
 A *cut* from one host to another holds the bytes in that direction until it heals, as retransmission would. Connecting
 and keepalive depend only on the direction from the dialing host, so a one-way cut can last, as behind a firewall or a
@@ -29,8 +30,9 @@ import outcome
 import trio
 from trio.lowlevel import Abort, Task, checkpoint, current_task, reschedule, wait_task_rescheduled
 
+from harness.simulation.runtime.links import FULL_SEGMENT_BYTES, Bottleneck, Link
 from harness.simulation.runtime.scheduler import CURRENT_PROCESS, Process, VirtualClock
-from harness.simulation.runtime.socket_options import SocketOptions, UnsupportedOption
+from harness.simulation.runtime.socket_options import TRIO_UNSENT_BYTES, SocketOptions, UnsupportedOption
 
 Route: TypeAlias = tuple[str, str]
 """The IP addresses of a sender and a receiver."""
@@ -45,8 +47,6 @@ SYN_RETRY_S = 1.0
 
 DELAYED_ACK_S = 0.04
 """How long a receiver waits for data of its own to carry an acknowledgment."""
-
-FULL_SEGMENT_BYTES = 1448
 
 TIME_WAIT_S = 60.0
 """How long the side that closes a connection first keeps its port."""
@@ -102,6 +102,8 @@ class Network(trio.abc.SocketFactory):
         """Returns which of its ``ERRORS`` a call fails with, or "" if it succeeds."""
         self._seed = seed
         self._randoms: dict[Route, Random] = {}  # one per route, so that traffic on one does not shift the others
+        self._link_of: Callable[[Route], Link | None] = lambda _: None
+        self._bottlenecks: dict[Route, Bottleneck | None] = {}
         self._cuts: Counter[Route] = Counter()
         self._powered_off: set[str] = set()
         self._listeners: dict[tuple[str, int], Socket] = {}
@@ -116,6 +118,21 @@ class Network(trio.abc.SocketFactory):
 
     def socket(self, family: int = socket.AF_INET, type: int = socket.SOCK_STREAM, proto: int = 0) -> Socket:
         return Socket(self, CURRENT_PROCESS.get())
+
+    def set_links(self, link_of: Callable[[Route], Link | None]) -> None:
+        """Give each route the link that ``link_of`` returns for it, if any. This also affects open connections."""
+        self._link_of = link_of
+        for route, bottleneck in list(self._bottlenecks.items()):
+            if bottleneck is None:
+                del self._bottlenecks[route]
+            else:
+                bottleneck.link = link_of(route) or Link()  # it stays, because data may be waiting for it
+
+    def bottleneck(self, route: Route) -> Bottleneck | None:
+        if route not in self._bottlenecks:
+            link = self._link_of(route)
+            self._bottlenecks[route] = None if link is None else Bottleneck(self.clock, link)
+        return self._bottlenecks[route]
 
     def cut(self, routes: Iterable[Route]) -> None:
         """Hold all traffic on these routes. Cuts nest: each needs its own ``heal``."""
@@ -172,6 +189,8 @@ class Network(trio.abc.SocketFactory):
         latency_s = self._random(route).uniform(*self.conditions.latency_s)
         if extra := self.extra_latency_s:
             latency_s += extra.get(route[0], 0.0) + extra.get(route[1], 0.0)
+        if bottleneck := self.bottleneck(route):
+            latency_s += bottleneck.link.round_trip_s / 2
         return latency_s
 
 
@@ -208,6 +227,8 @@ class Socket(trio.socket.SocketType):
         self._backlog_limit = 0
         self._received = bytearray()
         self._held: list[Segment] = []
+        self._unsent: deque[Segment] = deque()  # waits for its turn on a link
+        self._unsent_bytes = 0
         self.unread_bytes = 0  # sent, and not yet read by the peer
         self._last_arrival_s = 0.0
         self._options = SocketOptions()
@@ -436,7 +457,15 @@ class Socket(trio.socket.SocketType):
         return len(data)
 
     def _room_bytes(self) -> int:
-        return max(self._network.conditions.window_bytes + self._extra_buffer_bytes - self.unread_bytes, 0)
+        room_bytes = self._network.conditions.window_bytes + self._extra_buffer_bytes - self.unread_bytes
+        if bottleneck := self._network.bottleneck(self.route):
+            mark_bytes = TRIO_UNSENT_BYTES + self._extra_buffer_bytes
+            if self._unsent_bytes >= mark_bytes:
+                return 0
+            # The window grows to fill the link. The kernel looks at its mark only between pieces, so it takes more.
+            room_bytes += bottleneck.link.capacity_bytes
+            room_bytes = min(room_bytes, mark_bytes + TRIO_UNSENT_BYTES - self._unsent_bytes)
+        return max(room_bytes, 0)
 
     def _delay_small_segment(self) -> None:
         """Apply Nagle's algorithm: small writes wait together until the previous small segment is acknowledged."""
@@ -508,10 +537,47 @@ class Socket(trio.socket.SocketType):
     # --- segments in transit -----------------------------------------------------------------------------------------
 
     def _send(self, segment: Segment) -> None:
-        """Let a segment arrive after a random latency, but not before the previous one."""
-        clock = self._network.clock
-        self._last_arrival_s = max(self._last_arrival_s, clock.now + self._network._latency_s(self.route))
-        clock.call_at(self._last_arrival_s, self._arrive, segment)
+        bottleneck = self._network.bottleneck(self.route)
+        if bottleneck is None:
+            self._depart(segment, self._network.clock.now)
+            return
+
+        if isinstance(segment, int):
+            self._discard_unsent()  # a reset does not wait for it
+        else:
+            self._unsent_bytes += len(segment)
+        self._unsent.append(segment)
+        bottleneck.request_turns(self)
+
+    def transmit(self, max_bytes: int) -> bool:
+        """Take a turn on the link, and return whether more is unsent."""
+        bottleneck = self._network.bottleneck(self.route)
+        assert bottleneck is not None
+        while self._unsent and max_bytes:
+            segment = self._unsent.popleft()
+            if isinstance(segment, int):
+                self._depart(segment, bottleneck.enqueue(0))
+                continue
+
+            if len(segment) > max_bytes:
+                self._unsent.appendleft(segment[max_bytes:])
+                segment = segment[:max_bytes]
+            max_bytes -= len(segment)
+            self._unsent_bytes -= len(segment)
+            self._depart(segment, bottleneck.enqueue(len(segment)))
+
+        if self._room_bytes():
+            self._wake_writer()
+        return bool(self._unsent)
+
+    def _discard_unsent(self) -> None:
+        self._unsent.clear()
+        self._unsent_bytes = 0
+
+    def _depart(self, segment: Segment, time_s: float) -> None:
+        """Let a segment that leaves at ``time_s`` arrive after a random latency, but not before the previous one."""
+        self._last_arrival_s = max(self._last_arrival_s, time_s + self._network._latency_s(self.route))
+        self._network.clock.call_at(self._last_arrival_s, self._arrive, segment)
 
     def _arrive(self, segment: Segment) -> None:
         """Deliver a segment that this socket has sent to its peer, or hold the segment while the route is cut."""
@@ -594,8 +660,9 @@ class Socket(trio.socket.SocketType):
     # --- ending ------------------------------------------------------------------------------------------------------
 
     def forget(self) -> None:
-        """Drop the connection's state without telling the peer. Segments that a cut holds are lost."""
+        """Drop the connection's state without telling the peer. Segments that are unsent or held are lost."""
         self._is_forgotten = True
+        self._discard_unsent()
         if self._held:
             self._has_lost_data = True
         self._held.clear()
