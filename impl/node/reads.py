@@ -93,11 +93,14 @@ class Reads:
         """Return the log index that must be applied before a read that starts now is answered. Raises ``NotDone`` if
         the leader cannot confirm its leadership in time."""
         future = self._futures.open(deadline)
+        outcome = None
         try:
             self._driver.read(future.token, lease=lease)
             outcome = await future.outcome()
         finally:
             future.close()
+            if not isinstance(outcome, (int, NotDone)):  # timed out or cancelled
+                self._driver.withdraw(future.token)
 
         if isinstance(outcome, int):
             return outcome

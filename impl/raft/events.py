@@ -77,6 +77,13 @@ class Read(msgspec.Struct, frozen=True):
     now_ms: int = 0
 
 
+class Withdraw(msgspec.Struct, frozen=True):
+    """The caller of this read no longer waits. A follower refuses it, since the leader may never answer. A leader keeps
+    it, because it soon has either a confirmation or no quorum."""
+
+    token: Token
+
+
 class Persisted(msgspec.Struct, frozen=True):
     """The event that the disk write (``Persist``) with this sequence number, and all earlier ones, are durable."""
 
@@ -168,6 +175,7 @@ Event: TypeAlias = (
     | Receive
     | Propose
     | Read
+    | Withdraw
     | Persisted
     | Unreachable
     | Reconfigure
@@ -213,7 +221,7 @@ Reason: TypeAlias = Literal[
     "lost-leadership",
     "transferring",  # leadership is being handed over: ask again
     "disk-full",
-    "read-timeout",  # the leader did not answer a follower's ReadIndex request
+    "read-timeout",  # a follower's read was withdrawn before the leader answered
     "not-ready",  # a new leader, without a committed entry of its own term, changes nothing
     "configuration-changed",  # it is no longer the expected one
     "change-in-progress",

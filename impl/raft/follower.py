@@ -237,13 +237,22 @@ class Follower:
         self._ask_leader()
 
     @property
-    def ticks_to_read_timeout(self) -> int:
-        """The number of ticks after which a read is refused if the leader does not answer."""
+    def has_queued_reads(self) -> bool:
+        return self._read_requests.has_queued
+
+    @property
+    def ticks_to_read_request(self) -> int:
+        """The number of ticks after which the leader is asked again."""
         return self._read_requests.remaining_ticks
 
     def tick(self, count: int) -> None:
-        for token in self._read_requests.tick(count):
+        self._read_requests.tick(count)
+        self._ask_leader()
+
+    def withdraw(self, token: Token) -> None:
+        if self._read_requests.withdraw(token):
             self._core.refuse(token, "read-timeout")
+            self._ask_leader()
 
     def leader_changed(self) -> None:
         for token in self._read_requests.drop():

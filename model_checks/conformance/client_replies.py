@@ -52,7 +52,7 @@ class Pending(NamedTuple):
 
     readers: tuple[Reader, ...] = ()  # on a leader, in arrival order
     request: ReadIndexId | None = None  # on a follower: the last read-index request sent
-    requested: tuple[Token, ...] = ()  # reads that wait for its response
+    requested: tuple[tuple[Token, int], ...] = ()  # reads, each with the number of the first request that covers it
     queued: tuple[Token, ...] = ()  # reads that the next request will cover
     change: Token | None = None
     transfer: Token | None = None
@@ -60,7 +60,7 @@ class Pending(NamedTuple):
     @property
     def tokens(self) -> set[Token]:
         ended = (token for token in (self.change, self.transfer) if token is not None)
-        return {*_tokens(self.readers), *self.requested, *self.queued, *ended}
+        return {*_tokens(self.readers), *dict(self.requested), *self.queued, *ended}
 
     @property
     def next_token(self) -> Token:
@@ -172,23 +172,26 @@ def check_accepted(step: CoreStep) -> None:
 def _receive_read_index(
     pending: Pending, step: CoreStep, response: ReadIndexResponse
 ) -> tuple[Pending, list[ReadResponse]]:
-    """End the request in flight if this is its response, and return the reads that may be served now."""
-    answered = ReadIndexId(response.target, response.run_id, response.context)
-    if response.source not in step.heard or response.target != step.node_id or answered != pending.request:
+    """End the reads that a response covers, and return those that may be served now."""
+    last = pending.request
+    if last is None or response.source not in step.heard or response.target != step.node_id:
+        return pending, []
+    if response.run_id != last.run_id or response.context > last.context:
         return pending, []
 
+    covered = [token for token, context in pending.requested if context <= response.context]
     due: list[ReadResponse] = []
     if response.granted:
-        due = [(token, response.index) for token in pending.requested]
-    elif not step.refused.issuperset(pending.requested):
-        raise WrongResponse(f"the leader denied the read index, but reads {list(pending.requested)} are not refused")
-    return pending._replace(requested=()), due
+        due = [(token, response.index) for token in covered]
+    elif not step.refused.issuperset(covered):
+        raise WrongResponse(f"the leader denied the read index, but reads {covered} are not refused")
+    return pending._replace(requested=pending.requested[len(covered) :]), due
 
 
 def check_follower_reads(pending: Pending, step: CoreStep) -> tuple[Pending, list[ReadResponse]]:
     """Check a follower's reads, and return the pending requests and the reads that may be served now.
 
-    At most one read-index request is in flight, and its response covers only the reads that it was sent for.
+    The response to a read-index request covers exactly the reads that arrived before the request was sent.
     """
     event = step.event
     refused = step.refused
@@ -199,20 +202,22 @@ def check_follower_reads(pending: Pending, step: CoreStep) -> tuple[Pending, lis
     queued = pending.queued
     if isinstance(event, events.Read) and not step.was_leader:
         queued = (*queued, *event.tokens)
-    pending = pending._replace(requested=_without(pending.requested, refused), queued=_without(queued, refused))
+    requested = tuple((token, context) for token, context in pending.requested if token not in refused)
+    pending = pending._replace(requested=requested, queued=_without(queued, refused))
 
     for sent in step.effects.send:
         if isinstance(sent, ReadIndex):
             request_id = ReadIndexId(step.node_id, sent.run_id, sent.context)
-            if pending.requested or not pending.queued or not _is_new(request_id, pending.request):
+            if not (pending.requested or pending.queued) or not _is_new(request_id, pending.request):
                 raise WrongResponse(
                     f"unexpected {sent} after {pending.request}; in flight {pending.requested}, queued {pending.queued}"
                 )
-            pending = pending._replace(request=request_id, requested=pending.queued, queued=())
+            requested = (*pending.requested, *((token, sent.context) for token in pending.queued))
+            pending = pending._replace(request=request_id, requested=requested, queued=())
 
     leader_changed = step.after.leader in (state.NOBODY, step.node_id) or step.after.leader != step.before.leader
     if leader_changed and (pending.requested or pending.queued):
-        raise WrongResponse(f"reads {[*pending.requested, *pending.queued]} still wait for a former leader")
+        raise WrongResponse(f"reads {[*dict(pending.requested), *pending.queued]} still wait for a former leader")
     return pending, due
 
 

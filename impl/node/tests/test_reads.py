@@ -20,6 +20,8 @@ class Surroundings:
         self.core = SimpleNamespace(role="follower", commit_index=4, log=SimpleNamespace(stable=5))
         self.answer = 7  # of the core: a read index, a reason, or None
         self.leases = []  # for each request to the core, whether a lease suffices
+        self.withdrawn = []
+        self.withdraw = self.withdrawn.append
         self.during_query = lambda: None
         self.alarms = Alarms(1)
         self.tokens = Tokens()
@@ -68,6 +70,7 @@ async def test_read_ends_with_the_answer_of_the_core_or_at_its_deadline(
     assert await node.ask(consistency) == outcome
     assert trio.current_time() == (0 if answer else DEADLINE)
     assert node.leases == leases
+    assert node.withdrawn == ([] if answer else [node.tokens.last])
 
     # Answers to a read that has ended do not count.
     node.reads.ready(ReadReady(node.tokens.last, 8))

@@ -155,16 +155,17 @@ def test_a_leader_sleeps_until_its_next_round_or_check_of_the_quorum():
     assert core.quiet_ticks == 0, "every tick may find a member that can take over"
 
 
-def test_a_follower_sleeps_until_its_election_or_the_end_of_a_read():
+def test_a_follower_sleeps_until_its_election_or_its_next_request_for_a_read():
     core = started(1, election_ticks=ELECTION_TICKS)
     assert quiet(core, 4) == [8, 7, 6, 5]
     heard(core, append(1, (1, 1)))
     assert quiet(core, 3) == [8, 7, 6]
     core.step(Read((7,)))
+    for _ in range(4):
+        heard(core, append(1, (1, 1)))
+        assert quiet(core, 3) == [8, 7, 6]
     heard(core, append(1, (1, 1)))
-    assert quiet(core, 3) == [8, 7, 6]
-    heard(core, append(1, (1, 1)))
-    assert quiet(core, 7) == [5, 4, 3, 2, 1, 0, 2], "the read has ended"
+    assert quiet(core, 7) == [5, 4, 3, 2, 1, 0, 2], "it has asked again"
 
 
 def test_a_candidate_whose_disk_has_not_written_its_vote_sleeps():

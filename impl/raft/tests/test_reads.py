@@ -8,7 +8,7 @@ import pytest
 
 from impl.raft.configuration import initial_configuration
 from impl.raft.core import Core
-from impl.raft.events import Propose, Read, ReadReady, Receive, Tick
+from impl.raft.events import Propose, Read, ReadReady, Receive, Tick, Withdraw
 from impl.raft.messages import (
     AppendEntriesResponse,
     Base,
@@ -105,13 +105,36 @@ def test_d6_4_every_read_of_a_follower_ends() -> None:
     refused = core.step(Receive(ReadIndexResponse(0, 2, 1, 1, 77, 1, False, 0)))
     assert refusals(refused) == [(1, "not-leader"), (2, "not-leader")]
     core.step(Read((4, 5)))
-    for _ in range(9):
-        assert refusals(core.step(Tick(9))) == []
-    assert refusals(core.step(Tick(9))) == [(4, "read-timeout"), (5, "read-timeout")]
+    for token in (4, 5):
+        assert refusals(core.step(Withdraw(token))) == [(token, "read-timeout")]
+    assert refusals(core.step(Withdraw(4))) == []
     core.step(Read((6,)))
     assert core.statistics().pending_reads == 1
     assert refusals(core.step(Receive(append(3, (1, 1), source=3)))) == [(6, "lost-leadership")]
     assert core.step(Receive(ReadIndexResponse(0, 2, 1, 3, 77, 3, True, 1))).reads == []
+
+
+def test_d6_4_a_follower_asks_again_and_still_uses_the_first_answer() -> None:
+    core = follower()
+    requests = sent(core.step(Read((7,))), ReadIndex)
+    for _ in range(5 * core.settings.election_ticks):
+        heard(core, append(1, (1, 1), (), commit=1))
+        requests += sent(core.step(Tick(9)), ReadIndex)
+    assert [request.context for request in requests] == [1, 2, 3]
+    core.step(Read((8,)))
+    assert core.step(Receive(ReadIndexResponse(0, 2, 1, 1, 77, 1, True, 1))).reads == ready(7, index=1)
+    assert core.step(Receive(ReadIndexResponse(0, 2, 1, 1, 77, 3, True, 1))).reads == []
+    assert core.step(Receive(ReadIndexResponse(0, 2, 1, 1, 77, 4, True, 1))).reads == ready(8, index=1)
+
+
+@pytest.mark.parametrize("leads", [False, True])
+def test_d6_4_a_read_waits_one_tick_at_most_for_the_confirmation_of_earlier_reads(leads: bool) -> None:
+    core = committed(leader(started()), 2, 3) if leads else follower()
+    assert core.step(Read((7,))).send
+    assert not core.step(Read((8,))).send
+    assert (core.has_queued_reads, core.quiet_ticks) == (True, 0)
+    assert core.step(Tick(9)).send
+    assert not core.step(Tick(9)).send
 
 
 def test_d6_4_a_leader_treats_read_index_requests_like_reads() -> None:
@@ -152,13 +175,10 @@ def test_read_index_requests_are_bounded_and_numbered() -> None:
     assert questions.begin() == 1
     assert questions.begin() is None, "under way"
     assert questions.answered(0) == []
-    assert questions.tick() == questions.tick() == []
-    assert questions.tick() == [1, 2]
-    assert questions.answered(1) == []
-    assert questions.tick() == []
+    assert questions.answered(2) == [], "never sent"
+    assert questions.answered(1) == [1, 2]
     questions.add([4])
     assert questions.begin() == 2
-    assert questions.tick() == questions.tick() == [], "counted from the question"
     questions.add([5])
     assert questions.drop() == [4, 5]
     assert questions.pending == 0

@@ -25,7 +25,7 @@ CONSTANTS = Constants(servers=3)
 FOLLOWER = new_server(CONSTANTS)._replace(leader=1)
 LEADER = new_server(CONSTANTS)._replace(role=state.LEADER, leader=2)
 
-ASKED = Pending(request=ReadIndexId(2, 77, 5), requested=(8, 9))
+ASKED = Pending(request=ReadIndexId(2, 77, 5), requested=((8, 5), (9, 5)))
 
 
 def check(
@@ -71,14 +71,15 @@ def test_a_denied_read_index_refuses_all_its_reads() -> None:
         check_responses(ASKED, check(response(5, granted=False), Effects(refused=[Refused(8, "not-leader")])))
 
 
-def test_one_request_is_in_flight_at_a_time() -> None:
+def test_a_request_has_a_new_number_and_covers_the_reads_before_it() -> None:
     asks = Effects(send=[request(6)])
-    with pytest.raises(WrongResponse, match=r"in flight \(8, 9\), queued \(10,\)"):
-        check_responses(ASKED, check(Read((10,)), asks))
+    both = check_responses(ASKED, check(Read((10,)), asks))
+    assert check_responses(both, check(response(5), ready((8, 4), (9, 4)))).tokens == {10}
+    assert not check_responses(both, check(response(6), ready((8, 4), (9, 4), (10, 4)))).tokens
     with pytest.raises(WrongResponse, match=r"unexpected ReadIndex.* after"):
         check_responses(ASKED._replace(requested=()), check(Read((10,)), Effects(send=[request(5)])))
     pending = check_responses(ASKED._replace(requested=()), check(Read((10,)), asks))
-    assert pending == Pending(request=ReadIndexId(2, 77, 6), requested=(10,))
+    assert pending == Pending(request=ReadIndexId(2, 77, 6), requested=((10, 6),))
 
 
 def test_reads_waiting_for_a_former_leader_are_refused() -> None:

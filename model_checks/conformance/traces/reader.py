@@ -44,6 +44,7 @@ PLAIN_EVENTS = (
     events.Unreachable,
     events.Transfer,
     events.DiskSpace,
+    events.Withdraw,
     events.Loaded,
     events.Forgot,
 )

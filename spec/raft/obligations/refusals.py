@@ -89,12 +89,15 @@ def of_accepted_transfer(*, has_ended: bool, has_new_term: bool) -> Causes:
     return Causes("begun transfer", {"transfer-failed": has_ended and not has_new_term})
 
 
-def of_read(*, has_leader: bool, has_changed_leader: bool, fits: bool, has_timed_out: bool, is_denied: bool) -> Causes:
-    """These causes also end a read that is waiting. The leader's denial ends only those that it answers."""
+def of_read(*, has_leader: bool, has_changed_leader: bool, fits: bool, is_withdrawn: bool, is_denied: bool) -> Causes:
+    """These causes also end a read that is waiting. The leader's denial ends only those that it answers.
+
+    Time alone is no cause, however distant the leader is. Only the caller's deadline is, which *withdraws* the read.
+    """
     binding = {
         "not-leader": not has_leader,
         "lost-leadership": has_changed_leader,
         "overloaded": not fits,
-        "read-timeout": has_timed_out,
+        "read-timeout": is_withdrawn,
     }
     return Causes("read", binding, {"not-leader": is_denied})

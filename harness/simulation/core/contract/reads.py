@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from harness.simulation.core.contract.history import History
-from impl.raft.events import Effects, Event, Read, Token
+from impl.raft.events import Effects, Event, Read, Token, Withdraw
 from impl.raft.leader import Leader
 from impl.raft.messages import NO_ROUND, NOBODY, ReadIndex, ReadIndexResponse
 from spec.raft.obligations import refusals
+from spec.raft.obligations.reads import check_request
 
 
 class ReadRules:
@@ -22,7 +23,7 @@ class ReadRules:
         self._reconfigured_round = NO_ROUND  # the last that may have begun under another configuration
 
         self._context = 0  # of the last request to the leader
-        self._asked_at: int | None = None  # while that request is unanswered
+        self._asked_at = 0
 
     def check(self, event: Event, effects: Effects) -> None:
         history = self._history
@@ -59,10 +60,13 @@ class ReadRules:
 
     def _check_answers(self, event: Event, effects: Effects) -> None:
         history = self._history
+        withdrawn = event.token if type(event) is Withdraw and not history.was_leader else None
         for refused in effects.refused:
             if refused.token in self._local:
-                self._causes().check([refused.reason])
+                self._causes(is_withdrawn=refused.token == withdrawn).check([refused.reason])
                 del self._local[refused.token]
+        if withdrawn in self._local:
+            self._causes(is_withdrawn=True).check((), is_accepted=True)
 
         for ready in effects.reads:
             if ready.token not in self._local:
@@ -73,8 +77,13 @@ class ReadRules:
             elif not (type(event) is Read and event.lease and ready.token in event.tokens):  # else a lease serves it
                 self._check_confirmed(last, ready.index)
 
-        if self._leaders_answer() is not None or not self._local:
-            self._asked_at = None
+        answer = self._leaders_answer()
+        if (
+            answer is not None
+            and not history.was_leader
+            and any(last < answer.context for last in self._local.values())
+        ):
+            raise history.violation("stalled-read", "keeps a read waiting that its leader has answered")
         for message in effects.send:
             if type(message) is ReadIndex:
                 if message.context <= self._context:
@@ -85,12 +94,11 @@ class ReadRules:
                 self._check_response(message)
 
     def _leaders_answer(self) -> ReadIndexResponse | None:
-        """Return the message of this step if it answers this process's last request."""
+        """Return the message of this step if it answers a request of this process."""
         message = self._history.message
-        request = (self._core.settings.run_id, self._context)
-        if type(message) is ReadIndexResponse and (message.run_id, message.context) == request:
-            return message
-        return None
+        if type(message) is not ReadIndexResponse or message.run_id != self._core.settings.run_id:
+            return None
+        return message if message.context <= self._context else None
 
     def _check_relayed(self, last_context: int, index: int) -> None:
         answer = self._leaders_answer()
@@ -122,10 +130,7 @@ class ReadRules:
         if not rounds:
             del self._remote[key]
 
-    def _has_timed_out(self) -> bool:
-        return self._asked_at is not None and self._history.ticks - self._asked_at >= self._core.settings.election_ticks
-
-    def _causes(self) -> refusals.Causes:
+    def _causes(self, *, is_withdrawn: bool = False) -> refusals.Causes:
         history = self._history
         answer = self._leaders_answer()
         return refusals.of_read(
@@ -133,7 +138,7 @@ class ReadRules:
             is_denied=answer is not None and not answer.granted,
             has_changed_leader=history.leader_id != self._core.leader_id,
             fits=self._count_waiting() <= self._core.settings.max_pending_reads,
-            has_timed_out=self._has_timed_out(),
+            is_withdrawn=is_withdrawn,
         )
 
     def _check_waiting(self) -> None:
@@ -149,8 +154,12 @@ class ReadRules:
 
         self._causes().check((), is_accepted=True)
         if core.leader is None:
-            if self._asked_at is None:
-                raise history.violation("stalled-read", "keeps reads waiting without a current request to its leader")
+            check_request(
+                history.ticks - self._asked_at,
+                core.settings.election_ticks,
+                covers_oldest=min(self._local.values()) < self._context,
+                covers_newest=max(self._local.values()) < self._context,
+            )
             return
 
         latest = core.leader.round
