@@ -15,6 +15,7 @@ from typing import TypeAlias
 import trio
 
 from harness.cluster.proxy import BOTH, Address, Direction, Interceptor, Link
+from harness.cluster.wire import Distance, Wire
 
 CLIENTS = 0
 """The source of a route that clients use; other sources are node ids."""
@@ -36,6 +37,8 @@ class Links:
         self.routes = {route: Link(f"{route[0] or 'clients'}->{route[1]}", real) for route, real in routes.items()}
         self.addresses: dict[Route, Address] = {}
         """The listening address of each link that has one of its own, after ``open``."""
+        self.wires: dict[tuple[int, int], Wire] = {}
+        """The wire from one node to another, after ``set_distance``."""
         self.client: dict[int, Link] = {}
         """The link from clients to the first port of each node."""
         for (source, target, _), link in self.routes.items():
@@ -81,6 +84,12 @@ class Links:
         """Let ``answer_to`` answer client requests in place of the nodes. This affects only new connections."""
         for link in self.client.values():
             link.interceptor = answer_to
+
+    def set_distance(self, distance: Distance) -> None:
+        """Put all nodes this far apart, before they connect. All traffic from one node to another shares one wire."""
+        for (i, j), link in self.between_nodes():
+            link.wires[Direction.FORWARD] = self.wires.setdefault((i, j), Wire(distance))
+            link.wires[Direction.BACKWARD] = self.wires.setdefault((j, i), Wire(distance))
 
     def cut(self, holder: Hashable, pairs: Iterable[tuple[int, int]], ports: Collection[str] = ()) -> None:
         """Block traffic from node i to j, for each pair (i, j), until ``heal`` is called with the key ``holder``."""

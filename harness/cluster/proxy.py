@@ -7,6 +7,9 @@ sender blocks. New connections are accepted, but the target is dialed only when 
 A valve opens when the last fault releases it. Held connections then either resume, delivering old bytes late, or are
 reset, as after a TCP timeout. A half-close is passed on, and a broken connection becomes a reset on the other side.
 
+A link between distant nodes has a wire behind each valve (``harness.cluster.wire``), and connecting takes a round trip.
+Unlike a wire, a fault's ``delay_s`` stalls the pump for each chunk, so it also limits the throughput.
+
 A link can answer some requests in place of its target (``interceptor``), even while the target is unreachable. The
 callback sees each chunk; clients wait for a response before their next request, so every request begins a chunk.
 """
@@ -25,6 +28,7 @@ from typing import TypeAlias
 import trio
 
 from harness.cluster.direct_stream import CHUNK_BYTES, DirectStream, connect
+from harness.cluster.wire import Transit, Wire
 
 Interceptor: TypeAlias = Callable[[bytes], bytes | None]
 """Returns the response to an intercepted request, or None to forward the request."""
@@ -36,6 +40,9 @@ DIAL_TIMEOUT_S = 5.0
 """A loopback connect blocks only if the target is paused and its backlog is full."""
 
 LISTEN_BACKLOG = 128
+
+RECEIVE_BUFFER_BYTES = 64 * 1024
+"""Of a socket that feeds a wire. The kernel would grow it to megabytes, which hides a slow wire from the sender."""
 
 Address: TypeAlias = tuple[str, int]
 
@@ -140,6 +147,7 @@ class Link:
         self.target = target
         self.source_host: str | None = None  # the address from which the target is dialed
         self.delay_s = 0.0
+        self.wires: dict[Direction, Wire] = {}  # for both directions or none; open connections keep theirs
         self.interceptor: Interceptor | None = None  # answers some requests in place of the target
         self.valves = {direction: Valve() for direction in BOTH}
         self._connections: set[Connection] = set()
@@ -222,6 +230,8 @@ class Link:
             except (trio.BrokenResourceError, trio.ClosedResourceError):
                 return
 
+        if self.wires:  # TCP's handshake
+            await trio.sleep(self.wires[Direction.FORWARD].distance.round_trip_s)
         if any(valve.holders for valve in self.valves.values()):
             self._counts.connections_held += 1
         while closed := [valve for valve in self.valves.values() if not valve.is_open]:
@@ -234,8 +244,29 @@ class Link:
             connection.reset = True
             return
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._pump, connection, near, connection.far, Direction.FORWARD, interceptor)
-            nursery.start_soon(self._pump, connection, connection.far, connection.near, Direction.BACKWARD)
+            to_far = self._path_to(connection.far, Direction.FORWARD, connection, nursery)
+            to_near = self._path_to(connection.near, Direction.BACKWARD, connection, nursery)
+            nursery.start_soon(self._pump, connection, near, to_far, Direction.FORWARD, interceptor)
+            nursery.start_soon(self._pump, connection, connection.far, to_near, Direction.BACKWARD)
+
+    def _path_to(
+        self, end: trio.abc.HalfCloseableStream, direction: Direction, connection: Connection, nursery: trio.Nursery
+    ) -> trio.abc.HalfCloseableStream | Transit:
+        """Return what a pump writes to: this end of the connection, or the wire that leads there."""
+        if not self.wires:
+            return end
+        if isinstance(end, DirectStream):
+            end.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER_BYTES)
+        transit = Transit(self.wires[direction], end)
+
+        async def deliver() -> None:
+            try:
+                await transit.deliver()
+            except (trio.BrokenResourceError, trio.ClosedResourceError):
+                connection.abort()
+
+        nursery.start_soon(deliver)
+        return transit
 
     async def dial(self) -> trio.abc.HalfCloseableStream:
         """Connect to the target. Raises OSError."""
@@ -245,7 +276,7 @@ class Link:
         self,
         connection: Connection,
         source: trio.abc.HalfCloseableStream,
-        sink: trio.abc.HalfCloseableStream,
+        sink: trio.abc.HalfCloseableStream | Transit,
         direction: Direction,
         interceptor: Interceptor | None = None,
     ) -> None:

@@ -6,6 +6,7 @@ import pytest
 
 from harness.cluster.links import CLIENTS, Links, dedicated_routes
 from harness.cluster.proxy import Direction
+from harness.cluster.wire import Distance
 
 F, B = Direction.FORWARD, Direction.BACKWARD
 
@@ -28,6 +29,14 @@ def test_a_one_way_cut_blocks_that_direction_on_both_connections() -> None:
     links = three()
     links.cut("fault", [(1, 2)])
     assert closed(links) == {("1->2", F), ("2->1", B)}
+
+
+def test_one_wire_carries_a_direction_of_both_connections_and_no_client() -> None:
+    links = three()
+    links.set_distance(Distance(150, 5))
+    wires = {(link.name, direction): wire for link in links.routes.values() for direction, wire in link.wires.items()}
+    assert {path for path, wire in wires.items() if wire is links.wires[1, 2]} == {("1->2", F), ("2->1", B)}
+    assert len(wires) == 12
 
 
 def test_isolation_is_all_ordered_pairs_and_leaves_clients_alone() -> None:

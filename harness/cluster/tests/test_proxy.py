@@ -14,6 +14,7 @@ from trio.testing import MemoryReceiveStream, MemorySendStream
 
 from harness.cluster import proxy
 from harness.cluster.proxy import Direction, Link
+from harness.cluster.wire import WINDOW_BYTES, Distance, Transit, Wire
 from impl.runtime import event_loop
 
 MORE_THAN_THE_KERNEL_KEEPS = 64 * 1024 * 1024
@@ -191,6 +192,54 @@ async def test_a_delay_holds_each_chunk(autojump_clock: trio.testing.MockClock) 
         assert trio.current_time() - began == pytest.approx(2.0)
 
 
+async def test_a_stalled_receiver_stops_the_sender_after_a_window() -> None:
+    wire = Wire(Distance())
+    sink, _ = trio.testing.lockstep_stream_pair()
+    transit = Transit(wire, sink)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(transit.deliver)
+        nursery.start_soon(transit.send_all, bytes(2 * WINDOW_BYTES))
+        await trio.testing.wait_all_tasks_blocked()
+        assert wire.carried_bytes == WINDOW_BYTES
+        nursery.cancel_scope.cancel()
+
+
+def distant_link(distance: Distance) -> MemoryLink:
+    link = MemoryLink()
+    link.wires = {direction: Wire(distance) for direction in Direction}
+    return link
+
+
+async def test_a_wire_delays_the_handshake_and_every_chunk_alike(autojump_clock: trio.testing.MockClock) -> None:
+    link = distant_link(Distance(round_trip_ms=20_000))
+    async with connection(link) as near:
+        await trio.sleep_until(19)
+        assert not link.far_ends
+        for at_s in (21, 22, 23):
+            await trio.sleep_until(at_s)
+            await near.send_all(b"%d" % at_s)
+        await near.send_eof()
+
+        (far,) = link.far_ends
+        assert [(chunk, trio.current_time()) async for chunk in far] == [(b"21", 31), (b"22", 32), (b"23", 33)]
+        await far.send_all(b"back")
+        assert (await near.receive_some(), trio.current_time()) == (b"back", 43)
+
+
+async def test_connections_share_a_wire_and_keep_it_full(autojump_clock: trio.testing.MockClock) -> None:
+    link = distant_link(Distance(200, bandwidth_mbit=8))
+    sent = random.Random(1).randbytes(100_000)
+    async with connection(link) as first, connection(link) as second:
+        for near in (first, second):
+            await near.send_all(sent)
+            await near.send_eof()
+        await trio.sleep(0.25)
+        assert link.wires[Direction.FORWARD].carried_bytes <= len(sent)  # the senders have to wait
+        for far in link.far_ends:
+            assert b"".join([chunk async for chunk in far]) == sent
+        assert trio.current_time() == pytest.approx(0.2 + 0.2 + 0.1)  # the handshake, the bytes and the delay
+
+
 async def test_over_sockets_a_cut_pushes_back_on_the_sender_and_a_reset_is_detected_as_one() -> None:
     event_loop.install()
     received = bytearray()
@@ -222,13 +271,17 @@ async def test_over_sockets_a_cut_pushes_back_on_the_sender_and_a_reset_is_detec
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("has_inner_loop", [False, True])
-async def test_over_sockets_a_slow_target_pushes_back_and_then_gets_every_byte_in_order(has_inner_loop: bool) -> None:
+@pytest.mark.parametrize(("has_inner_loop", "has_wires"), [(False, False), (True, False), (True, True)])
+async def test_over_sockets_a_slow_target_pushes_back_and_then_gets_every_byte_in_order(
+    has_inner_loop: bool, has_wires: bool
+) -> None:
     if has_inner_loop:
         event_loop.install()
     sent = random.Random(1).randbytes(MORE_THAN_THE_KERNEL_KEEPS // 64 + 1) * 64
     (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
     link = Link("sockets", listener.socket.getsockname())
+    if has_wires:
+        link.wires = {direction: Wire(Distance(2)) for direction in Direction}
     address = await link.open()
     has_sent = trio.Event()
 
