@@ -51,6 +51,20 @@ MAXRSS_BYTES = 1 if sys.platform == "darwin" else 1024
 class BenchmarkError(Exception):
     """A measurement failed, or produced a wrong result that makes its time meaningless. Exit code 1."""
 
+    outcome = "failed"  # stands in a table in place of the figure
+
+
+class Refused(BenchmarkError):
+    """The measured system answered with an error."""
+
+    outcome = "refused"
+
+
+class TimedOut(BenchmarkError):
+    """The measured system did not finish in time."""
+
+    outcome = "timeout"
+
 
 class InputError(BenchmarkError):
     """A file or program that a benchmark needs is missing or invalid. Exit code 2."""
@@ -97,14 +111,18 @@ def python(*arguments: str) -> list[str]:
 
 @contextmanager
 def launch(
-    command: Sequence[str], cwd: Path | None = None, env: Mapping[str, str] | None = None, stderr: int = subprocess.PIPE
+    command: Sequence[str],
+    cwd: Path | None = None,
+    env: Mapping[str, str] | None = None,
+    stderr: int = subprocess.PIPE,
+    stdin: int = subprocess.DEVNULL,
 ) -> Iterator[subprocess.Popen[str]]:
     """Start a process with piped output and extra ``env``. It is killed when the block or this process ends."""
     with subprocess.Popen(
         command,
         cwd=cwd,
         env={**os.environ, **(env or {})},
-        stdin=subprocess.DEVNULL,
+        stdin=stdin,
         stdout=subprocess.PIPE,
         stderr=stderr,
         errors="replace",

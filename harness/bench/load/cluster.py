@@ -18,7 +18,7 @@ import msgspec
 import tomli_w
 import trio
 
-from harness.bench.framework import BenchmarkError, InputError, python, run
+from harness.bench.framework import BenchmarkError, InputError, Refused, TimedOut, python, run
 from harness.bench.load.generator import Address
 from harness.bench.load.tls import tls_context
 from harness.chat.cluster import Cluster, Node, prepare_direct
@@ -166,18 +166,29 @@ def fetch_counters(address: Address, *, use_tls: bool = False) -> Counters:
         return Counters()
 
 
-def fetch(address: Address, method: str, path: str, body: bytes | None = None, *, use_tls: bool = False) -> bytes:
-    """Send one request on a new connection and return the body. Raise ``BenchmarkError`` unless the status is 200."""
+def fetch(
+    address: Address,
+    method: str,
+    path: str,
+    body: bytes | None = None,
+    *,
+    use_tls: bool = False,
+    headers: Mapping[str, str] | None = None,
+    timeout_s: float = RESPONSE_TIMEOUT_S,
+) -> bytes:
+    """Send one request on a new connection and return the body. Raise ``BenchmarkError`` unless the status is 2xx."""
     url = f"{'https' if use_tls else 'http'}://{host_header(address)}{path}"
     trusted = client_tls_context() if use_tls else False
     try:
         response = httpx2.request(
-            method, url, content=body, timeout=RESPONSE_TIMEOUT_S, trust_env=False, verify=trusted
+            method, url, content=body, headers=headers, timeout=timeout_s, trust_env=False, verify=trusted
         )
     except httpx2.RequestError as error:
-        raise BenchmarkError(f"{host_header(address)} does not respond: {error}") from error
-    if response.status_code != 200:
-        raise BenchmarkError(f"{host_header(address)} returned {response.status_code} for {method} {path}")
+        failure = TimedOut if isinstance(error, httpx2.TimeoutException) else BenchmarkError
+        raise failure(f"{host_header(address)} does not respond: {error}") from error
+    if not response.is_success:
+        failure = TimedOut if response.status_code == httpx2.codes.GATEWAY_TIMEOUT else Refused
+        raise failure(f"{host_header(address)} returned {response.status_code} for {method} {path}")
     return response.content
 
 

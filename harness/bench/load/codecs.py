@@ -153,6 +153,8 @@ _END_STREAM = _ACK = 1
 _END_HEADERS = 4
 _FRAME_HEAD = struct.Struct(">IBI")  # the length and type, the flags, and the stream
 _WINDOW_BYTES = 1 << 30
+_INITIAL_WINDOW_BYTES = 65_535
+_MAX_FRAME_BYTES = 16_384
 
 
 def _frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
@@ -175,7 +177,7 @@ class GrpcCodec(Codec):
             b"\x40%c%b%c%b" % (len(name), name.encode(), len(value), value.encode()) for name, value in fields.items()
         )
         self._stream = -1
-        self._messages: dict[int, bytes] = {}  # by stream, until it ends
+        self._messages: dict[int, list[bytes]] = {}  # by stream, until it ends
         self._acknowledgments = b""  # sent with the next request, which saves a system call
         self._window_bytes = 0  # granted to the server and not used yet
 
@@ -186,10 +188,16 @@ class GrpcCodec(Codec):
             self._window_bytes += _WINDOW_BYTES
             self.unsent += _frame(_WINDOW_UPDATE, 0, 0, _WINDOW_BYTES.to_bytes(4))
         head = _frame(_HEADERS, _END_HEADERS, stream, self._method_and_scheme + self._headers)
-        body = _frame(_DATA, _END_STREAM, stream, len(request).to_bytes(5) + request)
+        body = self._data_frames(len(request).to_bytes(5) + request)
         self.unsent += self._acknowledgments + head + body
         self._acknowledgments = b""
         self._headers = b"\xc1\xc0\xbf\xbe"
+
+    def _data_frames(self, message: bytes) -> bytes:
+        return _frame(_DATA, _END_STREAM, self._stream, message)
+
+    def _note_window(self, stream: int, increment: bytes) -> None:
+        """Ignore the server's flow control, which small requests never reach."""
 
     def receive(self, data: bytes) -> list[tuple[Any, bytes]]:
         data = self._received + data
@@ -202,16 +210,48 @@ class GrpcCodec(Codec):
             if end > len(data):
                 break
             if kind == _DATA:
-                self._messages[stream] = self._messages.get(stream, b"") + data[start:end]
+                self._messages.setdefault(stream, []).append(data[start:end])
                 self._window_bytes -= end - start
             elif (kind == _HEADERS and flags & _END_STREAM) or (kind == _RST_STREAM and stream in self.waiting):
-                message = self._messages.pop(stream, b"")[5:]
+                message = b"".join(self._messages.pop(stream, ()))[5:]
                 responses.append((self.waiting.pop(stream), message if kind == _HEADERS else b""))
             elif kind in (_SETTINGS, _PING) and not flags & _ACK:
                 self._acknowledgments += _frame(kind, _ACK, 0, data[start:end] if kind == _PING else b"")
+            elif kind == _WINDOW_UPDATE:
+                self._note_window(stream, data[start:end])
             at = end
         self._received = data[at:]
         return responses
 
     def error_kind(self, response: bytes) -> str:
         return "failed call"
+
+
+class LargeGrpcCodec(GrpcCodec):
+    """A connection for a single call, whose request and response may exceed a frame and the windows of flow control.
+
+    It answers no pings. A gRPC server therefore keeps its settings, and opens its windows as it reads the request.
+    """
+
+    def __init__(self, host: str, method: str) -> None:
+        super().__init__(host, method)
+        self._rest = memoryview(b"")  # of the request
+        self._allowed_bytes = dict.fromkeys((0, 1), _INITIAL_WINDOW_BYTES)  # on the connection, and on the stream
+
+    def _data_frames(self, message: bytes) -> bytes:
+        self._rest = memoryview(message)
+        return _frame(_WINDOW_UPDATE, 0, self._stream, _WINDOW_BYTES.to_bytes(4)) + self._allowed_frames()
+
+    def _note_window(self, stream: int, increment: bytes) -> None:
+        self._allowed_bytes[stream] += int.from_bytes(increment)
+        self.unsent += self._allowed_frames()
+
+    def _allowed_frames(self) -> bytes:
+        frames = []
+        while size := min(len(self._rest), _MAX_FRAME_BYTES, *self._allowed_bytes.values()):
+            flags = _END_STREAM if size == len(self._rest) else 0
+            frames.append(_frame(_DATA, flags, self._stream, bytes(self._rest[:size])))
+            self._rest = self._rest[size:]
+            for stream in self._allowed_bytes:
+                self._allowed_bytes[stream] -= size
+        return b"".join(frames)

@@ -17,6 +17,7 @@ distort the results.
 from __future__ import annotations
 
 import contextlib
+import math
 import selectors
 import socket
 import ssl
@@ -214,7 +215,10 @@ class _Client:
 
 
 class Generator:
-    """Runs one load. ``rate`` is in requests/s, or 0 for a closed loop. ``on_exchange`` gets each result."""
+    """Runs one load. ``rate`` is in requests/s, or 0 for a closed loop. ``on_exchange`` gets each result.
+
+    The load ends early once ``max_requests`` have ended.
+    """
 
     def __init__(
         self,
@@ -226,6 +230,7 @@ class Generator:
         timeout_s: float = REQUEST_TIMEOUT_S,
         on_exchange: Callable[[Exchange], None] | None = None,
         tls: ssl.SSLContext | None = None,
+        max_requests: float = math.inf,
     ) -> None:
         self._addresses = [_resolve(address) for address in addresses]
         self._named_addresses = addresses
@@ -236,6 +241,7 @@ class Generator:
         self._streams: list[EventStreamCodec] = []
         self._interval_s = 1 / rate if rate else 0.0
         self._timeout_s = timeout_s
+        self._requests_left = max_requests
         self._on_exchange = on_exchange
         self._selector = selectors.DefaultSelector()
         self._idle: deque[_Client] = deque()  # open loop: idle clients
@@ -279,7 +285,7 @@ class Generator:
             waited_s = run_queue_wait_s()
             self._measuring = True
             self._measured_from_s = perf_counter()
-            self._loop_until(self._measured_from_s + seconds, on_tick)
+            self._loop_until(self._measured_from_s + seconds, on_tick, self._is_exhausted)
             self._finish(perf_counter(), run_queue_wait_s() - waited_s)
 
             self._drain()
@@ -289,6 +295,9 @@ class Generator:
                 key.data.socket.close()
             self._selector.close()
         return self.stats
+
+    def _is_exhausted(self) -> bool:
+        return self._draining and not any(client.in_use for client in self._clients)
 
     def _subscribe(self) -> None:
         """Open the workload's event streams, and wait for their first events. Raises ``BenchmarkError``."""
@@ -443,12 +452,16 @@ class Generator:
         if (too_late := int((now_s - LATE_S - self._due_s) / self._interval_s)) > 0:
             self._due_s += too_late * self._interval_s
             self.stats.late += too_late if self._measuring else 0
-        while self._idle and self._due_s <= now_s:
+        while self._idle and self._due_s <= now_s and not self._draining:
             due_s = self._due_s
             self._due_s += self._interval_s
             self._start(self._idle.popleft(), due_s)
 
     def _start(self, client: _Client, began_s: float) -> None:
+        self._requests_left -= 1
+        if not self._requests_left:
+            self._draining = True
+
         node, data, client.command = self._workload.next_request(client.number)
         client.began_s = began_s
         connection = client.connections.get(node)

@@ -32,6 +32,7 @@ from harness.bench.load.cluster import (
 )
 from harness.bench.load.codecs import Codec, GrpcCodec
 from harness.bench.load.generator import Address, RawRequest, Workload
+from harness.bench.load.grpc_calls import field
 from harness.bench.load.results import MAIN_SYSTEM, Load, LoadRun, Row, summarize_systems
 from harness.bench.load.systems import System, baseline_system, temporary_system
 from harness.bench.load.targets import net_throughput_ratio
@@ -92,6 +93,19 @@ def find_etcd() -> str:
     raise InputError(ETCD_HINT)
 
 
+def etcd_command(program: str, site: Site, authority: Authority | None = None) -> list[str]:
+    """Return the command line of an etcd node with default options."""
+    ((_, *options),) = Etcd().commands(site)
+    if authority is not None:
+        options = [option.replace("http://", "https://") for option in options]
+        for name in ("cert-file", "key-file", "peer-cert-file", "peer-key-file"):
+            options.append(f"--{name}={authority.file_of(site.node)}")
+        options += [f"--peer-trusted-ca-file={authority.file}", "--peer-client-cert-auth=true"]
+    unset = [f"-u{name}" for name in os.environ if name.startswith("ETCD_")]  # meant for another etcd
+    token = site.directory.parent.name
+    return ["env", *unset, program, *options, f"--initial-cluster-token={token}", "--log-level=error"]
+
+
 def running_etcd(program: str, directory: Path, authority: Authority | None = None) -> AbstractContextManager[System]:
     """Run an etcd cluster with its data in ``directory`` until the block ends. Raises ``BenchmarkError``.
 
@@ -104,14 +118,7 @@ def running_etcd(program: str, directory: Path, authority: Authority | None = No
         sites[node] = Site(node, directory / f"etcd-{node}", bind, bind, sites)
 
     def commands(site: Site) -> list[list[str]]:
-        ((_, *options),) = Etcd().commands(site)
-        if authority is not None:
-            options = [option.replace("http://", "https://") for option in options]
-            for name in ("cert-file", "key-file", "peer-cert-file", "peer-key-file"):
-                options.append(f"--{name}={authority.file_of(site.node)}")
-            options += [f"--peer-trusted-ca-file={authority.file}", "--peer-client-cert-auth=true"]
-        unset = [f"-u{name}" for name in os.environ if name.startswith("ETCD_")]  # meant for another etcd
-        return [["env", *unset, program, *options, f"--initial-cluster-token={directory.name}", "--log-level=error"]]
+        return [etcd_command(program, site, authority)]
 
     nodes = [SupervisedNode(site.node, site.log, partial(commands, site)) for site in sites.values()]
     addresses = [(HOST, site.bind["client"]) for site in sites.values()]
@@ -141,11 +148,6 @@ def etcd_endpoints(addresses: Sequence[Address], tls: ssl.SSLContext | None = No
     return Endpoints(tuple(range(1, len(addresses) + 1)), tuple(addresses), leader, tls)
 
 
-def _field(number: int, value: bytes) -> bytes:
-    """Encode a Protocol Buffers field of at most 127 bytes."""
-    return b"%c%c%b" % (number << 3 | 2, len(value), value)
-
-
 class EtcdPut(Workload):
     """A workload that stores one value per request at etcd's leader."""
 
@@ -156,7 +158,9 @@ class EtcdPut(Workload):
         self._run = secrets.token_hex(4).encode()
         self._use_tls = endpoints.tls is not None
         self._puts = 0
-        self._value = _field(2, TEXT.encode())
+        self._value = field(2, TEXT.encode())
+        self.key_range = field(1, self._run + b"/") + field(2, self._run + b"0")  # "0" follows "/"
+        """The fields of a range request for all keys of this workload."""
 
     def new_codec(self, node: int) -> Codec:
         return GrpcCodec(self._hosts[node], self.method, use_tls=self._use_tls)
@@ -164,7 +168,7 @@ class EtcdPut(Workload):
     def put(self, node: int) -> RawRequest:
         """Return a request that stores a value under a new key."""
         self._puts += 1
-        return RawRequest(node, _field(1, b"%b/%012d" % (self._run, self._puts)) + self._value)
+        return RawRequest(node, field(1, b"%b/%012d" % (self._run, self._puts)) + self._value)
 
     def next_request(self, client: int) -> RawRequest:
         return self.put(self.leader)
@@ -193,7 +197,7 @@ class EtcdRange(EtcdPut):
 
     def __init__(self, endpoints: Endpoints) -> None:
         super().__init__(endpoints)
-        self._range = _field(1, self._run + b"/") + _field(2, self._run + b"0") + b"\x18%c" % PAGE  # "0" follows "/"
+        self._range = self.key_range + b"\x18%c" % PAGE
         leader = endpoints.addresses[endpoints.leader]
         for number in range(PAGE):
             put = {"key": b"%b/%012d" % (self._run, number), "value": TEXT.encode()}  # bytes are encoded as base64

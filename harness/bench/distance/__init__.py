@@ -1,0 +1,1 @@
+"""Compares Telegraft with etcd on links that have a round trip and a bandwidth."""
