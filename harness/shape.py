@@ -28,6 +28,8 @@ class Shape(BaseModel):
     max_steps: int | None = Field(default=None, ge=1, le=100)  # the length of the longest transaction
     value_bytes: int | None = Field(default=None, ge=0)  # see ``System.pad``
     burst: int | None = Field(default=None, ge=1, le=100)  # the factor by which the rate rises in a burst
+    round_trip_ms: int | None = Field(default=None, ge=0, le=10_000)  # between the chat's nodes, for the whole run
+    bandwidth_mbit: int | None = Field(default=None, ge=0)  # the Mbit/s between the chat's nodes; 0 is unlimited
 
     @property
     def parts(self) -> dict[str, float]:

@@ -202,6 +202,8 @@ class ChatRun(Run[Cluster]):
             out_of_process_node=params.nodes if has_child else 0,
             **self.cluster_options,
         )
+        if distance := params.distance:  # scaled like the ticks, so that a round trip takes as many on a busy machine
+            cluster.links.set_distance(distance._replace(round_trip_ms=distance.round_trip_ms * self.time_scale))
         return self.prepare_for_replay(cluster)
 
     def create_observer(self, cluster: Cluster) -> Observer:

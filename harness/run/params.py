@@ -11,6 +11,7 @@ from typing import Annotated, Any, ClassVar, Literal, Self
 import msgspec
 from pydantic import BaseModel, ConfigDict, Field, PlainSerializer, PlainValidator, model_validator
 
+from harness.cluster.wire import Distance
 from harness.faults.adapter_fault import AdapterFamily, AdapterFault
 from harness.faults.family import TARGETS, Family, FaultPlan
 from harness.faults.registry import FAMILIES
@@ -204,6 +205,12 @@ class RunParams(BaseModel):
     def planned_operations(self) -> float:
         """How many operations the clients issue if the system keeps up."""
         return self.clients * self.rate_per_client * self.shape.mean_rate_factor * self.duration_s
+
+    @property
+    def distance(self) -> Distance | None:
+        """The distance between the nodes, or None if their links have neither a delay nor a bandwidth."""
+        distance = Distance(self.shape.round_trip_ms or 0, self.shape.bandwidth_mbit or 0)
+        return distance if any(distance) else None
 
     @property
     def shape_record(self) -> dict[str, float]:

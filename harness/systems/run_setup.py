@@ -108,6 +108,8 @@ def check_shape(params: RunParams) -> None:
         problem = f"takes at most {limit} bytes" if limit else "does not pad its values"
         raise typer.BadParameter(f"this system {problem}; see `max_value_bytes` of adapters", param_hint="--shape")
     supported = [part_name(name) for name in shape_ranges(params)]
+    if workload_of(params) is None:
+        supported += ["round-trip-ms", "bandwidth-mbit"]
     if ignored := [name for name in params.shape.parts if name not in (*supported, "value-bytes")]:
         message = f"{ignored[0]} does not apply to this workload; expected any of {', '.join(supported)}"
         raise typer.BadParameter(message, param_hint="--shape")
