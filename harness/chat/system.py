@@ -80,8 +80,8 @@ class PooledHttp(AsyncHttp):
             quote(request.path, safe=punctuation),
             request.headers,
             request.body,
-            deadline=request.deadline,
-            connect_timeout_s=request.connect_timeout_s,
+            deadline=request.timer.deadline,
+            connect_timeout_s=request.timer.connect_timeout_s,
         )
         return HttpResponse(response.status, response.headers, response.body)
 

@@ -22,7 +22,6 @@ import httpx2
 from impl.client.blocking_sockets import SocketStream, connect
 from impl.client.connections import LIMITS, MAX_IDLE_CONNECTIONS, https_context
 from impl.client.exchange import (
-    STREAM_READ_TIMEOUT_S,
     STREAMED_STATUSES,
     HttpRequest,
     HttpResponse,
@@ -60,7 +59,8 @@ class _Connection:
         url = httpcore2.URL(scheme=origin.scheme, host=origin.host, port=origin.port, target=target)
         prepared = httpcore2.Request(request.method, url, headers=all_headers(request), content=request.body)
 
-        self.stream.deadline = request.deadline
+        self.stream.timer = request.timer
+        self.stream.deadline = request.timer.deadline
         try:
             response = self.protocol.handle_request(prepared)
             headers = by_name(response.headers)
@@ -88,6 +88,8 @@ class _BlockingBody:
         self._idle = idle
         self._pieces = response.iter_stream()
         self._is_reusable = False
+        if request.is_subscription:
+            connection.stream.timer = None
 
     def aiter_bytes(self) -> Self:
         return self
@@ -96,7 +98,7 @@ class _BlockingBody:
         return self
 
     async def __anext__(self) -> bytes:
-        self._connection.stream.deadline = time.monotonic() + (self._request.read_timeout_s or STREAM_READ_TIMEOUT_S)
+        self._connection.stream.deadline = time.monotonic() + self._request.next_read_timeout_s()
         try:
             return next(self._pieces)
         except StopIteration:
@@ -144,7 +146,7 @@ class BlockingHttp:
             self._tls = https_context()
         port = url.port or (443 if is_secure else 80)
         tls = self._tls if is_secure else None
-        stream = connect(url.raw_host.decode("ascii"), port, tls, request.connect_timeout_s)
+        stream = connect(url.raw_host.decode("ascii"), port, tls, request.timer.connect_timeout_s)
         return _Connection(url, port, stream, self._streams)
 
     async def aclose(self) -> None:

@@ -21,14 +21,13 @@ from weakref import WeakSet
 import httpcore2
 import httpx2
 
-from impl.client.exchange import DeadlinePassed
+from impl.client.exchange import SOCKET_POLL_S, DeadlinePassed
 from impl.client.forks import after_fork, current_process
 from impl.client.scheduling import seconds_until
+from impl.client.timeouts import AttemptTimer
+from impl.runtime.socket_progress import carried_bytes
 
 T = TypeVar("T")
-
-CLOCK_RESOLUTION_S = 0.02
-"""A socket may appear to time out this much before its deadline."""
 
 _streams: WeakSet[SocketStream] = WeakSet()
 
@@ -40,10 +39,11 @@ def _close_inherited_sockets() -> None:
 
 
 class SocketStream(httpcore2.NetworkStream):
-    """A connected socket. Reads and writes must end by ``deadline``."""
+    """A connected socket. Reads and writes must end by ``deadline``, or by that of ``timer`` if it is later."""
 
     def __init__(self, connected: socket.socket) -> None:
         self.deadline = 0.0
+        self.timer: AttemptTimer | None = None  # is told of all progress
         self._socket = connected
         self._process = current_process()
         self._is_closed = False
@@ -51,7 +51,10 @@ class SocketStream(httpcore2.NetworkStream):
         _streams.add(self)
 
     def read(self, max_bytes: int, timeout: float | None = None) -> bytes:
-        return self._call(self._socket.recv, max_bytes, httpx2.ReadError)
+        data = self._call(self._socket.recv, max_bytes, httpx2.ReadError)
+        if self.timer is not None:
+            self.timer.record_read(len(data))
+        return data
 
     def write(self, buffer: bytes, timeout: float | None = None) -> None:
         while buffer:
@@ -60,15 +63,31 @@ class SocketStream(httpcore2.NetworkStream):
             buffer = buffer[sent_bytes:]
 
     def _call(self, operation: Callable[[Any], T], argument: object, failure: type[Exception]) -> T:
+        timer = self.timer
+        if timer is None:
+            return self._call_until(self.deadline, operation, argument, failure)
+
+        while (now := time.monotonic()) < (deadline := max(self.deadline, timer.deadline)):
+            try:
+                return self._call_until(min(deadline, now + SOCKET_POLL_S), operation, argument, failure)
+            except DeadlinePassed:
+                timer.record_socket(carried_bytes(self._socket))
+        raise DeadlinePassed
+
+    def _call_until(
+        self, deadline: float, operation: Callable[[Any], T], argument: object, failure: type[Exception]
+    ) -> T:
         try:
             self._is_in_use = True
             if self._is_closed or self._process != current_process():
                 raise failure("the connection is closed")
-            self._socket.settimeout(_timeout_s(self.deadline))
+            self._socket.settimeout(_timeout_s(deadline))
             return operation(argument)
         except TimeoutError as error:
-            if _is_from_signal_handler(error, self.deadline):
+            if _is_from_signal_handler(error):
                 raise
+            if error.errno is not None:  # the kernel has given up the connection
+                raise failure(str(error)) from error
             raise DeadlinePassed from None
         except OSError as error:
             raise failure(str(error)) from error
@@ -111,7 +130,7 @@ def connect(host: str, port: int, tls: ssl.SSLContext | None, timeout_s: float) 
             connected.settimeout(_timeout_s(deadline))
             return SocketStream(tls.wrap_socket(connected, server_hostname=host))
     except TimeoutError as error:
-        if _is_from_signal_handler(error, deadline):
+        if _is_from_signal_handler(error):
             raise
         raise httpx2.ConnectTimeout(str(error)) from error
     except OSError as error:
@@ -181,6 +200,9 @@ def _timeout_s(deadline: float) -> float:
     return timeout_s
 
 
-def _is_from_signal_handler(error: TimeoutError, deadline: float) -> bool:
+def _is_from_signal_handler(error: TimeoutError) -> bool:
     """Return whether the program itself raised this error, as a handler of ``SIGALRM`` does to end a blocking call."""
-    return error.errno is None and seconds_until(deadline) > CLOCK_RESOLUTION_S
+    traceback = error.__traceback__
+    while traceback is not None and traceback.tb_next is not None:
+        traceback = traceback.tb_next
+    return traceback is not None and traceback.tb_frame.f_globals.get("__name__") not in (__name__, "socket", "ssl")

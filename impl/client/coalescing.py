@@ -11,6 +11,7 @@ limit is near or its release has no batches, each message is sent by itself.
 
 from __future__ import annotations
 
+import math
 import threading
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from dataclasses import dataclass, field
@@ -22,6 +23,7 @@ from impl.client.connections import MAX_SLOW_CALLS
 from impl.client.outcomes import Attempt, AttemptOutcome
 from impl.client.requests import Request
 from impl.client.scheduling import Latch, Scheduler
+from impl.client.timeouts import AttemptTimer, CallTimer
 from impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES, RETRY_AFTER_S
 
 MAX_WAIT_S = 0.02
@@ -40,7 +42,10 @@ class Result(NamedTuple):
     url: str | None = None  # where the request went, if that is known
 
 
-Exchange: TypeAlias = Callable[[Callable[[], Sequence[Request]]], Awaitable[Result]]
+Departure: TypeAlias = Callable[[], tuple[Sequence[Request], AttemptTimer]]
+"""Starts an attempt, and returns its requests and its timer."""
+
+Exchange: TypeAlias = Callable[[Departure], Awaitable[Result]]
 """Waits for its turn, and then makes one HTTP request for the sends that its argument returns."""
 
 QUEUE_TIMEOUT = Result(
@@ -52,6 +57,10 @@ QUEUE_TIMEOUT = Result(
 )
 
 _INTERRUPTED = Result(Attempt(AttemptOutcome.UNKNOWN, "timeout", "no response to a request shared with others"))
+
+
+def alone(request: Request, timer: CallTimer) -> Departure:
+    return lambda: ([request], timer.start_attempt(len(request.body or b"")))
 
 
 @dataclass(eq=False)
@@ -72,6 +81,8 @@ class _Batch:
     members: list[_Member] = field(default_factory=list)
     size_bytes: int = 0
     is_open: bool = True
+    timer: AttemptTimer | None = None  # once it has left
+    is_done: bool = False
 
     def join(self, member: _Member) -> bool:
         """Add a send, unless the batch is full or has left. Return whether it was added."""
@@ -83,6 +94,12 @@ class _Batch:
         self.size_bytes += size_bytes
         return True
 
+    def deadline_for(self, call: CallTimer) -> float:
+        """Return until when a call waits for this batch, as far as is known now."""
+        if self.timer is None or not self.timer.is_progressing():
+            return call.deadline
+        return min(max(call.deadline, self.timer.deadline), call.limit)
+
 
 class SendCoalescer:
     """Groups the attempts of concurrent sends, from tasks or threads, into batches."""
@@ -92,10 +109,10 @@ class SendCoalescer:
         self._latest: dict[Hashable, _Batch] = {}  # until it is done
         self._lock = threading.RLock()  # never held while waiting; reentrant for signal handlers
 
-    async def attempt(self, key: Hashable, request: Request, deadline: float, exchange: Exchange) -> Result:
+    async def attempt(self, key: Hashable, request: Request, timer: CallTimer, exchange: Exchange) -> Result:
         """Make one attempt of a send, together with others that have the same ``key``: the node and the caller."""
-        if deadline - self._scheduler.now() < MIN_TIMEOUT_S:
-            return await exchange(lambda: [request])
+        if timer.deadline - self._scheduler.now() < MIN_TIMEOUT_S:
+            return await exchange(alone(request, timer))
 
         key = key, self._scheduler.event_loop()  # tasks of different event loops cannot wait for each other
         member = _Member(request)
@@ -112,28 +129,31 @@ class SendCoalescer:
                 self._latest[key] = batch
 
         if batch is previous:
-            await self._wait(batch, member, deadline)
+            await self._wait(batch, member, timer)
         else:
             try:
-                await self._send(batch, previous, exchange)
+                await self._send(batch, previous, timer, exchange)
             finally:
                 self._finish(key, batch)
         if member.result is not None:
             return member.result
-        if self._scheduler.now() >= deadline:
+        if self._scheduler.now() >= timer.deadline:
             return QUEUE_TIMEOUT
-        return await exchange(lambda: [request])
+        return await exchange(alone(request, timer))
 
-    async def _wait(self, batch: _Batch, member: _Member, deadline: float) -> None:
+    async def _wait(self, batch: _Batch, member: _Member, timer: CallTimer) -> None:
         """Wait while another call makes the request."""
         try:
-            await batch.done.wait_until(deadline)
+            deadline = -math.inf
+            while not batch.is_done and deadline < batch.deadline_for(timer):
+                deadline = batch.deadline_for(timer)
+                await batch.done.wait_until(deadline)
             batch.is_open = False  # in case Ctrl-C kept that call from finishing the batch
         finally:
             with self._lock:
                 member.is_waiting = False
 
-    async def _send(self, batch: _Batch, previous: _Batch | None, exchange: Exchange) -> None:
+    async def _send(self, batch: _Batch, previous: _Batch | None, timer: CallTimer, exchange: Exchange) -> None:
         """Make one request for the sends that are still waiting, and set the result of each."""
         if previous is not None:
             await previous.done.wait_until(self._scheduler.now() + MAX_WAIT_S)
@@ -141,13 +161,14 @@ class SendCoalescer:
 
         members: list[_Member] = []
 
-        def depart() -> list[Request]:
+        def depart() -> tuple[list[Request], AttemptTimer]:
             with self._lock:
                 batch.is_open = False
                 members.extend(member for member in batch.members if member.is_waiting)
                 for member in members:
                     member.result = _INTERRUPTED
-            return [member.request for member in members]
+            batch.timer = timer.start_attempt(batch.size_bytes)
+            return [member.request for member in members], batch.timer
 
         result = await exchange(depart)
         # A result without a request, such as a timeout in the queue, concerns only this call.
@@ -156,6 +177,7 @@ class SendCoalescer:
     def _finish(self, key: Hashable, batch: _Batch) -> None:
         with self._lock:
             batch.is_open = False
+            batch.is_done = True
             batch.done.set()
             if self._latest.get(key) is batch:
                 self._latest.pop(key, None)

@@ -17,12 +17,14 @@ import time
 from collections import deque
 from collections.abc import AsyncIterator, Callable
 from functools import partial
-from typing import NamedTuple, TypeAlias, TypeVar
+from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 import httpx2
 import msgspec
+from httpcore2 import AsyncNetworkStream
 
 from impl.node.service import NodeStatus
+from impl.runtime.socket_progress import Socket
 from impl.transport.tls.certificates import describe_ssl_error
 
 MAX_CALLS = 100
@@ -43,6 +45,9 @@ MAX_IDLE_S = 10.0
 """Less than the server's 30 s, because a request sent just as the server closes a connection has an unknown outcome."""
 
 LIMITS = httpx2.Limits(max_keepalive_connections=MAX_IDLE_CONNECTIONS, keepalive_expiry=MAX_IDLE_S)
+
+SOCKET_EXTENSION = "telegraft.on_socket"
+"""Names a function among a request's extensions, which ``Transport`` calls with each socket that it may use."""
 
 E = TypeVar("E", bound=BaseException)
 
@@ -164,7 +169,7 @@ class Transport(httpx2.AsyncBaseTransport):
     def __init__(self, tls: ssl.SSLContext | None = None) -> None:
         """Use ``tls`` for HTTPS, or by default the context from the environment variables."""
         self._tls = tls
-        self._connections: set[httpx2.AsyncHTTPTransport] = set()
+        self._connections: dict[httpx2.AsyncHTTPTransport, AsyncNetworkStream | None] = {}  # with the last stream
         self._idle: deque[_Idle] = deque()  # the most recently used first
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
@@ -172,12 +177,18 @@ class Transport(httpx2.AsyncBaseTransport):
         url = request.url
         origin = url.scheme, url.raw_host, url.port
         connection = self._take_idle(origin) or self._create(url.scheme)
-        self._connections.add(connection)
+        stream = self._connections.setdefault(connection, None)
+        if on_socket := request.extensions.get(SOCKET_EXTENSION):
+            request.extensions["trace"] = partial(_report_new_socket, on_socket)
+            if stream is not None:
+                on_socket(stream.get_extra_info("socket"))
+
         try:
             response = await connection.handle_async_request(request)
         except BaseException:
             self._release(origin, connection)
             raise
+        self._connections[connection] = response.extensions.get("network_stream")
         assert isinstance(response.stream, httpx2.AsyncByteStream)
         response.stream = _ReleasingStream(response.stream, partial(self._release, origin, connection))
         return response
@@ -201,12 +212,18 @@ class Transport(httpx2.AsyncBaseTransport):
         idle = self._idle
         while idle and (len(idle) > MAX_IDLE_CONNECTIONS or time.monotonic() - idle[-1].since_s > MAX_IDLE_S):
             connection = idle.pop().connection
-            self._connections.discard(connection)
+            self._connections.pop(connection, None)
             await connection.aclose()
 
     async def aclose(self) -> None:
         while self._connections:
-            await self._connections.pop().aclose()
+            connection, _ = self._connections.popitem()
+            await connection.aclose()
+
+
+async def _report_new_socket(on_socket: Callable[[Socket], None], event: str, details: dict[str, Any]) -> None:
+    if event == "connection.connect_tcp.complete":
+        on_socket(details["return_value"].get_extra_info("socket"))
 
 
 class _ReleasingStream(httpx2.AsyncByteStream):

@@ -10,7 +10,7 @@ import asyncio
 import ssl
 import threading
 from base64 import b64encode
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import suppress
 from functools import lru_cache
 from typing import NamedTuple, Protocol, Self
@@ -18,15 +18,20 @@ from typing import NamedTuple, Protocol, Self
 import anyio
 import httpx2
 
-from impl.client.connections import Transport
+from impl.client.connections import SOCKET_EXTENSION, Transport
 from impl.client.errors import Unsendable
 from impl.client.scheduling import asyncio_loop
+from impl.client.timeouts import AttemptTimer
+from impl.runtime.socket_progress import Socket, carried_bytes
 
 STREAM_READ_TIMEOUT_S = 15.0
 """The read timeout of a stream. A healthy node sends data more often than this."""
 
 CLOSE_TIMEOUT_S = 1.0
 """The time allowed for closing a response during cancellation."""
+
+SOCKET_POLL_S = 0.5
+"""The interval at which a request that is waiting asks the kernel for its progress."""
 
 STREAMED_STATUSES = (200, 206)
 
@@ -41,11 +46,14 @@ class HttpRequest(NamedTuple):
     path: str
     headers: Mapping[str, str]
     body: bytes | None
-    deadline: float  # for the whole response, or the headers of a stream
-    connect_timeout_s: float
+    timer: AttemptTimer  # for the whole response, or the headers of a stream
     is_streamed: bool = False
-    read_timeout_s: float | None = None  # of a stream, in place of ``STREAM_READ_TIMEOUT_S``
-    is_subscription: bool = False
+    read_timeout_s: float = STREAM_READ_TIMEOUT_S
+    is_subscription: bool = False  # a stream that is mostly idle, so its rate says nothing about the link
+
+    def next_read_timeout_s(self) -> float:
+        """Return how long to wait for the next piece of a stream."""
+        return max(self.read_timeout_s, self.timer.queueing_s)
 
 
 class StreamedBody(Protocol):
@@ -129,37 +137,68 @@ class AsyncHttp:
         return own.transport
 
     async def send(self, request: HttpRequest) -> HttpResponse:
-        with anyio.CancelScope(deadline=request.deadline):
+        with anyio.move_on_after(request.timer.left_s()) as scope:
             try:
-                return await self._exchange(request)
+                if request.timer.may_be_slow and self._given is None:
+                    return await self._watched_exchange(request, scope)
+                return await self._exchange(request, scope)
             except ssl.SSLError as error:  # under asyncio, httpx2 translates it only during the handshake
                 raise httpx2.ReadError(str(error)) from error
             except httpx2.InvalidURL as error:
                 raise Unsendable(f"the arguments do not fit into a URL: {error}") from None
         raise DeadlinePassed
 
-    async def _exchange(self, request: HttpRequest) -> HttpResponse:
+    async def _watched_exchange(self, request: HttpRequest, scope: anyio.CancelScope) -> HttpResponse:
+        """Make the request while another task reports the progress of its socket."""
+        sockets: list[Socket | None] = [None]
+
+        async def watch() -> None:
+            while True:
+                await anyio.sleep(SOCKET_POLL_S)
+                request.timer.record_socket(carried_bytes(sockets[-1]))
+                _follow(request.timer, scope)
+
+        try:
+            async with anyio.create_task_group() as tasks:
+                tasks.start_soon(watch)
+                response = await self._exchange(request, scope, sockets.append)
+                tasks.cancel_scope.cancel()
+        except BaseExceptionGroup as group:
+            failure = group.exceptions[0]
+        else:
+            return response
+        raise failure  # outside the handler, so that it keeps its own context
+
+    async def _exchange(
+        self, request: HttpRequest, scope: anyio.CancelScope, on_socket: Callable[[Socket], None] | None = None
+    ) -> HttpResponse:
+        timer = request.timer
         timeouts = {
-            "pool": request.connect_timeout_s,
-            "connect": request.connect_timeout_s,
+            "pool": timer.connect_timeout_s,
+            "connect": timer.connect_timeout_s,
             "write": None,
-            "read": (request.read_timeout_s or STREAM_READ_TIMEOUT_S) if request.is_streamed else None,
+            "read": request.read_timeout_s if request.is_subscription else None,
         }
         prepared = httpx2.Request(
             request.method,
             request.url + request.path,
             headers=all_headers(request),
             stream=httpx2.ByteStream(request.body or b""),
-            extensions={"timeout": timeouts},
+            extensions={"timeout": timeouts, SOCKET_EXTENSION: on_socket},
         )
         prepared.read()  # sets ``content``, which a given transport may use
 
         response = await self._transport().handle_async_request(prepared)
         headers = by_name(response.headers.raw)
         if request.is_streamed and response.status_code in STREAMED_STATUSES:
-            return HttpResponse(response.status_code, headers, b"", _AsyncBody(response))
+            return HttpResponse(response.status_code, headers, b"", _AsyncBody(request, response))
         try:
-            return HttpResponse(response.status_code, headers, await response.aread())
+            pieces = []
+            async for piece in response.aiter_bytes():
+                pieces.append(piece)
+                timer.record_read(len(piece))
+                _follow(timer, scope)
+            return HttpResponse(response.status_code, headers, b"".join(pieces))
         except BaseException:
             with anyio.move_on_after(CLOSE_TIMEOUT_S, shield=True):
                 await response.aclose()
@@ -169,8 +208,13 @@ class AsyncHttp:
         await self._transport().aclose()
 
 
+def _follow(timer: AttemptTimer, scope: anyio.CancelScope) -> None:
+    scope.deadline = anyio.current_time() + timer.left_s()  # the timer of a blocking client has another clock
+
+
 class _AsyncBody:
-    def __init__(self, response: httpx2.Response) -> None:
+    def __init__(self, request: HttpRequest, response: httpx2.Response) -> None:
+        self._request = request
         self._response = response
         self._pieces = response.aiter_bytes()
         self._is_reading = False
@@ -184,7 +228,13 @@ class _AsyncBody:
     async def __anext__(self) -> bytes:
         self._is_reading = True
         try:
-            return await anext(self._pieces)
+            if self._request.is_subscription:
+                return await anext(self._pieces)
+            with anyio.move_on_after(self._request.next_read_timeout_s()):
+                piece = await anext(self._pieces)
+                self._request.timer.record_read(len(piece))
+                return piece
+            raise DeadlinePassed
         except (ssl.SSLError, httpx2.StreamClosed) as error:
             raise httpx2.ReadError(str(error)) from error
         finally:

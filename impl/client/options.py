@@ -25,9 +25,9 @@ class ClientOptions(TypedDict, total=False):
     """The keyword arguments of ``Client`` and ``SyncClient``, as the type of a dictionary."""
 
     user_id: int | None
-    timeout_s: float
-    attempt_timeout_s: float
-    connect_timeout_s: float
+    timeout_s: float | None
+    attempt_timeout_s: float | None
+    connect_timeout_s: float | None
     follow_leader: bool
     credentials: Credentials
     token: str

@@ -13,6 +13,8 @@ with one of:
 * ``RequestInvalid``: the server refused the request as invalid, for example because a text is too long, or
   every URL uses plain HTTP at an HTTPS port.
 
+``impl.client.timeouts`` describes how the deadline and the timeouts adapt to a slow link.
+
 *Rate limits.* After a 429 the client waits for ``Retry-After`` and retries the same node, or fails at once if that
 would exceed the deadline. It ignores the header on a 503, because the header counts whole seconds and an election takes
 a fraction of one.
@@ -39,7 +41,7 @@ import re
 import ssl
 import threading
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from copy import copy
 from dataclasses import dataclass
@@ -62,12 +64,12 @@ from impl.chat.commands import (
 )
 from impl.chat.commands.replies import hides_outcome, masks_stored_response
 from impl.client import outcomes
-from impl.client.coalescing import QUEUE_TIMEOUT, Result, SendCoalescer
+from impl.client.coalescing import QUEUE_TIMEOUT, Departure, Result, SendCoalescer, alone
 from impl.client.connections import MAX_CALLS, MAX_REQUESTS, MAX_SLOW_CALLS, MAX_TRANSFERS
 from impl.client.credentials import Credentials, trimmed, user_header
 from impl.client.downloads import chunk_request
 from impl.client.errors import ClientClosed, NotDone, OutcomeUnknown, RequestInvalid, RequestRejected, Unsendable
-from impl.client.exchange import AsyncHttp, DeadlinePassed, Http, HttpRequest, HttpResponse
+from impl.client.exchange import STREAM_READ_TIMEOUT_S, AsyncHttp, DeadlinePassed, Http, HttpRequest, HttpResponse
 from impl.client.failures import Failures
 from impl.client.forks import ProcessLocal
 from impl.client.node_selection import NodeSelector, ReaderSelector
@@ -75,6 +77,7 @@ from impl.client.outcomes import Attempt, AttemptOutcome
 from impl.client.queueing import Queue, Queues, Ticket, Window
 from impl.client.requests import Request, request_of, requests_of_many
 from impl.client.scheduling import AsyncScheduler, Scheduler
+from impl.client.timeouts import AttemptTimer, CallTimer, Timeouts
 from impl.client.txn_ids import TxnIds
 from impl.http import header_formats
 from impl.http.limits import BATCH_MAX_MESSAGES
@@ -94,16 +97,6 @@ _LANE_SLOTS = {
     "send": MAX_SENDS,
     "download": MAX_SLOW_CALLS,
 }
-
-CALL_TIMEOUT_S = 10.0
-"""The default timeout of a call: long enough for several elections."""
-
-ATTEMPT_TIMEOUT_S = 2.0
-"""The default timeout of an attempt, which leaves time for other nodes if one is partitioned or paused."""
-
-CONNECT_TIMEOUT_S = 0.5
-"""The default connect timeout. Connecting takes a millisecond within a data center, but a lost SYN is retransmitted
-only after a second."""
 
 ATTEMPT_MIN_S = 0.02
 """The minimum time left for another attempt. A shorter one would only turn "not done" into "unknown"."""
@@ -195,9 +188,7 @@ class _Call:
     """A call that has a slot in its lane."""
 
     request: Request
-    began_s: float
-    deadline: float
-    attempt_timeout_s: float
+    timer: CallTimer
     lane: Queue
     only: str | None  # the only URL to try
 
@@ -216,9 +207,9 @@ class RetryingClient:
         nodes: Sequence[str] | Mapping[int, str],
         *,
         user_id: int | None = None,
-        timeout_s: float = CALL_TIMEOUT_S,
-        attempt_timeout_s: float = ATTEMPT_TIMEOUT_S,
-        connect_timeout_s: float = CONNECT_TIMEOUT_S,
+        timeout_s: float | None = None,
+        attempt_timeout_s: float | None = None,
+        connect_timeout_s: float | None = None,
         follow_leader: bool = True,
         credentials: Credentials = user_header,
         token: str = "",
@@ -231,9 +222,10 @@ class RetryingClient:
         other addresses.
 
         - ``user_id``: the acting user of the named operations. ``execute`` takes the actor from its command.
-        - ``timeout_s``: the time limit of a call, with its wait behind other calls and all its retries.
+        - ``timeout_s``: the time limit of a call, with its wait behind other calls and all its retries. By default
+          a call gives up after 10 s, or later on a slow link, but never while its request or response is advancing.
         - ``attempt_timeout_s``, ``connect_timeout_s``: how long to wait for one node to respond, or to accept a
-          connection, before trying another.
+          connection, before trying another. The defaults are 2 s and 0.5 s, and grow on a slow link.
         - ``credentials``: a function that returns the headers which identify a user id, for use without a token.
         - ``token``: a session token (see ``log_in``), with which the client acts for the session's user.
         - ``follow_leader``: if False, stay with the node that last responded, which exercises forwarding.
@@ -256,9 +248,7 @@ class RetryingClient:
         self._txn_ids = TxnIds(self._rng)
         self._readers = ReaderSelector(readers, self._nodes.urls, self._rng) if readers else None
         self._credentials = credentials
-        self._timeout_s = timeout_s
-        self._attempt_timeout_s = attempt_timeout_s
-        self._connect_timeout_s = connect_timeout_s
+        self._timeouts = Timeouts(self._scheduler.now, timeout_s, attempt_timeout_s, connect_timeout_s)
         self._follow_leader = follow_leader
 
     # --- commands ------------------------------------------------------------------------------------------------
@@ -277,7 +267,6 @@ class RetryingClient:
         self, command: Executable, *, timeout_s: float | None = None, consistency: Consistency = "linearizable"
     ) -> Answer:
         """Execute a command as ``execute`` does, and also return the number of attempts and the responding node."""
-        timeout_s = self._timeout_s if timeout_s is None else timeout_s
         request = (
             chunk_request(command, consistency) if isinstance(command, ReadChunk) else request_of(command, consistency)
         )
@@ -292,7 +281,7 @@ class RetryingClient:
     async def _send(self, request: Request, timeout_s: float | None = None) -> object:
         """Send a request with retries and return its decoded response. Raises the same errors as ``execute``, and
         ``RequestRejected`` if the state machine rejects the request."""
-        attempt, attempts, node = await self._run(request, self._timeout_s if timeout_s is None else timeout_s)
+        attempt, attempts, node = await self._run(request, timeout_s)
         if isinstance(attempt.value, Rejected):
             raise RequestRejected(
                 attempt.value, attempts=attempts, node=node, detail=attempt.detail, txn_id=request.txn_id
@@ -318,34 +307,44 @@ class RetryingClient:
             )
         return self.user_id
 
+    @property
+    def _timeout_s(self) -> float:
+        return self._timeouts.longest_call_s()
+
+    def _start_call(self, timeout_s: float | None = None, only: str | None = None) -> CallTimer:
+        return CallTimer(self._timeouts, len(self._nodes.urls), timeout_s, only)
+
     def _check_open(self) -> None:
         if self._lifetime.is_closed:
             raise ClientClosed("this client, or one that shares its connections, was closed: create a new one")
 
-    async def _run(self, request: Request, timeout_s: float, only: str | None = None) -> tuple[Attempt, int, int]:
+    async def _run(
+        self, request: Request, timeout_s: float | None, only: str | None = None
+    ) -> tuple[Attempt, int, int]:
         """Send a request with retries (see ``_retry``), and record it as one call in the client's statistics."""
         self._check_open()
         with self._calls.get().counted():
-            return await self._queue_and_retry(request, timeout_s, only)
+            return await self._queue_and_retry(request, self._start_call(timeout_s, only), only)
 
     # --- attempts ------------------------------------------------------------------------------------------------
 
-    async def _queue_and_retry(self, request: Request, timeout_s: float, only: str | None) -> tuple[Attempt, int, int]:
+    async def _queue_and_retry(self, request: Request, timer: CallTimer, only: str | None) -> tuple[Attempt, int, int]:
         """Wait for a slot in the request's lane, and then make the attempts. ``only`` restricts them to one URL."""
-        began_s = self._scheduler.now()
-        deadline = began_s + timeout_s
         kind = _kind_of(request)
         lane = self.token or request.actor, kind, only
         with self._queues.get().ticket(lane, _LANE_SLOTS[kind], is_continuing=request.is_continuing) as ticket:
-            if ticket.was_queued and not await self._wait_for_slot(ticket, deadline):
+            if ticket.was_queued and not await self._wait_for_slot(ticket, timer):
                 raise queue_timeout(request)
             if request.send is None:  # the coalescer does the same
                 await self._scheduler.checkpoint()  # starting the other tasks of a burst may outlast an attempt
-            return await self._retry(_Call(request, began_s, deadline, self._attempt_timeout_s, ticket.queue, only))
+            return await self._retry(_Call(request, timer, ticket.queue, only))
 
-    async def _wait_for_slot(self, ticket: Ticket, deadline: float) -> bool:
+    async def _wait_for_slot(self, ticket: Ticket, timer: CallTimer) -> bool:
         """Return whether the ticket got its slot in time for an attempt."""
-        return await ticket.wait_until(deadline) and self._scheduler.now() < deadline - ATTEMPT_MIN_S
+        while not await ticket.wait_until(timer.deadline):
+            if self._scheduler.now() >= timer.deadline - ATTEMPT_MIN_S:
+                return False
+        return self._scheduler.now() < timer.deadline - ATTEMPT_MIN_S
 
     def _selector(self, request: Request) -> NodeSelector:
         return self._nodes if self._readers is None or request.is_write else self._readers
@@ -354,7 +353,7 @@ class RetryingClient:
         """Send a request repeatedly until the state machine replies; raise if it is invalid or time runs out. Return
         the last attempt, the number of attempts and the responding node's id."""
         request = call.request
-        deadline = call.deadline
+        timer = call.timer
         only = call.only
         attempts = 0
         maybe_applied = False
@@ -390,12 +389,12 @@ class RetryingClient:
                 return attempt, attempts, node
 
             failures = failures or Failures()
+            deadline = timer.deadline
             left_s = deadline - self._scheduler.now()
-            failures.add(target, attempt, is_cut_short=left_s < self._attempt_timeout_s)
+            failures.add(target, attempt, is_cut_short=left_s < timer.attempt_timeout_s)
             if attempt.timed_out and left_s > ATTEMPT_MIN_S:
                 nodes.record_timeout(target, self._scheduler.now())
-                if request.is_chunk:  # the link may be too slow for it
-                    call.attempt_timeout_s *= 2
+                timer.record_timeout()
 
             urls = [only] if only else nodes.urls
             is_invalid = attempt.outcome is AttemptOutcome.INVALID or failures.need_https(urls)
@@ -415,7 +414,7 @@ class RetryingClient:
             if not await self._back_off(attempts, deadline):
                 break
 
-        taken_s = round(self._scheduler.now() - call.began_s, 1)
+        taken_s = round(self._scheduler.now() - timer.began_s, 1)
         summary = f"{attempts} attempt{'s' if attempts > 1 else ''} in {taken_s:g} s; last error: {failures}"
         if maybe_applied:
             raise OutcomeUnknown(summary, attempts=attempts, node=node, txn_id=request.txn_id)
@@ -448,19 +447,17 @@ class RetryingClient:
         request = call.request
         exchange = partial(self._queue_and_exchange, call, url, is_retry)
         if request.send is None:
-            return await exchange(lambda: [request])
+            return await exchange(alone(request, call.timer))
         key = url, self.token or request.actor
-        return await self._coalescer.get().attempt(key, request, call.deadline, exchange)
+        return await self._coalescer.get().attempt(key, request, call.timer, exchange)
 
-    async def _queue_and_exchange(
-        self, call: _Call, url: str, is_retry: bool, take_requests: Callable[[], Sequence[Request]]
-    ) -> Result:
+    async def _queue_and_exchange(self, call: _Call, url: str, is_retry: bool, depart: Departure) -> Result:
         """Wait for a connection, and then make one HTTP request."""
         request = call.request
         pool, slots = self._pool_of(call)
         with self._queues.get().ticket(pool, slots, is_continuing=is_retry or request.is_continuing) as ticket:
             if ticket.was_queued:
-                if not await self._wait_for_slot(ticket, call.deadline):
+                if not await self._wait_for_slot(ticket, call.timer):
                     return QUEUE_TIMEOUT
                 url = call.only or self._selector(request).current  # the node may have failed meanwhile
 
@@ -468,11 +465,14 @@ class RetryingClient:
             if now < call.lane.paused_until:
                 return Result(_RATE_LIMITED._replace(wait_s=math.ceil(call.lane.paused_until - now)))
 
-            requests = take_requests()
+            requests, timer = depart()
             self._calls.get().count_attempts(len(requests))
-            result = await self._exchange(url, requests, min(now + call.attempt_timeout_s, call.deadline))
+            result = await self._exchange(url, requests, timer)
+            taken_s = self._scheduler.now() - now
+            if result.attempt.outcome is AttemptOutcome.REPLY:
+                call.timer.record_reply(taken_s)
             if slots is self._window:
-                self._adapt_window(result.attempt, self._scheduler.now() - now)
+                self._adapt_window(result.attempt, taken_s, timer.timeout_s)
             if result.attempt.wait_s and request.send is not None and len(requests) == 1:
                 # This lane is too wide to let each of its calls find that out.
                 call.lane.paused_until = self._scheduler.now() + result.attempt.wait_s
@@ -491,22 +491,19 @@ class RetryingClient:
             return call.only, MAX_REQUESTS
         return "requests", self._window
 
-    def _adapt_window(self, attempt: Attempt, taken_s: float) -> None:
+    def _adapt_window(self, attempt: Attempt, taken_s: float, timeout_s: float) -> None:
         if attempt.timed_out:
             self._window.record_timeout()
         elif attempt.outcome is AttemptOutcome.REPLY:
-            self._window.record_response(taken_s, self._attempt_timeout_s)
+            self._window.record_response(taken_s, timeout_s)
 
-    async def _exchange(self, url: str, requests: Sequence[Request], deadline: float) -> Result:
+    async def _exchange(self, url: str, requests: Sequence[Request], timer: AttemptTimer) -> Result:
         """Make one HTTP request: the given one, or the batch for several sends."""
         if self._lifetime.is_closed:  # during the call, which must still report whether it may have had an effect
             return _CLOSED
         request = requests[0]
         if len(requests) > 1:
             ((_, request),) = requests_of_many([one.send for one in requests if one.send])
-        timeout_s = max(deadline - self._scheduler.now(), 0.0)  # the deadline may have passed
-        # Connecting times out well before the attempt does. A request that fails there was not sent.
-        before_sending_s = min(self._connect_timeout_s, timeout_s / 3)
         headers = self._headers(request)
         prepared = HttpRequest(
             request.method,
@@ -514,10 +511,9 @@ class RetryingClient:
             request.path,
             headers,
             request.body,
-            deadline,
-            connect_timeout_s=before_sending_s,
+            timer,
             is_streamed=request.receive is not None,
-            read_timeout_s=self._attempt_timeout_s if request.is_resumable else None,
+            read_timeout_s=timer.timeout_s if request.is_resumable else STREAM_READ_TIMEOUT_S,
         )
 
         leader = None
@@ -525,7 +521,7 @@ class RetryingClient:
             response = await self._http.get().send(prepared)
             attempt = await _read_response(request, response)
         except DeadlinePassed:
-            attempt = outcomes.of_timeout(round(timeout_s, 3))
+            attempt = outcomes.of_timeout(round(timer.allowed_s, 3))
         except httpx2.RequestError as error:
             attempt = outcomes.of_error(error)
         else:
@@ -563,12 +559,12 @@ class RetryingClient:
 
     async def _send_batch(self, sends: Sequence[Send], request: Request) -> list[SendOutcome]:
         """Send the messages of one batch request, retry those that fail, and return the outcome of each."""
-        deadline = self._scheduler.now() + self._timeout_s
+        timer = self._start_call()
         sent: dict[int, SendOutcome] = {}
         waiting = list(range(len(sends)))
         rounds = 0
         while True:
-            results = await self._send_batch_once(request, sends[0], len(waiting), deadline)
+            results = await self._send_batch_once(request, sends[0], len(waiting), timer)
             for index, now in zip(waiting, results, strict=True):
                 if _is_final(now) or not isinstance(sent.get(index), OutcomeUnknown):
                     sent[index] = now  # otherwise an earlier attempt may have been applied
@@ -580,16 +576,16 @@ class RetryingClient:
             # A partitioned node responds, but cannot commit any message.
             self._nodes.current = self._nodes.after(self._nodes.current, None, set())
             rounds += 1
-            if not await self._back_off(rounds, deadline):
+            if not await self._back_off(rounds, timer.deadline):
                 break
             ((_, request),) = requests_of_many([sends[index] for index in waiting])
         return [_with_txn_id(sent[index], send.txn_id) for index, send in enumerate(sends)]
 
-    async def _send_batch_once(self, request: Request, sample: Send, size: int, deadline: float) -> list[SendOutcome]:
+    async def _send_batch_once(self, request: Request, sample: Send, size: int, timer: CallTimer) -> list[SendOutcome]:
         """Send one batch request and return the outcome of each message. ``sample`` is any one of the messages."""
         try:
             with self._calls.get().counted():
-                attempt, attempts, node = await self._queue_and_retry(request, deadline - self._scheduler.now(), None)
+                attempt, attempts, node = await self._queue_and_retry(request, timer, None)
         except (NotDone, OutcomeUnknown, RequestInvalid) as error:
             return [error] * size
         if isinstance(attempt.value, Rejected):

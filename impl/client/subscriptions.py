@@ -31,6 +31,7 @@ from impl.client.failures import Failures
 from impl.client.forks import current_process
 from impl.client.outcomes import AttemptOutcome
 from impl.client.requests import Request, event_of
+from impl.client.timeouts import CallTimer
 
 CLUSTER_RESTORED: Final = "cluster-restored"
 """The reason with which a subscription is rejected after a restore."""
@@ -42,7 +43,7 @@ _ServerEvent: TypeAlias = tuple[str, int, bytes]
 class StreamSource(NamedTuple):
     """The client functions and settings that a subscription needs."""
 
-    open: Callable[[str, Request, float], Awaitable[HttpResponse]]
+    open: Callable[[str, Request, CallTimer], Awaitable[HttpResponse]]
     """Sends a request to the node at a URL and returns a streaming response. Waits for its turn until a deadline."""
     missed: Callable[[int], Awaitable[Missed]]
     """Returns a page of the messages after a position."""
@@ -51,8 +52,7 @@ class StreamSource(NamedTuple):
     """
     urls: tuple[str, ...]
     """The URLs of the nodes, in the order in which to try them."""
-    timeout_s: float
-    now: Callable[[], float]
+    start_call: Callable[[], CallTimer]
 
 
 async def open_stream(
@@ -62,12 +62,12 @@ async def open_stream(
     Raises ``RequestRejected``, ``RequestInvalid`` or ``NotDone``."""
     attempts = 0
     failures = Failures()
-    deadline = source.now() + source.timeout_s
+    timer = source.start_call()
     while True:
         attempts += 1
         url = next(urls)
         try:
-            response = await source.open(url, request, deadline)
+            response = await source.open(url, request, timer)
             if response.stream is not None:
                 return url, response.stream
             attempt = outcomes.of_response(request, response.status, response.body)
@@ -76,11 +76,13 @@ async def open_stream(
         await on_failure()
         if isinstance(attempt.value, Rejected):
             raise RequestRejected(attempt.value, attempts=attempts, node=0, detail=attempt.detail)
-        failures.add(url, attempt)
+        failures.add(url, attempt, is_cut_short=timer.deadline - timer.now() < timer.attempt_timeout_s)
+        if attempt.timed_out:
+            timer.record_timeout()
         if attempt.outcome is AttemptOutcome.INVALID or failures.need_https(source.urls):
             raise RequestInvalid(attempt.status, attempt.problem or {}, attempts=attempts, node=0)
-        if not await source.pause(attempts, deadline):
-            detail = f"no node opened a stream within {source.timeout_s:g} s; last error: {failures}"
+        if not await source.pause(attempts, timer.deadline):
+            detail = f"no node opened a stream within {timer.deadline - timer.began_s:g} s; last error: {failures}"
             raise NotDone(failures.reason, detail, attempts=attempts, node=0)
 
 
@@ -228,7 +230,7 @@ class Events(trio.abc.AsyncResource):
             await self._close_stream()
             await self._report_disconnection()
             attempts += 1
-            deadline = deadline or self._source.now() + self._source.timeout_s
+            deadline = deadline or self._source.start_call().deadline
             if not await self._source.pause(attempts, deadline):
                 detail = f"the stream from {self._url} ended before its first event: check that this is a node's URL"
                 raise NotDone("connection-lost", detail, attempts=attempts, node=0)

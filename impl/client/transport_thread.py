@@ -14,7 +14,6 @@ import outcome
 import trio
 
 from impl.client.exchange import AsyncHttp, HttpRequest, HttpResponse, StreamedBody
-from impl.client.scheduling import seconds_until
 
 T = TypeVar("T")
 
@@ -97,11 +96,7 @@ class TransportThread:
         return value
 
     async def send(self, request: HttpRequest) -> HttpResponse:
-        async def exchange() -> HttpResponse:
-            deadline = trio.current_time() + seconds_until(request.deadline)
-            return await self._http.send(request._replace(deadline=deadline))
-
-        response = self.call(exchange)
+        response = self.call(lambda: self._http.send(request))
         if response.stream is None:
             return response
         return response._replace(stream=_Body(self, response.stream))

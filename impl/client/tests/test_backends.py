@@ -149,9 +149,9 @@ def test_concurrent_sends_share_a_request(backend, nodes, monkeypatch):
             for text in "abcde":
                 tasks.start_soon(ann.send, nodes.chat, text)
 
-    def counting(self, url, requests, deadline, exchange=Client._exchange):
+    def counting(self, url, requests, timer, exchange=Client._exchange):
         sizes.append(len(requests))
-        return exchange(self, url, requests, deadline)
+        return exchange(self, url, requests, timer)
 
     sizes = []
     monkeypatch.setattr(Client, "_exchange", counting)
@@ -216,9 +216,9 @@ def test_one_client_serves_successive_event_loops(nodes):
 
 @EVENT_LOOPS
 def test_event_loops_on_different_threads_share_no_request_or_connection(backend, nodes, monkeypatch):
-    def meeting(self, url, requests, deadline, exchange=Client._exchange):
+    def meeting(self, url, requests, timer, exchange=Client._exchange):
         all_sending.wait()
-        return exchange(self, url, requests, deadline)
+        return exchange(self, url, requests, timer)
 
     async def program(text):
         transport = ann._http.get()._transport()

@@ -73,11 +73,11 @@ def test_subscription_continues_in_both_processes_after_a_fork_during_a_read(nod
 def held_send(nodes, ann, monkeypatch):
     """Keep one send in flight during the block. Yield a thread pool, and the number of messages in each request."""
 
-    def holding(self, url, requests, deadline, exchange=Client._exchange):
+    def holding(self, url, requests, timer, exchange=Client._exchange):
         sizes.append(len(requests))
         if len(sizes) == 1:
             released.wait(PATIENCE_S)
-        return exchange(self, url, requests, deadline)
+        return exchange(self, url, requests, timer)
 
     sizes = []
     released = threading.Event()

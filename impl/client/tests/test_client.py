@@ -52,7 +52,7 @@ CALLS = [
     ("never reached", [REFUSED], SEND, NOT_DONE, None),
     ("never done or reached", [not_done(), REFUSED], SEND, NOT_DONE, None),
     ("lost for ever", [LOST], SEND, UNKNOWN, None),
-    ("silent for ever", [silent()], SEND, UNKNOWN, None),
+    ("silent for ever", [silent()], SEND, UNKNOWN, 4),
     ("once unknown, then not done", [not_done(), unknown(), not_done()], SEND, UNKNOWN, None),
     ("once lost, then refused", [LOST, REFUSED], SEND, UNKNOWN, None),
     ("once silent, then not done", [silent(), not_done()], SEND, UNKNOWN, None),
@@ -66,7 +66,7 @@ CALLS = [
     ("query at once", [answers(200, {"items": [], "as_of": 5})], READ, OK, 1),
     ("query never done", [not_done()], READ, NOT_DONE, None),
     ("query lost", [LOST], READ, NOT_DONE, None),
-    ("query silent", [silent()], READ, NOT_DONE, None),
+    ("query silent", [silent()], READ, NOT_DONE, 4),
     ("query unknown", [unknown()], READ, NOT_DONE, None),
     ("query lost, then invalid", [LOST, INVALID], READ, REFUSAL, 2),
 ]

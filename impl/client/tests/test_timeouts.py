@@ -1,0 +1,154 @@
+"""A client waits for a slow link, and no longer than it must for a silent node."""
+
+import json
+from random import Random
+
+import httpx2
+import pytest
+import trio
+
+from impl.chat.commands import CHUNK_BYTES, PutChunk, ReadChunk
+from impl.client.tests.batch_outcomes import DONE
+from impl.client.timeouts import ATTEMPT_TIMEOUT_S, CALL_TIMEOUT_S, CONNECT_TIMEOUT_S
+from telegraft import Client, NotDone, OutcomeUnknown
+
+
+class Link(httpx2.AsyncBaseTransport):
+    """Nodes that need a new connection for each request. A response has a piece of padding before each pause."""
+
+    def __init__(self, round_trip_s=0.001, pauses_s=(), piece_bytes=10_000, silent="", upload_s=0):
+        self.round_trip_s = round_trip_s
+        self.pauses_s = pauses_s
+        self.piece_bytes = piece_bytes
+        self.silent = silent
+        self.upload_s = upload_s
+        self.attempts_s = []  # the duration of each, up to its headers
+
+    def client(self, hosts="abc", **options):
+        return Client([f"http://{host}" for host in hosts], transport=self, rng=Random(1), user_id=7, **options)
+
+    async def handle_async_request(self, request):
+        began_s = trio.current_time()
+        try:
+            with trio.move_on_after(request.extensions["timeout"]["connect"]) as connecting:
+                await trio.sleep(self.round_trip_s)
+            if connecting.cancelled_caught:
+                raise httpx2.ConnectTimeout("")
+            await trio.sleep(self.upload_s if len(request.content) == CHUNK_BYTES else 0)
+            await trio.sleep(1e6 if request.url.host in self.silent else self.round_trip_s)
+        finally:
+            self.attempts_s.append(round(trio.current_time() - began_s, 3))
+
+        if request.url.path == "/v1/events":
+            return httpx2.Response(200, content="event: position\nid: 1\ndata: {}\n\n")
+        outcomes = [DONE] * request.content.count(b'"text"')
+        body = json.dumps({"items": [], "file_id": "1", "outcomes": outcomes, **DONE}).encode()
+        size_bytes = len(self.pauses_s) * self.piece_bytes + len(body)
+        headers = {"Content-Disposition": "attachment", "Content-Length": str(size_bytes)}
+        return httpx2.Response(200, headers=headers, content=self._pieces(body))
+
+    async def _pieces(self, body):
+        for pause_s in self.pauses_s:
+            yield b" " * self.piece_bytes
+            await trio.sleep(pause_s)
+        yield body
+
+
+async def subscribe(client):
+    async with client.events() as events:
+        await events.begin()
+
+
+async def send_concurrently(client):
+    async with trio.open_nursery() as nursery:
+        for _ in range(3):
+            nursery.start_soon(client.send, 1, "a")
+
+
+CALLS = {
+    "read": lambda client: client.read(1),
+    "send": lambda client: client.send(1, "a"),
+    "coalesced sends": send_concurrently,
+    "batch": lambda client: client.send_many([(1, "a"), (1, "b")]),
+    "download": lambda client: client.execute(ReadChunk(7, 1, 1, 0)),
+    "subscription": subscribe,
+}
+
+
+@pytest.mark.parametrize("round_trip_s", [0.6, 1.5])
+@pytest.mark.parametrize("kind", CALLS)
+async def test_long_round_trip_is_learned_once(kind, round_trip_s, autojump_clock):
+    link = Link(round_trip_s)
+    client = link.client()
+    await CALLS[kind](client)
+
+    link.attempts_s.clear()
+    await CALLS[kind](client)
+    assert link.attempts_s == [2 * round_trip_s]
+
+
+@pytest.mark.parametrize("pauses_s", [[1.5] * 400, [1, 1, 1, 5]], ids=["steady", "lost packet"])
+@pytest.mark.parametrize("kind", [kind for kind in CALLS if kind != "subscription"])
+async def test_response_that_keeps_arriving_is_requested_once(kind, pauses_s, autojump_clock):
+    link = Link(pauses_s=pauses_s, piece_bytes=160)
+    await CALLS[kind](link.client())
+    assert len(link.attempts_s) == 1
+
+
+@pytest.mark.parametrize("options", [{}, {"attempt_timeout_s": 2}])
+async def test_time_for_a_buffered_body_is_remembered_across_small_requests(options, autojump_clock):
+    link = Link(upload_s=3)
+    client = link.client(**options)
+    for _ in range(2):
+        await client.execute(PutChunk(7, 1, 1, 0, bytes(CHUNK_BYTES)))
+        await client.read(1)
+    assert link.attempts_s == [2, 2, 3.002, 0.002, 3.002, 0.002]
+
+
+async def test_call_allows_for_the_queue_that_a_transfer_has_built(autojump_clock):
+    link = Link(pauses_s=[1] * 30)
+    client = link.client()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(client.read, 1)
+        await trio.sleep(20)
+        link.round_trip_s = 3
+        await client.send(1, "a")
+    assert len(link.attempts_s) == 2
+
+
+async def test_silent_minority_costs_one_short_timeout_each_once_the_link_is_fast_again(autojump_clock):
+    link = Link(0.6)
+    client = link.client("abcde")
+    await client.read(1)
+    link.round_trip_s = 0.001
+    await client.read(1)
+
+    link.silent = "de"
+    link.attempts_s.clear()
+    await client.read(1)
+    assert link.attempts_s == [ATTEMPT_TIMEOUT_S, ATTEMPT_TIMEOUT_S, 0.002]
+
+
+@pytest.mark.parametrize(
+    "fault", [{"silent": "abc"}, {"pauses_s": [0.01, 1e6]}, {"pauses_s": [1] * 999, "piece_bytes": 1}]
+)
+async def test_silent_or_trickling_nodes_do_not_prolong_calls(fault, autojump_clock):
+    client = Link(**fault).client()
+    for _ in range(2):
+        with pytest.raises(NotDone), trio.fail_after(CALL_TIMEOUT_S + 0.1):
+            await client.read(1)
+
+
+async def test_given_deadline_ends_a_response_that_keeps_arriving(autojump_clock):
+    client = Link(pauses_s=[1] * 30).client(timeout_s=CALL_TIMEOUT_S)
+    with pytest.raises(OutcomeUnknown):
+        await client.send(1, "a")
+    assert trio.current_time() == pytest.approx(CALL_TIMEOUT_S)
+
+
+@pytest.mark.parametrize("given", [{"attempt_timeout_s": 1.9}, {"connect_timeout_s": CONNECT_TIMEOUT_S}])
+async def test_given_timeouts_do_not_grow(given, autojump_clock):
+    link = Link(0.6, silent="abc")
+    with pytest.raises(NotDone):
+        await link.client(**given).read(1)
+    assert [max(link.attempts_s)] == list(given.values())

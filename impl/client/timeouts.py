@@ -1,0 +1,201 @@
+"""Decides how long a client waits: briefly for a silent node, and for as long as a slow link needs.
+
+*Progress.* An attempt times out after a silence, and not while its request is leaving or its response is arriving. Only
+a ``timeout_s`` that the caller has set ends an attempt that makes progress.
+
+*Slowness.* A long round trip looks like silence, and so does a body in the buffer of a proxy. All default timeouts are
+therefore multiplied by one factor, which is 1 on a fast link. A working cluster has at most a minority of silent nodes.
+Once more attempts of a call have timed out, the link is the likelier cause, and each timeout doubles the factor. A long
+transfer raises it too, because other requests queue behind its packets. Later calls begin with the factor that has
+worked, until a prompt response lowers it.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from typing import NamedTuple
+
+CALL_TIMEOUT_S = 10.0
+"""The default timeout of a call: long enough for several elections."""
+
+ATTEMPT_TIMEOUT_S = 2.0
+"""The default timeout of an attempt, which leaves time for other nodes if one is partitioned or paused."""
+
+CONNECT_TIMEOUT_S = 0.5
+"""The default connect timeout. Connecting takes a millisecond within a data center, but a lost SYN is retransmitted
+only after a second."""
+
+MAX_SLOWNESS = 32.0
+"""It gives an attempt about the minute that a node allows for a chunk."""
+
+MAX_SILENCE_S = MAX_SLOWNESS * ATTEMPT_TIMEOUT_S
+
+MIN_BYTES_PER_S = 100
+"""A transfer that is slower on average makes no progress. Many connections may share one slow link."""
+
+LINK_QUEUE_BYTES = 128 * 1024
+"""What may be queued on a link. After a loss, a connection is silent until the resent packet has passed that queue."""
+
+LARGE_BODY_BYTES = 2048
+"""A smaller request leaves at once on any link."""
+
+
+class _Route(NamedTuple):
+    """The requests that have a slowness in common."""
+
+    only: str | None  # the URL, if they are for one particular node
+    has_large_body: bool
+
+
+class Timeouts:
+    """The timeouts that a client was given, or None for the defaults, and what it has learned about its link."""
+
+    def __init__(
+        self, now: Callable[[], float], call_s: float | None, attempt_s: float | None, connect_s: float | None
+    ) -> None:
+        self.now = now
+        self.call_s = call_s
+        self.attempt_s = attempt_s
+        self.connect_s = connect_s
+        self.slowness: dict[_Route, float] = {}
+
+    def longest_call_s(self) -> float:
+        """Return how long any call may now go without progress."""
+        if self.call_s is not None:
+            return self.call_s
+        return CALL_TIMEOUT_S * max(self.slowness.copy().values(), default=1.0)  # other threads may add to it
+
+
+class CallTimer:
+    """The deadline of one call, which starts now, and the timeouts of its attempts at any of ``nodes`` nodes."""
+
+    def __init__(
+        self,
+        timeouts: Timeouts,
+        nodes: int,
+        timeout_s: float | None = None,
+        only: str | None = None,
+    ) -> None:
+        self.now = timeouts.now
+        self.began_s = self.now()
+        self._timeouts = timeouts
+        self._link = _Route(only, has_large_body=False)
+        self._route = self._link  # of the latest attempt
+        self._slowness = 1.0
+        self._silent_nodes_left = 0 if only else nodes // 2
+
+        given_s = timeouts.call_s if timeout_s is None else timeout_s
+        self.limit = math.inf if given_s is None else self.began_s + given_s
+        """When the call ends even if it makes progress."""
+        self._deadline = self.began_s if given_s is None else self.limit
+
+    @property
+    def deadline(self) -> float:
+        """When the call ends unless it makes progress. It moves on if the link turns out to be slow."""
+        if self._deadline < self.limit:
+            self._deadline = max(self._deadline, self.began_s + CALL_TIMEOUT_S * self._learned())
+        return self._deadline
+
+    def _learned(self) -> float:
+        slowness = self._timeouts.slowness
+        return max(slowness.get(self._link, 1.0), slowness.get(self._route, 1.0))
+
+    @property
+    def attempt_timeout_s(self) -> float:
+        given_s = self._timeouts.attempt_s
+        if given_s is None:
+            return ATTEMPT_TIMEOUT_S * self._slowness
+        # The caller has said how long a node may take to respond, not how long the link may take for a body.
+        return given_s * self._slowness if self._route.has_large_body else given_s
+
+    def start_attempt(self, body_bytes: int = 0) -> AttemptTimer:
+        has_large_body = body_bytes >= LARGE_BODY_BYTES
+        self._route = _Route(self._link.only, has_large_body=True) if has_large_body else self._link
+        self._slowness = max(self._slowness, self._learned())
+
+        given_s = self._timeouts.connect_s
+        connect_s = CONNECT_TIMEOUT_S * self._slowness if given_s is None else given_s
+        return AttemptTimer(self, connect_s, may_be_slow=has_large_body or self._slowness > 1)
+
+    def record_timeout(self) -> None:
+        if self._silent_nodes_left:
+            self._silent_nodes_left -= 1
+        else:
+            self._slowness = min(2 * self._slowness, MAX_SLOWNESS)
+
+    def record_reply(self, taken_s: float) -> None:
+        """Keep the slowness that has worked for later calls, as far as the time of the attempt justifies it."""
+        justified = max(2 * taken_s / CONNECT_TIMEOUT_S, 1.0)  # an attempt takes at least a round trip
+        slowness = self._timeouts.slowness
+        slowness[self._route] = min(max(self._slowness, self._learned()), justified)
+        slowness[self._link] = min(slowness.get(self._link, 1.0), justified)
+
+    def record_queueing(self, delay_s: float) -> None:
+        """Let all calls allow for a delay that a transfer may cause."""
+        slowness = self._timeouts.slowness
+        slowness[self._link] = max(slowness.get(self._link, 1.0), delay_s / ATTEMPT_TIMEOUT_S)
+
+
+class AttemptTimer:
+    """The deadline of one HTTP request, which starts now. Progress postpones it."""
+
+    def __init__(self, call: CallTimer, connect_timeout_s: float, *, may_be_slow: bool) -> None:
+        self._call = call
+        self.began_s = call.now()
+        self.timeout_s = call.attempt_timeout_s
+        self.deadline = min(self.began_s + self.timeout_s, call.deadline)
+        self.may_be_slow = may_be_slow
+        """Whether it is worth some effort to watch the socket."""
+        self.connect_timeout_s = min(connect_timeout_s, self.allowed_s / 3)
+        """Connecting and the TLS handshake time out before the attempt does, so it is known that nothing was sent."""
+        self.queueing_s = 0.0
+        """The longest silence that the link explains, at the rate that it has shown."""
+
+        self._first_progress_s: float | None = None
+        self._read_bytes = 0
+        self._carried_bytes = 0
+        self._socket_total_bytes: int | None = None
+
+    @property
+    def allowed_s(self) -> float:
+        return max(self.deadline - self.began_s, 0.0)
+
+    def left_s(self) -> float:
+        return self.deadline - self._call.now()
+
+    def is_progressing(self) -> bool:
+        return self._first_progress_s is not None and self.left_s() > 0
+
+    def record_read(self, size_bytes: int) -> None:
+        """Record that a part of the response has arrived."""
+        self._read_bytes += size_bytes
+        self._postpone()
+
+    def record_socket(self, total_bytes: int | None) -> None:
+        """Record what the socket has carried so far, if that is known. The first value is only the baseline, since the
+        kernel of a paused node accepts a request too."""
+        before_bytes = self._socket_total_bytes
+        self._socket_total_bytes = total_bytes
+        if before_bytes is not None and total_bytes is not None and total_bytes > before_bytes:
+            self._carried_bytes += total_bytes - before_bytes
+            self._postpone()
+
+    def _postpone(self) -> None:
+        now = self._call.now()
+        if self._first_progress_s is None:
+            self._first_progress_s = now
+        taken_s = now - self._first_progress_s
+        moved_bytes = max(self._read_bytes, self._carried_bytes, 1)  # both count the response
+        if moved_bytes < taken_s * MIN_BYTES_PER_S:
+            return
+
+        # A transfer has at most about twice as much in flight as it has delivered.
+        queued_bytes = min(2 * moved_bytes, LINK_QUEUE_BYTES)
+        self.queueing_s = min(taken_s * queued_bytes / moved_bytes, MAX_SILENCE_S)
+        if self.queueing_s > ATTEMPT_TIMEOUT_S:
+            self._call.record_queueing(self.queueing_s)
+
+        # Past the call's deadline, only the transfer's own pace explains a silence.
+        usual_deadline = min(now + self.timeout_s, self._call.deadline)
+        self.deadline = min(max(usual_deadline, now + self.queueing_s), self._call.limit)
