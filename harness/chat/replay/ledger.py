@@ -171,7 +171,7 @@ def _key(command: Any) -> Hashable:
     """Return the key under which matching requests and writes are indexed. Unrelated commands may share a key."""
     if hasattr(command, "txn_id"):
         return _requested_type(command), command.txn_id
-    subject = [getattr(command, name, None) for name in ("actor", "chat_id", "seq", "session_id")]
+    subject = [getattr(command, name, None) for name in ("actor", "chat_id", "seq", "session_id", "number")]
     return type(command), *subject
 
 
