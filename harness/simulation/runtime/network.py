@@ -32,7 +32,13 @@ from trio.lowlevel import Abort, Task, checkpoint, current_task, reschedule, wai
 
 from harness.simulation.runtime.links import FULL_SEGMENT_BYTES, Bottleneck, Link
 from harness.simulation.runtime.scheduler import CURRENT_PROCESS, Process, VirtualClock
-from harness.simulation.runtime.socket_options import TRIO_UNSENT_BYTES, SocketOptions, UnsupportedOption
+from harness.simulation.runtime.socket_options import (
+    TCP_COUNTERS,
+    TCP_INFO,
+    TRIO_UNSENT_BYTES,
+    SocketOptions,
+    UnsupportedOption,
+)
 
 Route: TypeAlias = tuple[str, str]
 """The IP addresses of a sender and a receiver."""
@@ -226,6 +232,7 @@ class Socket(trio.socket.SocketType):
         self._backlog: deque[Socket] | None = None  # of a listening socket
         self._backlog_limit = 0
         self._received = bytearray()
+        self._arrived_bytes = 0
         self._held: list[Segment] = []
         self._unsent: deque[Segment] = deque()  # waits for its turn on a link
         self._unsent_bytes = 0
@@ -266,9 +273,19 @@ class Socket(trio.socket.SocketType):
         return self.peer._address
 
     def getsockopt(self, *option: Any) -> Any:
+        if option[:2] == (socket.IPPROTO_TCP, TCP_INFO):
+            return self._tcp_info()[: option[2]]
         if option != (socket.SOL_SOCKET, socket.SO_ACCEPTCONN):
             self._reject(UnsupportedOption(f"reading the socket option {option} is not simulated"))
         return self._backlog is not None
+
+    def _tcp_info(self) -> bytes:
+        """Return the connection's counters. Data counts as acknowledged as soon as it has arrived."""
+        self._check_open()
+        acknowledged_bytes = self.peer._arrived_bytes if self.peer else 0
+        in_flight_bytes = self.written_bytes - self._unsent_bytes - acknowledged_bytes
+        packets = math.ceil(in_flight_bytes / FULL_SEGMENT_BYTES)
+        return TCP_COUNTERS.pack(packets, acknowledged_bytes, self._arrived_bytes)
 
     def setsockopt(self, level: int, optname: int, *value: Any, **length: Any) -> None:
         if self._errno:  # as on macOS
@@ -612,6 +629,7 @@ class Socket(trio.socket.SocketType):
                 peer._send(errno.ECONNRESET)
         else:
             peer._received += segment
+            peer._arrived_bytes += len(segment)
             peer._has_fin = segment == FIN
             peer._wake_reader()
 

@@ -22,6 +22,11 @@ RETRANSMISSION_LIMIT_S = 924.6
 TCP_NOTSENT_LOWAT: int = getattr(socket, "TCP_NOTSENT_LOWAT", 25)
 """Some builds of Python lack this name, so trio cannot set the option. Their sockets start with trio's value."""
 
+TCP_INFO: int = getattr(socket, "TCP_INFO", 11)
+
+TCP_COUNTERS = struct.Struct("=24xI92xQQ")
+"""The simulated fields of that option: ``tcpi_unacked``, ``tcpi_bytes_acked`` and ``tcpi_bytes_received``."""
+
 _ANY = range(-(2**31), 2**31)
 
 _INTEGER_OPTIONS = {

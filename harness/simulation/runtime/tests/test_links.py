@@ -7,6 +7,7 @@ import trio
 
 from harness.simulation.runtime.links import Link
 from harness.simulation.runtime.network import LinkConditions
+from harness.simulation.runtime.socket_options import TCP_COUNTERS, TCP_INFO
 from harness.simulation.runtime.tests.test_network import CLIENT, read_for, read_to_end, set_options, simulated
 
 LINK = Link(round_trip_s=0.2, mbit_per_s=4, queue_s=0.05)
@@ -85,6 +86,21 @@ def test_sender_is_held_back_by_the_link_and_then_by_a_peer_that_does_not_read()
         with trio.move_on_after(10):
             await send_all(client)
         assert client.written_bytes == 65536 + LINK.capacity_bytes
+
+    on_link(test)
+
+
+def test_kernel_counts_data_as_in_flight_until_it_has_arrived():
+    def counters(sock):
+        return TCP_COUNTERS.unpack(sock.getsockopt(trio.socket.IPPROTO_TCP, TCP_INFO, TCP_COUNTERS.size))
+
+    async def test(hosts):
+        client, server = await hosts.pair()
+        client.write(DATA[:2000])
+        assert counters(client) == (2, 0, 0)
+        await trio.sleep(LINK.round_trip_s)
+        assert counters(client) == (0, 2000, 0)
+        assert counters(server) == (0, 0, 2000)
 
     on_link(test)
 
