@@ -7,7 +7,13 @@ stored chunk never changes. The chunks precede the message in the log, so they a
 returns the bytes that the author uploaded, until the message is deleted or an administrator removes the file.
 
 *Access follows the message.* Exactly those who can read a message now can read its files, with the same sessions and
-tokens. Each chunk is authorized anew, so a download ends with the membership. Nobody can read an upload.
+tokens. Nobody can read an upload.
+
+*A download confirms the leader once.* Its first ``ReadChunk`` is linearizable, so no download begins after a revocation
+or a deletion was acknowledged. Each further chunk is a ``ReadChunk`` in the same session, on the state that the serving
+node has applied by then, which is never older. A rejected chunk aborts the response before its announced length. So a
+running download ends once its node applies the end of the session, the membership or the file, and a node that is cut
+off may finish it. A request that resumes a download is a new download. The pages of an export follow the same rule.
 
 *Deletion erases.* The command that erases a message's text, or deletes the message, also takes the names and bytes of
 its files out of the state, and frees their quota. No later command brings them back. Erasing a user's texts, closing

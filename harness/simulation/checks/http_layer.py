@@ -1,7 +1,8 @@
 """Checks a response against the calls that its node made for the request (``request_work``).
 
 - Each 429, 500, 503 and 504 has a cause.
-- The node is called as the caller and in its session, with the requested consistency.
+- The node is called as the caller and in its session, with the requested consistency. A download or an export
+  confirms the leader at its start, and never again.
 - A token is trusted no longer than the cache allows, and its use is recorded once an hour.
 """
 
@@ -37,6 +38,8 @@ from spec.chat.sessions import USE_STEP_MS
 COVERAGE = ("quota: read was refused", "quota: write was refused")
 
 SUBSCRIPTIONS = ("events", "socket", "sync")
+CONFIRMED_BY = {"download_file": commands.Chunk, "export_chat": commands.OwnChat, "export_account": commands.Users}
+"""The reply after which a long response goes on from the node's own state."""
 THROTTLED = {*CHECKED_PASSWORDS, *NEW_PASSWORDS, "claim_administration", "join_offer"}
 LOOKUPS = (commands.FindSession, commands.UseSession, commands.MayOperate)
 """The commands with which a node finds out who the caller is."""
@@ -171,6 +174,8 @@ class HttpLayerCheck:
                 yield f"executes {name} as another user than the caller"
             if call.consistency != consistency and not is_local:
                 yield f"executes {name} as {call.consistency} instead of {consistency}"
+            if CONFIRMED_BY.get(served.endpoint) in map(type, call.outcomes):
+                consistency = "stale"
 
         timeout_s = self._cluster.limits.request_timeout_s
         for call in served.lookups + served.calls:

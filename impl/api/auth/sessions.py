@@ -5,7 +5,8 @@ looks up a new token with a linearizable read, so that a lagging node accepts a 
 user never changes, so the node caches it for ``token_cache_ttl_s``, then repeats the lookup and records the use.
 
 Every command names its session (``SessionService``), and the state machine rejects it if the session has ended. Stale
-reads could miss the end of a session, so they are upgraded to linearizable reads.
+reads could miss the end of a session, so they are upgraded to linearizable reads. Only a download or an export that
+began with one goes on from the local state (``read_locally``).
 """
 
 from __future__ import annotations
@@ -232,6 +233,14 @@ def _as_bot(command: Write) -> Write:
     if isinstance(command, Send):
         return SendAsBot(command.actor, command.chat_id, command.txn_id, command.text)
     return command
+
+
+async def read_locally(service: ChatService, query: Command, *, timeout_s: float) -> Reply:
+    """Answer a query, and check its session, from this node's state. The request must have confirmed that state."""
+    if isinstance(service, SessionService):
+        query = service._wrap(query)
+        service = service._service
+    return await service.execute(query, timeout_s=timeout_s, consistency="stale")
 
 
 def session_id_of(service: ChatService) -> int:

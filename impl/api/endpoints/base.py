@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TypeVar
 
 import msgspec
@@ -13,11 +14,12 @@ import trio
 
 from impl.api import error_mapping, schemas
 from impl.api.auth.passwords import NORMALIZED_SINCE, Passwords
+from impl.api.auth.sessions import read_locally
 from impl.api.costs import JOB_STEP, Cost
 from impl.api.quotas import Quotas, Turn
 from impl.api.rate_limiter import RateLimiter
 from impl.api.routing import operations_of
-from impl.chat.commands import RULES_V7, Command, DoneInPart, ForgetTexts, Page, Reply
+from impl.chat.commands import RULES_V7, Command, DoneInPart, ForgetTexts, Page, Reply, is_write
 from impl.chat.commands.replies import masks_stored_response
 from impl.chat.push.settings import PushSettings
 from impl.chat.service import ChatService
@@ -129,20 +131,20 @@ class EndpointGroup(msgspec.Struct):
         self,
         command: Command,
         expected: type[Expected],
-        admit: Callable[[], Turn],
+        admit: Callable[[], AbstractAsyncContextManager[object]],
         retries: int,
-        consistency: Consistency = "linearizable",
     ) -> Expected:
         """Execute one command of a long request, which must be safe to repeat, and try again after a passing failure.
 
+        A query reads this node's state, so the request must have begun with an ordinary read (``spec.chat.files``).
         ``admit`` returns the ``Turn`` of each attempt. Raises ``error_mapping.ApiError``.
         """
-        timeout_s = self._context.request_timeout_s
+        execute = self._service.execute if is_write(command) else partial(read_locally, self._service)
         unknown: OutcomeUnknown | None = None  # a later failure must not hide that this attempt may have taken effect
         while True:
             try:
                 async with admit():
-                    reply = await self._service.execute(command, timeout_s=timeout_s, consistency=consistency)
+                    reply = await execute(command, timeout_s=self._context.request_timeout_s)
                 break
             except (Problem, NotDone, OutcomeUnknown) as error:
                 if isinstance(error, OutcomeUnknown):

@@ -1,8 +1,8 @@
 """Endpoints that export a chat, or the caller's own data, as JSON lines.
 
-An export is a series of ordinary queries, one for each page. So it holds one page in memory, waits for the caller's
-read quota, and ends as soon as the caller loses its session or its membership. It is not a snapshot: each page shows
-the state at the time when it is read.
+An export is a series of queries, one for each page. So it holds one page in memory, and waits for the caller's read
+quota. Like a download, it confirms the leader only at its start, and ends once this node applies the end of the
+caller's session or membership. It is not a snapshot: each page shows the node's state at the time when it is read.
 
 Only a complete export ends with the record ``end``. After a failure the connection is aborted, so that HTTP clients
 report an error too.
@@ -33,7 +33,7 @@ MEDIA_TYPE: Final = "application/x-ndjson"
 PAGE_ITEMS: Final = PAGE_DEFAULT_ITEMS
 
 PAGE_RETRIES: Final = 3
-"""How often a page is tried again, so that an export outlasts an election."""
+"""How often a page is tried again, so that an export outlasts a passing overload."""
 
 MAX_KNOWN_AUTHORS: Final = 10_000
 """The number of authors that an export remembers having described. Beyond it, some are described again."""

@@ -43,7 +43,7 @@ from impl.http.downloads import ByteRange, describe_download
 from impl.http.header_formats import BINARY_MEDIA_TYPE
 from impl.http.limits import CHUNK_TIMEOUT_S
 from impl.http.problems import Problem
-from impl.node.service import Consistency, NotDone, OutcomeUnknown
+from impl.node.service import NotDone, OutcomeUnknown
 
 log = structlog.get_logger("telegraft.http")
 
@@ -164,15 +164,10 @@ class FileEndpoints(EndpointGroup):
             await self._service.execute(cancel, timeout_s=self._context.request_timeout_s)
 
     def _transfer_step(
-        self,
-        command: commands.Command,
-        expected: type[Expected],
-        cost: costs.Cost,
-        units: int = 0,
-        consistency: Consistency = "linearizable",
+        self, command: commands.Command, expected: type[Expected], cost: costs.Cost, units: int = 0
     ) -> Awaitable[Expected]:
         admit = partial(self._step, cost, units, CHUNK_TIMEOUT_S)
-        return self._execute_step(command, expected, admit, STEP_RETRIES, consistency)
+        return self._execute_step(command, expected, admit, STEP_RETRIES)
 
     @Operation(
         "GET",
@@ -198,7 +193,7 @@ class FileEndpoints(EndpointGroup):
             first = await self._execute(query(0), commands.Chunk, consistency)  # the 416 states the file's size
 
         def read(number: int) -> Awaitable[commands.Chunk]:
-            return self._transfer_step(query(number), commands.Chunk, costs.DOWNLOAD, consistency=consistency)
+            return self._transfer_step(query(number), commands.Chunk, costs.DOWNLOAD)
 
         return _Download(first, wanted, read)
 
