@@ -148,7 +148,8 @@ class RequestDispatcher(Application):
         for index, read in binding.readers:
             arguments[index] = read(request)
 
-        if body_kind == "stream":
+        is_streamed = body_kind == "stream" or (body_kind == "raw" and (head.length or 0) > operation.body_max_bytes)
+        if is_streamed:
             arguments.append(BodyStream(head, channel, operation.body_timeout_s))
             content = b""
         elif content is None or len(content) > operation.body_max_bytes:
@@ -169,7 +170,7 @@ class RequestDispatcher(Application):
 
         # Parsing the body can be expensive, so it counts as work in flight too.
         try:
-            if operation.takes_bytes:
+            if operation.takes_bytes and not is_streamed:
                 arguments.append(content)
             elif operation.request is not None:
                 content = content.removeprefix(codecs.BOM_UTF8)  # as RFC 8259, section 8.1, allows

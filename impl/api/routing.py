@@ -9,7 +9,8 @@ type is the response model or a union of them; a method that encodes its own res
 dispatcher and the OpenAPI document both follow these declarations, so every route is documented. Every route also has a
 cost (``impl.api.costs``), which the dispatcher enforces.
 
-A ``body`` that is not JSON has the type ``bytes``, or ``BodyStream`` if the method reads it piece by piece. A method
+A ``body`` that is not JSON has the type ``BodyStream``, which the method reads piece by piece. With the type
+``bytes | BodyStream``, it gets a stream only if the request announces more than ``body_max_bytes``. A method
 that parses its own JSON takes ``Annotated[bytes, Model]``.
 """
 
@@ -54,7 +55,7 @@ BODY_PROBLEMS: dict[BodyKind, tuple[Kind, ...]] = {
 }
 WRITE_PROBLEMS = (kinds.OUTCOME_UNKNOWN, kinds.FOREIGN_PAGE)
 
-_BODY_KINDS: dict[type | None, BodyKind] = {None: "none", bytes: "raw", BodyStream: "stream"}
+_BODY_KINDS: dict[object, BodyKind] = {None: "none", bytes | BodyStream: "raw", BodyStream: "stream"}
 _USUAL_COST = costs.Cost(False, -1)
 
 

@@ -62,10 +62,10 @@ class Limits:
     messages each at the same moment."""
     max_wait_s: float = 1.5
     """A queued write is rejected after this long. Below the client library's timeout of 2 s per attempt."""
-    max_chunks_in_flight: int = 2
-    """The chunks of uploads that a node has forwarded, and that a leader has not applied: 0.1 s at 10 Mbit/s."""
+    max_chunk_window_bytes: int = 2 * 1024 * 1024
+    """The most that a node's window for uploads grows to (``impl.chat.chunk_window``): 40 Mbit/s for 0.4 s."""
     paced_upload_bytes_per_s: int = 1536 * 1024
-    """The rate of all uploads together while the leader has other requests (``impl.chat.node.chunk_window``)."""
+    """The rate of all uploads together while the leader has other requests (``impl.chat.node.chunk_writes``)."""
     max_group_bytes: int = 2 * 1024 * 1024
     """Payload limit per proposal and per group commit: enough to share an fsync, well below the log's frame limit."""
     max_inbox: int = 4096

@@ -243,12 +243,19 @@ def _begin_upload(q: Question, txn_id: str, name: str, size: int) -> object:
     return chat.BeginUpload(q.actor, q.chat, txn_id, name, size, quota_bytes=ANY)
 
 
+def _chunks(q: Question, file_id: int, first: int) -> list[file_types.PutChunk]:
+    """Return the commands that store a request's body, from chunk number ``first`` on."""
+    content = q.request.content
+    pieces = [content[offset : offset + files.CHUNK_BYTES] for offset in range(0, len(content), files.CHUNK_BYTES)]
+    return [file_types.PutChunk(q.actor, q.chat, file_id, *chunk) for chunk in enumerate(pieces or [b""], first)]
+
+
 def _upload_steps(q: Question) -> list[Any]:
     """Return the commands into which a node splits a whole file. It chooses the upload's ids."""
     content = q.request.content
     steps: list[Any] = [_begin_upload(q, ANY, q.path["name"], len(content))]
-    for number, offset in enumerate(range(0, len(content), files.CHUNK_BYTES)):
-        steps.append(file_types.PutChunk(q.actor, q.chat, ANY, number, content[offset : offset + files.CHUNK_BYTES]))
+    if content:
+        steps += _chunks(q, ANY, 0)
     if q.query.get("send") == "true":
         steps.append(chat.SendFiles(*q.on_chat, "", (ANY,)))
     return steps
@@ -329,12 +336,12 @@ WRITES: dict[str, Callable[[Question], Any]] = {
     "set_notifications": lambda q: views.SetNotificationLevel(q.actor, q.chat, q.body["notify"]),
     "set_profile": lambda q: views.SetProfile(q.actor, q.body.get("name", ""), q.body.get("about", "")),
     "begin_upload": lambda q: _begin_upload(q, q.txn, q.body["name"], q.body["size"]),
-    "put_chunk": lambda q: file_types.PutChunk(q.actor, q.chat, q.file, int(q.path["number"]), q.request.content),
+    "put_chunk": lambda q: _chunks(q, q.file, int(q.path["number"])),
     "cancel_upload": lambda q: file_types.CancelUpload(q.actor, q.chat, q.file),
     "upload_file": _upload_steps,
     "remove_files": lambda q: file_types.RemoveFiles(q.actor, _ids(q.query["ids"])),
 }
-"""The command of each endpoint that writes, or the list of them for a batch or a whole file."""
+"""The command of each endpoint that writes, or the list of them for a batch or the bytes of a file."""
 
 CHECKED_PASSWORDS = {"log_in": "password", "set_password": "old", "close_own_account": "password"}
 NEW_PASSWORDS = {
@@ -354,6 +361,8 @@ def commands_of(q: Question) -> list[tuple[Any, ...]]:
         cancel = file_types.CancelUpload(q.actor, q.chat, ANY)
         cleanup = [cancel] if q.txn is ANY else []
         return [(*reversed(command), *cleanup)]
+    if q.operation.endpoint == "put_chunk":
+        return [tuple(reversed(command))]
     if isinstance(command, list):  # a batch
         return [(send,) for send in command]
     if isinstance(command, chat.CreateChat) and command.private:
@@ -391,6 +400,8 @@ def response_to_write(q: Question, write: CommittedWrite) -> Json:
             expected = {}  # the response body is not JSON
         case "begin_upload":
             expected |= _upload_json(reply.file_id, command)
+        case "put_chunk" if command.number != WRITES["put_chunk"](q)[-1].number:
+            expected = {"status": "no response before the last chunk"}
         case "put_chunk" | "cancel_upload":
             expected = to_json(reply)
         case "upload_file":

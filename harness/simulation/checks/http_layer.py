@@ -124,6 +124,9 @@ class HttpLayerCheck:
             return is_traceable and bool(served.outcomes(InjectedBug))
         if served.question.operation.admin_only or served.endpoint in ("cluster_health", "readyz"):
             return True  # these do not go through the chat service; see ``operator_responses``
+        is_run = served.endpoint == "put_chunk" and len(served.question.request.content) > commands.CHUNK_BYTES
+        if status == 504 and is_run:  # its other chunks may have been stored
+            return bool(served.outcomes(OutcomeUnknown, NotDone)) or self._may_be_overloaded(served)
         if status == 504:  # also if only the first steps of a write have taken effect
             return bool(
                 served.outcomes(OutcomeUnknown, commands.DoneInPart, commands.ChatCreated, commands.UploadBegun)
@@ -174,7 +177,7 @@ class HttpLayerCheck:
                 yield f"executes {name} as another user than the caller"
             if call.consistency != consistency and not is_local:
                 yield f"executes {name} as {call.consistency} instead of {consistency}"
-            if CONFIRMED_BY.get(served.endpoint) in map(type, call.outcomes):
+            if any(type(outcome) is CONFIRMED_BY.get(served.endpoint) for outcome in call.outcomes):
                 consistency = "stale"
 
         timeout_s = self._cluster.limits.request_timeout_s

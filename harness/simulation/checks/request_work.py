@@ -1,7 +1,7 @@
 """Records the calls that a node's HTTP layer makes of the chat service, and assigns them to requests.
 
 A connection is served by one task, so the calls that a task makes before it writes to a socket belong to the request
-on that socket.
+on that socket. So do those of its children, which store the chunks of an upload.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from harness.simulation.cluster.machines import HTTP_PORT, NodeProcess, Simulate
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.faults.service_errors import disturbed
 from harness.simulation.runtime.network import Socket
+from impl.api.endpoints.files import FileEndpoints
 from impl.chat import commands
 from impl.chat.node.node import ChatNode
 from impl.node import reasons
@@ -49,7 +50,10 @@ class RequestWork:
         journal.observe(cluster.network.on_send, self._assign)
 
     def add(self, call: Call) -> None:
-        self._by_task[current_task()].append(call)
+        task = current_task()
+        if task.name.startswith(FileEndpoints.__module__) and task.parent_nursery is not None:
+            task = task.parent_nursery.parent_task
+        self._by_task[task].append(call)
 
     def take(self, sock: Socket, since_s: float) -> list[Call]:
         """Return the calls of the request that a client sent at ``since_s``. ``sock`` is the node's end."""

@@ -24,7 +24,7 @@ HARMLESS: dict[str, tuple[float, ...]] = {
     "min_watched_deadlines": (1, 4),
     "max_unapplied_entries": (1, 3),
     "max_unapplied_bytes": (1, 300),
-    "max_chunks_in_flight": (1,),
+    "max_chunk_window_bytes": (64 * 1024,),
     "paced_upload_bytes_per_s": (1024 * 1024,),
     "max_group_bytes": (1, 200),
     "max_inbox": (1, 4),

@@ -194,6 +194,9 @@ def test_whole_files_pass_a_dead_node_and_their_names_are_not_logged(cluster, tm
         for sent in [client.put(f"{chat}/uploads/salaries?send=true", content=data) for _ in range(3)]:
             assert client.get(f"{chat}/files/{sent.json()['file_id']}").content == data
 
+        file_id = client.post(f"{chat}/files", json={"name": "a", "size": len(data)}).json()["file_id"]
+        assert client.put(f"{chat}/files/{file_id}/chunks/0", content=data).status_code == 200
+
         assert client.put(f"{chat}/uploads/salaries", content=data * 9).json()["type"].endswith("file-too-large")
         assert client.put("/v1/chats/1/uploads/salaries", content=data * 8).json()["reason"] == "unknown-chat"
     assert not [log for log in tmp_path.glob("*.log") if "salaries" in log.read_text()]

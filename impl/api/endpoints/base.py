@@ -19,6 +19,7 @@ from impl.api.costs import JOB_STEP, Cost
 from impl.api.quotas import Quotas, Turn
 from impl.api.rate_limiter import RateLimiter
 from impl.api.routing import operations_of
+from impl.chat.chunk_window import ChunkWindow
 from impl.chat.commands import RULES_V7, Command, DoneInPart, ForgetTexts, Page, Reply, is_write
 from impl.chat.commands.replies import masks_stored_response
 from impl.chat.push.settings import PushSettings
@@ -74,6 +75,10 @@ class Context:
     @cached_property
     def passwords(self) -> Passwords:
         return Passwords(self.environment, lambda: self.supports_schema(NORMALIZED_SINCE))
+
+    @cached_property
+    def chunk_window(self) -> ChunkWindow:
+        return ChunkWindow(self.environment.limits.max_chunk_window_bytes, links=2)  # to the leader, and from it
 
     @cached_property
     def markdown_thread(self) -> RunBlocking:

@@ -1,20 +1,23 @@
 """Endpoints that upload, download and remove files.
 
-A file travels in chunks, each with a command or a query of its own. A transfer therefore holds one chunk in memory,
-outlasts a change of leader, and ends as soon as the caller loses access. Chunks have their own quotas
-(``impl.api.quotas``), so they never hold up the caller's other requests.
+A file travels in chunks, each with a command or a query of its own. A transfer therefore outlasts a change of leader,
+and ends once the caller loses access. It holds one chunk in memory, apart from those in the node's window for uploads
+(``impl.chat.chunk_window``). Chunks have their own quotas (``impl.api.quotas``), so they never hold up the caller's
+other requests.
 """
 
 from __future__ import annotations
 
 import hashlib
+import math
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import partial
 from operator import attrgetter
 from typing import Final
 
 import structlog
+import trio
 
 from impl.api import costs, error_mapping, schemas
 from impl.api.endpoints.base import EndpointGroup, Expected, cut
@@ -36,11 +39,12 @@ from impl.api.parameters import (
 from impl.api.request_body import BodyStream
 from impl.api.routing import Operation
 from impl.chat import commands
+from impl.chat.chunk_window import Slot
 from impl.chat.commands import CHUNK_BYTES
 from impl.http import problems
 from impl.http.application import Receive, Response, Scope, Send
 from impl.http.downloads import ByteRange, describe_download
-from impl.http.header_formats import BINARY_MEDIA_TYPE
+from impl.http.header_formats import BINARY_MEDIA_TYPE, ID_MAX
 from impl.http.limits import CHUNK_TIMEOUT_S
 from impl.http.problems import Problem
 from impl.node.service import NotDone, OutcomeUnknown
@@ -61,7 +65,9 @@ class FileEndpoints(EndpointGroup):
         """Begin an upload, and reserve its space. Then put its chunks, and list it in the `files` of a message."""
         self._check_size(body.size)
         command = commands.BeginUpload(actor, chat, txn_id, body.name, body.size)
-        return schemas.upload(command, await self._execute(command, commands.UploadBegun))
+        with self._context.chunk_window.timing_round_trip():
+            begun = await self._execute(command, commands.UploadBegun)
+        return schemas.upload(command, begun)
 
     def _check_size(self, size: int) -> None:
         max_bytes = self._context.max_file_bytes
@@ -78,15 +84,35 @@ class FileEndpoints(EndpointGroup):
         problems=(problems.NOT_A_MEMBER, problems.CHUNK_DIFFERS),
         body_max_bytes=CHUNK_BYTES,
         body_timeout_s=CHUNK_TIMEOUT_S,
-        too_large_advice="Split the file into chunks of that size.",
+        too_large_advice="Split the file into chunks of that size, or send Content-Length.",
         cost=costs.UPLOAD,
     )
     async def put_chunk(
-        self, actor: Caller, chat: ChatId, file_id: FileId, number: ChunkNumber, body: bytes
+        self, actor: Caller, chat: ChatId, file_id: FileId, number: ChunkNumber, body: bytes | BodyStream
     ) -> schemas.Granted:
-        """Store one chunk of an upload. Chunks may be sent in any order, to any node, and more than once."""
-        reply = await self._execute(commands.PutChunk(actor, chat, file_id, number, body), commands.Granted)
-        return schemas.Granted(as_of=reply.as_of)
+        """Store one chunk of an upload. Chunks may be sent in any order, to any node, and more than once.
+
+        With `Content-Length`, the body may go on with the following chunks. If it then fails, some may be stored.
+        """
+        if isinstance(body, bytes):
+            reply = await self._put_single(commands.PutChunk(actor, chat, file_id, number, body))
+            return schemas.Granted(as_of=reply.as_of)
+
+        self._turn.release()  # each chunk is admitted separately
+        try:
+            return schemas.Granted(as_of=await self._put_chunks(actor, chat, file_id, body, number))
+        except NotDone as error:  # 503 would promise that the request had no effect
+            raise OutcomeUnknown(f"not all chunks were stored ({error.detail})") from error
+
+    async def _put_single(self, chunk: commands.PutChunk) -> commands.Granted:
+        """Make one attempt to store a chunk. Its client loses little if it has to try another node."""
+        window = self._context.chunk_window
+        began_s = trio.current_time()
+        slot = await window.enter(len(chunk.data), self._context.quotas.wait_s)
+        self._request_timeout_s = max(self._request_timeout_s - (slot.start_s - began_s), 0)
+        self._turn.release()  # from here on, the window limits the work in flight
+        with window.holding(slot):
+            return await self._execute(chunk, commands.Granted)
 
     @Operation("DELETE", "/v1/chats/{chat}/files/{file}", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
     async def cancel_upload(self, actor: Caller, chat: ChatId, file_id: FileId) -> schemas.Granted:
@@ -124,7 +150,8 @@ class FileEndpoints(EndpointGroup):
         # The transaction id itself is left for the message.
         upload_txn_id = "upload-" + hashlib.sha256(txn_id.encode("ascii")).hexdigest()
         begin = commands.BeginUpload(actor, chat, upload_txn_id, name, body.size)
-        begun = await self._transfer_step(begin, commands.UploadBegun, costs.WRITE)
+        with self._context.chunk_window.timing_round_trip():
+            begun = await self._transfer_step(begin, commands.UploadBegun, costs.WRITE)
         upload = schemas.upload(begin, begun)
 
         try:
@@ -141,12 +168,48 @@ class FileEndpoints(EndpointGroup):
                 raise OutcomeUnknown(f"the upload was begun but not finished ({error.detail})") from error
             raise
 
-    async def _put_chunks(self, actor: int, chat: int, file_id: int, body: BodyStream) -> None:
-        number = 0
-        while data := await body.read(CHUNK_BYTES):
-            command = commands.PutChunk(actor, chat, file_id, number, data)
-            await self._transfer_step(command, commands.Granted, costs.UPLOAD, len(data) // costs.BYTES_PER_UNIT)
-            number += 1
+    async def _put_chunks(self, actor: int, chat: int, file_id: int, body: BodyStream, first: int = 0) -> int:
+        """Store a body as the chunks from number ``first`` on, several at a time. Return the last one's ``as_of``.
+
+        An error is raised only after the chunks in flight have ended, so that none is proposed after the response.
+        """
+        window = self._context.chunk_window
+        numbers = range(first, first + math.ceil(body.size / CHUNK_BYTES))
+        errors: list[Exception] = []
+        reading = trio.CancelScope()
+        as_of = 0
+
+        async def put(chunk: commands.PutChunk, slot: Slot) -> None:
+            nonlocal as_of
+            try:
+                with window.holding(slot):
+                    reply = await self._execute_step(chunk, commands.Granted, nullcontext, STEP_RETRIES)
+                if chunk.number == numbers[-1]:
+                    as_of = reply.as_of
+            except Exception as error:
+                errors.append(error)
+                reading.cancel()
+
+        if numbers.stop > ID_MAX:
+            raise Problem(problems.WRONG_CHUNK, "No file has that many chunks: they are numbered from 0.")
+        async with trio.open_nursery() as nursery:
+            try:
+                with reading:
+                    number = first
+                    while data := await body.read(CHUNK_BYTES):
+                        slot = await self._admit_chunk(len(data))
+                        nursery.start_soon(put, commands.PutChunk(actor, chat, file_id, number, data), slot)
+                        number += 1
+            except Exception as error:
+                errors.append(error)
+        if errors:
+            raise errors[0]
+        return as_of
+
+    async def _admit_chunk(self, size_bytes: int) -> Slot:
+        """Wait for the caller's quota, and then for the window. The quota limits a user's share of its queue."""
+        async with self._step(costs.UPLOAD, size_bytes // costs.BYTES_PER_UNIT, CHUNK_TIMEOUT_S):
+            return await self._context.chunk_window.enter(size_bytes, CHUNK_TIMEOUT_S, is_streamed=True)
 
     async def _put_and_send(self, send: commands.SendFiles, body: BodyStream) -> commands.Posted:
         try:
@@ -164,9 +227,9 @@ class FileEndpoints(EndpointGroup):
             await self._service.execute(cancel, timeout_s=self._context.request_timeout_s)
 
     def _transfer_step(
-        self, command: commands.Command, expected: type[Expected], cost: costs.Cost, units: int = 0
+        self, command: commands.Command, expected: type[Expected], cost: costs.Cost
     ) -> Awaitable[Expected]:
-        admit = partial(self._step, cost, units, CHUNK_TIMEOUT_S)
+        admit = partial(self._step, cost, timeout_s=CHUNK_TIMEOUT_S)
         return self._execute_step(command, expected, admit, STEP_RETRIES)
 
     @Operation(

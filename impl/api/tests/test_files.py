@@ -23,6 +23,7 @@ from impl.api.tests.limited_api import limited
 from impl.api.tests.subscription_server import Events, heard, message, subscription_server
 from impl.chat import commands
 from impl.chat.commands import CHUNK_BYTES, BeginUpload, PutChunk, ReadChunk, SendFiles
+from impl.http.header_formats import read_token
 from impl.http.tests.memory_net import PlainClient, request_bytes
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.runtime.config import DEFAULT_WRITES_PER_S
@@ -189,14 +190,14 @@ async def test_upload_on_a_slow_link_succeeds(autojump_clock):
             assert problem_of(await client.answer()) == ""
 
 
-async def test_upload_is_not_read_while_its_chunk_waits(autojump_clock):
+async def test_upload_is_not_read_while_the_window_is_full(autojump_clock):
     async with serving() as chat:
         chat.intercept(PutChunk, delay_s=3)
         stream = chat.connect(lockstep_stream_pair)
         await stream.send_all(chat.request("PUT", UPLOAD_AND_SEND, Content_Length=MIB))
         with trio.move_on_after(2):
             for taken_chunks in count():
-                assert taken_chunks <= 2
+                assert taken_chunks <= 3  # in the window, waiting for it, and in the connection's buffer
                 await stream.send_all(bytes(CHUNK_BYTES))
 
 
@@ -259,6 +260,33 @@ async def test_upload_in_a_lasting_outage_gets_503_only_if_it_had_no_effect(auto
     async with serving() as chat:
         chat.intercept(step, [first, *[no_leader()] * 100])
         assert (await chat.ask("PUT", UPLOAD_AND_SEND, DATA)).status == status
+
+
+async def test_upload_at_a_distance_takes_few_round_trips(autojump_clock):
+    async with serving(Quotas(DEFAULT_WRITES_PER_S)) as chat:
+        chat.intercept(BeginUpload | PutChunk | SendFiles, delay_s=0.3)
+        data = Random(2).randbytes(5 * MIB)
+        with trio.fail_after(9 * 0.3):
+            path = await chat.send_file(data)
+        assert (await chat.ask("GET", path)).body == data
+
+
+async def test_run_of_chunks_that_fails_partway_is_unknown_and_can_be_repeated(autojump_clock):
+    async with serving() as chat:
+        file_id = (await chat.ask("POST", "files", {"name": "a", "size": len(DATA)})).json["file_id"]
+        chat.intercept(PutChunk, [None, NotDone("disk-full", "no space")], delay_s=0.1)
+        for status in (504, 200):
+            assert (await chat.ask("PUT", f"files/{file_id}/chunks/1", DATA[CHUNK_BYTES:])).status == status
+        await chat.ask("PUT", f"files/{file_id}/chunks/0", DATA[:CHUNK_BYTES])
+        await chat.ask("PUT", "messages/m", {"files": [file_id]})
+        assert (await chat.ask("GET", f"files/{file_id}")).body == DATA
+
+
+async def test_run_of_chunks_without_a_length_is_refused(autojump_clock):
+    async with serving() as chat:
+        head = chat.request("PUT", "files/1/chunks/0").replace(b"Content-Length: 0", b"Transfer-Encoding: chunked")
+        answer = await PlainClient(chat.connect()).ask(head + b"%x\r\n%b\r\n0\r\n\r\n" % (len(DATA), DATA))
+        assert (answer.status, "Split" in answer.json["detail"]) == (413, True)
 
 
 async def test_upload_to_a_cluster_with_an_earlier_release_is_refused_without_retries(autojump_clock):
@@ -338,6 +366,36 @@ async def test_download_waits_for_its_reader_and_is_aborted_if_it_cannot_continu
             chat.intercept(ReadChunk, cycle([no_leader()]))
         with pytest.raises(h11.RemoteProtocolError, match=f"received {CHUNK_BYTES} bytes"):
             await client.answer()
+
+
+@pytest.mark.parametrize("is_revoked", [False, True])
+@pytest.mark.parametrize("export", [None, "export", "/v1/users/me/export"])
+async def test_download_needs_the_leader_only_to_begin_and_its_session_throughout(autojump_clock, export, is_revoked):
+    async with serving() as chat:
+        file_path = await chat.send_file()
+        token = await chat.service.log_in()
+        request = request_bytes("GET", chat.path(export or file_path), Authorization=f"Bearer {token}")
+        client = PlainClient(chat.connect(lockstep_stream_pair))
+        await client.stream.send_all(request)
+        await trio.sleep(1)
+
+        execute = chat.service.execute
+
+        async def cut_off(command, *, timeout_s, consistency="linearizable"):
+            if consistency != "stale":
+                raise no_leader()
+            return await execute(command, timeout_s=timeout_s, consistency=consistency)
+
+        chat.service.execute = cut_off
+        assert (await PlainClient(chat.connect()).ask(request)).status == 503
+        if is_revoked:
+            session_id, _ = read_token(token)
+            ending = commands.EndSession(chat.service.ann, session_id)
+            await execute(commands.WriteInSession(session_id, ending), timeout_s=1)
+            with pytest.raises(h11.RemoteProtocolError, match="without sending complete"):
+                await client.answer()
+        else:
+            assert (await client.answer()).status == 200
 
 
 async def test_any_name_is_served_as_an_inert_attachment(autojump_clock):
@@ -429,7 +487,8 @@ async def test_request_that_cannot_be_served_is_told_what_to_do(autojump_clock):
             ("PUT", "messages/m", {"text": "x" * 4001}, 422, "as a file"),
             ("PUT", "messages/m", {"text": "x" * 100_000}, 413, "as a file"),
             ("PUT", "uploads/", b"x", 422, "end the path with a name"),
-            ("PUT", f"{sent}/chunks/0", DATA, 413, "Split"),
+            ("PUT", f"{sent}/chunks/0", DATA[::-1], 409, "other bytes"),
+            ("PUT", f"{sent}/chunks/{2**63 - 1}", DATA, 409, "from 0"),
             ("PUT", f"{sent}/chunks/-1", b"x", 409, "0, 1, 2"),
             ("PUT", f"{sent}/chunks/{2**63 - 1}", b"x", 409, "from 0"),
             ("DELETE", sent, b"", 403, "Delete its message"),

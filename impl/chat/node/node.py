@@ -15,6 +15,7 @@ from impl.chat.commands import (
     SCHEMA_VERSION,
     STEPS_SINCE,
     AskForSessions,
+    BeginUpload,
     CancelUpload,
     CatchUp,
     CloseAccount,
@@ -46,7 +47,7 @@ from impl.chat.commands import (
 from impl.chat.commands.batch_entry import BATCH_SCHEMA, BatchEntry, can_batch, decode_batch, encode_batch
 from impl.chat.commands.replies import hides_outcome, masks_stored_response
 from impl.chat.node.auth_bootstrap import AuthBootstrap
-from impl.chat.node.chunk_window import UPLOAD_COMMANDS, ChunkWindow
+from impl.chat.node.chunk_writes import UPLOAD_COMMANDS, ChunkWrites
 from impl.chat.node.claims import Claims
 from impl.chat.node.data_directory import DATABASE, is_disk_full, open_configured
 from impl.chat.node.file_quota import FileQuota
@@ -198,7 +199,7 @@ class ChatNode:
         self._file_quota: FileQuota = FileQuota(raft, environment.free_bytes)
         self._log_shortener = LogShortener(raft)
         self._purge_wakeup = Wakeup()
-        self._chunks: ChunkWindow = ChunkWindow(raft, CHUNK_KIND, self._versions.check)
+        self._chunks: ChunkWrites = ChunkWrites(raft, CHUNK_KIND, self._versions.check)
         self._large_queries = LargeQueries(raft, environment.thread_pool(1))
         self._push = PushSender(raft, self, self.subscriptions, self.push_settings, environment)
         self._batches = RequestKind(
@@ -302,7 +303,7 @@ class ChatNode:
         deadline = now_s + timeout_s
         if is_write(command):
             write = command.command if type(command) is WriteInSession else command
-            if type(write) is PutChunk:
+            if type(write) is PutChunk or type(write) is BeginUpload:
                 return self._chunks.execute(command, deadline)
             return self.raft.execute(command, deadline)
 

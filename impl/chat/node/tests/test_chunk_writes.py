@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from impl.chat.commands import CHUNK_BYTES, BeginUpload, Granted, PutChunk
-from impl.chat.node.chunk_window import PACING_S
+from impl.chat.node.chunk_writes import PACING_S
 from impl.node import reasons
 from impl.node.service import NotDone
 from impl.node.tests.chatting import chatting
@@ -45,7 +45,6 @@ async def test_message_passes_waiting_chunks_and_all_of_them_are_stored(tmp_path
 
             while len(outcomes) < CHUNKS:
                 assert chat.leader.statistics().writes.waiting <= 2
-                assert all(node.raft.requests.statistics().awaited_replies <= 2 for node in chat.cluster.nodes.values())
                 await trio.sleep(0.002)
         assert {type(outcome) for outcome in outcomes} == {Granted}
 

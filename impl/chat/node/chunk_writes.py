@@ -1,0 +1,76 @@
+"""Admits the chunks of uploads to the log a few at a time, so that messages and heartbeats never queue behind many.
+
+A chunk passes two windows (``impl.chat.chunk_window``), outside the queue of writes. That of the API which received it
+keeps the link to the leader free. That of the leader, here, keeps the log and the links to the followers free.
+
+On fast links a window never stays full for long, and chunks would take all of the nodes' CPU and disk time. So
+while the leader serves other requests, it also *paces* the chunks. Long links are exempt, because there that time is a
+small part of a message's.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from typing import Any, Final
+
+import trio
+from msgspec.structs import replace
+
+from impl.chat.chunk_window import ChunkWindow
+from impl.chat.commands import BeginUpload, PutChunk, Reply, SendFiles, Write, in_session
+from impl.node.node import Node
+from impl.node.request_routing import RequestKind
+
+PACING_S: Final = 10.0
+"""How long chunks are paced after another request. People pause between messages."""
+
+UPLOAD_COMMANDS: Final = frozenset({BeginUpload, PutChunk, SendFiles})
+
+
+class ChunkWrites:
+    """Executes the ``PutChunk`` commands of one node's clients, and on the leader those of all nodes.
+
+    ``BeginUpload`` takes the same way, so that the window learns the round trip.
+    """
+
+    def __init__(self, node: Node[Any], kind: int, check_versions: Callable[[Write], None]) -> None:
+        """``kind`` numbers a forwarded chunk on the wire. ``check_versions`` is ``VersionGate.check``."""
+        self._check_versions = check_versions
+        self._node = node
+        self._limits = node.limits
+        self._window = ChunkWindow(self._limits.max_chunk_window_bytes, links=1)
+        self._paced_until_s = -math.inf
+
+        self._kind: RequestKind[Write, Reply] = replace(
+            node.writes.kind, number=kind, execute=self.write_chunk, submit=None
+        )
+        node.requests.register(self._kind)
+
+    def make_way(self, now_s: float) -> None:
+        """Note a request that is not one of ``UPLOAD_COMMANDS``."""
+        self._paced_until_s = now_s + PACING_S
+
+    async def execute(self, chunk: Write, deadline: float) -> Reply:
+        """Replicate a chunk through the leader. Raises ``NotDone`` or ``OutcomeUnknown``."""
+        self._check_versions(chunk)  # a leader of an earlier release would not say why it refuses this kind
+        self._node.alarms.check_in_service()
+        return await self._node.requests.run_on_leader(self._kind, chunk, deadline)
+
+    async def write_chunk(self, chunk: Write, deadline: float) -> Reply:
+        """On the leader, make one attempt to commit a chunk."""
+        _, request = in_session(chunk)
+        reply: Reply
+        if not isinstance(request, PutChunk):
+            with self._window.timing_round_trip():
+                reply = await self._node.writes.write(chunk, deadline)
+            return reply
+
+        now_s = trio.current_time()
+        timeout_s = max(min(deadline - now_s, self._limits.max_wait_s), 0)
+        paced_bytes_per_s = self._limits.paced_upload_bytes_per_s if now_s < self._paced_until_s else math.inf
+
+        slot = await self._window.enter(len(request.data), timeout_s, paced_bytes_per_s=paced_bytes_per_s)
+        with self._window.holding(slot):
+            reply = await self._node.writes.write(chunk, deadline)
+        return reply
