@@ -16,28 +16,43 @@ import httpx2
 from impl.chat.commands import CHUNK_BYTES, Chunk, File, ReadChunk
 from impl.client.exchange import HttpResponse
 from impl.client.paging import PagedItems
+from impl.client.request_sizes import next_size_bytes
 from impl.client.requests import Request, request_of
 from impl.node.service import Consistency
 
 RANGE_BYTES = 16 * CHUNK_BYTES
-"""The most bytes that a download holds in memory."""
+"""The first and shortest range, and the most that the program gets at a time."""
+
+MAX_RANGE_BYTES = 128 * CHUNK_BYTES
+"""The most that a download holds in memory: a second of a user's default download rate."""
 
 _CONTENT_RANGE = re.compile(r"bytes ([0-9]{1,19})-[0-9]+/([0-9]{1,19})")
 _CONTENT_LENGTH = re.compile(r"[0-9]{1,19}")
 _FILE_NAME = re.compile(r"filename\*=UTF-8''([^;\s]*)$")
 
 
-def ranges(fetch: Callable[[Request], Awaitable[Chunk]], query: ReadChunk) -> PagedItems[bytes]:
+def ranges(
+    fetch: Callable[[Request], Awaitable[Chunk]], query: ReadChunk, now: Callable[[], float]
+) -> PagedItems[bytes]:
     """Iterate over the bytes of the file that ``query`` names."""
+    range_bytes = RANGE_BYTES
 
     async def fetch_at(offset: int) -> tuple[bytes, int | None]:
-        request = _range_request(query, offset, RANGE_BYTES, may_be_short=True)
+        nonlocal range_bytes
+        request = _range_request(query, offset, range_bytes, may_be_short=True)
+        began_s = now()
         part = await fetch(request._replace(is_continuing=offset > 0))
+        range_bytes = max(next_size_bytes(len(part.data), now() - began_s, MAX_RANGE_BYTES), RANGE_BYTES)
+
         assert part.data or not part.file.size  # every range advances, so the download ends
         end = offset + len(part.data)
         return part.data, end if end < part.file.size else None
 
-    return PagedItems(fetch_at, 0, lambda page: [page[0]] if page[0] else [], lambda page: page[1])
+    return PagedItems(fetch_at, 0, lambda page: _pieces(page[0]), lambda page: page[1])
+
+
+def _pieces(data: bytes) -> list[bytes]:
+    return [data[offset : offset + RANGE_BYTES] for offset in range(0, len(data), RANGE_BYTES)]
 
 
 def chunk_request(query: ReadChunk, consistency: Consistency = "linearizable") -> Request:

@@ -50,6 +50,7 @@ class Request(NamedTuple):
     is_continuing: bool = False  # part of a transfer that has already had its turn in the client's queue
     receive: Callable[[HttpResponse], Awaitable[Any]] | None = None  # streams the body, in place of ``decode``
     is_resumable: bool = False  # another node can take over if the stream stalls
+    work_s: float = 0.0  # how much longer than usual a node may take to respond
 
 
 class Response(NamedTuple):

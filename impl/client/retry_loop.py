@@ -330,6 +330,7 @@ class RetryingClient:
 
     async def _queue_and_retry(self, request: Request, timer: CallTimer, only: str | None) -> tuple[Attempt, int, int]:
         """Wait for a slot in the request's lane, and then make the attempts. ``only`` restricts them to one URL."""
+        timer.work_s = request.work_s
         kind = _kind_of(request)
         lane = self.token or request.actor, kind, only
         with self._queues.get().ticket(lane, _LANE_SLOTS[kind], is_continuing=request.is_continuing) as ticket:

@@ -83,6 +83,8 @@ class CallTimer:
         self._link = _Route(only, has_large_body=False)
         self._route = self._link  # of the latest attempt
         self._slowness = 1.0
+        self.work_s = 0.0
+        """What each attempt gets beyond its usual timeout; see ``Request.work_s``."""
         self._silent_nodes_left = 0 if only else nodes // 2
 
         given_s = timeouts.call_s if timeout_s is None else timeout_s
@@ -143,7 +145,7 @@ class AttemptTimer:
     def __init__(self, call: CallTimer, connect_timeout_s: float, *, may_be_slow: bool) -> None:
         self._call = call
         self.began_s = call.now()
-        self.timeout_s = call.attempt_timeout_s
+        self.timeout_s = call.attempt_timeout_s + call.work_s
         self.deadline = min(self.began_s + self.timeout_s, call.deadline)
         self.may_be_slow = may_be_slow
         """Whether it is worth some effort to watch the socket."""

@@ -7,11 +7,15 @@ chunks again, which completes them, or proves that the content is the same.
 A send that fails cancels its uploads, while their stored responses remain. So the derived ids include the number of a
 *round*, and a repeat passes over the rounds that earlier sends have spent. A rejected upload is final for the message's
 transaction id, like any rejected write.
+
+A request carries a *run* of consecutive chunks, which the node commits concurrently. A run that fails is tried again
+from a single chunk, so only a failure to store that much ends the send.
 """
 
 from __future__ import annotations
 
 import hashlib
+import math
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Any, TypeAlias
@@ -22,6 +26,7 @@ from impl.chat import commands
 from impl.client.callbacks import notify
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected, TelegraftError, Unsendable
 from impl.client.file_sources import ChunkReader
+from impl.client.request_sizes import TARGET_S, next_size_bytes
 from impl.client.requests import Request, request_of
 from impl.client.scheduling import Scheduler
 
@@ -29,6 +34,12 @@ MAX_CONCURRENT_SENDS = commands.MAX_UPLOADS // commands.MAX_FILES - 1
 """Of one user. This leaves room for a message from another program."""
 
 MAX_ROUNDS = 1000
+
+MAX_RUN_BYTES = 32 * commands.CHUNK_BYTES
+"""The most that a send has in flight and in memory: a second of a user's default upload rate."""
+
+RUN_WORK_S = 4 * TARGET_S
+"""A node is silent while it commits a run, and other uploads may have begun to share its links."""
 
 CLEANUP_TIMEOUT_S = 3.0
 """The time for cancelling the uploads of a send. Those that remain expire."""
@@ -62,6 +73,8 @@ class FileSender:
         self._unanswered: commands.BeginUpload | None = None
         self._vanished: list[tuple[int, ...]] = []  # the file ids of each round whose files no longer exist
         self._is_posting = False
+        self._run_bytes = commands.CHUNK_BYTES
+        self._max_run_bytes = MAX_RUN_BYTES
 
     async def run(self) -> commands.Posted:
         try:
@@ -88,6 +101,8 @@ class FileSender:
     async def _execute(self, command: commands.Command, timeout_s: float | None = None) -> Any:
         # A rejected retry of a chunk is conclusive here, because the first attempt's effect no longer matters.
         request = request_of(command)._replace(has_txn_id=True, is_continuing=True)
+        if isinstance(command, commands.PutChunk) and len(command.data) > commands.CHUNK_BYTES:
+            request = request._replace(work_s=RUN_WORK_S)
         return await self._send(request, timeout_s)
 
     def _derived_id(self, round_number: int, position: int) -> str:
@@ -137,15 +152,38 @@ class FileSender:
         sent_bytes = 0
         for file, file_id in zip(self._files, self._file_ids, strict=True):
             # An empty file has no chunks, but the way in which one is rejected shows whether its upload exists.
-            for number, _ in enumerate(range(0, max(file.size, 1), commands.CHUNK_BYTES)):
-                data = file.read(number)
-                if not await self._put_chunk(file_id, number, data):
-                    return False
-                sent_bytes += len(data)
-                await notify(self._on_progress, sent_bytes, total_bytes)
+            remaining = range(math.ceil(max(file.size, 1) / commands.CHUNK_BYTES))
+            while remaining:
+                run = remaining[: self._run_bytes // commands.CHUNK_BYTES]
+                data = b"".join(map(file.read, run))
+                began_s = self._scheduler.now()
+                try:
+                    if not await self._put_run(file_id, run.start, data):
+                        return False
+                except (NotDone, OutcomeUnknown, RequestInvalid) as error:
+                    if len(run) == 1:
+                        raise
+                    self._shorten_runs(len(run), error)
+                    continue
+
+                if len(data) == self._run_bytes:  # the end of a file says little about the link
+                    self._run_bytes = next_size_bytes(len(data), self._scheduler.now() - began_s, self._max_run_bytes)
+                remaining = remaining[len(run) :]
+                for number in run:
+                    sent_bytes += min(file.size - number * commands.CHUNK_BYTES, commands.CHUNK_BYTES)
+                    await notify(self._on_progress, sent_bytes, total_bytes)
         return True
 
-    async def _put_chunk(self, file_id: int, number: int, data: bytes) -> bool:
+    def _shorten_runs(self, failed_chunks: int, error: TelegraftError) -> None:
+        """Go on with one chunk, and stay below the size that has failed. A proxy may have any limit."""
+        is_earlier_release = (
+            isinstance(error, RequestInvalid) and error.problem.get("limit_bytes") == commands.CHUNK_BYTES
+        )
+        max_chunks = 1 if is_earlier_release else failed_chunks // 2
+        self._max_run_bytes = max_chunks * commands.CHUNK_BYTES
+        self._run_bytes = commands.CHUNK_BYTES
+
+    async def _put_run(self, file_id: int, number: int, data: bytes) -> bool:
         try:
             await self._execute(commands.PutChunk(self._message.actor, self._message.chat_id, file_id, number, data))
         except RequestRejected as error:

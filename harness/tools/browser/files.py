@@ -149,8 +149,8 @@ class FileSession:
         """A pasted image of several chunks reaches a second user intact while the leader is killed in mid-upload."""
         ann = self.ann
         bob = self.bob
-        ann.page.route("**/chunks/4", lambda route: None)  # held until the route is removed
-        with ann.page.expect_request("**/chunks/4"):
+        ann.page.route("**/chunks/1", lambda route: None)  # held until the route is removed
+        with ann.page.expect_request("**/chunks/1"):
             ann.paste_image()
         pasted = base64.b64decode(ann.page.evaluate(READ_PASTED))  # the clipboard encodes an image anew
         require(len(pasted) > 6 * CHUNK_BYTES, "the image is too small for this check")

@@ -230,6 +230,54 @@ async def test_concurrent_sends_on_a_slow_link_outlast_the_timeout_and_stay_belo
     assert len(await cluster.files()) == 60 > commands.MAX_UPLOADS
 
 
+@pytest.mark.parametrize(
+    ("chunk_s", "max_chunks", "failure", "runs"),
+    [
+        (0, 16, None, [1, 8, 7]),
+        (0.45, 16, None, [1, 4, 4, 4, 3]),
+        (0, 1, "earlier release", [1, 8, *15 * [1]]),
+        (0, 4, "proxy", [1, 8, 1, 4, 4, 4, 2]),
+        (0, 4, "silence", [1, 8, 1, 4, 4, 4, 2]),
+        (0, 4, "slowdown", [1, 8, 2, 5]),
+    ],
+)
+async def test_runs_of_chunks_fit_the_link_and_the_node(cluster, chunk_s, max_chunks, failure, runs, autojump_clock):
+    async def link(request):
+        if chunks := len(request.content) // CHUNK_BYTES:
+            seen.append(chunks)
+        await trio.sleep(chunks * chunk_s)
+        match failure if chunks > max_chunks else None:
+            case "earlier release":
+                problem = {"type": "urn:telegraft:problem:body-too-large", "limit_bytes": CHUNK_BYTES}
+                return httpx2.Response(413, json=problem)
+            case "proxy":
+                return httpx2.Response(413, text="<html>")
+            case "silence":
+                await trio.sleep_forever()
+            case "slowdown":
+                await trio.sleep(7)
+        return await cluster.serve(request)
+
+    seen = []
+    progress = []
+    files = [("a", Random(2).randbytes(16 * CHUNK_BYTES))]
+    cluster.link = link
+    await cluster.send(files, on_progress=lambda sent_bytes, _: progress.append(sent_bytes / CHUNK_BYTES))
+    assert (seen, progress) == (runs, [*range(1, 17)])
+    await cluster.assert_holds(files)
+
+
+async def test_ranges_grow_to_their_bound_and_are_yielded_in_pieces(cluster, monkeypatch, autojump_clock):
+    monkeypatch.setattr(downloads, "RANGE_BYTES", CHUNK_BYTES)
+    monkeypatch.setattr(downloads, "MAX_RANGE_BYTES", 5 * CHUNK_BYTES)
+    pieces = [bytes([number]) * CHUNK_BYTES for number in range(16)]
+    await cluster.send([("a", b"".join(pieces))])
+    (file,) = await cluster.files()
+    cluster.requests.clear()
+    assert [piece async for piece in cluster.ann.download(cluster.chat, file)] == pieces
+    assert len(cluster.requests) == 4
+
+
 async def test_node_without_files_is_named_as_an_earlier_release(autojump_clock):
     ann, _ = client(scripted.problem(404, "not-found"), timeout_s=0.2)
     for call in (lambda: ann.send(9, files=FILES), lambda: joined(ann.download(9, 4)), ann.file_usage):

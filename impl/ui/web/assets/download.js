@@ -42,13 +42,14 @@ export function fetchFile(cluster, path, size, { signal, onProgress, isUrgent })
     }
     return received >= size && new Blob(pieces).slice(0, size);
   };
-  return withFailover(cluster, "download", attempt, { signal, isUrgent });
+  return withFailover(cluster, "download", attempt, { signal, isUrgent, keptBytes: () => received });
 }
 
-/** Call ``attempt(signal)``, as a transfer, until it returns a blob. */
-async function withFailover(cluster, noun, attempt, { signal, isUrgent }) {
+/** Call ``attempt(signal)``, as a transfer, until it returns a blob. One that raises ``keptBytes()`` renews the attempts. */
+async function withFailover(cluster, noun, attempt, { signal, isUrgent, keptBytes = () => 0 }) {
   for (let count = 0; count < MAX_ATTEMPTS; count++) {
     const { url } = cluster;
+    const before = keptBytes();
     try {
       const blob = await cluster.transfers.run("down", (interrupted) => attempt(AbortSignal.any([signal, interrupted])), { isUrgent });
       if (blob) return blob;
@@ -56,6 +57,7 @@ async function withFailover(cluster, noun, attempt, { signal, isUrgent }) {
       const mayBeOldNode = error.kind === "not-found" && count < cluster.urls.length - 1;
       if ((error instanceof RequestRejected && !mayBeOldNode) || signal.aborted) throw error;
     }
+    if (keptBytes() > before) count = 0;
     if (cluster.url === url) cluster.next();
     await sleep(RETRY_DELAY_MS);
   }

@@ -4,7 +4,7 @@
 // lists. Tabs that start at the same moment see each other late; the surplus is then interrupted, and repeated in its turn.
 
 const MAX_TRANSFERS = 3;
-export const MAX_PER_DIRECTION = 2; // so that no kind of transfer starves the others
+const MAX_PER_DIRECTION = 2; // so that no kind of transfer starves the others
 const PREFIX = "telegraft.transfers.";
 const RENEW_MS = 2000;
 const LEASE_MS = 10_000; // after this time without renewal, a tab counts as gone

@@ -2,14 +2,19 @@
 //
 // Its owner, a draft or the outbox, stores it as JSON after each change, so it continues after a reload. Every request can
 // be repeated, on any node and by any tab.
+//
+// A browser has few connections, so a request carries a run of consecutive chunks, which the node commits concurrently. Each
+// run gets the size that the link has just carried in RUN_MS. After a failure, the upload goes on from a single chunk.
 
 import { RequestRejected } from "./cluster.js";
 import { formatSize } from "./dom.js";
 import { deleteFile, holdFile, newFileKey, saveFile } from "./file_store.js";
-import { MAX_PER_DIRECTION } from "./transfers.js";
 import { UploadCard } from "./upload_card.js";
 
 const CHUNK_TIMEOUT_MS = 15_000; // per attempt; the link may be slow, and the leader paces chunks
+const RUN_MS = 2000; // many round trips, but little to repeat
+const MAX_RUN_BYTES = 2 * 2 ** 20;
+const MAX_GROWTH = 8; // from one run to the next; a short one may have fit into a burst
 const MAX_EARLY_COPY_BYTES = 32 * 2 ** 20; // a larger file is copied only once the cluster has accepted its size
 const MAX_REPEATS = 3;
 
@@ -21,6 +26,9 @@ const NOT_UPGRADED = "Files need a newer version on all nodes. Ask an administra
 
 /** The upload cannot continue. The message is meant for the user. */
 class UploadFailed extends Error {}
+
+/** A run was not stored, but a shorter one may be. */
+class RunFailed extends Error {}
 
 /** Whether the cluster has dropped an upload, or a part of it: it expired, was removed, or is missing from a backup. */
 export function isUploadGone(error) {
@@ -45,6 +53,8 @@ export class Upload {
     this.signal = AbortSignal.any([signal, this.ended.signal]);
     this.blob = null;
     this.repeats = 0;
+    this.runBytes = 0; // a run has at least one chunk
+    this.maxRunBytes = MAX_RUN_BYTES;
     this.isStalled = false;
     this.card = new UploadCard(this);
     if (!state.problem) this.run();
@@ -132,23 +142,33 @@ export class Upload {
     const blob = await this.read();
     if (!blob) throw new UploadFailed(LOST);
 
-    const end = Math.min(sentBytes + MAX_PER_DIRECTION * chunkBytes, size);
+    const chunks = Math.max(Math.floor(this.runBytes / chunkBytes), 1);
+    const end = Math.min(sentBytes + chunks * chunkBytes, size);
     // Given a blob, fetch would report a failed read as a network error, which is retried without end.
-    const buffer = await blob.slice(sentBytes, end).arrayBuffer();
-    const requests = [];
-    for (let at = 0; at < end - sentBytes; at += chunkBytes) {
-      const options = { bytes: buffer.slice(at, at + chunkBytes), attempt_ms: CHUNK_TIMEOUT_MS };
-      requests.push(this.request("PUT", `/${fileId}/chunks/${(sentBytes + at) / chunkBytes}`, options));
+    const bytes = await blob.slice(sentBytes, end).arrayBuffer();
+    const isRun = end - sentBytes > chunkBytes;
+    const began = performance.now();
+    try {
+      await this.request("PUT", `/${fileId}/chunks/${sentBytes / chunkBytes}`, { bytes, isRun, attempt_ms: CHUNK_TIMEOUT_MS });
+    } catch (error) {
+      const takesNoRuns = isRun && error.status === 413; // a node of an earlier release
+      if (!takesNoRuns && !(error instanceof RunFailed)) throw error;
+      this.maxRunBytes = takesNoRuns ? 0 : (end - sentBytes) / 2; // a proxy may have any limit
+      this.runBytes = 0;
+      return;
     }
-    await Promise.all(requests);
+
+    const growth = Math.min(RUN_MS / (performance.now() - began), MAX_GROWTH);
+    this.runBytes = Math.min(growth * (end - sentBytes), this.maxRunBytes);
     this.update({ sentBytes: end });
   }
 
   /** Make a request, for however long the cluster is unavailable. An upgrade may take days, so it is not awaited. */
-  request(method, path, options) {
+  request(method, path, { isRun = false, ...options }) {
     const { cluster, signal } = this;
     let outdated = 0;
     const onFailure = (reason, attempt) => {
+      if (isRun) throw new RunFailed();
       if (reason === "earlier-release") outdated += 1;
       if (outdated > cluster.urls.length) throw new UploadFailed(NOT_UPGRADED);
       this.isStalled = attempt > cluster.urls.length;

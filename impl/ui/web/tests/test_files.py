@@ -47,6 +47,13 @@ def page():
     return Engine("image_header.js", "file_card.js", "file_input.js", "transfers.js", "message_text.js")
 
 
+def test_download_that_advances_outlasts_any_number_of_cuts():
+    page = Engine("download.js", answer=lambda _: {"status": 206, "pieces": [[7]], "ends": True})
+    page.call(FETCH.replace('"/file", 5', '"/file", 30'))
+    page.run(60_000)
+    assert page.call("() => fetched.size") == 30
+
+
 def type_of(page, content):
     script = "(bytes) => image_header.asImage(new Blob([bytes])).then((image) => (type = image?.blob.type))"
     page.call("() => { globalThis.type = 'failed'; }")

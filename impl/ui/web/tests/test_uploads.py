@@ -39,6 +39,9 @@ class Service:
         self.sent_ids = set()
         self.messages = []
         self.refusal = None
+        self.run_sizes = []
+        self.max_run_bytes = 1000
+        self.run_refusal = None
         self.quota_bytes = 100
         self.outcome_by_route = {}
 
@@ -64,7 +67,12 @@ class Service:
         if path[-2] == "chunks":
             if path[-3] not in self.uploads:
                 return rejection("no-such-file")
-            self.uploads[path[-3]][int(path[-1])] = request["body"]
+            body = request["body"]
+            self.run_sizes.append(len(body))
+            if len(body) > self.max_run_bytes:
+                return self.run_refusal
+            for number, offset in enumerate(range(0, len(body), 4), int(path[-1])):
+                self.uploads[path[-3]][number] = body[offset : offset + 4]
             return success()
 
         key = request["headers"]["Idempotency-Key"]
@@ -112,6 +120,26 @@ def test_files_arrive_whole_and_once_despite_failures_and_an_expiry(outcomes, ex
     assert (service.messages, page.storage) == (SENT, {})
 
 
+@pytest.mark.parametrize(
+    ("max_bytes", "refusal", "sizes"),
+    [
+        (100, None, [4, 32, 4]),
+        (4, rejection("body-too-large", 413), [4, 32, *9 * [4]]),
+        (16, {"isCut": True}, [4, 32, 4, 16, 16]),
+        (16, {}, [4, 32, 4, 16, 16]),
+    ],
+    ids=["fast", "earlier release", "proxy", "timeout"],
+)
+def test_runs_of_chunks_grow_as_far_as_they_succeed(max_bytes, refusal, sizes):
+    service = Service()
+    service.max_run_bytes = max_bytes
+    service.run_refusal = refusal
+    page = opened(service)
+    page.call(SEND, [*range(40)])
+    page.run(30_000)
+    assert (service.messages, service.run_sizes) == ([("look", [[*range(40)]])], sizes)
+
+
 def test_two_tabs_send_a_waiting_message_once():
     service = Service()
     service.outcome_by_route["messages"] = "lost before"
@@ -125,7 +153,7 @@ def test_two_tabs_send_a_waiting_message_once():
 
 
 def test_uploads_that_expire_before_their_message_are_repeated():
-    service = Service([*7 * ["done"], "expiry"])
+    service = Service([*4 * ["done"], "expiry"])
     sending(service)
     assert rejection("no-such-file") in service.responses.values()
     assert service.messages == SENT

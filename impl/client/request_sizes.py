@@ -1,0 +1,21 @@
+"""Chooses how much of a file one request carries.
+
+The link is idle for a round trip between two requests, so they should be long. But a failed one is repeated, and
+progress shows only at their ends. So each gets the size that the link has just carried in ``TARGET_S``.
+"""
+
+from __future__ import annotations
+
+from impl.chat.commands import CHUNK_BYTES
+
+TARGET_S = 2.0
+
+MAX_GROWTH = 8
+"""From one request to the next. A short request may have been quick only because it fit into a burst."""
+
+
+def next_size_bytes(size_bytes: int, taken_s: float, max_bytes: int) -> int:
+    """Return the size, in whole chunks, that follows a request of ``size_bytes``."""
+    growth = TARGET_S / max(taken_s, TARGET_S / MAX_GROWTH)
+    chunks = max(int(size_bytes * growth / CHUNK_BYTES), 1)
+    return min(chunks * CHUNK_BYTES, max_bytes)
