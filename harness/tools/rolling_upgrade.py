@@ -7,8 +7,9 @@ read markers to all nodes and list their chats, and webhooks post alerts and ret
 
 Each node is stopped while it leads, and each mix of releases serves the load with a new and with an old leader. Under
 each leader, the nodes must report the versions that they are meant to run, and their states must be equal. Files,
-notification levels, bots and join links are used under each leader too, as soon as all nodes have them. In the end,
-every node must have each acknowledged write exactly once.
+notification levels, bots and join links are used under each leader too, as soon as all nodes have them. A leader of
+each release also sends a snapshot to a follower of the other. In the end, every node must have each acknowledged write
+exactly once.
 
 Exit codes: 0 valid, 1 invalid, 2 usage, 3 unknown.
 """
@@ -25,6 +26,7 @@ from concurrent.futures import CancelledError, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from http import HTTPStatus
 from pathlib import Path
+from random import Random
 
 import trio
 from prometheus_client.parser import text_string_to_metric_families
@@ -45,7 +47,7 @@ from harness.bench.load.cluster import (
 )
 from harness.bench.load.generator import Exchange, Generator, Stats
 from harness.bench.load.workloads import new_run_id
-from harness.chat.cluster import Cluster
+from harness.chat.cluster import Cluster, Node
 from harness.chat.workloads.client_calls import PASSWORD, ServiceCaller
 from impl.client.client import Client
 from impl.client.connections import open_http
@@ -71,7 +73,14 @@ FEATURES_SINCE = (0, 6)
 """The first version with everything that ``_use_features`` uses."""
 
 DIFFERENCES = frozenset({"diverged", "disputed"})
-FILE_CONTENT = bytes(range(256)) * 16
+FILE_CONTENT = Random(0).randbytes(600_000)
+"""Enough for requests of several chunks, and for snapshots of several chunks."""
+
+OPTIONS = {"keep_entries": 0}
+"""A node that has missed a snapshot then needs it."""
+
+SNAPSHOT_RECEIVERS = {1: 3, 2: 1}
+"""By leader, while only node 1 is upgraded."""
 
 
 class RotatingWrites(AuditedWrites):
@@ -129,6 +138,10 @@ async def upgrade(cluster: Cluster, endpoints: Endpoints, violations: list[str],
             violations += await _inspect(apis, versions, node_id, writer, token)
             if violations:
                 return
+
+            if node_id == 1:
+                for leader_id, receiver_id in SNAPSHOT_RECEIVERS.items():
+                    await _transfer_snapshot(apis[leader_id], apis[receiver_id], cluster.nodes[receiver_id], violations)
 
     for url in endpoints.urls.values():
         violations += await _audit(url, workload, sessions)
@@ -213,9 +226,33 @@ async def _inspect(
 
     violations += await _compare_states(apis[leader_id])
     for node_id, api in apis.items():
-        if await _rebuilds(api):  # a repair makes the states equal again
+        if await _counter(api, "telegraft_server_state_rebuilds"):  # a repair makes the states equal again
             violations.append(f"node {node_id} has diverged, and has rebuilt its state")
     return violations
+
+
+async def _transfer_snapshot(leader: NodeApi, receiver: NodeApi, node: Node, violations: list[str]) -> None:
+    """Compact a leader's log while ``node`` is stopped, and wait until that node has installed the snapshot."""
+    with trio.move_on_after(PHASE_TIMEOUT_S):
+        while not violations:
+            await _make_leader(leader, violations)
+            await node.stop()
+            await leader.http.put(f"{leader.url}/v1/users/me/profile", json={"about": new_run_id()})
+            await leader.http.get(f"{leader.url}/v1/cluster/snapshot?fresh=true")
+            before = await leader.status()
+
+            await node.start()
+            while (await receiver.status()).applied_index < before.commit_index:  # noqa: ASYNC110
+                await trio.sleep(POLL_S)
+            violations += await _compare_states(leader)
+
+            # After an election, or while the leader kept its log, the node may have caught up in another way.
+            has_led = before.role == "leader" and (await leader.status()).term == before.term
+            if has_led and await _counter(receiver, "telegraft_server_snapshots_restored"):
+                print(f"version {before.version} has sent a snapshot to version {(await receiver.status()).version}")
+                return
+        return
+    raise BenchmarkError(f"{leader.url} did not transfer a snapshot to {receiver.url}")
 
 
 async def _compare_states(api: NodeApi) -> list[str]:
@@ -234,11 +271,11 @@ async def _compare_states(api: NodeApi) -> list[str]:
     raise BenchmarkError(f"not all states were compared: {states}")
 
 
-async def _rebuilds(api: NodeApi) -> float:
-    """Return how often a node has rebuilt its state since it started."""
+async def _counter(api: NodeApi, name: str) -> float:
+    """Return a counter of a node's metrics, which begins at 0 when the node starts."""
     response = await api.http.get(f"{api.url}/metrics")
     families = {family.name: family for family in text_string_to_metric_families(response.raise_for_status().text)}
-    return families["telegraft_server_state_rebuilds"].samples[0].value
+    return families[name].samples[0].value
 
 
 async def _audit(url: str, workload: AuditedWrites, sessions: Sessions) -> list[str]:
@@ -302,7 +339,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         with (
             temporary_authority(NODES) as authority,
-            deployed(Deployment(NODES, None, old_release, authority)) as cluster,
+            deployed(Deployment(NODES, None, old_release, authority, OPTIONS)) as cluster,
         ):
             try:
                 urls = list(cluster.client_urls().values())
