@@ -89,7 +89,8 @@ async def read_body(
 ) -> bytes:
     """Read the body.
 
-    Raises ``Problem`` (413 beyond ``max_bytes``, with the ``advice``; 408 after ``timeout_s``) and ``Disconnected``.
+    Raises ``Problem`` (413 beyond ``max_bytes``, with the ``advice``; 408 after ``timeout_s`` and the time that
+    progress has earned) and ``Disconnected``.
     """
     if (head.length or 0) > limits.BODY_DRAIN_MAX_BYTES:
         raise _too_large(max_bytes, f"{head.length:,} bytes", advice)
@@ -97,19 +98,22 @@ async def read_body(
     # An oversized body is still drained, up to a limit, or the client would see a reset instead of the 413.
     body = bytearray()
     size_bytes = 0
+    began_s = trio.current_time()
     with trio.move_on_after(timeout_s) as scope:
         while True:
-            piece, has_more = await channel.receive_body()
+            piece, has_more = await channel.receive_body(limits.MIN_BYTES_PER_S)
             size_bytes += len(piece)
             if size_bytes <= max_bytes:
                 body += piece
+            if has_more and size_bytes <= max_bytes and len(piece) >= limits.MIN_BYTES_PER_S:
+                scope.deadline = limits.extended_deadline(scope.deadline, trio.current_time(), len(piece))
             if not has_more or size_bytes > limits.BODY_DRAIN_MAX_BYTES:
                 break
 
     if scope.cancelled_caught:
         raise Problem(
             problems.BODY_TIMEOUT,
-            f"The body is incomplete after {timeout_s:g} s ({size_bytes:,} bytes); nothing was done.",
+            f"The body is incomplete after {scope.deadline - began_s:.0f} s ({size_bytes:,} bytes); nothing was done.",
             headers={"Connection": "close"},
         )
     if size_bytes > max_bytes:

@@ -39,9 +39,13 @@ from impl.http.problems import Problem
 from impl.http.stream import ClientStream
 from impl.http.websocket_frames import ServerFrames
 from impl.node.service import NotDone, OutcomeUnknown
+from impl.runtime.byte_limit import take_bytes
 from impl.runtime.event_loop import Waiter, current_time, next_turn
 
 _GUID: Final = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
+
+PROGRESS_PAGE_BYTES: Final = 16 * 1024
+"""The size of a page for a client that watches for silence. A browser shows nothing of a frame until it is complete."""
 
 Send = Callable[[schemas.NewMessages], Awaitable[bytes]]
 
@@ -235,8 +239,16 @@ class WebSocket:
 
         self._credits -= len(events)
         items = [event.encoded(schemas.event) for event in events]
-        page = schemas.event_page(items, subscriber.position, subscriber.has_more)
-        await self._write(stream, self._frames.text(page))
+        frames = b""
+        while self._reports_progress and len(items) > 1:
+            part, _ = take_bytes(items, len, PROGRESS_PAGE_BYTES)
+            if len(part) == len(items):
+                break
+            del items[: len(part)]
+            last = events[-len(items) - 1]
+            frames += self._frames.text(schemas.event_page(part, last.message_id, True))
+        frames += self._frames.text(schemas.event_page(items, subscriber.position, subscriber.has_more))
+        await self._write(stream, frames)
         subscriber.last_write_at = current_time()
 
     async def _send_keep_alive(self, stream: ClientStream) -> None:

@@ -14,8 +14,14 @@ BATCH_MAX_BYTES = 128 * 1024
 connection, 192 MiB in total."""
 
 BODY_TIMEOUT_S = 10.0
-"""The time from the request's head to the last byte of its body. A slow modem sends 64 KiB in 10 s; a client that sends
+"""The time from the request's head to the last byte of its body, plus what its progress earns. A client that sends
 single bytes to keep a connection busy is cut off."""
+
+MIN_BYTES_PER_S = 1024
+"""The slowest link that is served: a body or a response earns a second for this much progress."""
+
+EARNED_MAX_S = 60.0
+"""The most time that progress earns in advance, and so the longest silence of a transfer that began well."""
 
 CHUNK_TIMEOUT_S = 60.0
 """The same for each 64 KiB of a file, and how long a transfer waits for its quota. Uploads may share a slow link."""
@@ -137,3 +143,8 @@ SNAPSHOT_TIMEOUT_S = 60.0
 
 GENERATED_ID_BYTES = 16
 """The size of server-generated request and transaction ids. 128 random bits make collisions negligible."""
+
+
+def extended_deadline(deadline: float, now: float, moved_bytes: int) -> float:
+    """Return the deadline of a transfer after it has advanced by ``moved_bytes``."""
+    return min(deadline + moved_bytes / MIN_BYTES_PER_S, now + EARNED_MAX_S)

@@ -1,10 +1,13 @@
 """The server's stream to one client, with write timeouts and immediate abort.
 
 What the kernel does not take at once is sent in pieces with a deadline each, which enforces a minimum read rate.
+The kernel takes more only when much of its buffer is free, so a slow link misses that deadline too. Unlike a client
+that does not read, it has packets in flight, and is then judged by the bytes that it has delivered.
 """
 
 from __future__ import annotations
 
+import math
 import socket
 import struct
 from contextlib import suppress
@@ -13,6 +16,8 @@ from functools import cached_property
 import structlog
 import trio
 
+from impl.http.limits import extended_deadline
+from impl.runtime.socket_progress import carried
 from impl.transport.stream import DirectStream, PlaintextRefusal
 from impl.transport.tls.session import Session
 
@@ -37,6 +42,8 @@ class ClientStream(DirectStream):
         super().__init__(inner, tls, refuse_plaintext=refuse_plaintext)
         self._send_timeout_s = send_timeout_s
         self._woken: trio.Event | None = None
+        self._delivered_bytes = 0  # when a deadline was last missed
+        self._link_deadline = -math.inf
         self.has_stalled = False
         """Whether it was aborted because the client stopped reading."""
 
@@ -68,11 +75,22 @@ class ClientStream(DirectStream):
         while self.unsent:
             with trio.move_on_after(self._send_timeout_s) as scope:
                 await self._send_piece()
-            if scope.cancelled_caught:
+            if scope.cancelled_caught and not self._is_link_delivering():
                 self.has_stalled = True
                 log.warning("client stopped reading, connection dropped", after_s=self._send_timeout_s)
                 await self.abort()
                 raise trio.BrokenResourceError("the client stopped reading")
+
+    def _is_link_delivering(self) -> bool:
+        counters = carried(self._inner.socket) if isinstance(self._inner, trio.SocketStream) else None
+        if self._direct is None or counters is None or not counters.packets_in_flight:
+            return False
+
+        now = trio.current_time()
+        deadline = max(self._link_deadline, now - self._send_timeout_s)
+        self._link_deadline = extended_deadline(deadline, now, counters.acknowledged_bytes - self._delivered_bytes)
+        self._delivered_bytes = counters.acknowledged_bytes
+        return now < self._link_deadline
 
     async def abort(self) -> None:
         """Close at once, even while a task reads or writes. Data that the kernel has not yet sent is discarded, and TLS

@@ -11,7 +11,7 @@ import struct
 import sys
 from typing import NamedTuple, Protocol
 
-_TCP_INFO = struct.Struct("=120xQQ")  # up to tcpi_bytes_acked and tcpi_bytes_received
+_TCP_INFO = struct.Struct("=24xI92xQQ")  # tcpi_unacked, tcpi_bytes_acked and tcpi_bytes_received
 
 
 class Socket(Protocol):
@@ -19,6 +19,7 @@ class Socket(Protocol):
 
 
 class Carried(NamedTuple):
+    packets_in_flight: int
     acknowledged_bytes: int
     received_bytes: int
 
@@ -36,4 +37,4 @@ def carried(connected: Socket | None) -> Carried | None:
 def carried_bytes(connected: Socket | None) -> int | None:
     """Return the sum of both directions, if it is known."""
     counters = carried(connected)
-    return None if counters is None else sum(counters)
+    return None if counters is None else counters.acknowledged_bytes + counters.received_bytes

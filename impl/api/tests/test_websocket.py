@@ -90,6 +90,22 @@ async def test_a_socket_with_progress_skips_a_long_backlog(autojump_clock):
         assert (await heard(socket))["items"][0]["text"] == "g"
 
 
+async def test_a_socket_with_progress_gets_long_messages_in_small_pages(autojump_clock):
+    async with subscription_server() as (service, connect):
+        first, *ids = [(await service.say("x" * 4000, txn_id=f"t{number}"))[0] for number in range(13)]
+        socket = Socket(connect())
+        await socket.open(service.ann, f"/v1/socket?progress=true&since={first}")
+        await socket.send_json({"credits": 100})
+        await heard(socket)
+        received = []
+        while len(received) < len(ids):
+            page = await heard(socket)
+            received += [int(item["message_id"]) for item in page["items"]]
+            assert len(page["items"]) <= 4
+            assert int(page["position"]) == received[-1]
+        assert received == ids
+
+
 async def log_in_administrator(service):
     """Make the service require login, and return a user's id, session id and token."""
     secret = "s" * 43

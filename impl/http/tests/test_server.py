@@ -267,6 +267,23 @@ async def test_a_request_that_trickles_is_given_up(part, autojump_clock):
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.parametrize(("pause_s", "status"), [(4, 201), (8, 408)])
+async def test_a_body_may_take_as_long_as_the_slowest_link_needs(pause_s, status, autojump_clock):
+    pieces = [b" " * 4 * limits.MIN_BYTES_PER_S] * 10 + [b'{"text": "a"}']
+    head = request_bytes("PUT", "/v1/chats/9/messages/t", Content_Length=str(sum(map(len, pieces))))
+    async with serving() as server, trio.open_nursery() as nursery:
+        client = server.connect()
+
+        async def send():
+            for piece in head, *pieces:
+                await client.stream.send_all(piece)
+                await trio.sleep(pause_s)
+
+        nursery.start_soon(send)
+        assert (await client.answer()).status == status
+        nursery.cancel_scope.cancel()
+
+
 # --- time --------------------------------------------------------------------------------------------------------
 
 

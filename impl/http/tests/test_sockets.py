@@ -3,7 +3,7 @@
 import errno
 import os
 import socket
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from functools import partial
 
 import pytest
@@ -22,6 +22,7 @@ from impl.http.tests.memory_net import PlainClient, request_bytes
 from impl.http.tests.real_sockets import connect, flood, serve
 from impl.node.futures import Futures, Tokens
 from impl.runtime.limits import Limits
+from impl.runtime.socket_progress import Carried
 
 pytestmark = pytest.mark.long
 
@@ -242,6 +243,32 @@ async def test_a_closed_connection_does_not_touch_the_file_that_has_its_number_n
             await stream.send(b"an answer")
         os.close(number)
         assert other.recv(100) == b"of another"
+
+
+@pytest.mark.parametrize(
+    ("packets_in_flight", "delivered_bytes", "is_dropped"),
+    [
+        pytest.param(9, lambda now: 2000 * now, False, id="slow link"),
+        pytest.param(9, lambda now: 60_000 * (1 + now // 30), False, id="link with losses"),
+        pytest.param(9, lambda now: 500 * now, True, id="trickle"),
+        pytest.param(9, lambda now: 10**9, True, id="vanished client"),
+        pytest.param(0, lambda now: 2000 * now, True, id="slow reader"),
+    ],
+)
+async def test_a_blocked_response_is_kept_only_while_the_link_delivers(
+    packets_in_flight, delivered_bytes, is_dropped, monkeypatch, autojump_clock
+):
+    def carried(_):
+        return Carried(packets_in_flight, delivered_bytes(trio.current_time()), 0)
+
+    monkeypatch.setattr("impl.http.stream.carried", carried)
+    ours, client = socket.socketpair()
+    with ours, client:
+        stream = ClientStream(trio.SocketStream(trio.socket.from_stdlib_socket(ours)), send_timeout_s=10.0)
+        with trio.move_on_after(100), suppress(trio.BrokenResourceError):
+            await stream.send(bytes(2**21))
+        assert stream.has_stalled == is_dropped
+        await stream.abort()
 
 
 class Turns(trio.abc.Instrument):
