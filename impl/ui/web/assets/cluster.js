@@ -7,6 +7,7 @@ import { describeOutage, describeProblem, kindOf } from "./problems.js";
 import { Transfers } from "./transfers.js";
 
 const REQUEST_TIMEOUT_MS = 6000; // longer than a node takes to report an unknown outcome
+const MAX_SILENCE_MS = 120_000; // up to which timeouts grow on a slow link
 const RETRY_DELAY_MS = [100, 300, 700, 1500, 3000];
 
 /** The service rejected a request; retrying will not help. The message is meant for the user. */
@@ -48,6 +49,43 @@ export function newTransactionId() {
   return crypto.getRandomValues(new Uint32Array(4)).reduce((id, part) => id + part.toString(36), "w");
 }
 
+/** One connection, which is aborted by ``signal``, by silence, or by ``close``. */
+export class Watchdog {
+  constructor(signal, timeout_ms) {
+    this.closed = new AbortController();
+    this.signal = AbortSignal.any([signal, this.closed.signal]);
+    this.restart(timeout_ms);
+  }
+
+  restart(timeout_ms) {
+    this.stop();
+    this.timer = setTimeout(() => this.close(), timeout_ms);
+  }
+
+  stop() {
+    clearTimeout(this.timer);
+  }
+
+  close() {
+    this.stop();
+    this.closed.abort();
+  }
+}
+
+/** Read a response for as long as it keeps arriving. */
+async function readJson(response, watchdog, silence_ms) {
+  const began = performance.now();
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+  for (let text = ""; ; ) {
+    // A long transfer fills the link's queue, through which a lost packet has to pass again.
+    const queueing_ms = Math.min(2 * (performance.now() - began), MAX_SILENCE_MS);
+    watchdog.restart(Math.max(silence_ms, queueing_ms));
+    const { value, done } = await reader.read();
+    if (done) return JSON.parse(text);
+    text += value;
+  }
+}
+
 /** Normalize a node's URL for comparison, as nodes do when they check a request's origin. */
 function originOf(url) {
   return url.toLowerCase().replace(/^(http:.*):80$|^(https:.*):443$/, "$1$2").replace(/\/\/localhost(?=:|$)/, "//127.0.0.1");
@@ -64,6 +102,7 @@ export class Cluster {
     this.at = 0; // index of the current node
     this.token = null;
     this.session = new AbortController(); // cancels the requests that were made with the token
+    this.timeouts = new Map(); // what this link needs, by the usual timeout
     this.transfers = new Transfers();
   }
 
@@ -109,6 +148,10 @@ export class Cluster {
     this.at = (this.at + 1) % this.urls.length;
   }
 
+  timeoutFor(usual_ms) {
+    return Math.max(usual_ms, this.timeouts.get(usual_ms) ?? 0, this.timeouts.get(REQUEST_TIMEOUT_MS) ?? 0);
+  }
+
   headers(others) {
     return { ...(this.token && { Authorization: `Bearer ${this.token}` }), ...others };
   }
@@ -118,6 +161,9 @@ export class Cluster {
    * so it takes effect only once. ``onRetry`` receives each problem that leads to a retry. With ``isNewRoute``, a node
    * that lacks the route counts as unavailable, because another one may be upgraded already. ``onFailure`` is called
    * after every failed attempt, even without a response, and may throw to give up. ``bytes`` is a body that is not JSON.
+   *
+   * An attempt ends after ``attempt_ms`` of silence. If more than a minority of the nodes seem silent, the link is the
+   * likelier cause, so that time doubles. Later requests keep it until one gets a prompt response.
    */
   async request(method, path, { body, bytes, transaction, timeout_ms = 20_000, attempt_ms = REQUEST_TIMEOUT_MS, signal, onRetry, onFailure, isNewRoute = false } = {}) {
     const writes = method !== "GET";
@@ -129,8 +175,11 @@ export class Cluster {
     });
     const deadline = Date.now() + timeout_ms;
     let reason = null; // of the last problem that led to a retry
+    let silence_ms = this.timeoutFor(attempt_ms);
+    let silences = 0;
     for (let attempt = 0; ; attempt++) {
-      const limits = [AbortSignal.timeout(attempt_ms), ...cancels];
+      const began = performance.now();
+      const watchdog = new Watchdog(AbortSignal.any(cancels), silence_ms);
       const { url } = this;
       try {
         const response = await fetch(url + path, {
@@ -138,9 +187,10 @@ export class Cluster {
           headers,
           body: body ? JSON.stringify(body) : bytes,
           credentials: "omit",
-          signal: AbortSignal.any(limits),
+          signal: watchdog.signal,
         });
-        const content = await response.json();
+        const content = await readJson(response, watchdog, silence_ms);
+        this.timeouts.set(attempt_ms, Math.min(silence_ms, 2 * (performance.now() - began)));
         if (response.ok) return content;
         const lacksRoute = isNewRoute && kindOf(content) === "not-found";
         const isTemporary = response.status >= 500 || response.status === 429 || (bytes && response.status === 408);
@@ -151,6 +201,12 @@ export class Cluster {
       } catch (error) {
         if (error instanceof RequestRejected) error.isAfterRetry = attempt > 0; // an earlier attempt may have taken effect
         if (error instanceof RequestRejected || cancels.some((one) => one.aborted)) throw error;
+      } finally {
+        watchdog.stop();
+      }
+      if (watchdog.signal.aborted) {
+        silences += 1;
+        if (silences > this.urls.length / 2) silence_ms = Math.min(2 * silence_ms, MAX_SILENCE_MS);
       }
       if (this.url === url) this.next(); // requests that fail together must not rotate back to the same node
       onFailure?.(reason, attempt);

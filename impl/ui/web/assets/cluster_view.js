@@ -5,9 +5,11 @@ import { sleep } from "./cluster.js";
 import { formatSeconds, h, reuseIfEqual, setChildren } from "./dom.js";
 
 const POLL_MS = 1000;
-const REQUEST_TIMEOUT_MS = 800; // plus REPORT_MS is below POLL_MS, so polls never overlap
+const REQUEST_TIMEOUT_MS = 800; // plus REPORT_MS is below POLL_MS, so no poll is skipped on a fast link
+const MAX_REQUEST_TIMEOUT_MS = 6400;
+const ROUND_TRIPS = 4; // to connect, for TLS, for the request, and one to spare
 const REPORT_MS = 100; // time for the browser to report a blocked request
-const HEALTH_TIMEOUT_MS = 2500; // the leader waits up to two seconds for a silent member
+const HEALTH_EXTRA_MS = 1700; // the leader waits up to two seconds for a silent member
 const CHART_SECONDS = 60; // seconds in the chart
 const MAX_CHANGES = 100;
 const HEADINGS = ["Node", "Role", "Health", "Term", "Applied index", "Last contact", "Version", "Latency"];
@@ -20,6 +22,8 @@ export class ClusterView {
     this.states = new Map(); // by URL
     this.health = null; // the leader's view; null without a leader, or if the node runs an earlier release
     this.isPollingHealth = false;
+    this.isPolling = false;
+    this.timeout_ms = REQUEST_TIMEOUT_MS;
     this.lastLeader = null; // the latest status that came from a leader
     this.rates = []; // entries per second
     this.rows = h("tbody");
@@ -58,8 +62,11 @@ export class ClusterView {
 
   async poll() {
     this.pollHealth(); // not awaited: it can take longer than one poll
-    await Promise.all([this.pollFaults(), ...this.cluster.urls.map((url) => this.pollNode(url))]);
+    if (this.isPolling) return;
+    this.isPolling = true;
+    await Promise.all([this.pollFaults(), ...this.cluster.urls.map((url) => this.pollNode(url))]).finally(() => (this.isPolling = false));
     this.dropRemoved();
+    this.adaptTimeout();
     this.events.setAttribute("aria-live", "polite"); // set late, so that screen readers skip the initial content
     const applied = Math.max(...[...this.states.values()].map((state) => state.applied_index ?? 0));
     const now = performance.now();
@@ -71,13 +78,20 @@ export class ClusterView {
     this.draw();
   }
 
+  /** Follow the latency of the nearest node. If none responds, the link may be slower than the timeout allows. */
+  adaptTimeout() {
+    const latencies = [...this.states.values()].map((state) => state.latency_ms).filter((ms) => ms !== null);
+    const needed_ms = latencies.length ? Math.ceil(ROUND_TRIPS * Math.min(...latencies)) : 2 * this.timeout_ms;
+    this.timeout_ms = Math.min(Math.max(needed_ms, REQUEST_TIMEOUT_MS), MAX_REQUEST_TIMEOUT_MS);
+  }
+
   /** Poll the leader's view of the members, through a node that knows a leader if there is one. */
   async pollHealth() {
     if (this.isPollingHealth) return;
     this.isPollingHealth = true;
     const request = (interrupted) => {
       const [url = this.cluster.url] = [...this.states].find(([, state]) => state.latency_ms !== null && state.leader_id) ?? [];
-      return fetch(`${url}/v1/cluster/health`, { credentials: "omit", signal: AbortSignal.any([interrupted, AbortSignal.timeout(HEALTH_TIMEOUT_MS)]) });
+      return fetch(`${url}/v1/cluster/health`, { credentials: "omit", signal: AbortSignal.any([interrupted, AbortSignal.timeout(this.timeout_ms + HEALTH_EXTRA_MS)]) });
     };
     try {
       const response = await this.cluster.transfers.run("health", request);
@@ -93,7 +107,7 @@ export class ClusterView {
     if (!this.isHarnessRun) return;
     let faults;
     try {
-      const response = await fetch("/page/faults.json", { cache: "no-store", credentials: "omit", signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) });
+      const response = await fetch("/page/faults.json", { cache: "no-store", credentials: "omit", signal: AbortSignal.timeout(this.timeout_ms) });
       faults = response.ok ? await response.json() : null;
     } catch {
       return; // retried at the next poll
@@ -127,7 +141,7 @@ export class ClusterView {
     const before = this.states.get(url) ?? {};
     let state;
     try {
-      const response = await fetch(`${url}/v1/status`, { credentials: "omit", signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) });
+      const response = await fetch(`${url}/v1/status`, { credentials: "omit", signal: AbortSignal.timeout(this.timeout_ms) });
       if (!response.ok) throw new Error(`status ${response.status}`); // such as a proxy's 502
       state = { ...(await response.json()), latency_ms: performance.now() - began };
       this.cluster.updateMembers(state, url);

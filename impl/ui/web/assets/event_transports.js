@@ -2,30 +2,11 @@
 //
 // EventSource is not used, because it cannot send a token.
 
-import { RequestRejected } from "./cluster.js";
+import { RequestRejected, Watchdog } from "./cluster.js";
 
 const OPEN_TIMEOUT_MS = 6000; // a proxy may leave an upgrade unanswered
 const IDLE_TIMEOUT_MS = 15_000; // longer than a node's keep-alive interval
 const CREDITS = 200; // messages on their way; for a frozen tab, the others wait on the node
-
-/** One connection, which is aborted by ``signal``, by silence, or by ``close``. */
-class Watchdog {
-  constructor(signal, timeout_ms) {
-    this.closed = new AbortController();
-    this.signal = AbortSignal.any([signal, this.closed.signal]);
-    this.restart(timeout_ms);
-  }
-
-  restart(timeout_ms = IDLE_TIMEOUT_MS) {
-    clearTimeout(this.timer);
-    this.timer = setTimeout(() => this.close(), timeout_ms);
-  }
-
-  close() {
-    clearTimeout(this.timer);
-    this.closed.abort();
-  }
-}
 
 function requestEvents(method, query, { cluster, url, position }, signal) {
   const headers = cluster.headers(position && { "Last-Event-ID": position });
@@ -50,7 +31,7 @@ export async function checkSubscription(subscription, signal) {
 export async function* socketEvents({ cluster, url, position }, signal) {
   const query = `people=true&invitations=true&progress=true${position ? `&since=${position}` : ""}`;
   const socket = new WebSocket(`${url.replace(/^http/i, "ws")}/v1/socket?${query}`, ["telegraft", `telegraft.bearer.${cluster.token}`]);
-  const watchdog = new Watchdog(signal, OPEN_TIMEOUT_MS);
+  const watchdog = new Watchdog(signal, cluster.timeoutFor(OPEN_TIMEOUT_MS));
   const frames = [];
   let wake = () => {};
   const grant = (credits) => socket.readyState === WebSocket.OPEN && socket.send(JSON.stringify({ credits }));
@@ -58,7 +39,7 @@ export async function* socketEvents({ cluster, url, position }, signal) {
   socket.onopen = () => grant(CREDITS);
   socket.onclose = () => watchdog.close();
   socket.onmessage = ({ data }) => {
-    watchdog.restart();
+    watchdog.restart(IDLE_TIMEOUT_MS);
     frames.push(data);
     wake();
   };
@@ -102,7 +83,7 @@ export async function* serverSentEvents(subscription, signal) {
     for (const reader = response.body.pipeThrough(new TextDecoderStream()).getReader(); ; ) {
       const { value, done } = await reader.read();
       if (done) return;
-      watchdog.restart();
+      watchdog.restart(IDLE_TIMEOUT_MS);
       const blocks = (buffer + value).split("\n\n");
       buffer = blocks.pop();
       for (const { event = "message", id, data } of blocks.map(parseFields)) {

@@ -17,7 +17,7 @@ import { startWorker } from "./worker_registration.js";
 
 const SESSION = "telegraft.session";
 const DISCOVERY_TIMEOUT_MS = 3000; // timeout for discovering the other nodes
-const PROBE_TIMEOUT_MS = 2000; // timeout for checking whether a reload would succeed
+const PROBE_TIMEOUT_MS = 6000; // timeout for checking whether a reload would succeed
 const DRAFT_FILE_LIFETIME_MS = 7 * 86_400_000; // a tab that is closed leaves its files behind
 const cluster = new Cluster(location.origin);
 const banners = h("section", { className: "banners", "aria-label": "Notices" }); // above the chats
@@ -123,7 +123,7 @@ async function logOut({ endedBecause } = {}) {
 
 /** Whether the node that served this page responds. */
 function isOriginUp() {
-  return fetch("/livez", { signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) }).then(() => true, () => false);
+  return fetch("/livez", { signal: AbortSignal.timeout(cluster.timeoutFor(PROBE_TIMEOUT_MS)) }).then(() => true, () => false);
 }
 
 async function reload() {

@@ -26,7 +26,10 @@ globalThis.performance = { now: () => now_ms };
 /** Run the next timer if it is due by ``until_ms``. Return whether one ran. */
 globalThis.advance = (until_ms) => {
   const [number, next] = [...timers].reduce((one, other) => (other[1].at_ms < one[1].at_ms ? other : one), [0, { at_ms: Infinity }]);
-  if (next.at_ms > until_ms) return false;
+  if (next.at_ms > until_ms) {
+    now_ms = Math.max(now_ms, until_ms);
+    return false;
+  }
   timers.delete(number);
   now_ms = Math.max(now_ms, next.at_ms);
   next.call();
@@ -72,15 +75,17 @@ function until(signal, begin) {
   });
 }
 
-/** ``respond`` gives {status, content}; {status, pieces, ends} for a stream; {isCut} for a lost connection; else silence. */
+/** ``respond`` gives {status, content}; {status, pieces, ends} for a stream; {isCut} for a lost connection; else silence.
+ * ``delay_ms`` precedes the headers and each piece. */
 globalThis.fetch = (url, { method = "GET", headers = {}, body = null, signal }) =>
   until(signal, (resolve, reject) => {
-    const { status, content, pieces, ends, isCut } = JSON.parse(respond(JSON.stringify({ method, url, headers, body })));
+    const { status, content, pieces = [JSON.stringify(content ?? null)], ends = content !== undefined, isCut, delay_ms } = JSON.parse(respond(JSON.stringify({ method, url, headers, body })));
     if (isCut) reject(new TypeError("the connection is lost"));
     const next = () => (Array.isArray(pieces[0]) ? new Uint8Array(pieces.shift()) : pieces.shift());
-    const read = () => until(signal, (take) => (pieces.length ? take({ value: next() }) : ends && take({ done: true })));
+    const later = (call) => (delay_ms ? setTimeout(call, delay_ms) : call());
+    const read = () => until(signal, (take) => (pieces.length ? later(() => take({ value: next() })) : ends && take({ done: true })));
     const stream = { pipeThrough: () => stream, getReader: () => ({ read }) };
-    if (status) resolve({ status, ok: status < 300, json: async () => content, body: stream });
+    if (status) later(() => resolve({ status, ok: status < 300, json: async () => content, body: stream }));
   });
 globalThis.TextDecoderStream = class {};
 

@@ -76,3 +76,23 @@ def test_the_requests_of_a_session_end_with_it():
     page.call(f"() => {{ nodes.endSession(); nodes.token = 'new'; {request}; }}")
     page.run(10_000)
     assert set(tokens) == {"Bearer new"}
+
+
+@pytest.mark.parametrize(
+    ("response", "attempts"),
+    [({"pieces": [*" " * 20, "7"], "ends": True, "delay_ms": 5000}, 2), ({"content": 7, "delay_ms": 8000}, 3)],
+    ids=["keeps arriving", "long round trip"],
+)
+def test_requests_on_a_slow_link_succeed_and_learn_its_delay_once(response, attempts):
+    def answer(request):
+        requests.append(request)
+        return {"status": 200, **response}
+
+    requests = []
+    page = Engine("cluster.js", answer=answer)
+    page.call("""() => {
+      const nodes = new cluster.Cluster("http://a");
+      nodes.request("GET", "/1").then(() => nodes.request("GET", "/2")).then((value) => (globalThis.value = value));
+    }""")
+    page.run(300_000)
+    assert (page.call("() => globalThis.value"), len(requests)) == (7, attempts)

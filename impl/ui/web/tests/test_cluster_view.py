@@ -147,6 +147,13 @@ def test_a_silent_node_is_logged_as_unreachable_once(cluster, page):
     assert page.call(NOTES).count("Node 3 is unreachable.") == 1
 
 
+def test_distant_nodes_are_not_shown_as_unreachable(cluster):
+    page = Engine("cluster_view.js", answer=lambda request: cluster.answer(request) | {"delay_ms": 1200})
+    page.call(OPEN)
+    page.run(10_000)
+    assert page.call(ROWS) == [["1", "leader"], ["2", "follower"], ["3", "follower"]]
+
+
 CELLS = """() => shown.rows.children.map(
   (row) => [row.getAttribute("className"), ...row.children.map((cell) => cell.textContent)]
 )"""
