@@ -15,8 +15,6 @@ from impl.runtime.output import ERROR, print_error, report_errors
 from impl.ui.terminal.login import ChatStartError
 from impl.ui.terminal.tty import chat
 
-FIND_TIMEOUT_S = 5.0
-
 DISCOVERY_TIMEOUT_S: Final = 120.0
 """How long to retry discovery, since nodes may be starting or partitioned."""
 
@@ -51,7 +49,7 @@ async def all_nodes(urls: list[str], timeout_s: float) -> list[str]:
     """
     give_up_s = trio.current_time() + timeout_s
     is_reported = False
-    async with Client(urls, timeout_s=FIND_TIMEOUT_S) as client:
+    async with Client(urls) as client:
         while True:
             try:
                 others = (await client.status()).peers.values()

@@ -14,7 +14,7 @@ from impl.runtime.output import EXIT_FAILED, print_confirmation, print_error
 
 
 def main(
-    urls: list[str], chat_id: int, seq: int | None, folder: Path, *, username: str | None, timeout_s: float
+    urls: list[str], chat_id: int, seq: int | None, folder: Path, *, username: str | None, timeout_s: float | None
 ) -> int:
     """Run ``telegraft download`` and return the exit code."""
     try:

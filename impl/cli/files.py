@@ -42,12 +42,11 @@ def usage(cluster: ClusterOption = None, username: UserOption = None, as_json: J
 
     from impl.cli.user_client import check_user, open_client, report_failure
     from impl.client.errors import TelegraftError
-    from impl.client.operator import REQUEST_TIMEOUT_S
     from impl.ui.files import format_size
 
     try:
         check_user(username)
-        with open_client(node_urls(cluster), username, REQUEST_TIMEOUT_S) as client:
+        with open_client(node_urls(cluster), username, timeout_s=None) as client:
             space = client.file_usage()
     except TelegraftError as error:
         raise typer.Exit(report_failure(error)) from error

@@ -8,6 +8,7 @@ and gives no time of last contact.
 from __future__ import annotations
 
 import json
+import math
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 
@@ -41,7 +42,7 @@ async def list_members(admin: ClusterAdmin) -> Json:
         if error.status != 503:
             raise
         view = error
-    return await _complete(admin.api, view, NodeApi.cluster, STATUS_TIMEOUT_S)
+    return await _complete(admin.api, view, NodeApi.cluster, admin.api.status_timeout_s)
 
 
 async def check(api: NodeApi, timeout_s: float, wait_s: float = 0.0) -> Json:
@@ -52,19 +53,20 @@ async def check(api: NodeApi, timeout_s: float, wait_s: float = 0.0) -> Json:
     while True:
         deadline_s = trio.current_time() + timeout_s
         view = await _view(api.at(api.urls), _public_view, timeout_s - 3 * step_s)
-        group = await _complete(api, view, _public_view, step_s)
+        left_s = deadline_s - trio.current_time()
+        group = await _complete(api, view, _public_view, min(api.status_timeout_s, max(left_s / 3, step_s)))
         if group["status"] == "healthy" or trio.current_time() + POLL_S >= give_up_s:
             break
         await trio.sleep(POLL_S)
 
     left_s = max(deadline_s - trio.current_time(), 0)
-    warnings = await access_warnings(api, min(left_s, STATUS_TIMEOUT_S)) if group["leader_id"] else []
+    warnings = await access_warnings(api, left_s) if group["leader_id"] else []
     return group | {"warnings": warnings}
 
 
-async def access_warnings(api: NodeApi, timeout_s: float = STATUS_TIMEOUT_S) -> list[str]:
+async def access_warnings(api: NodeApi, timeout_s: float = math.inf) -> list[str]:
     """Warn if a cluster requires login, but anyone may register. A node that does not tell causes no warning."""
-    with trio.move_on_after(timeout_s), suppress(OperatorError):
+    with trio.move_on_after(min(timeout_s, api.status_timeout_s)), suppress(OperatorError):
         if (await api.status()).needs_sessions and (await api.request("GET", "/v1/registration", None)).get("open"):
             return [OPEN_REGISTRATION]
     return []

@@ -240,9 +240,14 @@ class ClusterAdmin:
     async def _snapshot_bytes(self, group: Json, member: Json, default: int) -> int:
         """Return the progress of a member with snapshots plus that of the leader, which may be taking one for it.
         Return ``default`` if either does not respond."""
-        with trio.move_on_after(REPORT_S), suppress(OperatorError):
-            nodes = [self.api.at(one["url"]) for one in (member, require_member(group, group["leader_id"]))]
-            return sum([(await node.status()).snapshot_progress_bytes for node in nodes])
+        with suppress(OperatorError):
+            total_bytes = 0
+            for one in (member, require_member(group, group["leader_id"])):
+                status = await self.api.probe(one["url"])
+                if isinstance(status, OperatorError):
+                    return default
+                total_bytes += status.snapshot_progress_bytes
+            return total_bytes
         return default
 
     async def _settled(self) -> Json:

@@ -276,16 +276,22 @@ def chat(
     raise typer.Exit(command.main(node_urls(cluster, url), username, chat_id))
 
 
-def _positive(timeout_s: float) -> float:
-    if not timeout_s > 0:  # also true for NaN
+def _positive(timeout_s: float | None) -> float | None:
+    if timeout_s is not None and not timeout_s > 0:  # also true for NaN
         raise typer.BadParameter("expected a positive number", param_hint="--deadline")
     return timeout_s
 
 
 ChatArgument = Annotated[str, typer.Argument(metavar="CHAT", help="The chat's id, or a link that also names a node.")]
 RetryOption = Annotated[
-    float,
-    typer.Option("--deadline", "--timeout", metavar="SECONDS", callback=_positive, help="How long to retry a request."),
+    float | None,
+    typer.Option(
+        "--deadline",
+        "--timeout",
+        metavar="SECONDS",
+        callback=_positive,
+        help="How long to retry a request. Default: 10, or more on a slow link.",
+    ),
 ]
 
 
@@ -301,7 +307,7 @@ def send(
     txn_id: Annotated[
         str | None, typer.Option("--txn-id", metavar="ID", help="Repeating the command with this id posts only once.")
     ] = None,
-    timeout_s: RetryOption = 10.0,
+    timeout_s: RetryOption = None,
     as_json: JsonOption = False,
     paths: Annotated[
         list[str] | None,
@@ -349,7 +355,7 @@ def download(
     folder: Annotated[Path, typer.Option("--dir", metavar="DIR", help="The directory to save in.")] = Path(),
     cluster: ClusterOption = None,
     username: UserOption = None,
-    timeout_s: RetryOption = 10.0,
+    timeout_s: RetryOption = None,
 ) -> None:
     """Save the files of a message, and print their paths. No file is overwritten.
 

@@ -43,7 +43,7 @@ def main(
     *,
     username: str | None,
     txn_id: str | None,
-    timeout_s: float,
+    timeout_s: float | None,
     as_json: bool,
     paths: Sequence[str] = (),
     stdin_name: str = "",

@@ -22,7 +22,7 @@ def check_user(username: str | None) -> None:
 
 
 @contextmanager
-def open_client(urls: list[str], username: str | None, timeout_s: float) -> Iterator[SyncClient]:
+def open_client(urls: list[str], username: str | None, timeout_s: float | None) -> Iterator[SyncClient]:
     with SyncClient(urls, token=token(), timeout_s=timeout_s) as client:
         yield _as_user(client, username)
 

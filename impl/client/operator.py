@@ -9,6 +9,7 @@ change to a node that hangs. It chooses again after a failure, but never repeats
 from __future__ import annotations
 
 import math
+from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
@@ -35,7 +36,12 @@ REQUEST_TIMEOUT_S = 15.0
 """The timeout of one request, which is longer than a membership change takes."""
 
 STATUS_TIMEOUT_S = 2.0
-"""How long each of several nodes has to report its status."""
+"""How long each of several nodes has to report its status, unless the link is slow."""
+
+STATUS_ROUND_TRIPS = 4
+"""The same on a slow link: to connect, for TLS, for the request, and one to spare."""
+
+RECENT_RESPONSES = 8
 
 STAGGER_S = 0.1
 """The head start of each URL over the next."""
@@ -102,18 +108,27 @@ class NodeApi:
         self.leader_timeout_s = LEADER_TIMEOUT_S
         self._is_chosen = False
         self._queues = Queues(AsyncScheduler())
+        self._response_times_s: deque[float] = deque(maxlen=RECENT_RESPONSES)
+
+    @property
+    def status_timeout_s(self) -> float:
+        """How long a node has to report its status, given how quickly nodes have responded."""
+        round_trip_s = min(self._response_times_s, default=0.0)
+        return min(max(STATUS_TIMEOUT_S, STATUS_ROUND_TRIPS * round_trip_s), REQUEST_TIMEOUT_S)
 
     def at(self, url: str | Sequence[str]) -> NodeApi:
         """Return a ``NodeApi`` for the node at ``url`` that shares this one's HTTP client."""
         other = NodeApi(url, self.http)
         other._queues = self._queues
+        other._response_times_s = self._response_times_s
         return other
 
     async def status(self) -> NodeStatus:
         return self._decoded(decode_status, await self._send("GET", "/v1/status", None))
 
-    async def probe(self, url: str, timeout_s: float = STATUS_TIMEOUT_S) -> NodeStatus | OperatorError:
+    async def probe(self, url: str, timeout_s: float | None = None) -> NodeStatus | OperatorError:
         """Return the status of the node at ``url``, or the error that explains why it gave none in time."""
+        timeout_s = self.status_timeout_s if timeout_s is None else timeout_s
         with trio.move_on_after(timeout_s):
             try:
                 return await self.at(url).status()
@@ -124,11 +139,17 @@ class NodeApi:
     async def _choose(self) -> None:
         """Set ``url`` to the first node that knows a leader, or else to the first that responds."""
         found: dict[str, NodeStatus | OperatorError] = {}
+        last_asked_s = trio.current_time() + (len(self.urls) - 1) * STAGGER_S
 
         async def ask(url: str, delay_s: float) -> None:
             await trio.sleep(delay_s)
-            found[url] = status = await self.probe(url)
-            if isinstance(status, NodeStatus) and status.leader_id and status.membership in ("voter", "learner"):
+            found[url] = status = await self.probe(url, REQUEST_TIMEOUT_S)
+            if not isinstance(status, NodeStatus):
+                return
+
+            # Only a response shows that the others' silence is not due to the link.
+            nursery.cancel_scope.deadline = last_asked_s + self.status_timeout_s
+            if status.leader_id and status.membership in ("voter", "learner"):
                 self.url = url
                 self._is_chosen = True
                 nursery.cancel_scope.cancel()
@@ -137,7 +158,7 @@ class NodeApi:
             for position, url in enumerate(self.urls):
                 nursery.start_soon(ask, url, position * STAGGER_S)
         if not self._is_chosen:
-            responding = [url for url in self.urls if isinstance(found[url], NodeStatus)]
+            responding = [url for url in self.urls if isinstance(found.get(url), NodeStatus)]
             if not responding:
                 raise OperatorError("no node responds:" + "".join(f"\n  {found[url]}" for url in self.urls))
             self.url = responding[0]
@@ -191,6 +212,7 @@ class NodeApi:
         while True:
             if len(self.urls) > 1 and not self._is_chosen:
                 await self._choose()
+            began_s = trio.current_time()
             try:
                 response = await self.http.request(
                     method, self.url + path, json=body, headers=headers, timeout=timeout_s or REQUEST_TIMEOUT_S
@@ -203,6 +225,7 @@ class NodeApi:
                 failovers_left -= 1
                 continue
             if response.is_success:
+                self._response_times_s.append(trio.current_time() - began_s)
                 return response
             if response.status_code >= 500:
                 self._is_chosen = False  # this node may be cut off from the others

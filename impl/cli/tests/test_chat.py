@@ -23,7 +23,7 @@ class Client:
 
     attempts = 0
 
-    def __init__(self, urls, timeout_s):
+    def __init__(self, urls):
         assert len(urls) == 1
 
     async def __aenter__(self):

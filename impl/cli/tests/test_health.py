@@ -187,4 +187,4 @@ def test_if_no_url_works_each_is_named_with_its_cause(nodes, command, tmp_path, 
     result = run(f"{command} --cluster {URLS[1]},{URLS[2]}")
     assert result.exit_code == 1
     assert f"{URLS[1]} does not respond: the connection was refused" in result.stderr
-    assert f"{URLS[2]} does not respond within 2 s" in result.stderr
+    assert f"{URLS[2]} does not respond within 15 s" in result.stderr

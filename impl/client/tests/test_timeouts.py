@@ -1,16 +1,25 @@
 """A client waits for a slow link, and no longer than it must for a silent node."""
 
 import json
+import socket
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from queue import SimpleQueue
 from random import Random
 
+import anyio
 import httpx2
+import msgspec
 import pytest
 import trio
 
+from impl.api.tests.fake_service import FakeService
 from impl.chat.commands import CHUNK_BYTES, PutChunk, ReadChunk
+from impl.client.operator import NodeApi
 from impl.client.tests.batch_outcomes import DONE
-from impl.client.timeouts import ATTEMPT_TIMEOUT_S, CALL_TIMEOUT_S, CONNECT_TIMEOUT_S
-from telegraft import Client, NotDone, OutcomeUnknown
+from impl.client.tests.threaded import PATIENCE_S, PATIENT
+from impl.client.timeouts import ATTEMPT_TIMEOUT_S, CALL_TIMEOUT_S, CONNECT_TIMEOUT_S, AttemptTimer
+from telegraft import Client, NotDone, OutcomeUnknown, SyncClient
 
 
 class Link(httpx2.AsyncBaseTransport):
@@ -87,7 +96,7 @@ async def test_long_round_trip_is_learned_once(kind, round_trip_s, autojump_cloc
     assert link.attempts_s == [2 * round_trip_s]
 
 
-@pytest.mark.parametrize("pauses_s", [[1.5] * 400, [1, 1, 1, 5]], ids=["steady", "lost packet"])
+@pytest.mark.parametrize("pauses_s", [[1.5] * 240, [1, 1, 1, 5]], ids=["steady", "lost packet"])
 @pytest.mark.parametrize("kind", [kind for kind in CALLS if kind != "subscription"])
 async def test_response_that_keeps_arriving_is_requested_once(kind, pauses_s, autojump_clock):
     link = Link(pauses_s=pauses_s, piece_bytes=160)
@@ -152,3 +161,62 @@ async def test_given_timeouts_do_not_grow(given, autojump_clock):
     with pytest.raises(NotDone):
         await link.client(**given).read(1)
     assert [max(link.attempts_s)] == list(given.values())
+
+
+@pytest.mark.parametrize("leader_id", [0, 2])
+async def test_operator_chooses_among_distant_nodes_and_passes_a_silent_one(leader_id, autojump_clock):
+    async def respond(request):
+        await trio.sleep(1e6 if request.url.host == "a" else 3)
+        return httpx2.Response(200, content=msgspec.json.encode(status))
+
+    status = msgspec.structs.replace(FakeService().status(), leader_id=leader_id)
+    async with httpx2.AsyncClient(transport=httpx2.MockTransport(respond)) as http:
+        api = NodeApi(["http://a", "http://b"], http)
+        assert await api.status() == status
+        assert await api.probe("http://c") == status
+
+
+@pytest.mark.long
+@pytest.mark.skipif(sys.platform != "linux", reason="needs the counters of Linux")
+@pytest.mark.parametrize("backend", ["trio", "asyncio", "blocking"])
+def test_bytes_that_leave_the_kernel_are_progress_on_new_and_reused_connections(backend, monkeypatch):
+    def recording(timer, total_bytes, record=AttemptTimer.record_socket):
+        record(timer, total_bytes)
+        if total_bytes is not None:
+            polls.put((timer, timer.is_progressing()))
+
+    def serve():
+        """Read each body only after the client has found it stuck, and respond once it has seen it move."""
+        timer = None
+        with listener.accept()[0] as connection, connection.makefile("rb") as reader:
+            for _ in range(2):
+                timer = next(polled for polled, _ in reports if polled is not timer)
+                while reader.readline().strip():
+                    pass
+                reader.read(CHUNK_BYTES)
+                assert (timer, True) in reports
+                body = b'{"file_id": "1", "as_of": 1}'
+                connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body))
+
+    async def upload():
+        async with Client(urls, **PATIENT) as client:
+            await client.execute(chunk)
+            await client.execute(chunk)
+
+    polls = SimpleQueue()
+    reports = iter(lambda: polls.get(timeout=PATIENCE_S), None)
+    chunk = PutChunk(7, 1, 1, 0, bytes(CHUNK_BYTES))
+    monkeypatch.setattr(AttemptTimer, "record_socket", recording)
+    monkeypatch.setattr("impl.client.exchange.SOCKET_POLL_S", 0.01)
+    monkeypatch.setattr("impl.client.blocking_sockets.SOCKET_POLL_S", 0.01)
+    with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor() as pool:
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 8192)
+        urls = [f"http://127.0.0.1:{listener.getsockname()[1]}"]
+        served = pool.submit(serve)
+        if backend == "blocking":
+            with SyncClient(urls, **PATIENT) as client:
+                client.execute(chunk)
+                client.execute(chunk)
+        else:
+            anyio.run(upload, backend=backend)
+        served.result()

@@ -193,15 +193,26 @@ class Controller:
 
     async def _poll_status(self) -> None:
         """Background task: poll the cluster status for the title bar."""
+
+        async def report_silence() -> None:
+            await trio.sleep(STATUS_TIMEOUT_S)
+            self._show_state(NO_RESPONSE)  # the call goes on, since the link may only be slow
+
         while True:
             state = NO_RESPONSE
-            with trio.move_on_after(STATUS_TIMEOUT_S), suppress(NotDone, OutcomeUnknown, RequestInvalid):
-                status = await self._client.status()
-                state = f"node {status.leader_id} leads" if status.leader_id else "electing a leader"
-            if state != self._state:
-                self._state = state
-                self._changed()
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(report_silence)
+                with suppress(NotDone, OutcomeUnknown, RequestInvalid):
+                    status = await self._client.status()
+                    state = f"node {status.leader_id} leads" if status.leader_id else "electing a leader"
+                nursery.cancel_scope.cancel()
+            self._show_state(state)
             await trio.sleep(STATUS_INTERVAL_S)
+
+    def _show_state(self, state: str) -> None:
+        if state != self._state:
+            self._state = state
+            self._changed()
 
     # --- Input ---
 
