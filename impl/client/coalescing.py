@@ -11,7 +11,6 @@ limit is near or its release has no batches, each message is sent by itself.
 
 from __future__ import annotations
 
-import math
 import threading
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from dataclasses import dataclass, field
@@ -144,7 +143,8 @@ class SendCoalescer:
     async def _wait(self, batch: _Batch, member: _Member, timer: CallTimer) -> None:
         """Wait while another call makes the request."""
         try:
-            deadline = -math.inf
+            deadline = timer.deadline
+            await batch.done.wait_until(deadline)
             while not batch.is_done and deadline < batch.deadline_for(timer):
                 deadline = batch.deadline_for(timer)
                 await batch.done.wait_until(deadline)

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
-from typing import NamedTuple
+from typing import TypeAlias
 
 CALL_TIMEOUT_S = 10.0
 """The default timeout of a call: long enough for several elections."""
@@ -41,11 +41,8 @@ LARGE_BODY_BYTES = 2048
 """A smaller request leaves at once on any link."""
 
 
-class _Route(NamedTuple):
-    """The requests that have a slowness in common."""
-
-    only: str | None  # the URL, if they are for one particular node
-    has_large_body: bool
+_Route: TypeAlias = tuple[str | None, bool]
+"""What requests of the same slowness share: the URL, if they are for one node only, and whether the body is large."""
 
 
 class Timeouts:
@@ -58,7 +55,9 @@ class Timeouts:
         self.call_s = call_s
         self.attempt_s = attempt_s
         self.connect_s = connect_s
-        self.slowness: dict[_Route, float] = {}
+        self.slowness: dict[_Route, float] = {}  # empty until the link has been slow
+        self.prompt_body_bytes = 0.0
+        """The largest body that should need no more than half an attempt, at the rate of the last one."""
 
     def longest_call_s(self) -> float:
         """Return how long any call may now go without progress."""
@@ -80,8 +79,10 @@ class CallTimer:
         self.now = timeouts.now
         self.began_s = self.now()
         self._timeouts = timeouts
-        self._link = _Route(only, has_large_body=False)
+        self._only = only
+        self._link: _Route = (only, False)
         self._route = self._link  # of the latest attempt
+        self._body_bytes = 0
         self._slowness = 1.0
         self.work_s = 0.0
         """What each attempt gets beyond its usual timeout; see ``Request.work_s``."""
@@ -90,12 +91,12 @@ class CallTimer:
         given_s = timeouts.call_s if timeout_s is None else timeout_s
         self.limit = math.inf if given_s is None else self.began_s + given_s
         """When the call ends even if it makes progress."""
-        self._deadline = self.began_s if given_s is None else self.limit
+        self._deadline = self.began_s + CALL_TIMEOUT_S if given_s is None else self.limit
 
     @property
     def deadline(self) -> float:
         """When the call ends unless it makes progress. It moves on if the link turns out to be slow."""
-        if self._deadline < self.limit:
+        if self._timeouts.slowness and self._deadline < self.limit:
             self._deadline = max(self._deadline, self.began_s + CALL_TIMEOUT_S * self._learned())
         return self._deadline
 
@@ -109,18 +110,21 @@ class CallTimer:
         if given_s is None:
             return ATTEMPT_TIMEOUT_S * self._slowness
         # The caller has said how long a node may take to respond, not how long the link may take for a body.
-        return given_s * self._slowness if self._route.has_large_body else given_s
+        return given_s * self._slowness if self._body_bytes >= LARGE_BODY_BYTES else given_s
 
     def start_attempt(self, body_bytes: int = 0) -> AttemptTimer:
         has_large_body = body_bytes >= LARGE_BODY_BYTES
-        self._route = _Route(self._link.only, has_large_body=True) if has_large_body else self._link
+        self._route = (self._only, has_large_body)
+        self._body_bytes = body_bytes
         self._slowness = max(self._slowness, self._learned())
 
         given_s = self._timeouts.connect_s
         connect_s = CONNECT_TIMEOUT_S * self._slowness if given_s is None else given_s
-        return AttemptTimer(self, connect_s, may_be_slow=has_large_body or self._slowness > 1)
+        may_leave_slowly = has_large_body and body_bytes > self._timeouts.prompt_body_bytes
+        return AttemptTimer(self, connect_s, may_be_slow=may_leave_slowly or self._slowness > 1)
 
     def record_timeout(self) -> None:
+        self._timeouts.prompt_body_bytes = 0
         if self._silent_nodes_left:
             self._silent_nodes_left -= 1
         else:
@@ -128,6 +132,11 @@ class CallTimer:
 
     def record_reply(self, taken_s: float) -> None:
         """Keep the slowness that has worked for later calls, as far as the time of the attempt justifies it."""
+        if self._body_bytes >= LARGE_BODY_BYTES and taken_s > 0:
+            self._timeouts.prompt_body_bytes = self._body_bytes / taken_s * self.attempt_timeout_s / 2
+        if self._slowness == 1 and not self._timeouts.slowness:
+            return
+
         justified = max(2 * taken_s / CONNECT_TIMEOUT_S, 1.0)  # an attempt takes at least a round trip
         slowness = self._timeouts.slowness
         slowness[self._route] = min(max(self._slowness, self._learned()), justified)

@@ -18,7 +18,7 @@ from impl.chat.commands import CHUNK_BYTES, PutChunk, ReadChunk
 from impl.client.operator import NodeApi
 from impl.client.tests.batch_outcomes import DONE
 from impl.client.tests.threaded import PATIENCE_S, PATIENT
-from impl.client.timeouts import ATTEMPT_TIMEOUT_S, CALL_TIMEOUT_S, CONNECT_TIMEOUT_S, AttemptTimer
+from impl.client.timeouts import ATTEMPT_TIMEOUT_S, CALL_TIMEOUT_S, CONNECT_TIMEOUT_S, AttemptTimer, CallTimer, Timeouts
 from telegraft import Client, NotDone, OutcomeUnknown, SyncClient
 
 
@@ -176,6 +176,15 @@ async def test_operator_chooses_among_distant_nodes_and_passes_a_silent_one(lead
         assert await api.probe("http://c") == status
 
 
+def test_socket_is_watched_unless_the_link_has_shown_that_it_carries_the_body_quickly():
+    call = CallTimer(Timeouts(lambda: 0, None, None, None), nodes=3)
+    assert call.start_attempt(5000).may_be_slow
+    call.record_reply(0.2)
+    assert [call.start_attempt(size_bytes).may_be_slow for size_bytes in (5000, CHUNK_BYTES)] == [False, True]
+    call.record_timeout()
+    assert call.start_attempt(5000).may_be_slow
+
+
 @pytest.mark.long
 @pytest.mark.skipif(sys.platform != "linux", reason="needs the counters of Linux")
 @pytest.mark.parametrize("backend", ["trio", "asyncio", "blocking"])
@@ -206,6 +215,7 @@ def test_bytes_that_leave_the_kernel_are_progress_on_new_and_reused_connections(
     polls = SimpleQueue()
     reports = iter(lambda: polls.get(timeout=PATIENCE_S), None)
     chunk = PutChunk(7, 1, 1, 0, bytes(CHUNK_BYTES))
+    monkeypatch.setattr(CallTimer, "record_reply", lambda *_: None)  # or it would learn that this link is fast
     monkeypatch.setattr(AttemptTimer, "record_socket", recording)
     monkeypatch.setattr("impl.client.exchange.SOCKET_POLL_S", 0.01)
     monkeypatch.setattr("impl.client.blocking_sockets.SOCKET_POLL_S", 0.01)
