@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager, suppress
+from contextlib import AbstractContextManager, asynccontextmanager, suppress
 from typing import Any
 
 import httpx2
@@ -59,6 +59,10 @@ POLL_TIMEOUT_S = 0.5
 
 
 TICK_MS: int = NodeConfig.model_fields["tick_ms"].default
+
+SLOW_ROUND_TRIP_S = 0.1
+"""The setup and the final checks make one request after another. Each multiple of this in the round trip between the
+nodes adds their time limits once more."""
 
 INVITE_S = 5.0
 """Timeout for creating the guest chat on a healthy cluster."""
@@ -158,13 +162,18 @@ class ChatRun(Run[Cluster]):
         self, params: RunParams, schedule: Schedule, folder: RunFolder, recorder: Recorder, display: Display
     ) -> None:
         super().__init__(params, schedule, folder, recorder, display)
-        self.users = ChatUsers(params, recorder, self.machine.move_on_after, self.enter)
+        self.users = ChatUsers(params, recorder, self._users_time_limit, self.enter)
         recorder.effects_of = chat_effects
         self.fault_feed = FaultFeed()
         self.recording: Recording | None = None
         self._divergence = ""
         self._kept_bytes = ""
         self._setup_file = folder.path / "nodes" / "setting-up"
+
+    def _users_time_limit(self, seconds: float) -> AbstractContextManager[trio.CancelScope]:
+        if distance := self.params.distance:
+            seconds *= 1 + distance.round_trip_s * self.time_scale / SLOW_ROUND_TRIP_S
+        return self.machine.move_on_after(seconds)
 
     async def run_phases(self) -> None:
         await super().run_phases()

@@ -13,6 +13,9 @@ from harness.faults.schedule import draw_schedule
 OVERHEAD_S = 8.0
 """The assumed time of a run beyond its duration: start, final reads and check."""
 
+OVERHEAD_ROUND_TRIPS = 300
+"""What the setup and the final checks add to that if the nodes are far apart."""
+
 FINAL_READS_PER_S = 500
 CHECKED_PER_S = 5000
 """Cautious speeds, for the time that a shape with many keys or operations adds to a run."""
@@ -105,4 +108,6 @@ def _shape_overhead_s(plan: RunPlan) -> float:
 
 
 def _planned_s(plan: RunPlan) -> float:
-    return plan.params.duration_s + OVERHEAD_S
+    distance = plan.params.distance
+    waiting_s = OVERHEAD_ROUND_TRIPS * distance.round_trip_s if distance else 0.0
+    return plan.params.duration_s + OVERHEAD_S + waiting_s

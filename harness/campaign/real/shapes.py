@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from pathlib import Path
 
+from harness.cluster.wire import Distance
 from harness.randomness import substream
 from harness.run.params import DEFAULT_CLIENTS, DEFAULT_RATE, RunParams
 from harness.run.workload import Workload
@@ -29,6 +30,15 @@ CHAT_LOADS = (DEFAULT_LOAD, (10, 25.0), (8, 40.0))
 
 CHATS = (4, 6)
 """With fewer, more operations overlap in each chat, and the check takes much longer."""
+
+DISTANCES = (Distance(30, 5), Distance(150, 20), Distance(150, 100), Distance(200, 5))
+"""Between the chat's nodes, up to the longest round trip that their default options support."""
+
+DISTANT_SHARE = 0.2
+
+MIN_DISTANT_S = 30.0
+MAX_DISTANT_S = 120.0
+"""At a distance, a shorter run may have too few operations for a verdict, and a longer one too many final reads."""
 
 MAX_OPERATIONS = 100_000
 """A load or a burst is not drawn if it would plan more operations, because the check has a deadline."""
@@ -56,6 +66,8 @@ def with_drawn_shape(params: RunParams, given: Collection[str] = ()) -> RunParam
     parts = {
         name: substream(params.seed, "shape", name).choice(values) for name, values in shape_ranges(params).items()
     }
+    if workload is None:
+        parts |= _draw_distance(params)
     drawn = _with_parts(params.model_copy(update=load), parts)
     if drawn.planned_operations > MAX_OPERATIONS:
         drawn = _with_parts(drawn, parts | {"burst": 1})
@@ -81,6 +93,15 @@ def _draw_load(params: RunParams, workload: Workload | None) -> dict[str, float]
         clients = min(clients, DEFAULT_CLIENTS)
     rate = max(min(rate, max_total_rate // clients), DEFAULT_RATE)
     return load | {"clients": clients, "rate_per_client": rate}
+
+
+def _draw_distance(params: RunParams) -> dict[str, float]:
+    # A given schedule or an injected bug is meant to reproduce something, which other links could prevent.
+    is_reproduction = params.schedule is not None or bool(params.bug)
+    if is_reproduction or params.nodes == 1 or not MIN_DISTANT_S <= params.duration_s <= MAX_DISTANT_S:
+        return {}
+    rng = substream(params.seed, "shape", "distance")
+    return rng.choice(DISTANCES)._asdict() if rng.random() < DISTANT_SHARE else {}
 
 
 def _with_parts(params: RunParams, parts: dict[str, float]) -> RunParams:

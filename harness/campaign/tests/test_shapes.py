@@ -72,7 +72,7 @@ def shapes(campaign):
 
 def varying(campaign):
     drawn = shapes(campaign)
-    return {name for name in drawn[0] if len({shape[name] for shape in drawn}) > 1}
+    return {name for name in set().union(*drawn) if len({shape.get(name) for shape in drawn}) > 1}
 
 
 @pytest.mark.parametrize(
@@ -93,7 +93,7 @@ def test_seeds_vary_the_parts_that_the_workload_does_not_set(campaign_of, system
 
 def test_chat_and_plugin_campaigns_draw_what_applies_to_them(campaign_of):
     load = {"clients", "rate", "burst"}
-    assert varying(campaign_of("--seeds=1")) == {*load, "chats"}
+    assert varying(campaign_of("--seeds=1")) == {*load, "chats", "round-trip-ms", "bandwidth-mbit"}
     plugin = campaign_of("--seeds=1", "--state-machine", __file__)
     assert varying(plugin) == {*load, "keys", "skew", "key-updates", "read-percent"}
 
@@ -107,6 +107,18 @@ def test_a_given_part_stays_and_changes_no_other_draw(campaign_of, system, optio
     campaign = campaign_of("--seeds=1", system(), option)
     assert shapes(campaign) == expected
     assert shapes(campaign_of(*shlex.split(campaign.command(SEEDS))[3:])) == expected
+
+
+def test_some_chat_seeds_are_distant_and_their_commands_keep_that(campaign_of, single_run, tmp_path):
+    campaign = campaign_of("--seeds=1")
+    assert [seed for seed in SEEDS if campaign.params_of(seed).distance] == [1, 9]
+    far = campaign.params_of(9)
+    assert single_run(*shlex.split(far.replay_command(Path("runs")))[3:]).distance == far.distance == (150, 20)
+    assert Pace(1).typical_s(RunPlan(far, tmp_path)) > far.duration_s + OVERHEAD_S
+
+    schedule = create(tmp_path, far, draw_schedule(far)).schedule
+    for option in (f"--schedule={schedule}", "--nodes=1", "--duration=10", "--shape=round-trip-ms=0,bandwidth-mbit=0"):
+        assert campaign_of("--seeds=1", option).params_of(9).distance is None
 
 
 def test_only_campaigns_tune_etcd_and_a_replay_keeps_the_tuning(campaign_of, single_run, monkeypatch):
@@ -172,6 +184,7 @@ def test_no_seed_plans_too_few_operations_or_too_much_data(campaign_of, system, 
         ("Own()", "keys", "invalid keys="),
         ("Own()", "skew=nan", "invalid skew=nan"),
         ("Own()", "keys=2", "keys does not apply"),
+        ("Own()", "round-trip-ms=150", "round-trip-ms does not apply"),
         ("Own()", "value-bytes=9000", "at most 8000 bytes"),
         ("derived(Own, shape_ranges=lambda _: {'keys': (1, 0)})", "", "`shape_ranges` has an invalid keys=0"),
         ("derived(Own, shape_ranges=lambda _: {'keys': {1, 2}})", "", "non-empty tuple"),
