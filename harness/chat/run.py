@@ -172,7 +172,7 @@ class ChatRun(Run[Cluster]):
 
     def _users_time_limit(self, seconds: float) -> AbstractContextManager[trio.CancelScope]:
         if distance := self.params.distance:
-            seconds *= 1 + distance.round_trip_s * self.time_scale / SLOW_ROUND_TRIP_S
+            seconds *= 1 + distance.round_trip_s / SLOW_ROUND_TRIP_S
         return self.machine.move_on_after(seconds)
 
     async def run_phases(self) -> None:
@@ -211,8 +211,8 @@ class ChatRun(Run[Cluster]):
             out_of_process_node=params.nodes if has_child else 0,
             **self.cluster_options,
         )
-        if distance := params.distance:  # scaled like the ticks, so that a round trip takes as many on a busy machine
-            cluster.links.set_distance(distance._replace(round_trip_ms=distance.round_trip_ms * self.time_scale))
+        if distance := params.distance:  # not scaled like the ticks, because the side checks have fixed timeouts
+            cluster.links.set_distance(distance)
         return self.prepare_for_replay(cluster)
 
     def create_observer(self, cluster: Cluster) -> Observer:

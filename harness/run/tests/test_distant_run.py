@@ -21,4 +21,4 @@ async def test_distant_nodes_all_serve_requests(tmp_path):
     params = RunParams(name="far", seed=1, duration_s=20, faults=(), shape=shape)
     result = await run(params, tmp_path, Display(), Observed, report=False)
     assert result.record["verdict"] == "valid", result.record["reason"]
-    assert sum(wire.distance.round_trip_ms >= 200 and wire.carried_bytes > 0 for wire in wires) == 6
+    assert sum(wire.distance == (200, 5) and wire.carried_bytes > 0 for wire in wires) == 6
