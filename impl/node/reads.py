@@ -66,6 +66,7 @@ class Reads:
         self._applier = applier
         self._futures: Futures[int] = Futures(tokens)
         self._counters = ReadsStatistics()
+        self.on_timeout: Callable[[], None] = lambda: None
 
     async def query(
         self, query: Any, consistency: Consistency, deadline: float, stale_index: StaleIndex | None = None
@@ -84,14 +85,15 @@ class Reads:
         try:
             answer = await self._applier.query(query, index, deadline)
         except DeadlineExceeded:
+            self.on_timeout()
             problem = "this node is behind and did not catch up in time; try another node"
             raise NotDone(reasons.READ_TIMEOUT, problem) from None
         self._alarms.check_in_service()  # an alarm may have been raised while the query waited
         return answer
 
-    async def read_index(self, deadline: float = math.inf, *, lease: bool = False) -> int:
+    async def read_index(self, deadline: float = math.inf, *, lease: bool = False, is_counted: bool = True) -> int:
         """Return the log index that must be applied before a read that starts now is answered. Raises ``NotDone`` if
-        the leader cannot confirm its leadership in time."""
+        the leader cannot confirm its leadership in time. ``is_counted`` adds the outcome to the statistics."""
         future = self._futures.open(deadline)
         outcome = None
         try:
@@ -103,9 +105,12 @@ class Reads:
                 self._driver.withdraw(future.token)
 
         if isinstance(outcome, int):
+            self._counters.confirmed += is_counted
             return outcome
         if isinstance(outcome, DeadlineExceeded):
+            self.on_timeout()
             raise NotDone(reasons.READ_TIMEOUT, REFUSAL_DETAILS[reasons.READ_TIMEOUT])
+        self._counters.refused += is_counted
         raise outcome
 
     def poll_soon(self) -> None:
@@ -128,17 +133,12 @@ class Reads:
     # --- effects of the core -----------------------------------------------------------------------------------------
 
     def ready(self, ready: ReadReady) -> None:
-        was_waiting = self._futures.put(ready.token, ready.index)
-        if was_waiting:
-            self._counters.confirmed += 1
+        self._futures.put(ready.token, ready.index)
 
     def refused(self, refused: Refused) -> bool:
         """Raise ``NotDone`` in the pending read that Raft refused. Return False for any other kind of request."""
         error = NotDone(refused.reason, REFUSAL_DETAILS.get(refused.reason, refused.reason))
-        is_read = self._futures.put(refused.token, error)
-        if is_read:
-            self._counters.refused += 1
-        return is_read
+        return self._futures.put(refused.token, error)
 
     def statistics(self) -> ReadsStatistics:
         return msgspec.structs.replace(self._counters, waiting=len(self._futures))

@@ -100,7 +100,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
     peer: str  # the address at which other nodes reach this one
     url: str  # the address at which clients reach this one
     peers: dict[int, str]  # node id -> HTTP address, this node included
-    refuses_reads: str = ""  # "disk-full" or "catching-up" if it serves only stale reads, or the name of an alarm
+    refuses_reads: str = ""  # "disk-full", "catching-up", "read-timeout", or the name of an alarm
     # The application fills in the next three fields.
     needs_sessions: bool = False  # callers must log in; otherwise the user id in a request is trusted
     refuses_users: str = ""  # a reason code if the node rejects all user requests

@@ -1,6 +1,6 @@
 """Sends and receives snapshots in chunks.
 
-*Sending.* The core requests one chunk per member at a time; a later request replaces a pending one. Each transfer, or
+*Sending.* The core requests a window of chunks for each member, which are read and sent in order. Each transfer, or
 restart after corruption, first verifies the whole file. If the snapshot is gone, the core gets ``Unreachable`` and
 starts over with the newest. The same happens if the snapshot is so old that a new one is taken for the member, which is
 done only while no other transfer is active. A member that needs a snapshot meanwhile waits for the new one too.
@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Awaitable, Callable
+from typing import Generic, TypeVar
 
 import msgspec
 import structlog
@@ -23,11 +24,42 @@ from impl.node.disk_io import RunBlocking, run_once_space_allows
 from impl.node.driver import Driver
 from impl.raft.events import ChunkStored, SendChunk, StoreChunk, Unreachable
 from impl.raft.messages import Base, InstallSnapshot, Message, NodeId
+from impl.runtime.event_loop import Wakeup
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.errors import DiskFull, SnapshotMissing
 from impl.storage.snapshots import SnapshotStore
 
+T = TypeVar("T")
 log = structlog.get_logger()
+
+
+class ChunkRequests(Generic[T]):
+    """A bounded queue of requests for each peer. Peers take turns."""
+
+    def __init__(self, limits: Limits) -> None:
+        self._max_requests = 2 * limits.max_queued_chunks  # a window, and one that was given up
+        self._queues: dict[NodeId, deque[T]] = {}
+        self._wake = Wakeup()
+
+    def put(self, peer: NodeId, request: T) -> None:
+        """Queue a request. If the queue is full, the request is lost, and a later probe finds the gap."""
+        queue = self._queues.setdefault(peer, deque())
+        if len(queue) < self._max_requests:
+            queue.append(request)
+            self._wake.notify()
+
+    def discard(self, peer: NodeId) -> None:
+        self._queues.pop(peer, None)
+
+    async def take(self) -> tuple[NodeId, T]:
+        while not self._queues:
+            await self._wake.wait()
+        peer = next(iter(self._queues))
+        queue = self._queues.pop(peer)
+        request = queue.popleft()
+        if queue:
+            self._queues[peer] = queue
+        return peer, request
 
 
 class SnapshotTransferStatistics(msgspec.Struct):
@@ -72,19 +104,16 @@ class SnapshotTransfers:
         self._renew = renew  # see ``Snapshotter.renew``
         self._limits = limits
 
-        self._requests: dict[NodeId, SendChunk] = {}
+        self._requests: ChunkRequests[SendChunk] = ChunkRequests(limits)
         self._transfers: dict[NodeId, _Transfer] = {}  # only those whose snapshot is readable
         self._begun: dict[NodeId, tuple[Base, int]] = {}  # member -> last snapshot sent, byte offset
         self._renewed_for: set[NodeId] = set()  # members that have got nothing of the snapshot taken for them
-        self._send_wake = trio.Event()
         self._received: deque[StoreChunk] = deque()
         self._store_wake = trio.Event()
         self._counters = SnapshotTransferStatistics()
 
     def check_invariants(self) -> None:
         assert len(self._received) <= self._limits.max_queued_chunks, "the received chunks fit their queue"
-        for peer, request in self._requests.items():
-            assert request.target == peer, "a chunk goes to the member for which it was requested"
         for transfer in self._transfers.values():
             assert transfer.progressed_s <= transfer.requested_s, "a transfer advances only by a request"
 
@@ -94,15 +123,20 @@ class SnapshotTransfers:
         """Return the trio time at which no outgoing transfer is active, assuming no more chunks are requested."""
         return max((transfer.ends_s(self._limits) for transfer in self._transfers.values()), default=float("-inf"))
 
+    def partly_sent(self) -> set[int]:
+        """Return the indexes of the snapshots whose active transfers have got past the first chunk."""
+        now = trio.current_time()
+        reached = [transfer.reached for transfer in self._transfers.values() if now < transfer.ends_s(self._limits)]
+        return {index for index, offset in reached if offset}
+
     def reverify_all(self) -> None:
         """Make outgoing transfers verify the snapshot's checksums again. Called when the newest snapshot changes."""
         self._begun.clear()
 
     def send_chunk(self, request: SendChunk) -> None:
         """Queue the Raft core's request to read a chunk of a snapshot and send it to another member."""
-        self._requests[request.target] = request
+        self._requests.put(request.target, request)
         self.note_request(request.target, request.base.index, request.offset)
-        self._send_wake.set()
 
     def note_request(self, peer: NodeId, index: int, offset: int) -> None:
         """Record that ``peer`` needs the chunk at ``offset`` of snapshot ``index``, keeping its transfer active."""
@@ -121,11 +155,8 @@ class SnapshotTransfers:
     async def send_chunks(self) -> None:
         """Background task: read the requested snapshot chunks and send them to peers. Raises ``StorageError``."""
         while True:
-            await self._send_wake.wait()
-            self._send_wake = trio.Event()
-            while self._requests:
-                peer = next(iter(self._requests))
-                await self._serve(self._requests.pop(peer))
+            _, request = await self._requests.take()
+            await self._serve(request)
 
     async def _serve(self, request: SendChunk) -> None:
         """Read the requested snapshot chunk and send it to the peer.
@@ -136,7 +167,7 @@ class SnapshotTransfers:
         peer = request.target
         if self._may_renew(request) and await self._renew():
             self._renewed_for.add(peer)
-            self._requests.pop(peer, None)
+            self._requests.discard(peer)
             self._driver.post(Unreachable(peer))
             return
 
@@ -151,6 +182,7 @@ class SnapshotTransfers:
             )
         except SnapshotMissing as error:
             self._transfers.pop(peer, None)
+            self._requests.discard(peer)
             self._missing(request.base, error)
             self._driver.post(Unreachable(peer))
             return
@@ -158,7 +190,7 @@ class SnapshotTransfers:
         assert len(data) <= request.limit_bytes, "a chunk is no larger than requested"
 
         # After the last chunk, a request for offset 0 is a restart, even if the snapshot has only one chunk.
-        is_last = request.offset + len(data) == total_bytes
+        is_last = request.offset + len(data) >= total_bytes
         position = total_bytes if is_last else request.offset
         self._begun[peer] = (request.base, position)
         self._renewed_for.discard(peer)
@@ -171,7 +203,10 @@ class SnapshotTransfers:
         """Return whether a fresh snapshot may be taken before this chunk request is served.
 
         That is allowed once, at the start of a transfer, and only if it would interrupt no transfer to another peer.
+        A transfer that resumes on a new connection keeps its snapshot.
         """
+        if self.partly_sent():
+            return False
         now = trio.current_time()
         others = (transfer for peer, transfer in self._transfers.items() if peer != request.target)
         is_alone = all(other.ends_s(self._limits) <= now for other in others)

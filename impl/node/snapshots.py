@@ -17,9 +17,10 @@ A state with much ``Bulk`` goes long without a snapshot. So that a node without 
 it *audits* its abridged state against a replay when a snapshot of that alone would be due, and then whenever the log
 has doubled. If they differ, it takes the snapshot.
 
-No snapshot is taken during a transfer, because only the newest can be sent. Stalled transfers do not count, so a
-member's full disk cannot make the leader's log grow. If the newest snapshot is found damaged or missing, another is
-taken immediately, since lagging members depend on it.
+A snapshot that is due waits for the end of a transfer. One that cannot wait, as for a backup, is taken, but the core
+learns of it only then: the receiver still needs the older snapshot and the log after it. Stalled transfers do not
+count, so a member's full disk cannot make the leader's log grow. If the newest snapshot is found damaged or missing,
+another is taken immediately, since lagging members depend on it.
 
 Older snapshots are removed once the log starts at the newest. One that was taken while a newer one was received is
 removed with the next. A snapshot that does not fit on the disk is dropped and retried later.
@@ -171,6 +172,7 @@ class Snapshotter:
         self._unconfirmed_lock = trio.Lock()  # held while a backup uses that store
         self._may_have_leftovers = True  # in that store, from before a crash
         self._is_lost = False  # the newest snapshot is lost, and not replaced yet
+        self._is_compaction_postponed = False  # until transfers end
 
         self._readers: Counter[int] = Counter()  # active backup readers, by snapshot index
         self._reading = trio.Lock()  # held by one backup at a time, which leaves threads for other work
@@ -279,6 +281,7 @@ class Snapshotter:
             await self._due.wait()
             self._due = trio.Event()
             await self._wait_for_transfers()
+            await self._compact_if_postponed()
 
             if self._is_due():  # another task may have taken one meanwhile
                 await self._take_due()
@@ -286,6 +289,11 @@ class Snapshotter:
                 await self._audit()
             if self._is_due():  # the attempt failed, or the log has grown again
                 self._due.set()
+
+    async def _compact_if_postponed(self) -> None:
+        if self._is_compaction_postponed and self.newest is not None:
+            self._compact(self.newest.base)
+            await self.remove_older()
 
     async def _audit(self) -> None:
         """Unless peers confirm the state, check it against a replay. In any doubt, a snapshot decides and repairs."""
@@ -543,7 +551,7 @@ class Snapshotter:
         seconds = trio.current_time() - started_s
         self._counters.last_seconds = seconds
 
-        self.adopt(snapshot, is_confirmed=is_confirmed)
+        self.adopt(snapshot, is_confirmed=is_confirmed, may_postpone=True)
         await self.remove_older()
         index = snapshot.base.index
         log.info("snapshot taken", index=index, bytes=snapshot.size_bytes, seconds=seconds, confirmed=is_confirmed)
@@ -554,12 +562,21 @@ class Snapshotter:
             # The lock keeps this node from writing a snapshot with the same file name at the same time.
             return await self._run_blocking(self._store.copy_from, other, base)
 
-    def adopt(self, snapshot: Snapshot, *, is_confirmed: bool) -> None:
-        """Make a stored snapshot of an applied entry the newest, and compact the log."""
+    def adopt(self, snapshot: Snapshot, *, is_confirmed: bool, may_postpone: bool = False) -> None:
+        """Make a stored snapshot of an applied entry the newest, and compact the log. With ``may_postpone``, the
+        compaction waits for running transfers."""
         assert self._store.owns(snapshot), "an unconfirmed backup never replaces the log"
         base = snapshot.base
         self._confirmed = base if is_confirmed else None
         self._set_newest(snapshot)
+        if may_postpone and self._transfers.partly_sent():
+            self._is_compaction_postponed = True
+            self._due.set()
+        else:
+            self._compact(base)
+
+    def _compact(self, base: Base) -> None:
+        self._is_compaction_postponed = False
         self._driver.post(Compact(base, self._compaction_limit(self._last_discardable(base.index))))
 
     def restored(self, base: Base) -> None:
@@ -572,6 +589,8 @@ class Snapshotter:
             return None  # a new snapshot would interrupt the transfer that is in progress
         if self.newest is None or self.newest.base.index < index:
             await self.take()
+        if self._is_compaction_postponed:
+            return None
         reached = self._applier.applied_index  # after a restart, the newest may be ahead of the state
         return self.newest if index <= self._newest_index <= reached else None
 
@@ -627,11 +646,17 @@ class Snapshotter:
         """Remove the snapshots that are older than both the newest snapshot and every snapshot that is being read."""
         if self.newest is not None:
             oldest = min([self.newest.base.index, *self._readers])
-            await run_once_space_allows(self._run_blocking, self._store.retain, oldest)
+            await run_once_space_allows(self._run_blocking, self._store.retain, oldest, self._kept_for_transfers())
         if self._may_have_leftovers and not self._unconfirmed_lock.locked():
             async with self._unconfirmed_lock:
                 await run_once_space_allows(self._run_blocking, self._unconfirmed.clear)
                 self._may_have_leftovers = False
+
+    def _kept_for_transfers(self) -> set[int]:
+        if not self._is_compaction_postponed:
+            return set()
+        offered = self._driver.core.snapshot
+        return self._transfers.partly_sent() | {offered.index if offered else 0}
 
     # --- backups -----------------------------------------------------------------------------------------------------
 
@@ -755,6 +780,8 @@ class Snapshotter:
         if self.newest is not None and self.newest.base == base:
             self.newest = None
             self._replace_lost(base.index, str(error))
+        elif self._is_compaction_postponed:
+            self._due.set()  # the transfer has ended
 
     def _replace_lost(self, index: int, problem: str) -> None:
         assert self.newest is None, "a lost snapshot is not offered"
@@ -767,6 +794,8 @@ class Snapshotter:
         """Make the snapshot that was just received and restored the newest one, and remove older ones."""
         newest = await self._run_blocking(self._store.newest)
         if newest is not None:
+            # The core knows a snapshot that it has received, and may not have released its entries yet.
+            self._is_compaction_postponed &= newest == self.newest
             self._set_newest(newest)
             await self.remove_older()
 

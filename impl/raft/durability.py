@@ -14,7 +14,7 @@ from impl.raft.events import Persist, ProtocolViolation
 from impl.raft.messages import Base, Entry, HardState, Message
 
 MAX_HELD_MESSAGES = 1024
-"""Limit on held messages. A leader has only tens of appends in flight, so more means that the disk hangs; the oldest
+"""Limit on held messages. A leader has fewer appends in flight, so more means that the disk hangs; the oldest
 are then dropped, as if lost by the network."""
 
 

@@ -96,6 +96,18 @@ class Unreachable(msgspec.Struct, frozen=True):
     peer: NodeId
 
 
+class Contact(msgspec.Struct, frozen=True):
+    """The driver has heard, outside of the stream of messages, that ``peer`` is in ``term`` and has this leader.
+
+    Between a leader and its follower, that postpones an election and a step-down while their messages are delayed. It
+    confirms no entry, read or lease.
+    """
+
+    peer: NodeId
+    term: int
+    leader_id: NodeId
+
+
 class Reconfigure(msgspec.Struct, frozen=True):
     """Change the cluster to these members and voters, if the active configuration is still that of entry
     ``expected_index`` of term ``expected_term``. An index alone is not enough: two leaders may each have a change at
@@ -178,6 +190,7 @@ Event: TypeAlias = (
     | Withdraw
     | Persisted
     | Unreachable
+    | Contact
     | Reconfigure
     | Transfer
     | Compact
@@ -256,8 +269,8 @@ class Completed(msgspec.Struct, frozen=True):
 
 class SendChunk(msgspec.Struct, frozen=True):
     """Tells the driver to read at most ``limit_bytes`` at ``offset`` of the snapshot that ends at ``base``, and to send
-    them in an ``InstallSnapshot`` with the other fields copied from here. A driver that no longer has that snapshot
-    reports ``Unreachable``."""
+    them in an ``InstallSnapshot`` with the other fields copied from here. Chunks leave in order, and are empty beyond
+    the end. A driver that no longer has that snapshot reports ``Unreachable``."""
 
     target: NodeId
     term: int

@@ -165,9 +165,8 @@ class AppendEntriesResponse(msgspec.Struct, frozen=True, array_like=True, tag=4)
 
 
 class InstallSnapshot(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """A chunk of the snapshot that ends at ``base``: the ``data`` at ``offset`` of a file of ``total_bytes``. One chunk
-    is in flight at a time, and its response gives the next offset. The driver reads the bytes (``events.SendChunk``).
-    """
+    """A chunk of the snapshot that ends at ``base``: the ``data`` at ``offset`` of a file of ``total_bytes``.
+    The driver reads the bytes (``events.SendChunk``)."""
 
     group: int
     source: NodeId

@@ -3,11 +3,11 @@
 ``match`` is the last index known to be durable on the follower, and ``next`` the next to send. There are three states:
 
 - *probe*: the leader sends one append and waits for the response to it or to a later heartbeat. Success ends the probe.
-- *replicate*: appends are pipelined within a message and a byte window. A rejection or reported loss returns to probe.
-- *snapshot*: the follower lacks compacted entries and gets a snapshot, one chunk at a time.
+- *replicate*: appends are pipelined within a ``Window``. A rejection or reported loss returns to probe.
+- *snapshot*: the follower lacks compacted entries and gets a snapshot (``chunk_schedule``).
 
 Within a term, ``match`` never decreases and ``next`` exceeds it, so late and duplicate responses are harmless. Every
-state change clears the in-flight list, so its byte count cannot drift.
+state change clears the window, so its byte count cannot drift.
 
 A late rejection of matched entries is ignored. If the rejected append is from a round that began after the match was
 known, the follower has *lost* acknowledged entries. ``match`` stays, because the commit index depends on it. The
@@ -16,21 +16,23 @@ driver tells the follower, which returns as a new incarnation (``events.Forgot``
 
 from __future__ import annotations
 
-from collections import deque
 from typing import Literal
 
+from impl.raft.chunk_schedule import ChunkSchedule
 from impl.raft.messages import NO_ROUND, Base, Entry
 from impl.raft.settings import PeerStatistics
+from impl.raft.window import Window
 
 
 class Progress:
     """The leader's record of replication to one other member: its log position and the appends in flight."""
 
-    def __init__(self, next_index: int, window: int, window_bytes: int = 1 << 62, incarnation: int = 1) -> None:
+    def __init__(
+        self, next_index: int, window: int, window_bytes: int = 1 << 62, incarnation: int = 1, election_ticks: int = 0
+    ) -> None:
         """Start in state *probe*. At most ``window`` non-empty appends, and ``window_bytes`` of payload, may be in
         flight."""
-        self.window = window
-        self.window_bytes = window_bytes
+        self.in_flight = Window(window, window_bytes, election_ticks)
         self.incarnation = incarnation
         self.match = 0
         self.match_round = NO_ROUND  # the leader's newest round when that was learned
@@ -40,6 +42,7 @@ class Progress:
         self.probe_pending = False  # an append is out and unanswered while probing
         self.recent_active = False  # heard from since the last check of the quorum
         self.silent_ticks: int | None = None  # since it last answered; None: not yet in this term
+        self.has_answered = False  # in this term; a vote is no answer
         self.reachable = True  # no message to it is known to be lost since its last answer
         self.lease_ms = 0  # the longest lease that it waits out; 0 before its first answer in this term
         self.round_acked = 0  # the greatest round of AppendEntries that it has answered in this term
@@ -47,28 +50,20 @@ class Progress:
         self.loaded: tuple[Entry, ...] = ()  # evicted entries that were read for it, until all are sent
         self.leaving = False  # removed: it is sent the committed change, then nothing
         self.snapshot: Base | None = None  # under way
-        self.snapshot_offset = 0  # the bytes of it that have arrived there
-        self.chunk_ticks = 0  # since the last chunk left
-        self._in_flight: deque[tuple[int, int]] = deque()  # of each append that is out: last index, payload bytes
-        self._in_flight_bytes = 0
+        self.chunks: ChunkSchedule | None = None  # of that snapshot
 
     @property
     def may_send(self) -> bool:
         """Whether flow control allows sending this member another append with entries now."""
         if self.replicating:
-            return len(self._in_flight) < self.window and self._in_flight_bytes < self.window_bytes
+            return self.in_flight.has_room
         return not self.probe_pending and self.snapshot is None
-
-    @property
-    def in_flight_sizes(self) -> list[int]:
-        """The payload bytes of each append that is in flight, the oldest first."""
-        return [size_bytes for _, size_bytes in self._in_flight]
 
     @property
     def adds_up(self) -> bool:
         """Whether the in-flight byte count matches the in-flight appends, and none are tracked unless pipelining."""
-        total = sum(self.in_flight_sizes)
-        return self._in_flight_bytes == total and (self.replicating or not self._in_flight)
+        sizes = self.in_flight.sizes
+        return self.in_flight.size_bytes == sum(sizes) and (self.replicating or not sizes)
 
     def sent(self, last_index: int, size_bytes: int = 0) -> None:
         """Record a sent append. ``last_index`` is its last entry, or its ``prev_log_index`` if it is empty."""
@@ -76,8 +71,7 @@ class Progress:
             self.probe_pending = True
         elif last_index >= self.next:
             self.next = last_index + 1
-            self._in_flight.append((last_index, size_bytes))
-            self._in_flight_bytes += size_bytes
+            self.in_flight.add(last_index, size_bytes)
 
     def succeeded(self, index: int) -> bool:
         """Record that the member's log matches the leader's up to ``index``, and return whether that is new progress.
@@ -92,8 +86,7 @@ class Progress:
             self.next = self.match + 1
         elif self.next <= self.match:
             self.next = self.match + 1
-        while self._in_flight and self._in_flight[0][0] <= index:
-            self._in_flight_bytes -= self._in_flight.popleft()[1]
+        self.in_flight.acknowledge(index)
         return is_new
 
     def rejected(self, index: int, retry_next: int) -> bool:
@@ -124,16 +117,16 @@ class Progress:
         self.replicating = False
         self.probe_pending = False
         self.snapshot = None
+        self.chunks = None
         self.loaded = ()
         self.next = max(next_index, self.match + 1)
-        self._in_flight.clear()
-        self._in_flight_bytes = 0
+        self.in_flight.clear()
 
-    def begin_snapshot(self, base: Base) -> None:
+    def begin_snapshot(self, base: Base, chunks: ChunkSchedule) -> None:
         """Start sending a snapshot from its first byte. The response reports how much the member already has."""
         self.probe(self.match + 1)
         self.snapshot = base
-        self.snapshot_offset = 0
+        self.chunks = chunks
 
     def end_snapshot(self) -> None:
         """Resume replication after a snapshot."""
@@ -151,9 +144,9 @@ class Progress:
             match=self.match,
             next=self.next,
             state=self._state,
-            in_flight_appends=len(self._in_flight),
-            in_flight_bytes=self._in_flight_bytes,
-            snapshot_offset_bytes=self.snapshot_offset if self.snapshot is not None else 0,
+            in_flight_appends=len(self.in_flight.sizes),
+            in_flight_bytes=self.in_flight.size_bytes,
+            snapshot_offset_bytes=self.chunks.stored_bytes if self.chunks is not None else 0,
             active=self.recent_active,
             has_lost=self.has_lost,
             backlog=self.backlog,

@@ -49,6 +49,7 @@ class Settings(msgspec.Struct, frozen=True):
     max_pending_reads: int = DEFAULT_LIMITS.max_pending_reads
     snapshot_chunk_bytes: int = DEFAULT_LIMITS.snapshot_chunk_bytes
     max_log_memory_bytes: int = DEFAULT_LIMITS.max_log_memory_bytes
+    max_in_flight_chunks: int = DEFAULT_LIMITS.max_queued_chunks
 
     def __post_init__(self) -> None:
         if self.voters and self.node_id not in self.voters:

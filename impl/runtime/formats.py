@@ -44,6 +44,9 @@ FORMAT_7: Final = 7
 FORMAT_9: Final = 9
 """The first format whose embedded nodes drop the results of finished calls that had no request id."""
 
+FORMAT_10: Final = 10
+"""The first format whose nodes accept a second connection from each peer, for pings."""
+
 # The other files of a data directory.
 LOG_SEGMENT: Final = 2
 SNAPSHOT_FILE: Final = 1  # the container around an exported state

@@ -20,11 +20,10 @@ class Limits:
     """Bounds one message: a follower that is far behind gets many messages, each acknowledged separately."""
     max_append_bytes: int = 512 * 1024
     """Bounds the payload of one message; a single larger entry is still sent, alone."""
-    max_in_flight_appends: int = 64
-    """Appends sent and not yet answered, per follower: enough to fill a loopback or LAN link with batches, few enough
-    that a slow follower holds little memory."""
+    max_in_flight_appends: int = 512
+    """Appends sent and not yet answered, per follower. Each write may have its own, for a whole round trip."""
     max_in_flight_bytes: int = 8 * 1024 * 1024
-    """The same in payload bytes: no further append is sent once this many are in flight."""
+    """The largest window of appends or snapshot chunks (``impl.raft.window``): 330 Mbit/s at 200 ms."""
     max_uncommitted_entries: int = 4096
     """Back-pressure: proposals are refused, certainly not done, while this many wait for commitment or for the leader's
     own disk (a quorum may commit without that disk). A member that lacks more writes than this is catching up."""
@@ -33,8 +32,7 @@ class Limits:
     max_pending_reads: int = 4096
     """Back-pressure: reads are refused while this many wait for a confirmation of leadership."""
     snapshot_chunk_bytes: int = 1024 * 1024
-    """The size of one chunk of a snapshot. The next chunk is sent after the answer to the last, so this bounds memory,
-    and appends and heartbeats to other members are not delayed."""
+    """The largest chunk of a snapshot. Slow links get smaller ones."""
     max_log_memory_bytes: int = 16 * 1024 * 1024
     """The memory for committed entries: seconds of writes at full speed. A member or a state machine that is further
     behind gets its entries from disk."""
@@ -113,8 +111,8 @@ class Limits:
     max_erase_s: float = math.inf
     """Upper bound on the time that the option ``erase_hours`` allows."""
     max_queued_chunks: int = 8
-    """Limit on received chunks that wait for the disk. The leader sends one at a time and resends only after an
-    election timeout."""
+    """Limit on received chunks that wait for the disk. A sender has no more in flight, so it must not exceed that
+    of an earlier release."""
     transfer_active_s: float = 5.0
     """A transfer counts as active for this long after its last chunk request. Lost chunks are retried sooner."""
     transfer_stalled_s: float = 30.0

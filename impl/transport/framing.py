@@ -6,6 +6,8 @@ and the checksum before decoding, because TCP's checksum is too weak to keep fau
 A stream carries messages in one direction, from the node that dialed, and starts with a ``Hello``. A node that is not
 its target closes the stream. Besides Raft messages, nodes forward client requests to the leader (``Forward``) and
 return the outcome (``ForwardReply``): done, certainly not done, or unknown.
+
+From format 10 on, a node also dials a second stream, which starts with a ``PingHello`` and carries only pings.
 """
 
 from __future__ import annotations
@@ -98,7 +100,29 @@ class ForwardReply(msgspec.Struct, frozen=True, array_like=True, tag=12):
     detail: str = ""
 
 
-WireMessage: TypeAlias = Message | Forward | ForwardReply
+@final
+class PingHello(msgspec.Struct, frozen=True, array_like=True, tag=13):
+    """Starts a stream of pings, from the process whose ``Hello`` had this ``run_id``."""
+
+    source: NodeId
+    run_id: str
+
+
+@final
+class Ping(msgspec.Struct, frozen=True, array_like=True, tag=14):
+    """A sign of life, with the sender's term and leader; see ``impl.node.pings``."""
+
+    source: NodeId
+    target: NodeId
+    term: int
+    leader_id: NodeId
+    sent_s: float  # on the clock of the node that asks; a reply repeats it
+    is_reply: bool
+    is_for_heartbeat: bool = False  # a leader asks because the answer to a heartbeat is late; a reply repeats it
+
+
+WireMessage: TypeAlias = Message | Forward | ForwardReply | Ping
+Frame: TypeAlias = WireMessage | Hello | PingHello
 
 
 class BadFrame(ValueError):
@@ -106,10 +130,10 @@ class BadFrame(ValueError):
 
 
 _encoder = msgspec.msgpack.Encoder()
-_decoder: msgspec.msgpack.Decoder[WireMessage | Hello] = msgspec.msgpack.Decoder(WireMessage | Hello)
+_decoder: msgspec.msgpack.Decoder[Frame] = msgspec.msgpack.Decoder(Frame)
 
 
-def encode(message: WireMessage | Hello) -> bytes:
+def encode(message: Frame) -> bytes:
     """Encode a message as one frame. Raises ``BadFrame`` if it is too large."""
     body = _encoder.encode(message)
     if len(body) > MAX_FRAME_BYTES:
@@ -123,13 +147,13 @@ class FrameReader:
     def __init__(self) -> None:
         self._buffer = bytearray()
 
-    def feed(self, data: bytes | bytearray) -> list[WireMessage | Hello]:
+    def feed(self, data: bytes | bytearray) -> list[Frame]:
         """Return the messages that ``data`` completes. Raises ``BadFrame``, after which the stream is unusable."""
         if self._buffer:  # usually empty: the data starts with a frame and need not be copied
             self._buffer += data
             data = self._buffer
 
-        messages: list[WireMessage | Hello] = []
+        messages: list[Frame] = []
         start = 0
         size = len(data)
         while size - start >= HEADER_BYTES:

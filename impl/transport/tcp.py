@@ -15,6 +15,9 @@ Reading waits for ``deliver``, which applies backpressure. A new stream from a p
 from non-peers (*strangers*, see ``links``) are accepted too; responses go to the configured address, or else to the one
 in the ``Hello``.
 
+*Pings* must not wait behind other messages, so the first one opens a second stream. That lasts only as long as the main
+stream, at both ends, and its losses are not reported.
+
 The accepting side writes only its own ``Hello``, to a node that it rejects or that has just been removed. That node may
 have no other way to learn that it was replaced or removed: the cluster may have forgotten its address, and if it was
 paused, its streams are still up and no peer redials.
@@ -28,10 +31,9 @@ import math
 import socket
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from random import Random
-from typing import NamedTuple
 
 import msgspec
 import structlog
@@ -41,29 +43,43 @@ from impl.raft.messages import NodeId
 from impl.runtime import log_events
 from impl.runtime.accept import accept
 from impl.runtime.event_loop import Wakeup
+from impl.runtime.formats import FORMAT_10
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.runtime.node_ids import MAX_NODE_ID
 from impl.runtime.port_conflicts import holder
 from impl.storage.errors import StorageError
-from impl.transport.framing import WIRE_VERSION, BadFrame, FrameReader, Hello, WireMessage, encode
+from impl.transport.framing import (
+    WIRE_VERSION,
+    BadFrame,
+    Frame,
+    FrameReader,
+    Hello,
+    Ping,
+    PingHello,
+    WireMessage,
+    encode,
+)
 from impl.transport.links import LINGER_S, Address, Links
 from impl.transport.peer_tls import PeerSecurity, dial
 from impl.transport.stream import DirectStream
 
-CONNECT_TIMEOUT_S = 1.0
-"""Time to connect to each address of a peer."""
+CONNECT_TIMEOUT_S = 2.0
+"""Time to connect to each address of a peer. The kernel repeats a lost attempt after one second."""
 
 SECURE_CONNECT_TIMEOUT_S = 3.0
 """The connect timeout with TLS. It is longer because the peer's process, which may be busy, must respond as well as its
 kernel."""
 
 SEND_TIMEOUT_S = 2.0
+"""A stream ends if its socket takes nothing of the waiting data for this long."""
+
 HELLO_TIMEOUT_S = 5.0
 
 FRAME_TIMEOUT_S = 10.0
-"""How long a frame may remain incomplete, which is much longer than its sender tries. The checksum does not cover a
-frame's length, so after a corrupt one the stream would silently swallow up to ``MAX_FRAME_BYTES`` of messages. The
-time does not run during ``deliver``. A process that is paused for longer loses the stream, and its peer dials again."""
+FRAME_STEP_BYTES = 256 * 1024
+"""How long a frame may remain incomplete, for each such part of it. The checksum does not cover a frame's length, so
+after a corrupt one the stream would silently swallow up to ``MAX_FRAME_BYTES`` of messages. The time does not run
+during ``deliver``. A process that is paused for longer loses the stream, and its peer dials again."""
 
 ACKNOWLEDGE_TIMEOUT_MS = 2500
 """``TCP_USER_TIMEOUT``; by default the kernel retransmits for 15 minutes. Allows a few retransmissions. Linux also ends
@@ -151,23 +167,54 @@ async def resolve_on_thread(host: str, port: int) -> list[str]:
     return [str(address[0]) for *_, address in found]
 
 
-class _Inbound(NamedTuple):
+@dataclass(eq=False)
+class _Inbound:
     """A stream accepted from a peer."""
 
     cancel_scope: trio.CancelScope
     stream: DirectStream
+    hello: Hello
+    ping_scope: trio.CancelScope  # of the stream of pings from the same process
+
+
+class _TimedReader:
+    """Reads the frames of an accepted stream, and cancels a scope if one is overdue. The first frame must meet the
+    deadline that the scope already has."""
+
+    def __init__(self, stream: DirectStream, cancel_scope: trio.CancelScope) -> None:
+        self.stream = stream
+        self.cancel_scope = cancel_scope
+        self.read_bytes = 0  # by the latest ``read``
+        self._frames = FrameReader()
+        self._is_first = True
+
+    async def read(self) -> list[Frame]:
+        """Return the next frames, or none at the end of the stream. Raises ``BadFrame``."""
+        self.read_bytes = 0
+        timed_bytes = math.inf if self._is_first else 0  # what the current deadline is for; 0 without one
+        self._is_first = False
+        while data := await self.stream.receive():
+            self.read_bytes += len(data)
+            if frames := self._frames.feed(data):
+                if timed_bytes:
+                    self.cancel_scope.deadline = math.inf
+                return frames
+            if self.read_bytes > timed_bytes:
+                timed_bytes += FRAME_STEP_BYTES
+                self.cancel_scope.deadline = trio.current_time() + FRAME_TIMEOUT_S
+        return []
 
 
 @dataclass(eq=False)
 class _Link:
     """The outbound connection to one node: a bounded queue of messages and the task that sends them."""
 
-    _introduce: Callable[[NodeId], Hello]
+    _introduce: Callable[[NodeId], Hello | PingHello]
     _peer: NodeId
     _host: str
     _port: int
     _on_loss: Callable[[NodeId], None]
-    _on_hello: Callable[[WireMessage | Hello], Awaitable[None]]
+    _on_hello: Callable[[Frame], Awaitable[None]]
     _security: PeerSecurity | None
     _limits: Limits
     _isolated: Callable[[], AbstractContextManager[None]]
@@ -179,6 +226,8 @@ class _Link:
         self._queued_bytes = 0
         self._wake = Wakeup()
         self._stream: DirectStream | None = None  # while the link is up
+        self._nursery: trio.Nursery | None = None  # of that stream
+        self._pings: _Link | None = None
         self._next_overflow_report_s = -math.inf
         self._is_unresolvable = False  # at the last lookup
         self._peer_dialed_in = trio.Event()  # since the last attempt to connect began
@@ -190,6 +239,17 @@ class _Link:
         if queued:
             self._wake.notify()
         return queued
+
+    def send_ping(self, ping: Ping, hello: PingHello, random: Random) -> bool:
+        """Send a ping on the second stream. Return False if it was dropped, as it is until that stream is open."""
+        if self._nursery is None:
+            return False
+        if self._pings is None:
+            self._pings = replace(self, _introduce=lambda _: hello, _on_loss=lambda _: None)
+            self._nursery.start_soon(self._pings.run, random)
+        is_queued = self._pings.queue(ping)
+        self._pings.push()
+        return is_queued
 
     def queue(self, message: WireMessage) -> bool:
         """Queue a message for a later ``push``, without waking the sender task. Return False if it was dropped."""
@@ -312,10 +372,14 @@ class _Link:
                 self._stream = stream
                 self._connections += 1
                 nursery.start_soon(self._read_until_closed, stream, nursery.cancel_scope)
+                self._nursery = nursery
                 try:
                     await self._send_queued(stream)
                 except (trio.BrokenResourceError, trio.TooSlowError):
                     nursery.cancel_scope.cancel()
+                finally:
+                    self._nursery = None
+                    self._pings = None
         self._stream = None
         self._frames.clear()
         self._queued_bytes = 0
@@ -323,9 +387,11 @@ class _Link:
 
     async def _send_queued(self, stream: DirectStream) -> None:
         while True:
-            if stream.unsent:
-                with trio.fail_after(SEND_TIMEOUT_S):
+            if unsent_bytes := len(stream.unsent):
+                with trio.move_on_after(SEND_TIMEOUT_S):
                     await stream.flush()
+                if len(stream.unsent) >= unsent_bytes:
+                    raise trio.TooSlowError
             else:
                 await self._wake.wait()
             self.push()
@@ -426,11 +492,19 @@ class TcpNetwork:
     def send(self, message: WireMessage) -> bool:
         """Send to ``message.target`` without blocking. Return False if the message was certainly not sent."""
         link = self._links.to(message.target)
+        if link is not None and type(message) is Ping:
+            return self._send_ping(link, message)
         if link is None or not link.send(message):
             return False
         for observe in self.on_send:
             observe(message)
         return True
+
+    def _send_ping(self, link: _Link, ping: Ping) -> bool:
+        inbound = self._inbound.get(ping.target)
+        if inbound is None or inbound.hello.format < FORMAT_10:
+            return False
+        return link.send_ping(ping, PingHello(self._identity.node_id, self._identity.run_id), self._random)
 
     def send_together(self, messages: Sequence[WireMessage]) -> None:
         """Send several messages, with one write per target."""
@@ -518,55 +592,78 @@ class TcpNetwork:
         corrupt, incompatible or misaddressed frame ends it with a warning, and preceding messages may be lost.
         """
         stream = DirectStream(accepted, is_urgent=True) if self._security is None else self._security.accepted(accepted)
-        frames = FrameReader()
         source: NodeId | None = None
-        has_deadline = True
-
         async with stream:
             _enable_keepalive(stream)
             with trio.CancelScope(deadline=trio.current_time() + HELLO_TIMEOUT_S) as cancel_scope:
-                inbound = _Inbound(cancel_scope, stream)
+                reader = _TimedReader(stream, cancel_scope)
                 try:
-                    while data := await stream.receive():
-                        try:
-                            messages = frames.feed(data)
-                            if not messages and not has_deadline:
-                                cancel_scope.deadline = trio.current_time() + FRAME_TIMEOUT_S
-                            elif messages and has_deadline:
-                                cancel_scope.deadline = math.inf
-                            has_deadline = not messages
+                    frames = await reader.read()
+                    if not frames:
+                        return
+                    first = frames.pop(0)
+                    hello = first if type(first) is PingHello else self._check(first)
+                    if self._security is not None:
+                        self._security.check(stream, hello.source)
 
-                            if source is None and messages:
-                                hello = self._check(messages.pop(0))
-                                if self._security is not None:
-                                    self._security.check(stream, hello.source)
-                                await self._verify(hello)
-                                source = self._accept(hello, inbound)
-                            elif messages and self._links.to(hello.source) is None:
-                                self._link_to_stranger(hello)  # a former peer is still sending
-                        except BadFrame as error:
-                            self._refuse(str(error), source)
-                            return
-                        except NotAdmitted:
-                            self._refused += 1
-                            await stream.send_last(encode(self._introduce(hello.source)))
-                            return
+                    source = hello.source
+                    if isinstance(hello, PingHello):
+                        await self._receive_pings(hello, reader, frames)
+                    else:
+                        await self._receive_messages(hello, reader, frames)
+                except BadFrame as error:
+                    if self._has_fatal_error:
+                        raise
+                    self._refuse(str(error), source)
 
-                        if source is not None:
-                            self._received_bytes[source] = self._received_bytes.get(source, 0) + len(data)
-                        for message in messages:
-                            if type(message) is Hello or message.source != source:
-                                self._refuse(f"unexpected Hello or wrong source: {type(message).__name__}", source)
-                                return
-                            try:
-                                await self._deliver(message)
-                            except Exception:
-                                self._has_fatal_error = True
-                                raise
-                finally:
-                    if source is not None and self._inbound.get(source) is inbound:
-                        del self._inbound[source]
-                        self._links.forget(source)
+    async def _receive_messages(self, hello: Hello, reader: _TimedReader, frames: list[Frame]) -> None:
+        """Admit a peer, and deliver ``frames`` and the rest of its main stream. Raises ``BadFrame``."""
+        try:
+            await self._verify(hello)
+        except NotAdmitted:
+            self._refused += 1
+            await reader.stream.send_last(encode(self._introduce(hello.source)))
+            return
+
+        inbound = _Inbound(reader.cancel_scope, reader.stream, hello, trio.CancelScope())
+        source = self._accept(hello, inbound)
+        try:
+            while True:
+                self._received_bytes[source] = self._received_bytes.get(source, 0) + reader.read_bytes
+                await self._deliver_all(frames, source)
+                if not (frames := await reader.read()):
+                    return
+                if self._links.to(source) is None:
+                    self._link_to_stranger(hello)  # a former peer is still sending
+        finally:
+            inbound.ping_scope.cancel()
+            if self._inbound.get(source) is inbound:
+                del self._inbound[source]
+                self._links.forget(source)
+
+    async def _receive_pings(self, hello: PingHello, reader: _TimedReader, frames: list[Frame]) -> None:
+        """Deliver the pings of a process whose main stream was admitted. Raises ``BadFrame``."""
+        inbound = self._inbound.get(hello.source)
+        if inbound is None or inbound.hello.run_id != hello.run_id:
+            return  # it dials again
+        inbound.ping_scope.cancel()
+        inbound.ping_scope = reader.cancel_scope
+
+        while frames := frames or await reader.read():
+            if any(type(frame) is not Ping for frame in frames):
+                raise BadFrame("a stream of pings carries another message")
+            await self._deliver_all(frames, hello.source)
+            frames = []
+
+    async def _deliver_all(self, frames: list[Frame], source: NodeId) -> None:
+        for frame in frames:
+            if type(frame) is Hello or type(frame) is PingHello or frame.source != source:
+                raise BadFrame(f"unexpected Hello or wrong source: {type(frame).__name__}")
+            try:
+                await self._deliver(frame)
+            except Exception:
+                self._has_fatal_error = True
+                raise
 
     async def _send_removal(self, stream: DirectStream, peer: NodeId) -> None:
         """Tell a former peer that it was removed, by sending it a ``Hello`` with the current configuration index."""
@@ -574,7 +671,7 @@ class TcpNetwork:
         with self._isolated(), trio.move_on_after(SEND_TIMEOUT_S), suppress(*cannot_send):
             await stream.send(encode(self._introduce(peer)))
 
-    async def _on_reply_hello(self, message: WireMessage | Hello) -> None:
+    async def _on_reply_hello(self, message: Frame) -> None:
         """Handle the ``Hello`` of a dialed node that rejected or removed this one. Raises ``BadFrame``.
 
         Shielded from cancellation, because the ``Hello`` may not be sent again.
@@ -587,7 +684,7 @@ class TcpNetwork:
         self._refused += 1
         log.warning(log_events.PEER_STREAM_REFUSED, error=error, source=source)
 
-    def _check(self, message: WireMessage | Hello) -> Hello:
+    def _check(self, message: Frame) -> Hello:
         """Return the message if it is a valid ``Hello`` for this node; otherwise raise ``BadFrame``."""
         if not isinstance(message, Hello):
             raise BadFrame("the first frame of a stream must be a Hello")

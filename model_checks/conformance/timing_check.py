@@ -5,9 +5,10 @@ It needs only what a trace records, so simulated cores and real nodes are held t
 
 from __future__ import annotations
 
+import math
 from typing import NamedTuple
 
-from impl.raft.events import DiskSpace, Effects, Event, Forgot, Persisted, Read, Tick, Transfer
+from impl.raft.events import Contact, DiskSpace, Effects, Event, Forgot, Persisted, Read, Tick, Transfer
 from impl.raft.messages import (
     NO_ROUND,
     AppendEntries,
@@ -20,7 +21,7 @@ from impl.raft.messages import (
 )
 from impl.raft.observation import HiddenState, Observed
 from spec.raft.obligations import Timing
-from spec.raft.obligations.leadership import FORGOT, Leadership
+from spec.raft.obligations.leadership import FORGOT, Leadership, is_bridged
 from spec.raft.obligations.leases import Lease, VotePromise
 from spec.raft.obligations.transfers import Transfers, check_departure
 from spec.raft.rules import all_voters
@@ -60,6 +61,7 @@ class TimingCheck:
         self._term: _Term | None = None
 
         self._ticks = 0
+        self._leader_message_at = -math.inf
         self._now_ms = 0
         self._written = 0  # batches
         self._synced = 0
@@ -107,6 +109,10 @@ class TimingCheck:
         if type(message) is AppendEntries or type(message) is InstallSnapshot:
             if message.term >= term:
                 self._promise.renew(self._ticks)
+                self._leader_message_at = self._ticks
+        elif step.event == Contact(self._before.leader, term, self._before.leader):
+            if is_bridged(self._ticks - self._leader_message_at, self._timing):
+                self._promise.renew(self._ticks)
         elif type(message) is TimeoutNow and step.after.current_term > term:
             self._promise.release()
         self._promise.check(self._ticks, leads=step.after.role == LEADER, withholds_votes=step.hidden.promised)
@@ -125,12 +131,15 @@ class TimingCheck:
 
     def _note_contacts(self, term: _Term, step: TimedStep) -> None:
         message = step.message
+        event = step.event
         after = step.after
         if isinstance(message, AppendEntriesResponse | InstallSnapshotResponse) and message.term == after.current_term:
             term.leadership.answered(message.source, self._ticks)
             if message.round != NO_ROUND:
                 lease_ms = message.lease_ms if type(message) is AppendEntriesResponse else None
                 term.lease.answered(message.source, message.round, lease_ms)
+        elif type(event) is Contact and (event.term, event.leader_id) == (after.current_term, self._node_id):
+            term.leadership.contacted(event.peer, self._ticks)
 
         if step.configuration_index != self._configuration_index:
             term.leadership.reconfigure(step.configuration, self._ticks)
@@ -163,7 +172,7 @@ class TimingCheck:
         if type(event) is Transfer and not step.effects.refused:
             transfers.begin(event.target or target, step.configuration, last_index, self._ticks)
         elif type(event) is Tick:
-            transfers.expire(self._ticks)
+            transfers.expire(self._ticks, continues=target == transfers.target)
             if self._is_disk_full and target and not transfers.target:
                 transfers.begin(target, step.configuration, last_index, self._ticks)
             is_due = self._is_disk_full and not step.configuration.outgoing
@@ -171,7 +180,7 @@ class TimingCheck:
             transfers.check_full_disk(event.count, could_hand_over=could_hand_over)
 
         match_index = dict(step.after.match_index).get(target, 0)
-        transfers.check(target, _told_to_stand(step.effects), last_index, match_index)
+        transfers.check(target, _told_to_stand(step.effects), last_index, match_index, self._ticks)
 
     def _check_step_down(self, term: _Term, step: TimedStep) -> str:
         is_same_term = step.after.current_term == self._before.current_term

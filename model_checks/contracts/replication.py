@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
+from impl.raft.chunk_schedule import ChunkSchedule
 from impl.raft.log import RaftLog
 from impl.raft.progress import Progress
+from impl.raft.settings import Settings
 from model_checks.contracts.contract import bug, contract
 from model_checks.contracts.core_builders import base, entries, spec_log
 from spec.raft import rules
@@ -48,7 +50,7 @@ def apply_event(progress: Progress, kind: int, index: int, hint: int) -> None:
     elif kind == LOSS:
         progress.lost()
     elif kind == SNAPSHOT:
-        progress.begin_snapshot(base(index, 1))
+        progress.begin_snapshot(base(index, 1), ChunkSchedule(Settings(node_id=1), probe_ticks=1))
     else:
         progress.sent(progress.next + 1)
 

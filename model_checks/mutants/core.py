@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 from collections import deque
 from collections.abc import Callable, Sequence
+from copy import deepcopy
 from typing import Any
 
 from msgspec.structs import replace
@@ -309,9 +310,9 @@ def follower_acknowledges_before_fsync(original: Original, self: Core, message: 
 @bug("etcd/raft#54", (Progress, "probe"))
 def window_not_emptied(original: Original, self: Progress, next_index: int) -> None:
     """A leader wrongly keeps counting lost appends toward its limit on appends in flight to a follower."""
-    in_flight = self._in_flight.copy()
+    in_flight = deepcopy(self.in_flight)
     original(self, next_index)
-    self._in_flight = in_flight
+    self.in_flight = in_flight
 
 
 @bug("etcd/raft@49bac48", (Leader, "_send_append"))
@@ -642,7 +643,7 @@ def offset_of_another_snapshot(
     original(self, peer, progress, message)
 
 
-@bug(NO_SOURCE, (Leader, "_send_chunk"), into=OBLIGATION_BUGS)
+@bug(NO_SOURCE, (Leader, "_send_chunks"), into=OBLIGATION_BUGS)
 def snapshot_switched_midway(original: Original, self: Leader, peer: NodeId, progress: Progress) -> None:
     """A leader wrongly takes each chunk from its newest snapshot, even if the transfer began with an older one."""
     progress.snapshot = self._core.snapshot

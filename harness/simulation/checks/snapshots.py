@@ -10,6 +10,8 @@ from collections import Counter
 from dataclasses import dataclass, field
 from functools import partial
 
+from msgspec.structs import replace
+
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from impl.raft import Core
@@ -41,7 +43,7 @@ class SnapshotChecks:
         self._journal = journal
         self._terms: dict[int, int] = {}  # of the committed entries, by index
         self._configurations: dict[int, Configuration] = {}  # likewise
-        self._requests: set[tuple[int, SendChunk]] = set()  # each with the node that is to send it
+        self._requests: Counter[tuple[int, SendChunk]] = Counter()  # the largest size, by sender and sizeless request
         journal.observe(cluster.on_start, self._observe)
 
     def _observe(self, process: NodeProcess) -> None:
@@ -62,7 +64,8 @@ class SnapshotChecks:
         elif type(event) is ChunkStored:
             self._check_progress(process, node, event)
         for request in effects.chunks:
-            self._requests.add((process.node_id, request))
+            key = (process.node_id, replace(request, limit_bytes=0))
+            self._requests[key] = max(self._requests[key], request.limit_bytes)
         for chunk in effects.store:
             node.unstored_chunks[chunk.base] += 1
 
@@ -94,9 +97,8 @@ class SnapshotChecks:
 
     def _check_chunk(self, process: NodeProcess, chunk: InstallSnapshot) -> None:
         got = f"gets {len(chunk.data)} bytes at {chunk.offset} of snapshot {chunk.base.index} from node {chunk.source}"
-        limit_bytes = process.node.raft.limits.snapshot_chunk_bytes
-        request = SendChunk(chunk.target, chunk.term, chunk.base, chunk.offset, limit_bytes, chunk.round)
-        if (chunk.source, request) not in self._requests:
+        request = SendChunk(chunk.target, chunk.term, chunk.base, chunk.offset, 0, chunk.round)
+        if self._requests[chunk.source, request] < max(len(chunk.data), 1):
             self._fail(process, "snapshot-transfer", f"{got}, whose core did not request that in term {chunk.term}")
 
     def _check_progress(self, process: NodeProcess, node: _Node, stored: ChunkStored) -> None:

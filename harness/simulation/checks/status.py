@@ -21,7 +21,7 @@ STOPPING_ALARMS = frozenset(
 )
 SERVING_ALARMS = frozenset(
     {"state-disputed", "snapshot-lost", "snapshots-differ", "clock-skew", "log-end-lost", "foreign-peer"}
-    | {"replay-differs", "results-disputed", "snapshot-unverified"}
+    | {"replay-differs", "results-disputed", "snapshot-unverified", "long-round-trip"}
 )
 """The alarms that take a node out of service, and those that do not, as ``docs/operations/monitoring.md`` has them."""
 
@@ -74,7 +74,7 @@ def _reasons_to_refuse_reads(process: NodeProcess) -> Collection[str]:
         return {*reasons, "disk-full"}
     if core.leader_id and raft.driver.catch_up.backlog:
         return {*reasons, "catching-up"}
-    return {*reasons, ""}
+    return {*reasons, "read-timeout" if core.leader_id and raft.read_probe.has_failed else ""}
 
 
 def _possible_memberships(process: NodeProcess) -> Collection[str]:

@@ -29,6 +29,7 @@ from impl.raft.events import (
     ANY_COMMITTED,
     ChunkStored,
     Compact,
+    Contact,
     DiskSpace,
     Event,
     Forgot,
@@ -44,6 +45,7 @@ from impl.raft.events import (
     Token,
     Transfer,
     Unreachable,
+    Withdraw,
 )
 from impl.raft.invariants import view, violations
 from impl.raft.messages import NOBODY, AppendEntriesResponse, Base, HardState, InstallSnapshot, Message, NodeId
@@ -85,6 +87,7 @@ class Actions(InvariantChecker):
     max_in_flight_bytes: int = 8 * 1024 * 1024
     snapshot_bytes: int = 64
     snapshot_chunk_bytes: int = 1024 * 1024
+    max_in_flight_chunks: int = 3
     lease_ms: int = 0
     priorities: tuple[int, ...] = ()  # of the initial members; later ones get the highest
     batches_ticks: bool = False  # ``elapse`` delivers quiet ticks only before the next event, as a node does
@@ -136,6 +139,7 @@ class Actions(InvariantChecker):
             max_log_memory_bytes=self.max_log_memory_bytes,
             max_pending_reads=self.max_pending_reads,
             snapshot_chunk_bytes=self.snapshot_chunk_bytes,
+            max_in_flight_chunks=self.max_in_flight_chunks,
         )
 
     def _new_tokens(self, count: int) -> list[Token]:
@@ -200,6 +204,16 @@ class Actions(InvariantChecker):
             member.lease_reads.update(tokens)
         self._step(member, Read(tuple(tokens), lease, int(member.clock_ms)))
         return tokens
+
+    def withdraw(self, node_id: NodeId, token: Token) -> None:
+        self.journal.append(("withdraw", node_id, token))
+        self._step(self.members[node_id], Withdraw(token))
+
+    def contact(self, node_id: NodeId, peer: NodeId) -> None:
+        """Tell a node the term and the leader of a running peer, as a ping does."""
+        self.journal.append(("contact", node_id, peer))
+        sender = self.core(peer)
+        self._step(self.members[node_id], Contact(peer, sender.term, sender.leader_id))
 
     def unreachable(self, node_id: NodeId, peer: NodeId) -> None:
         self.journal.append(("unreachable", node_id, peer))

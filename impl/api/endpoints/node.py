@@ -8,6 +8,7 @@ from impl.api.routing import Operation
 from impl.http import problems
 from impl.http.application import Response
 from impl.http.problems import Problem
+from impl.node.pings import LONG_ROUND_TRIP
 
 METRICS_MEDIA_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 """The text format of Prometheus."""
@@ -30,6 +31,8 @@ NO_USERS = "The node rejects users because other machines can reach it and login
 NO_READS = {
     "disk-full": "The node's disk is full, so it serves only stale reads: free some disk space.",
     "catching-up": "The node has not applied the log yet: wait, and watch applied_index in /v1/status.",
+    "read-timeout": "The node knows a leader, but its reads time out: check the network between the nodes in both "
+    "directions, and the alarms in /v1/status.",
 }
 
 
@@ -63,7 +66,8 @@ class NodeEndpoints(EndpointGroup):
         if status.membership in NOT_A_MEMBER:
             raise Problem(problems.NOT_READY, NOT_A_MEMBER[status.membership].format(status=status))
         if not status.leader_id:
-            raise Problem(problems.NOT_READY, NO_LEADER)
+            distance = status.alarms.get(LONG_ROUND_TRIP.name)
+            raise Problem(problems.NOT_READY, f"The node knows no leader, and {distance}." if distance else NO_LEADER)
         if status.refuses_users:
             raise Problem(problems.NOT_READY, NO_USERS, members={"reason": status.refuses_users})
         if status.refuses_reads:

@@ -462,8 +462,8 @@ class Status(Body):
     peers: dict[int, str] = Field(description="Node id to HTTP address, this node included.")
     refuses_reads: str = Field(
         "",
-        description="Why the node serves only stale reads (`disk-full`, `catching-up`), or none (the name of an "
-        "alarm); otherwise empty.",
+        description="Why the node serves only stale reads (`disk-full`, `catching-up`, `read-timeout`), or none "
+        "(the name of an alarm); otherwise empty.",
     )
     needs_sessions: bool = Field(
         False, description="Whether login is required. If not, the `Telegraft-User` header is trusted."

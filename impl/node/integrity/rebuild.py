@@ -14,6 +14,7 @@ Raft is not involved: the node keeps its log and its vote, and goes on replicati
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
@@ -34,24 +35,22 @@ from impl.node.integrity.comparison import DIVERGED, Comparisons, Participation
 from impl.node.integrity.state_marker import DIFFERED, UNVERIFIED, create_marker, read_marker, remove_marker
 from impl.node.integrity.tally import TRUSTED
 from impl.node.service import NotDone
-from impl.node.snapshot_transfer import SnapshotTransfers
+from impl.node.snapshot_transfer import ChunkRequests, SnapshotTransfers
+from impl.raft.chunk_schedule import ChunkSchedule
 from impl.raft.messages import Base, NodeId
 from impl.runtime import log_events
 from impl.runtime.event_loop import Wakeup
 from impl.runtime.formats import FORMAT_6
 from impl.storage.errors import DiskFull
-from impl.storage.snapshots import Snapshot, SnapshotStore
+from impl.storage.snapshots import MAX_CHUNK_BYTES, Snapshot, SnapshotStore
 
 FETCH_KIND = 106
 CHUNK_KIND = 107
 """Kinds of messages between nodes. The numbers are part of the wire format."""
 
-
-RESEND_S = 1.0
-"""The time after which a chunk is requested again."""
-
 POLL_S = 0.05
 
+MIN_EXTRA_WAIT_S = 1.0
 MAX_EXTRA_WAIT_S = 300.0
 """A peer verifies its whole snapshot before the first chunk, and a node without a state cannot tell how long that
 takes. So it waits longer after each timeout, by up to this much."""
@@ -74,6 +73,7 @@ class _Fetch(msgspec.Struct, frozen=True, array_like=True):
     index: int
     offset: int
     accepts_stored: bool = False  # the newest snapshot will do, even if no majority can confirm it again
+    limit_bytes: int = MAX_CHUNK_BYTES  # from format 10 on; the sender has its own limit too
 
 
 class _Chunk(msgspec.Struct, frozen=True, array_like=True):
@@ -102,6 +102,7 @@ class Rebuilder:
     """Both sides of the rebuilding of a state."""
 
     data_dir: Path
+    tick_s: float
     store: SnapshotStore
     driver: Driver
     applier: Applier[Any]
@@ -120,9 +121,9 @@ class Rebuilder:
         self._has_diverged = Wakeup()
         self._source: NodeId | None = None  # of the snapshot that is being fetched
         self._extra_wait_s = 0.0
-        self._send_chunk, self._chunks = trio.open_memory_channel[_Chunk](1)
-        self._fetches: dict[NodeId, _Fetch] = {}
-        self._has_fetches = Wakeup()
+        self._send_chunk, self._chunks = trio.open_memory_channel[_Chunk](self.environment.limits.max_queued_chunks)
+        self._fetches: ChunkRequests[_Fetch] = ChunkRequests(self.environment.limits)
+        self._served: dict[NodeId, Snapshot] = {}  # the snapshot that each peer has last got a chunk of
         self._reason = read_marker(self.environment.disk, self.data_dir)
         if self._lacks_state:
             self.alarms.activate(DIVERGED, NO_STATE)
@@ -279,33 +280,42 @@ class Rebuilder:
 
     async def _fetch(self, source: NodeId, index: int) -> Base | None:
         """Download a snapshot at ``index`` or later from ``source``. Return its log position, or None on failure."""
-        request = _Fetch(index, 0, self._lacks_state)
+        timeout_s = self.comparisons.peer_timeout_s + self._extra_wait_s
+        schedule = ChunkSchedule(self.driver.core.settings, probe_ticks=math.ceil(timeout_s / 2 / self.tick_s))
+        accepts_stored = self._lacks_state
         progressed_s = trio.current_time()
-        while trio.current_time() < progressed_s + self.comparisons.peer_timeout_s + self._extra_wait_s:
-            self.notify(source, FETCH_KIND, msgspec.msgpack.encode(request))
-            chunk = await self._next_chunk(request)
-            if chunk is None:
-                continue
+        while (began_s := trio.current_time()) < progressed_s + timeout_s:
+            for offset, size_bytes in schedule.take_due():
+                request = _Fetch(index, offset, accepts_stored, size_bytes)
+                self.notify(source, FETCH_KIND, msgspec.msgpack.encode(request))
 
-            stored = await self.run_blocking(
-                self._incoming.store, chunk.base, chunk.offset, chunk.data, chunk.total_bytes
-            )
-            if stored.complete:
-                self._extra_wait_s = 0.0
-                return chunk.base
-            if not stored.bytes:
-                return None  # it arrived damaged
-            request = _Fetch(chunk.base.index, stored.bytes, request.accepts_stored)
-            progressed_s = trio.current_time()
+            chunk = await self._next_chunk(index, schedule.stored_bytes)
+            stored_bytes = schedule.stored_bytes
+            if chunk is not None:
+                stored = await self.run_blocking(
+                    self._incoming.store, chunk.base, chunk.offset, chunk.data, chunk.total_bytes
+                )
+                if stored.complete:
+                    self._extra_wait_s = 0.0
+                    return chunk.base
+                if not stored.bytes:
+                    return None  # it arrived damaged
+                index = chunk.base.index
+                stored_bytes = stored.bytes
+                progressed_s = trio.current_time()
 
-        self._extra_wait_s = min(2 * self._extra_wait_s + RESEND_S, MAX_EXTRA_WAIT_S)
+            schedule.tick(int(trio.current_time() / self.tick_s) - int(began_s / self.tick_s))
+            schedule.reported(stored_bytes)
+
+        self._extra_wait_s = min(2 * self._extra_wait_s + MIN_EXTRA_WAIT_S, MAX_EXTRA_WAIT_S)
         return None
 
-    async def _next_chunk(self, request: _Fetch) -> _Chunk | None:
-        """Return the chunk that answers ``request``, or None if none arrives within ``RESEND_S``."""
-        with trio.move_on_after(RESEND_S):
+    async def _next_chunk(self, index: int, offset: int) -> _Chunk | None:
+        """Return the chunk at this position or the first of a later snapshot, if one arrives within ``POLL_S``."""
+        with trio.move_on_after(POLL_S):
             async for chunk in self._chunks:
-                if (chunk.base.index, chunk.offset) >= (request.index, request.offset):  # otherwise, it is a duplicate
+                begins_later = chunk.base.index > index and chunk.offset == 0
+                if begins_later or (chunk.base.index, chunk.offset) == (index, offset):
                     return chunk
         return None
 
@@ -319,29 +329,32 @@ class Rebuilder:
     def receive_fetch(self, source: NodeId, body: bytes) -> None:
         if self.driver.core.configuration.member(source) is not None:
             with suppress(msgspec.MsgspecError, ValueError, RecursionError):
-                self._fetches[source] = msgspec.msgpack.decode(body, type=_Fetch)
-                self._has_fetches.notify()
+                self._fetches.put(source, msgspec.msgpack.decode(body, type=_Fetch))
 
     async def serve(self) -> None:
         """Background task: send the chunks that peers ask for."""
         while True:
-            await self._has_fetches.wait()
-            while self._fetches:
-                peer = next(iter(self._fetches))
-                with suppress(NotDone):  # the snapshot is gone, and the peer asks again
-                    await self._serve(peer, self._fetches.pop(peer))
+            peer, request = await self._fetches.take()
+            with suppress(NotDone):  # the snapshot is gone, and the peer asks again
+                await self._serve(peer, request)
 
     async def _serve(self, peer: NodeId, request: _Fetch) -> None:
-        """Send ``peer`` the requested chunk of a confirmed snapshot, or the first chunk if there is a newer one."""
-        snapshot = self.snapshotter.newest if request.accepts_stored else None
+        """Send ``peer`` the requested chunk of a confirmed snapshot, or else the first chunk of a newer one."""
+        snapshot = self._served.pop(peer, None)
+        if snapshot is None or snapshot.base.index != request.index or not request.offset:
+            snapshot = self.snapshotter.newest if request.accepts_stored else None
         if snapshot is None or snapshot.base.index < request.index or not self.snapshotter.may_send(snapshot.base):
             snapshot = await self.snapshotter.confirmed(request.index)
         if snapshot is None:
+            self._fetches.discard(peer)  # each would cost another comparison
             return
 
         offset = request.offset if snapshot.base.index == request.index else 0
         self.transfers.note_request(peer, snapshot.base.index, offset)
-        limit_bytes = self.environment.limits.snapshot_chunk_bytes
+        limit_bytes = min(max(request.limit_bytes, 1), self.environment.limits.snapshot_chunk_bytes)
         with self.snapshotter.held(snapshot):
             data = await self.snapshotter.read(snapshot, offset, limit_bytes, reverify=offset == 0)
+        if offset == 0:
+            self._fetches.discard(peer)  # they were made without this chunk, and would each verify the file again
+        self._served[peer] = snapshot
         self.notify(peer, CHUNK_KIND, msgspec.msgpack.encode(_Chunk(snapshot.base, offset, data, snapshot.size_bytes)))

@@ -35,7 +35,7 @@ from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft.messages import Member
 from impl.runtime.output import leaf_exceptions
 from impl.storage.identity import IDENTITY_FILE
-from impl.transport.framing import Forward, FrameReader, Hello
+from impl.transport.framing import Forward, FrameReader, Hello, Ping, PingHello
 
 OPTIONS = {"check_invariants": True, "tick_ms": 20, "heartbeat_ticks": 3, "election_ticks": 15}
 """The production timeouts with half as many ticks."""
@@ -275,7 +275,7 @@ class ScriptedCluster(SimulatedCluster):
         self.dropped = set()
         """The pairs of sender and receiver whose messages are lost, while their connection stays up."""
         self.observe_send = None
-        """Called with the sender and each message that it writes to a peer connection."""
+        """Called with the sender and each message that it writes to a main stream."""
         self._serving = {}  # node id -> its process, once that listens
         self._starting = defaultdict(lambda: trio.open_memory_channel(1))  # process -> the outcome of its start
         self._requests = defaultdict(set)  # process -> the scopes of ``while_up``
@@ -404,7 +404,7 @@ class ScriptedCluster(SimulatedCluster):
     def _decode(self, sock, data):
         if self.observe_send is not None and sock.getpeername()[1] == PEER_PORT:
             for message in self._frames[sock].feed(data):
-                if not isinstance(message, Hello):
+                if not isinstance(message, Hello | PingHello | Ping):
                     self.observe_send(message.source, message)
 
     # --- requests ----------------------------------------------------------------------------------------------------

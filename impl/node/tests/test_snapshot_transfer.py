@@ -125,7 +125,8 @@ async def test_old_snapshot_is_renewed_once_for_each_transfer_that_interrupts_no
         return not parts.sent
 
     parts.is_old = True
-    assert [await is_renewed(offset, 2) for offset in (0, 0, 6, 0)] == [True, False, False, True]
+    assert [await is_renewed(offset, 2) for offset in (0, 0, 6)] == [True, False, False]
+    assert not await is_renewed(0, 2), "it resumes on a new connection"
     assert not await is_renewed(0, 3)
     await trio.sleep(DEFAULT_LIMITS.transfer_active_s)
     assert await is_renewed(0, 4)

@@ -318,7 +318,7 @@ async def test_no_snapshot_is_taken_while_one_is_sent(tmp_path, virtual_clock):
     """It would take the place of the one that is being sent."""
     async with chatting(tmp_path, **OFTEN) as chat:
         cluster, leader = chat.cluster, chat.leader
-        away, _ = await stop_one_behind_a_snapshot(chat)
+        away, _ = await stop_one_behind_a_snapshot(chat, CHUNK_BYTES // DEFAULT_LIMITS.max_queued_chunks)
         taken = leader.statistics().snapshots.taken
         cluster.network.extra_latency_s[cluster.machines[away].host] = 0.05
         node = await cluster.start(away)
@@ -347,7 +347,9 @@ async def test_chunks_that_arrive_faster_than_a_disk_stores_them_are_dropped(tmp
 @pytest.mark.long
 async def test_a_slow_member_is_served_from_the_log_which_is_shortened_all_the_same(tmp_path, virtual_clock):
     """It is always further behind than ``keep_entries``, and takes what it is sent: it needs no snapshot."""
-    async with chatting(tmp_path, snapshot_entries=160, keep_entries=5) as chat:
+    async with chatting(
+        tmp_path, limits=Limits(max_in_flight_appends=64), snapshot_entries=160, keep_entries=5
+    ) as chat:
         leader, slow = chat.leader, chat.followers[0]
         chat.cluster.machines[slow].disk_delay_s = 0.06
         unsent = 0

@@ -67,7 +67,7 @@ def broken_state(name: str) -> Core:
         case "in_flight_adds_up":
             core.leader = Leader(core)
             core.leader.progress = {2: Progress(2, 64), 3: Progress(2, 64)}
-            core.leader.progress[2]._in_flight_bytes = 7
+            core.leader.progress[2].in_flight.size_bytes = 7
         case "leader_knows_its_members":
             core.leader = Leader(core)
             core.leader.progress = {2: Progress(2, 64), 3: Progress(2, 64, incarnation=5)}

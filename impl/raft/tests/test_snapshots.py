@@ -362,7 +362,7 @@ def test_7_a_member_that_lacks_compacted_entries_gets_a_snapshot_in_chunks() -> 
     core, chunk = behind()
     assert (chunk.target, chunk.term, chunk.base, chunk.offset, chunk.limit_bytes) == (3, 1, base(8, 1), 0, 100)
     assert core.statistics().peers[3].state == "snapshot"
-    assert [c.offset for c in stored(core, 8, 100).chunks] == [100]
+    assert [c.offset for c in stored(core, 8, 100).chunks] == list(range(100, 900, 100))
     assert stored(core, 8, 100).chunks == [], "an answer that comes twice sends nothing"
     assert core.statistics().peers[3].snapshot_offset_bytes == 100
     assert [c.offset for c in stored(core, 8, 0).chunks] == [0], "damaged there: it starts over"
@@ -373,11 +373,12 @@ def test_7_a_member_that_lacks_compacted_entries_gets_a_snapshot_in_chunks() -> 
     assert [(m.prev_log_index, len(m.entries)) for m in appends(effects, 3)] == [(8, core.log.last_index - 8)]
 
 
-def test_7_a_chunk_is_sent_again_after_an_election_timeout_without_an_answer() -> None:
+def test_7_only_one_byte_is_sent_again_after_an_election_timeout_without_an_answer() -> None:
     core, chunk = behind()
     again = [beat(core, 2).chunks for _ in range(20)]
     assert [number for number, chunks in enumerate(again, 1) if chunks] == [10, 20]
-    assert again[9] == [replace(chunk, round=again[9][0].round)]
+    assert again[9] == [replace(chunk, limit_bytes=1, round=again[9][0].round)]
+    assert [(c.offset, c.limit_bytes) for c in stored(core, 8, 1).chunks] == [(1, 100)], "the chunk was lost"
 
 
 def test_7_a_member_that_does_not_answer_is_sent_no_chunk_with_every_round() -> None:

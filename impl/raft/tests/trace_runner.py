@@ -42,6 +42,7 @@ SETTINGS = {
     "lease-ms": "lease_ms",
     "snapshot": "snapshot_bytes",
     "piece": "snapshot_chunk_bytes",
+    "pieces": "max_in_flight_chunks",
 }
 """What ``cluster`` may set, and the world's name for it."""
 

@@ -9,9 +9,10 @@ from msgspec import msgpack, structs
 from impl.runtime import log_events
 from impl.runtime.formats import PEER_PROTOCOL
 from impl.runtime.node_ids import MAX_NODE_ID
+from impl.transport.framing import Forward, Ping, PingHello, encode
 from impl.transport.links import MAX_STRANGERS
 from impl.transport.stream import LINGER_TIMEOUT_S
-from impl.transport.tcp import FRAME_TIMEOUT_S, HELLO_TIMEOUT_S
+from impl.transport.tcp import FRAME_STEP_BYTES, FRAME_TIMEOUT_S, HELLO_TIMEOUT_S
 from impl.transport.tests.simulated_hosts import PROMPT_S, Wire, host_of, simulated_hosts
 from impl.transport.tests.simulated_peers import (
     RUN_ID,
@@ -112,7 +113,7 @@ async def test_hello_of_the_first_release_claims_nothing(node, virtual_clock):
 @each_of(BAD_FRAMES | BAD_HELLOS | BAD_ADDRESSES)
 async def test_stream_that_begins_badly_is_refused(hosts, node, data, virtual_clock):
     wire = await visit(hosts, data + message_frame(MEMBER))
-    assert_refused(hosts, node, wire, source=None)
+    assert_refused(hosts, node, wire, source=STRANGER if data in BAD_ADDRESSES.values() else None)
 
 
 @each_of(BAD_FRAMES | {"second Hello": hello_frame(STRANGER), "other source": message_frame(MEMBER)})
@@ -204,3 +205,44 @@ async def test_trickling_frame_must_be_complete_within_its_timeout(
     await trio.sleep(2 * timeout_s)  # silence between frames has no limit
     node.heard.clear()
     assert await is_heard(node, wire, STRANGER) == (share < 1)
+
+
+async def test_large_frame_may_take_long_while_it_keeps_arriving(hosts, node, virtual_clock):
+    wire = await visit(hosts, hello_frame(STRANGER))
+    message = Forward(0, STRANGER, 1, RUN_ID, 1, 0, bytes(2 * FRAME_STEP_BYTES), 0)
+    data = encode(message)
+    step = FRAME_STEP_BYTES // 16
+    for start in range(0, len(data), step):
+        await trio.sleep_until(start / FRAME_STEP_BYTES * 0.9 * FRAME_TIMEOUT_S)
+        await wire.send(data[start : start + step])
+    assert node.heard.pop() == message
+
+
+def ping_from(source):
+    return Ping(source, 1, term=1, leader_id=0, sent_s=0.0, is_reply=False)
+
+
+@pytest.mark.parametrize("hello", [PingHello(STRANGER, RUN_ID), PingHello(MEMBER, "another process")])
+async def test_pings_of_a_process_that_was_not_admitted_are_not_heard(hosts, node, hello, virtual_clock):
+    wire = await visit(hosts, encode(hello) + encode(ping_from(hello.source)))
+    assert wire.is_dropped
+    assert not node.heard
+
+
+@pytest.mark.parametrize("ending", ["main stream ends", "replaced", "another message"])
+async def test_stream_of_pings_is_heard_until_it_must_end(hosts, node, ending, virtual_clock):
+    main = await visit(hosts, hello_frame(STRANGER))
+    hello = encode(PingHello(STRANGER, node.hellos[-1].run_id))
+    wire = await visit(hosts, hello + encode(ping_from(STRANGER)))
+    assert node.heard.pop() == ping_from(STRANGER)
+    assert await is_heard(node, main, STRANGER)
+
+    if ending == "main stream ends":
+        main.socket.close()
+        await trio.sleep(PROMPT_S)
+    elif ending == "replaced":
+        await visit(hosts, hello)
+    else:
+        await wire.send(message_frame(STRANGER))
+        assert_refused(hosts, node, wire, STRANGER)
+    assert wire.is_dropped

@@ -52,6 +52,7 @@ OPTIONS = {
     "max_pending_reads": 2,
     "max_log_memory_bytes": 20,
     "snapshot_chunk_bytes": 40,
+    "max_in_flight_chunks": 1,
 }
 
 # --- scenes ----------------------------------------------------------------------------------------------------------
@@ -63,8 +64,10 @@ def reads(world):
     world.read(1, lease=True)
     world.read(2, 3)
     world.settle()
-    world.read(2)
+    (token,) = world.read(2)
     world.tick(2, 3, entropy=2)
+    world.withdraw(2, token)
+    world.contact(2, 1)
     world.read(1)
     world.tick(1, 6)
 

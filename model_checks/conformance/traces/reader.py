@@ -45,6 +45,7 @@ PLAIN_EVENTS = (
     events.Transfer,
     events.DiskSpace,
     events.Withdraw,
+    events.Contact,
     events.Loaded,
     events.Forgot,
 )

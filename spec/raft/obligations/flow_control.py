@@ -8,6 +8,9 @@ from typing import NamedTuple
 from spec.raft.obligations import Breach
 from spec.raft.state import Id
 
+MIN_WINDOW_BYTES = 32 * 1024
+"""A leader may narrow a window to suit a slow link, but not below this."""
+
 
 class Bound(NamedTuple):
     """A limit on a number of items and on their size."""
@@ -56,7 +59,7 @@ class Window:
 
     def check_unsent(self, index: int, in_flight: Sequence[int], *, is_loading: bool) -> None:
         """An entry waits only for room in the window, or to be read from disk."""
-        if self._window.has_room(in_flight) and not is_loading:
+        if self._window.has_room(in_flight) and sum(in_flight) < MIN_WINDOW_BYTES and not is_loading:
             detail = f"does not send entry {index} to node {self._receiver}, although its window has room"
             raise Breach("stalled-replication", detail)
 

@@ -9,10 +9,23 @@ from spec.raft.state import Configuration, Id
 HUNG_DISK_TIMEOUTS = 5
 """Election timeouts without a sync after which a disk counts as hung."""
 
+CONTACT_TIMEOUTS = 10
+"""Election timeouts after a server's last message in which a contact with it counts."""
+
 FORGOT = "its incarnation has ended"
 HUNG_DISK = "its disk hangs"
 NO_QUORUM = "no quorum answers"
 REMOVED = "it is no longer a voter"
+
+
+def is_bridged(silent_ticks: float, timing: Timing) -> bool:
+    """Return whether a *contact* between a leader and its follower counts, after this long without a message.
+
+    A contact is a sign of life that overtakes delayed messages. It postpones an election and a step-down as a message
+    would, but confirms no entry, read or lease. It counts only for a while, so that a leader whose messages never
+    arrive is replaced.
+    """
+    return silent_ticks < CONTACT_TIMEOUTS * timing.election_ticks
 
 
 class Leadership:
@@ -24,6 +37,7 @@ class Leadership:
         self._elected_at = now
         self._supported_at = now  # when it last had responses of a quorum from within an election timeout
         self._answered_at: dict[Id, int] = {}
+        self._heard_at: dict[Id, int] = {}  # by a response or a contact
         self._sent_at: dict[Id, int] = {}
         self.reconfigure(configuration, now)
 
@@ -34,6 +48,11 @@ class Leadership:
     def answered(self, j: Id, now: int) -> None:
         """Note a response of this term. A rejection and the response to a snapshot chunk count too."""
         self._answered_at[j] = now
+        self._heard_at[j] = now
+
+    def contacted(self, j: Id, now: int) -> None:
+        if j in self._answered_at and is_bridged(now - self._answered_at[j], self._timing):
+            self._heard_at[j] = now
 
     def sent_append(self, j: Id, now: int) -> None:
         if j in self._sent_at:
@@ -78,7 +97,7 @@ class Leadership:
 
     def _hears_quorum(self, now: int) -> bool:
         since = now - self._timing.election_ticks
-        heard = [j for j, at in self._answered_at.items() if at >= since]
+        heard = [j for j, at in self._heard_at.items() if at >= since]
         return is_quorum(self._configuration, [self._id, *heard])
 
     def _check_heartbeat(self, j: Id, now: int) -> None:

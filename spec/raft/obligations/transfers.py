@@ -27,14 +27,16 @@ class Transfers:
     def __init__(self, timing: Timing) -> None:
         self._timing = timing
         self.target: Id = NOBODY
+        self._earliest_end = 0
         self._deadline = 0
         self._last_index = 0
         self._has_told_target = False
         self._idle_ticks = 0  # for which it could have begun a transfer that it needs
 
-    def expire(self, now: int) -> None:
-        """A transfer lasts one election timeout."""
-        if now >= self._deadline:
+    def expire(self, now: int, *, continues: bool) -> None:
+        """A transfer lasts an election timeout. It may last another from when the target is told to stand, since
+        catching up and standing take a round trip each."""
+        if now >= (self._deadline if continues else self._earliest_end):
             self.target = NOBODY
 
     def begin(self, target: Id, configuration: Configuration, last_index: int, now: int) -> None:
@@ -44,11 +46,12 @@ class Transfers:
         if target not in configuration.voters or configuration.outgoing:
             raise Breach("wrong-transfer", f"begins a transfer to node {target} under {configuration}")
         self.target = target
-        self._deadline = now + self._timing.election_ticks
+        self._earliest_end = now + self._timing.election_ticks
+        self._deadline = self._earliest_end
         self._last_index = last_index
         self._has_told_target = False
 
-    def check(self, target: Id, told: Sequence[Id], last_index: int, match_index: int) -> None:
+    def check(self, target: Id, told: Sequence[Id], last_index: int, match_index: int, now: int) -> None:
         """During a transfer the log does not grow, and the target is told to stand as soon as it has all of it."""
         if target and target != self.target:
             raise Breach("leader-timer", f"has an expired or unrequested transfer to node {target}")
@@ -65,6 +68,7 @@ class Transfers:
             raise Breach("wrong-transfer", f"hands over to node {target}, which lacks entries")
         if told:
             self._has_told_target = True
+            self._deadline = now + self._timing.election_ticks
         if match_index == last_index and not self._has_told_target:
             raise Breach("wrong-transfer", f"does not hand over to node {target}, which has caught up")
 

@@ -6,7 +6,7 @@ import math
 
 from harness.simulation.core.contract.history import History
 from harness.simulation.core.invariants import is_quorum
-from impl.raft.events import Effects, Event, Tick
+from impl.raft.events import Contact, Effects, Event, Tick
 from impl.raft.messages import (
     NOBODY,
     AppendEntries,
@@ -21,6 +21,7 @@ from impl.raft.messages import (
 from impl.raft.settings import MAX_PRIORITY
 from model_checks.conformance import refinement_mapping
 from spec.raft.obligations.elections import check_candidacy, check_timer
+from spec.raft.obligations.leadership import is_bridged
 from spec.raft.rules import replaced_members
 
 CARRY_A_TERM = (AppendEntries, AppendEntriesResponse, InstallSnapshot, InstallSnapshotResponse, RequestVoteResponse)
@@ -32,6 +33,7 @@ class ElectionRules:
         self._history = history
         self._core = history.core
         self._heard_leader_at = 0 if history.term else -math.inf  # a restarted node must assume that it just has
+        self._leader_message_at = -math.inf
         self._timer_reset_at = 0
         self._supporters: set[NodeId] = set()  # in the current pre-vote or election
         self._right_answers: set[tuple[NodeId, int, bool, bool]] = set()  # candidate, term, pre-vote, granted
@@ -53,7 +55,10 @@ class ElectionRules:
             must_stand = not history.was_leader and self._check_timer()
         elif type(message) is AppendEntries or type(message) is InstallSnapshot:
             if message.term == term:
+                self._leader_message_at = history.ticks
                 self._check_following(message.source)
+        elif type(event) is Contact:
+            self._check_contact(event)
         elif type(message) is RequestVote:
             term = self._check_vote(message)
             if (message.pre_vote or message.term <= term) and not (effects.send or history.unsynced):
@@ -101,6 +106,12 @@ class ElectionRules:
         self._supporters = {self._core.node_id}
         self._heard_leader_at = -math.inf
         self._timer_reset_at = self._history.ticks
+
+    def _check_contact(self, contact: Contact) -> None:
+        history = self._history
+        is_from_leader = contact == Contact(history.leader_id, history.term, history.leader_id)
+        if is_from_leader and is_bridged(history.ticks - self._leader_message_at, history.timing):
+            self._check_following(contact.peer)
 
     def _check_following(self, leader_id: NodeId) -> None:
         self._heard_leader_at = self._history.ticks

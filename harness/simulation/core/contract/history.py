@@ -139,7 +139,8 @@ class History:
         settings = self.core.settings
         append = Bound(settings.max_entries_per_append, settings.max_append_bytes)
         window = Bound(settings.max_in_flight_appends, settings.max_in_flight_bytes)
-        chunks = ChunkStream(member.node_id, settings.election_ticks, settings.snapshot_chunk_bytes)
+        chunk_window = Bound(settings.max_in_flight_chunks, settings.max_in_flight_bytes)
+        chunks = ChunkStream(member.node_id, settings.election_ticks, settings.snapshot_chunk_bytes, chunk_window)
         return Peer(member.incarnation, Window(member.node_id, append, window), chunks, Acknowledgments(member.node_id))
 
     def _must_ignore(self, message: Message) -> bool:

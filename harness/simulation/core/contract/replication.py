@@ -189,7 +189,7 @@ class ReplicationRules:
                 continue
 
             # Each append in flight has at least one unacknowledged entry.
-            sizes = progress.in_flight_sizes[: progress.next - 1 - acknowledged]
+            sizes = progress.in_flight.sizes[: progress.next - 1 - acknowledged]
             is_loading = peer.is_loading and not self._has_entry_at_hand(node_id, progress.next, event)
             peer.window.check_unsent(progress.next, sizes, is_loading=is_loading)
 

@@ -186,7 +186,7 @@ class SummingMachine(ScriptedMachine):
     def stored_content(self):
         """Return the state in the newest snapshot."""
         file = self.disk.read_file(self.raft.snapshotter.newest.path)
-        return msgspec.json.decode(file[file.index(b'{"applied_index"') : file.index(PADDING)], type=Content)
+        return msgspec.json.decode(file[file.index(b'{"applied_index"') : file.index(PADDING[:100])], type=Content)
 
     def damage(self, unreadable_at=""):
         self.was_damaged = True

@@ -1,0 +1,130 @@
+"""Complete nodes on long and slow links, with the production timeouts."""
+
+import re
+from dataclasses import replace
+
+import pytest
+import trio
+
+from harness.simulation.cluster.machines import SIMULATED_LIMITS
+from harness.simulation.runtime.links import Link
+from impl.node.integrity.tests import summing_cluster
+from impl.node.tests.chatting import chatting
+from impl.node.tests.scripted_cluster import direct, until
+from impl.node.tests.snapshotting import files
+from impl.raft.messages import AppendEntries, ReadIndex
+from impl.transport.framing import Ping
+
+pytestmark = pytest.mark.long
+
+
+def leaders_seen(cluster):
+    return [node.statistics().driver.leader_changes for node in cluster.nodes.values()]
+
+
+@pytest.mark.parametrize(("format_number", "is_bridged"), [(10, True), (9, False)])
+async def test_pings_keep_the_leader_while_messages_are_held_up(format_number, is_bridged, tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        for machine in chat.cluster.machines.values():
+            machine.release = {"format": format_number}
+            machine.restart()
+        machines = await chat.cluster.by_role()
+        await trio.sleep(0.5)
+        before = leaders_seen(chat.cluster)
+
+        for machine in machines:
+            machine.route = lambda message: direct(message) if type(message) is Ping else []
+        await trio.sleep(2.0)
+        assert all(machine.node.status().leader_id for machine in machines) == is_bridged
+        assert leaders_seen(chat.cluster) == before
+
+        await trio.sleep(2.0)
+        assert not any(machine.node.status().leader_id for machine in machines), "pings alone keep no leader"
+
+
+async def test_a_round_trip_beyond_the_timeout_raises_an_alarm_until_it_is_short_again(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        chat.cluster.set_links(Link(round_trip_s=0.7))
+        await chat.cluster.stop(chat.leader_id)
+        nodes = chat.cluster.nodes.values()
+        await until(lambda: all(node.status().alarms for node in nodes), within_s=10)
+        for node in nodes:
+            assert re.search(r"takes 7\d\d ms.*election_ticks = 3\d0 ", node.status().alarms["long-round-trip"])
+
+        chat.cluster.set_links(Link(round_trip_s=0.2))
+        await until(lambda: not any(node.status().alarms for node in nodes), within_s=4)
+
+
+@pytest.mark.parametrize("lost", ["all its messages", "requests", "entries"])
+async def test_a_follower_that_hears_its_leader_but_cannot_read_is_not_ready(lost, tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        leader, follower, _ = await chat.cluster.by_role()
+        await trio.sleep(0.5)  # for the streams of pings
+
+        def is_lost(message):
+            if lost == "all its messages":
+                return message.source == follower.node_id
+            if lost == "requests":
+                return type(message) is ReadIndex
+            return type(message) is AppendEntries and message.entries and message.target == follower.node_id
+
+        leader.route = follower.route = lambda message: [] if is_lost(message) else direct(message)
+        await chat.post()
+        if lost != "all its messages":
+            assert (await follower.execute(chat.query, timeout_s=0.1)).reason == "read-timeout"
+        await trio.sleep(5.5)
+        response = await follower.http("GET", "/readyz")
+        assert (response.status_code, response.json()["reason"]) == (503, "read-timeout")
+        assert follower.node.statistics().raft.pending_reads <= 1, "reads past their deadline are gone"
+
+        leader.route = follower.route = direct
+        await trio.sleep(1.0)
+        assert (await follower.http("GET", "/readyz")).status_code == 200
+
+
+async def test_leadership_is_transferred_at_200_ms_with_a_write_in_flight(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        leader, target, _ = await chat.cluster.by_role()
+        chat.cluster.set_links(Link(round_trip_s=0.2))
+        await leader.execute(chat.new_message(), timeout_s=0.01)
+        assert await leader.call(leader.node.transfer, target.node_id, timeout_s=2.0) is None
+        assert (await chat.cluster.by_role())[0] is target
+
+
+async def test_a_transfer_outlasts_backups_and_a_lost_connection(tmp_path, virtual_clock):
+    limits = replace(SIMULATED_LIMITS, snapshot_chunk_bytes=100, max_queued_chunks=2, transfer_active_s=1.0)
+    async with chatting(tmp_path, limits=limits, keep_entries=0) as chat:
+        leader, _, far = await chat.cluster.by_role()
+        with far.down():
+            await chat.send_many(leader.node, "a", 30)
+            size_bytes = len(await leader.backup())
+            chat.cluster.set_links(Link(round_trip_s=0.2), distant_node=far.node_id)
+        await until(lambda: leader.node.statistics().transfers.sent_bytes > 500)
+
+        for _ in range(3):
+            await chat.post()
+            await leader.backup()
+        assert len(files(chat.cluster, leader.node)) == 2
+        leader.raft.on_loss(far.node_id)
+
+        await chat.cluster.by_role()
+        assert leader.node.statistics().transfers.sent_bytes <= size_bytes + 300
+        await until(lambda: len(files(chat.cluster, leader.node)) == 1, within_s=2)
+        assert leader.raft.driver.core.log.base.index == leader.node.statistics().snapshots.newest_index
+
+
+@pytest.mark.parametrize("link", [Link(round_trip_s=0.01, mbit_per_s=2), Link(round_trip_s=0.2, mbit_per_s=5)])
+async def test_a_diverged_node_fetches_a_snapshot_once_at_the_speed_of_its_link(
+    link, tmp_path, virtual_clock, monkeypatch
+):
+    size_bytes = 2 << 20
+    monkeypatch.setattr(summing_cluster, "PADDING", b" " * size_bytes)
+    monkeypatch.setattr(summing_cluster, "LIMITS", replace(summing_cluster.LIMITS, snapshot_chunk_bytes=1 << 20))
+    async with summing_cluster.summing(tmp_path) as (cluster, leader, other, far):
+        cluster.set_links(link, distant_node=far.node_id)
+        far.damage()
+        await cluster.write()
+        await until(lambda: far.files_in("snapshots.fetched"))
+        await until(lambda: far.rebuilds, within_s=1.3 * size_bytes * 8 / 1e6 / link.mbit_per_s)
+        carried = [cluster.network.bottleneck((source.host, far.host)).carried_bytes for source in (leader, other)]
+        assert sum(carried) < 1.1 * size_bytes
