@@ -48,7 +48,11 @@ class Slot(NamedTuple):
 
     start_s: float
     is_full: bool  # the chunk has ``CHUNK_BYTES``
-    is_alone: bool  # no other was in flight at its start
+    ahead: int  # the chunks that were in flight at its start
+
+    @property
+    def is_alone(self) -> bool:
+        return not self.ahead
 
 
 class _RecentMinimum:
@@ -130,7 +134,7 @@ class ChunkWindow:
                         await self._has_left.wait()
                     ready_s = min(start_s, trio.current_time())  # so that late timers do not add up
 
-                slot = Slot(trio.current_time(), is_full, is_alone=not self._in_flight)
+                slot = Slot(trio.current_time(), is_full, ahead=self._in_flight)
                 self._is_measuring |= slot.is_full and slot.is_alone
                 self._last_start_s = ready_s
                 self._last_bytes = size_bytes
@@ -166,13 +170,13 @@ class ChunkWindow:
                 self._base.record(taken_s, may_replace=slot.is_alone)
             if slot.is_full and slot.is_alone:
                 self._is_measuring = False
-            self._resize(taken_s, may_grow=is_committed)
+            self._resize(slot, taken_s, may_grow=is_committed)
 
             self._in_flight -= 1
             self._has_left.set()
             self._has_left = trio.Event()
 
-    def _resize(self, taken_s: float, *, may_grow: bool) -> None:
+    def _resize(self, slot: Slot, taken_s: float, *, may_grow: bool) -> None:
         round_trip_s = self._round_trip_s()
         queued_s = max(taken_s - (self._base.value_s or round_trip_s), 0)
         self._queued_s = queued_s
@@ -180,6 +184,8 @@ class ChunkWindow:
         tolerated_s = min(max(round_trip_s / 2, MIN_TOLERATED_S), MAX_TOLERATED_S)
         is_in_use = (1 + MAX_GROWTH) * self._in_flight > self._slots  # an unused window proves nothing
         if queued_s > tolerated_s:
-            self._slots = max(self._slots - queued_s / taken_s, 1)
+            # Late chunks keep arriving after the window has shrunk enough. It must still hold what the links carry.
+            carried = (slot.ahead + 1) * (taken_s - queued_s + tolerated_s) / taken_s
+            self._slots = max(self._slots - queued_s / taken_s, min(carried, self._slots), 1)
         elif may_grow and is_in_use:
             self._slots = min(self._slots + MAX_GROWTH * (1 - queued_s / tolerated_s), self._max_slots)
