@@ -14,7 +14,10 @@ from weakref import WeakKeyDictionary, WeakSet
 import msgspec
 
 from impl.api.auth.sessions import SessionService
+from impl.api.endpoints import base as endpoints
+from impl.chat.chunk_window import ChunkWindow
 from impl.chat.commands import (
+    CHUNK_BYTES,
     Command,
     DeleteChat,
     Done,
@@ -38,8 +41,11 @@ from impl.node import reasons
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.writes import Writes
 from impl.raft import Core
+from impl.raft.chunk_schedule import ChunkSchedule
 from impl.raft.events import Accepted
 from impl.raft.messages import Base, Entry, HardState
+from impl.raft.read_index_requests import ReadIndexRequests
+from impl.runtime.event_loop import current_time
 from impl.storage.wal import Recovered, Wal
 from model_checks.mutants import Bug, Original, Replacement, Wrapper, injected, wrap
 from model_checks.mutants.demo_bug_names import DEMONSTRATED, FALSE_FAILURE
@@ -210,7 +216,64 @@ def _serving_former_members(original: Original, state: Any, request: Any) -> Any
     return original(state, request)
 
 
-BUGS = SUBSCRIPTION_BUGS | _by_name(
+_asked_s: WeakKeyDictionary[ReadIndexRequests, dict[int, float]] = WeakKeyDictionary()
+"""When a follower sent each request for a read index, by its number."""
+
+_READ_INDEX_TIMEOUT_S = 0.3
+_WHOLE_CHUNK_BYTES = 1024 * 1024
+
+
+def _timing_request(original: Original, self: ReadIndexRequests) -> Any:
+    number = original(self)
+    _asked_s.setdefault(self, {})[number] = current_time()
+    return number
+
+
+def _without_late_answers(original: Original, self: ReadIndexRequests, number: int) -> Any:
+    """Injected bug: discard an answer that has taken longer than the default election timeout."""
+    waited_s = current_time() - _asked_s.get(self, {}).get(number, 0.0)
+    return original(self, number) if waited_s < _READ_INDEX_TIMEOUT_S else []
+
+
+def _resending_whole_chunks(original: Original, self: ChunkSchedule) -> Any:
+    """Injected bug: keep one large chunk in flight, and send all of it again after each silence."""
+    return [(self.stored_bytes, _WHOLE_CHUNK_BYTES)] if original(self) else []
+
+
+def _confirming_leader(original: Original, service: Any, query: Command, **options: Any) -> Any:
+    return service.execute(query, **options)
+
+
+def _with_one_slot(original: Original, self: ChunkWindow, max_bytes: int, **options: Any) -> None:
+    original(self, CHUNK_BYTES, **options)
+
+
+DISTANCE_BUGS = _by_name(
+    Bug(
+        "expired-read-index",
+        "a follower that is 150 ms from its leader serves no reads",
+        (wrap(ReadIndexRequests, "begin", _timing_request), wrap(ReadIndexRequests, "answered", _without_late_answers)),
+    ),
+    Bug(
+        "resent-snapshot-chunk",
+        "copies of a snapshot's chunks fill a slow link",
+        (wrap(ChunkSchedule, "take_due", _resending_whole_chunks),),
+    ),
+    Bug(
+        "confirmed-download-chunk",
+        "a download asks the leader before each chunk",
+        (wrap(endpoints, "read_locally", _confirming_leader),),
+    ),
+    Bug(
+        "serial-upload",
+        "an upload commits one chunk at a time",
+        (wrap(ChunkWindow, "__init__", _with_one_slot),),
+    ),
+)
+"""These show only on slow links, as in the simulator's theme ``distance``."""
+
+BUGS = SUBSCRIPTION_BUGS | DISTANCE_BUGS
+BUGS |= _by_name(
     _demo_bug("stale-read", wrap(ChatNode, "execute", _without_confirmation), source="etcd#741"),
     _demo_bug("early-ack", wrap(Writes, "accepted", _acknowledged_before_commit), source="etcd#14370"),
     _demo_bug("no-dedupe", wrap(idempotency, "stored_response", lambda *_: None)),

@@ -30,6 +30,9 @@ RECONNECT_S = 3.0
 ELECTION_TIMEOUTS = 15
 """Enough for a leader with a hung disk to step down, and for several split votes."""
 
+ROUND_TRIPS = 30
+"""What slow links add: two round trips for each of as many elections."""
+
 
 def _follows(node: ChatNode, leader: Core) -> bool:
     known = node.raft.leadership()
@@ -86,7 +89,11 @@ class Liveness:
         self._cluster = cluster
         self._journal = journal
         config = cluster.machines[1].config()
-        self.limit_s = RECONNECT_S + ELECTION_TIMEOUTS * config.election_ticks * config.tick_ms / 1000
+        self._local_s = RECONNECT_S + ELECTION_TIMEOUTS * config.election_ticks * config.tick_ms / 1000
+
+    @property
+    def limit_s(self) -> float:
+        return self._local_s + ROUND_TRIPS * self._cluster.network.longest_round_trip_s()
 
     async def wait_until_settled(self, members: Callable[[], list[int]]) -> None:
         """Wait until ``members`` have caught up with a leader. Fail the run if that takes longer than ``limit_s``.
@@ -126,9 +133,10 @@ async def check_latency(cluster: SimulatedCluster, journal: Journal) -> None:
     A slower request must have waited for a timer, which means that a wakeup was lost.
     """
     cluster.network.conditions = replace(cluster.network.conditions, latency_s=(FAST_S, FAST_S))
+    slow_s = cluster.network.longest_round_trip_s()
     cluster.set_links(None)
     cluster.disk_latency_s = FAST_S
-    await trio.sleep(POLL_S)  # let messages and disk operations that began at the old latency finish
+    await trio.sleep(POLL_S + slow_s)  # let messages and disk operations that began at the old latency finish
 
     leader = cluster.leader()
     if leader is None:

@@ -194,8 +194,12 @@ class SubscriptionChecks:
 
     def _observe_segment(self, sock: Socket, _: bytes) -> None:
         extra_s = self._cluster.network.extra_latency_s
-        if extra_s and client_host(0) in sock.route:
+        bottleneck = self._cluster.network.bottleneck(sock.route)
+        if (extra_s or bottleneck) and client_host(0) in sock.route:
             arrival_s = self._cluster.clock.now + sum(extra_s.get(host, 0.0) for host in sock.route)
+            if bottleneck:
+                link = bottleneck.link
+                arrival_s += link.round_trip_s / 2 + link.queue_s + sock.unread_bytes / link.bytes_per_s
             self._slow_until_s = max(self._slow_until_s, arrival_s)
 
     def _note(self, watch: _Watch, text: str) -> Event:

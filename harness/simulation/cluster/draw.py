@@ -20,6 +20,7 @@ from harness.simulation.themes import (
     busy,
     connections,
     disks,
+    distance,
     files,
     general,
     operations,
@@ -59,10 +60,12 @@ THEMES: dict[str, Callable[[int, int], Plan]] = {
     "repair": repair.draw_repair,
     # files, amid the faults of other themes
     "attachments": files.draw_files,
+    # links that stay slow
+    "distance": distance.draw_distance,
 }
 """Each function takes the seed and its *turn*: the number of lower seeds that have the same theme."""
 
-CYCLE = (*THEMES, "busy", "mixed", "busy", "busy")
+CYCLE = (*THEMES, "mixed", "busy", "busy")
 """The theme of a seed, by its remainder. Two general themes come more than once."""
 
 ALL_THEMES = THEMES | {"aimed": aimed.draw_aimed}
@@ -84,6 +87,8 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "", service: str
         cycle = (theme,)
     cycles, remainder = divmod(seed, len(cycle))
     theme = cycle[remainder]
+    if theme == "busy":  # it has given one of its turns to distance, and its other seeds keep their plans
+        cycle = tuple("busy" if name == "distance" else name for name in cycle)
     turn = cycles * cycle.count(theme) + cycle[:remainder].count(theme)
     plan = replace(ALL_THEMES[theme](seed, turn), bug=bug, theme=theme)
     if plan.visits:

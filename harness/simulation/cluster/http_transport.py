@@ -49,6 +49,15 @@ INTERCEPTOR: ContextVar[Interceptor | None] = ContextVar("interceptor", default=
 _NO_TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # httpx2 would load the system's certificates without a context
 
 
+@contextmanager
+def intercepted_by(interceptor: Interceptor | None) -> Iterator[None]:
+    token = INTERCEPTOR.set(interceptor)
+    try:
+        yield
+    finally:
+        INTERCEPTOR.reset(token)
+
+
 def new_transport(
     plan: Plan, journal: Journal, tls: ssl.SSLContext | None = None, process: Process | None = None
 ) -> httpx2.AsyncBaseTransport:
@@ -111,8 +120,7 @@ class ObservedTransport(httpx2.AsyncBaseTransport):
         token = request.headers.get("Authorization", "").removeprefix("Bearer ")
 
         with connection.socket:
-            with _httpx_errors(request.extensions["timeout"]["connect"], httpx2.ConnectTimeout, httpx2.ConnectError):
-                await connection.connect(request.url, self._tls)
+            await connection.connect(request.url, self._tls, request.extensions["timeout"]["connect"])
             socket = Socket(connection.stream)
             try:
                 with _httpx_errors(None, httpx2.ReadTimeout, httpx2.ReadError):
@@ -159,12 +167,15 @@ class _Connection(httpx2.AsyncByteStream):
         self._body: Body | None = None  # None if the body ends when the connection closes
         self._is_reusable = False
 
-    async def connect(self, url: httpx2.URL, tls: ssl.SSLContext | None) -> None:
-        await self.socket.connect((url.host, url.port))
-        self.stream: trio.abc.Stream = trio.SocketStream(self.socket)
+    async def connect(self, url: httpx2.URL, tls: ssl.SSLContext | None, timeout_s: float | None) -> None:
+        """As in httpx2, connecting and the TLS handshake each get the whole timeout."""
+        with _httpx_errors(timeout_s, httpx2.ConnectTimeout, httpx2.ConnectError):
+            await self.socket.connect((url.host, url.port))
+            self.stream: trio.abc.Stream = trio.SocketStream(self.socket)
         if url.scheme == "https":
             self.stream = trio.SSLStream(self.stream, tls or _NO_TLS, server_hostname=url.host, https_compatible=True)
-            await self.stream.do_handshake()
+            with _httpx_errors(timeout_s, httpx2.ConnectTimeout, httpx2.ConnectError):
+                await self.stream.do_handshake()
 
     async def exchange(self, request: httpx2.Request, timeouts: dict[str, float | None]) -> httpx2.Response:
         """Send a request, and return the response as soon as its headers have arrived."""
@@ -277,8 +288,7 @@ class SmallTransport(httpx2.AsyncBaseTransport):
         connection = _Connection(pool) if is_new else pool.pop()
         try:
             if is_new:
-                with _httpx_errors(timeouts.get("connect"), httpx2.ConnectTimeout, httpx2.ConnectError):
-                    await connection.connect(request.url, self._tls)
+                await connection.connect(request.url, self._tls, timeouts.get("connect"))
             return await connection.exchange(request, timeouts)
         except BaseException:
             connection.socket.close()

@@ -18,6 +18,7 @@ from harness.simulation.cluster.small_limits import limits_of
 from harness.simulation.cluster.workloads import WORKLOADS
 from harness.simulation.retired import runnable
 from harness.simulation.service.plans import check_service_plan
+from harness.simulation.workloads import distance
 from impl.runtime.config import NodeConfig
 from model_checks.mutants.node import BUGS
 
@@ -57,6 +58,7 @@ def check_plan(plan: Plan) -> None:
 
     _check_ranges(plan)
     _check_faults(plan)
+    distance.check_conditions(plan)
 
     # This starts a process, so it comes last.
     if plan.state_machine and (problem := program_problem(Path(plan.state_machine))):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from harness.simulation.workloads import raft
+from harness.simulation.workloads import distance, raft
 from harness.simulation.workloads.api.catalog import API_WORKLOADS
 from harness.simulation.workloads.expiry import abandon_uploads
 from harness.simulation.workloads.snapshots.contents import compare_contents
@@ -16,4 +16,6 @@ WORKLOADS: WorkloadKinds = {
     # the API
     **API_WORKLOADS,
     "upload-expiry": abandon_uploads,
+    # slow links
+    **distance.KINDS,
 }

@@ -31,6 +31,10 @@ class Link(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     queue_s: float = 0.05
     """How long data waits at the bottleneck while the link is full."""
 
+    def __str__(self) -> str:
+        bandwidth = f" and {self.mbit_per_s:g} Mbit/s" if self.mbit_per_s else ""
+        return f"{self.round_trip_s * 1000:g} ms{bandwidth}"
+
     @property
     def bytes_per_s(self) -> float:
         return self.mbit_per_s * 125_000 or math.inf

@@ -140,6 +140,10 @@ class Network(trio.abc.SocketFactory):
             self._bottlenecks[route] = None if link is None else Bottleneck(self.clock, link)
         return self._bottlenecks[route]
 
+    def longest_round_trip_s(self) -> float:
+        """Return the round trip of the longest link in use, or 0."""
+        return max((each.link.round_trip_s for each in self._bottlenecks.values() if each), default=0.0)
+
     def cut(self, routes: Iterable[Route]) -> None:
         """Hold all traffic on these routes. Cuts nest: each needs its own ``heal``."""
         self._cuts += Counter(routes)
