@@ -26,7 +26,7 @@ from impl.chat import commands
 from impl.client.callbacks import notify
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected, TelegraftError, Unsendable
 from impl.client.file_sources import ChunkReader
-from impl.client.request_sizes import TARGET_S, next_size_bytes
+from impl.client.request_sizes import next_size_bytes, target_for
 from impl.client.requests import Request, request_of
 from impl.client.scheduling import Scheduler
 
@@ -38,8 +38,8 @@ MAX_ROUNDS = 1000
 MAX_RUN_BYTES = 32 * commands.CHUNK_BYTES
 """The most that a send has in flight and in memory: a second of a user's default upload rate."""
 
-RUN_WORK_S = 4 * TARGET_S
-"""A node is silent while it commits a run, and other uploads may have begun to share its links."""
+RUN_WORK_FACTOR = 4
+"""How many times its target a run may take. The node is silent meanwhile, and other uploads may share its links."""
 
 CLEANUP_TIMEOUT_S = 3.0
 """The time for cancelling the uploads of a send. Those that remain expire."""
@@ -73,6 +73,7 @@ class FileSender:
         self._unanswered: commands.BeginUpload | None = None
         self._vanished: list[tuple[int, ...]] = []  # the file ids of each round whose files no longer exist
         self._is_posting = False
+        self._latency_s = math.inf  # of the quickest request
         self._run_bytes = commands.CHUNK_BYTES
         self._max_run_bytes = MAX_RUN_BYTES
 
@@ -102,8 +103,12 @@ class FileSender:
         # A rejected retry of a chunk is conclusive here, because the first attempt's effect no longer matters.
         request = request_of(command)._replace(has_txn_id=True, is_continuing=True)
         if isinstance(command, commands.PutChunk) and len(command.data) > commands.CHUNK_BYTES:
-            request = request._replace(work_s=RUN_WORK_S)
-        return await self._send(request, timeout_s)
+            request = request._replace(work_s=RUN_WORK_FACTOR * target_for(self._latency_s))
+
+        began_s = self._scheduler.now()
+        reply = await self._send(request, timeout_s)
+        self._latency_s = min(self._latency_s, self._scheduler.now() - began_s)
+        return reply
 
     def _derived_id(self, round_number: int, position: int) -> str:
         digest = hashlib.blake2b(self._message.txn_id.encode(), digest_size=16).hexdigest()
@@ -167,7 +172,9 @@ class FileSender:
                     continue
 
                 if len(data) == self._run_bytes:  # the end of a file says little about the link
-                    self._run_bytes = next_size_bytes(len(data), self._scheduler.now() - began_s, self._max_run_bytes)
+                    taken_s = self._scheduler.now() - began_s
+                    target_s = target_for(self._latency_s)
+                    self._run_bytes = next_size_bytes(len(data), taken_s, self._max_run_bytes, target_s)
                 remaining = remaining[len(run) :]
                 for number in run:
                     sent_bytes += min(file.size - number * commands.CHUNK_BYTES, commands.CHUNK_BYTES)
