@@ -103,7 +103,7 @@ RULES: dict[str, list[Probe]] = {
         Probe("body", "", json.dumps({"messages": [MESSAGE]}).encode().ljust(131073), 413),
     ],
     "begin_upload": [Probe("body", "", {"name": "a", "size": LARGEST + 1}, 413, (str(LARGEST),))],
-    "put_chunk": [Probe("body", "", bytes(65537), 413)],
+    "put_chunk": [Probe("body", "", bytes(65537), 404)],  # two chunks, of an upload that does not exist
     "read": [
         Probe("query", "other", 1, 400, ("other", "limit")),
         Probe("query", "limit", [1, 1], 400, ("limit",)),
