@@ -8,6 +8,7 @@ from random import Random
 from msgspec.structs import replace
 
 from harness.randomness import substream
+from harness.simulation.cluster.dense_actions import MISTAKES
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.themes import general
 from harness.simulation.themes.common import SLOW_RETRIES
@@ -35,6 +36,9 @@ ACTIONS = {
     "concurrent-changes": (2, 0.15),
 }
 """For each action of a ``membership`` plan, how often it is done, and the average time until the next one."""
+
+CERTAIN_MISTAKES = ("another incarnation of a voter", "a voter that was never a learner")
+"""A campaign requires their refusals, so they come before any fault. Later ones may never get their turn."""
 
 AIMED_FAULTS = (
     *("sever", "sever", "isolate", "deaf", "one-way", "reset", "pause", "hung-disk"),
@@ -70,7 +74,10 @@ def _draw_changes(random: Random, nodes: int) -> Iterator[Fault]:
     deck = [(kind, number) for kind, (count, _) in ACTIONS.items() for number in range(count)]
     random.shuffle(deck)
 
-    at_s = 0.0
+    for mistake in CERTAIN_MISTAKES:
+        yield Fault("wrong-change", 0.0, seed=MISTAKES.index(mistake))
+
+    at_s = 0.1
     for kind, number in deck:
         yield Fault(kind, round(at_s, 3), 0.05, random.randint(0, nodes), seed=first_seed + number)
         if kind != "wrong-change" and random.random() < AIMED_SHARE:
