@@ -54,7 +54,7 @@ CAUGHT = (
 """Each bug, a plan that exposes it, and the properties that may reveal it."""
 
 
-@pytest.mark.nightly_except("no-dedupe", "definite-failure", "log-never-synced", "kept-bytes")
+@pytest.mark.nightly_except("definite-failure", "log-never-synced", "kept-bytes")
 @pytest.mark.parametrize(("bug", "plan", "properties"), CAUGHT, ids=[bug.name for bug, *_ in CAUGHT])
 def test_plan_fails_with_the_injected_bug_and_passes_without_it(bug, plan, properties):
     def failing(seed):
