@@ -37,7 +37,7 @@ ANSWER_KIND = 102
 ASK_INTERVAL_S = 0.5
 
 TRIAL_S = 1.5
-"""How long the link to a peer may be down before its other address is tried: time for several attempts."""
+"""How long the link to a peer may be down before its other address is tried: time to connect, also with TLS."""
 
 
 def _is_valid(address: str) -> bool:

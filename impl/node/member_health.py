@@ -6,7 +6,7 @@ lost since. Once per timeout, the leader also asks for a ``Report`` from each me
 Earlier releases reject the question harmlessly, so their applied index and version stay unknown.
 
 A reachable member is *lagging* if it is catching up, or has not stored and applied the log that the leader had one
-check earlier. Unlike a limit on the number of entries, this holds for any write rate.
+check earlier. Unlike a limit on the number of entries, this holds for any write rate. So is one whose reads time out.
 """
 
 from __future__ import annotations
@@ -56,6 +56,7 @@ class Report(msgspec.Struct, frozen=True):
     alarms: dict[str, str] = {}
     comparison: LastComparison | None = None
     is_out_of_service: bool = False
+    reads_time_out: bool = False
 
 
 class _Received(NamedTuple):
@@ -69,7 +70,7 @@ def _with_report(health: MemberHealth, report: Report, due_index: int, age_s: fl
     if health.reachable:
         if report.disk_full:
             state = "disk-full"
-        elif report.applied_index < due_index:
+        elif report.applied_index < due_index or report.reads_time_out:
             state = "lagging"
 
     return msgspec.structs.replace(
@@ -226,7 +227,7 @@ class HealthMonitor:
         if peer not in self._reports:
             return True
         report = self._reports[peer].report
-        if report.disk_full or report.alarms:
+        if report.disk_full or report.alarms or report.reads_time_out:
             return True
         return report.applied_index < self._checked_index
 

@@ -35,7 +35,7 @@ ROUND_TRIPS_PER_TIMEOUT = 10
 SAMPLE_INTERVAL_S = 1.0
 
 MIN_SAMPLES = 3
-MAX_SAMPLES = 60
+MAX_SAMPLES = 30
 """The shortest of this many round trips counts, so that a busy link does not look like a long one. After the loss of a
 leader, only the last ``MIN_SAMPLES`` do."""
 
@@ -109,7 +109,7 @@ class Pings:
         else:
             self._ping(ping.source, ping.sent_s, is_reply=True, is_for_heartbeat=ping.is_for_heartbeat)
         if ping.is_for_heartbeat:
-            self._driver.take(Contact(ping.source, ping.term, ping.leader_id))
+            self._driver.take(Contact(ping.source, ping.term, ping.leader_id, ping.is_mid_message))
 
     def forget(self, peer: NodeId) -> None:
         """Discard the measurements of a peer that may have stopped or moved."""

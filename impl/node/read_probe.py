@@ -7,6 +7,7 @@ connection and a heartbeat whose answer is late. A healthy LAN causes none.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
 
 import trio
@@ -30,6 +31,7 @@ class ReadProbe:
         self._limits = limits
         self._doubt = Wakeup()
         self.has_failed = False
+        self.on_change: Callable[[], None] = lambda: None
         reads.on_timeout = self.doubt
 
     def doubt(self) -> None:
@@ -46,7 +48,9 @@ class ReadProbe:
                 index = await self._read_index()
                 while self._driver.catch_up.applied_index < index:  # noqa: ASYNC110 - a query would end a batch early
                     await trio.sleep(self._limits.retry_pause_s)
-            self.has_failed = timeout.cancelled_caught
+            if self.has_failed != timeout.cancelled_caught:
+                self.has_failed = timeout.cancelled_caught
+                self.on_change()
 
     async def _read_index(self) -> int:
         while True:

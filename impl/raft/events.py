@@ -106,6 +106,7 @@ class Contact(msgspec.Struct, frozen=True):
     peer: NodeId
     term: int
     leader_id: NodeId
+    is_mid_message: bool = False  # a large message between the two has partly arrived
 
 
 class Reconfigure(msgspec.Struct, frozen=True):

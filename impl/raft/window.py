@@ -1,8 +1,8 @@
 """Limit the bytes in flight to one peer to what its link carries promptly.
 
-Too few leave a long link idle, and too many queue ahead of later messages. The *base delay* is the time until a message
-that had little ahead of it was acknowledged. Any further delay is queueing. A window that is in use doubles with each
-round trip while there is none, grows more slowly as queueing nears its target, and shrinks beyond that.
+Too few leave a long link idle, and too many queue ahead of later messages. The *base delay* is the shortest recent time
+until an acknowledgment. Any further delay is queueing. A window that is in use doubles with each
+round trip while there is none, grows more slowly as queueing nears its target, and shrinks if it stays beyond that.
 """
 
 from __future__ import annotations
@@ -12,11 +12,20 @@ from collections import deque
 MIN_WINDOW_BYTES = 32 * 1024
 INITIAL_WINDOW_BYTES = 256 * 1024
 
+MEASURING_BYTES = 8 * 1024
+MEASURING_MESSAGES = 2
+"""The first messages are small, or TCP's slow start would count as base delay. One is not enough, because the first
+chunk of a snapshot waits for its verification."""
+
 MESSAGES_PER_WINDOW = 8
 """Bulk data is divided into this many messages per window, so that each takes a small part of a round trip."""
 
 QUEUE_DELAYS_PER_ELECTION_TIMEOUT = 3
 """The target for queueing is the election timeout divided by this."""
+
+BASE_PERIODS = 8
+"""The periods that count for the base delay. One begins with each message that has little ahead of it. So a standing
+queue never raises the base, and neither does one stall, but a longer route does once it has shrunk the window."""
 
 
 class Window:
@@ -30,7 +39,10 @@ class Window:
         self._messages: deque[tuple[int, int, int, int]] = deque()  # end, size, tick of sending, bytes ahead of it
         self.size_bytes = 0
         self._now = 0
-        self._base_ticks = 0
+        self._shortest_delays: deque[int] = deque(maxlen=BASE_PERIODS)
+        self._idle_ticks = 0
+        self._late_bytes = 0  # acknowledged in a row with too much queueing
+        self._max_idle_ticks = election_ticks
 
     @property
     def has_room(self) -> bool:
@@ -39,6 +51,8 @@ class Window:
     @property
     def message_bytes(self) -> int:
         """The size that the next message should not exceed."""
+        if not self._messages and len(self._shortest_delays) < MEASURING_MESSAGES:
+            return MEASURING_BYTES
         return max(self._limit_bytes // MESSAGES_PER_WINDOW, MIN_WINDOW_BYTES)
 
     @property
@@ -51,6 +65,9 @@ class Window:
 
     def tick(self, count: int) -> None:
         self._now += count
+        self._idle_ticks += count
+        if not self._messages and self._idle_ticks > self._max_idle_ticks:
+            self._shortest_delays.clear()
 
     def add(self, end: int, size_bytes: int) -> None:
         self._messages.append((end, size_bytes, self._now, self.size_bytes))
@@ -62,14 +79,18 @@ class Window:
         while self._messages and self._messages[0][0] <= end:
             _, size_bytes, sent_at, ahead_bytes = self._messages.popleft()
             self.size_bytes -= size_bytes
+            self._idle_ticks = 0
 
-            # In the smallest window every message sets the base, so the window recovers if the route has become longer.
             delay = self._now - sent_at
-            if ahead_bytes < MIN_WINDOW_BYTES or delay < self._base_ticks:
-                self._base_ticks = delay
+            if ahead_bytes < MIN_WINDOW_BYTES:
+                self._shortest_delays.append(delay)
+            elif delay < self._shortest_delays[-1]:
+                self._shortest_delays[-1] = delay
 
-            spare_ticks = self._base_ticks + self._target_ticks - delay
-            if is_in_use or spare_ticks < 0:
+            spare_ticks = min(self._shortest_delays) + self._target_ticks - delay
+            self._late_bytes = self._late_bytes + size_bytes if spare_ticks < 0 else 0
+            has_standing_queue = self._late_bytes > ahead_bytes + size_bytes  # one stall delays only what is in flight
+            if has_standing_queue or (is_in_use and spare_ticks > 0):
                 change_bytes = max(size_bytes * spare_ticks // self._target_ticks, -size_bytes // 2)
                 self._resize(self._limit_bytes + change_bytes)
 

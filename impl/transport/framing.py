@@ -119,6 +119,7 @@ class Ping(msgspec.Struct, frozen=True, array_like=True, tag=14):
     sent_s: float  # on the clock of the node that asks; a reply repeats it
     is_reply: bool
     is_for_heartbeat: bool = False  # a leader asks because the answer to a heartbeat is late; a reply repeats it
+    is_mid_message: bool = False  # set by the transport at either end, if it has a part of a large frame from the other
 
 
 WireMessage: TypeAlias = Message | Forward | ForwardReply | Ping

@@ -81,6 +81,9 @@ FRAME_STEP_BYTES = 256 * 1024
 after a corrupt one the stream would silently swallow up to ``MAX_FRAME_BYTES`` of messages. The time does not run
 during ``deliver``. A process that is paused for longer loses the stream, and its peer dials again."""
 
+LARGE_FRAME_BYTES = 16 * 1024
+"""More than the heartbeats that a corrupt length swallows in that time."""
+
 ACKNOWLEDGE_TIMEOUT_MS = 2500
 """``TCP_USER_TIMEOUT``; by default the kernel retransmits for 15 minutes. Allows a few retransmissions. Linux also ends
 keepalive at this limit, which is after the second probe, so one lost packet never closes a stream."""
@@ -171,10 +174,13 @@ async def resolve_on_thread(host: str, port: int) -> list[str]:
 class _Inbound:
     """A stream accepted from a peer."""
 
-    cancel_scope: trio.CancelScope
-    stream: DirectStream
+    reader: _TimedReader
     hello: Hello
     ping_scope: trio.CancelScope  # of the stream of pings from the same process
+
+    def marked(self, ping: Ping) -> Ping:
+        """Return a ping to or from this peer, which says so if a large frame has partly arrived."""
+        return msgspec.structs.replace(ping, is_mid_message=True) if self.reader.is_mid_frame else ping
 
 
 class _TimedReader:
@@ -185,6 +191,7 @@ class _TimedReader:
         self.stream = stream
         self.cancel_scope = cancel_scope
         self.read_bytes = 0  # by the latest ``read``
+        self.is_mid_frame = False  # at least ``LARGE_FRAME_BYTES`` of an incomplete frame have arrived
         self._frames = FrameReader()
         self._is_first = True
 
@@ -198,7 +205,9 @@ class _TimedReader:
             if frames := self._frames.feed(data):
                 if timed_bytes:
                     self.cancel_scope.deadline = math.inf
+                    self.is_mid_frame = False
                 return frames
+            self.is_mid_frame = self.read_bytes >= LARGE_FRAME_BYTES
             if self.read_bytes > timed_bytes:
                 timed_bytes += FRAME_STEP_BYTES
                 self.cancel_scope.deadline = trio.current_time() + FRAME_TIMEOUT_S
@@ -483,7 +492,7 @@ class TcpNetwork:
         else:
             self._nursery.start_soon(self._end_linger, peer, link)
             if peer in self._inbound:
-                self._nursery.start_soon(self._send_removal, self._inbound[peer].stream, peer)
+                self._nursery.start_soon(self._send_removal, self._inbound[peer].reader.stream, peer)
 
     async def _end_linger(self, peer: NodeId, link: _Link) -> None:
         await trio.sleep(LINGER_S)
@@ -504,7 +513,9 @@ class TcpNetwork:
         inbound = self._inbound.get(ping.target)
         if inbound is None or inbound.hello.format < FORMAT_10:
             return False
-        return link.send_ping(ping, PingHello(self._identity.node_id, self._identity.run_id), self._random)
+        return link.send_ping(
+            inbound.marked(ping), PingHello(self._identity.node_id, self._identity.run_id), self._random
+        )
 
     def send_together(self, messages: Sequence[WireMessage]) -> None:
         """Send several messages, with one write per target."""
@@ -625,7 +636,7 @@ class TcpNetwork:
             await reader.stream.send_last(encode(self._introduce(hello.source)))
             return
 
-        inbound = _Inbound(reader.cancel_scope, reader.stream, hello, trio.CancelScope())
+        inbound = _Inbound(reader, hello, trio.CancelScope())
         source = self._accept(hello, inbound)
         try:
             while True:
@@ -650,9 +661,10 @@ class TcpNetwork:
         inbound.ping_scope = reader.cancel_scope
 
         while frames := frames or await reader.read():
-            if any(type(frame) is not Ping for frame in frames):
+            pings: list[Frame] = [inbound.marked(frame) for frame in frames if type(frame) is Ping]
+            if len(pings) < len(frames):
                 raise BadFrame("a stream of pings carries another message")
-            await self._deliver_all(frames, hello.source)
+            await self._deliver_all(pings, hello.source)
             frames = []
 
     async def _deliver_all(self, frames: list[Frame], source: NodeId) -> None:
@@ -709,7 +721,7 @@ class TcpNetwork:
             self._link_to_stranger(hello)
         assert self._links.to(source) is not None, "a node that is heard can be answered"
         if source in self._inbound:
-            self._inbound[source].cancel_scope.cancel()
+            self._inbound[source].reader.cancel_scope.cancel()
         self._inbound[source] = inbound
         return source
 

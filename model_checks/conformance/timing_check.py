@@ -105,13 +105,14 @@ class TimingCheck:
 
     def _check_promise(self, step: TimedStep) -> None:
         message = step.message
+        event = step.event
         term = self._before.current_term
         if type(message) is AppendEntries or type(message) is InstallSnapshot:
             if message.term >= term:
                 self._promise.renew(self._ticks)
                 self._leader_message_at = self._ticks
-        elif step.event == Contact(self._before.leader, term, self._before.leader):
-            if is_bridged(self._ticks - self._leader_message_at, self._timing):
+        elif type(event) is Contact and event.term == term and event.peer == event.leader_id == self._before.leader:
+            if is_bridged(self._ticks - self._leader_message_at, self._timing, is_mid_message=event.is_mid_message):
                 self._promise.renew(self._ticks)
         elif type(message) is TimeoutNow and step.after.current_term > term:
             self._promise.release()
@@ -139,7 +140,7 @@ class TimingCheck:
                 lease_ms = message.lease_ms if type(message) is AppendEntriesResponse else None
                 term.lease.answered(message.source, message.round, lease_ms)
         elif type(event) is Contact and (event.term, event.leader_id) == (after.current_term, self._node_id):
-            term.leadership.contacted(event.peer, self._ticks)
+            term.leadership.contacted(event.peer, self._ticks, is_mid_message=event.is_mid_message)
 
         if step.configuration_index != self._configuration_index:
             term.leadership.reconfigure(step.configuration, self._ticks)

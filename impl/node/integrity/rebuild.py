@@ -261,13 +261,15 @@ class Rebuilder:
             return None
 
         # The snapshot is usable only once this node has got as far. Without a state, it applies nothing.
-        def has_reached() -> bool:
-            return base.index <= (core.released_index if self._lacks_state else self.applier.applied_index)
+        def reached() -> int:
+            return core.released_index if self._lacks_state else self.applier.applied_index
 
-        with trio.move_on_after(self.comparisons.peer_timeout_s):
-            while not has_reached():  # noqa: ASYNC110 - no event marks the release of an entry
+        with trio.move_on_after(self.comparisons.peer_timeout_s) as waiting:
+            while (before := reached()) < base.index:
                 await trio.sleep(POLL_S)
-        if not has_reached() or core.log.term_at(base.index) != base.term:
+                if reached() > before:
+                    waiting.relative_deadline = self.comparisons.peer_timeout_s
+        if reached() < base.index or core.log.term_at(base.index) != base.term:
             return None
         if self.comparisons.must_abstain:
             return None
@@ -283,8 +285,10 @@ class Rebuilder:
         timeout_s = self.comparisons.peer_timeout_s + self._extra_wait_s
         schedule = ChunkSchedule(self.driver.core.settings, probe_ticks=math.ceil(timeout_s / 2 / self.tick_s))
         accepts_stored = self._lacks_state
-        progressed_s = trio.current_time()
-        while (began_s := trio.current_time()) < progressed_s + timeout_s:
+        stalled_s = self.environment.limits.transfer_stalled_s
+        started_s = trio.current_time()
+        deadline = started_s + timeout_s
+        while (began_s := trio.current_time()) < deadline:
             for offset, size_bytes in schedule.take_due():
                 request = _Fetch(index, offset, accepts_stored, size_bytes)
                 self.notify(source, FETCH_KIND, msgspec.msgpack.encode(request))
@@ -302,7 +306,9 @@ class Rebuilder:
                     return None  # it arrived damaged
                 index = chunk.base.index
                 stored_bytes = stored.bytes
-                progressed_s = trio.current_time()
+                # The more time a restart would waste, the longer an outage may be.
+                now_s = trio.current_time()
+                deadline = now_s + timeout_s + min(now_s - started_s, stalled_s)
 
             schedule.tick(int(trio.current_time() / self.tick_s) - int(began_s / self.tick_s))
             schedule.reported(stored_bytes)

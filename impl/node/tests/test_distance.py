@@ -75,6 +75,7 @@ async def test_a_follower_that_hears_its_leader_but_cannot_read_is_not_ready(los
         await trio.sleep(5.5)
         response = await follower.http("GET", "/readyz")
         assert (response.status_code, response.json()["reason"]) == (503, "read-timeout")
+        assert leader.node.statistics().members[follower.node_id].state != "healthy"
         assert follower.node.statistics().raft.pending_reads <= 1, "reads past their deadline are gone"
 
         leader.route = follower.route = direct
@@ -113,9 +114,21 @@ async def test_a_transfer_outlasts_backups_and_a_lost_connection(tmp_path, virtu
         assert leader.raft.driver.core.log.base.index == leader.node.statistics().snapshots.newest_index
 
 
-@pytest.mark.parametrize("link", [Link(round_trip_s=0.01, mbit_per_s=2), Link(round_trip_s=0.2, mbit_per_s=5)])
+async def test_an_entry_that_takes_many_election_timeouts_causes_no_election(tmp_path, virtual_clock, monkeypatch):
+    monkeypatch.setattr(summing_cluster, "TICKS", {})
+    async with summing_cluster.summing(tmp_path) as (cluster, leader, *_):
+        cluster.set_links(Link(round_trip_s=0.03, mbit_per_s=0.4))
+        term = leader.node.status().term
+        entry = bytes(256 << 10)
+        assert await leader.call(leader.raft.execute, entry, trio.current_time() + 7) == entry
+        assert leader.node.status().term == term
+
+
+@pytest.mark.parametrize(
+    ("link", "outage_s"), [(Link(round_trip_s=0.01, mbit_per_s=2), 3), (Link(round_trip_s=0.2, mbit_per_s=5), 0)]
+)
 async def test_a_diverged_node_fetches_a_snapshot_once_at_the_speed_of_its_link(
-    link, tmp_path, virtual_clock, monkeypatch
+    link, outage_s, tmp_path, virtual_clock, monkeypatch
 ):
     size_bytes = 2 << 20
     monkeypatch.setattr(summing_cluster, "PADDING", b" " * size_bytes)
@@ -125,6 +138,10 @@ async def test_a_diverged_node_fetches_a_snapshot_once_at_the_speed_of_its_link(
         far.damage()
         await cluster.write()
         await until(lambda: far.files_in("snapshots.fetched"))
+        if outage_s:
+            await trio.sleep(4)
+            with far.isolated():
+                await trio.sleep(outage_s)
         await until(lambda: far.rebuilds, within_s=1.3 * size_bytes * 8 / 1e6 / link.mbit_per_s)
         carried = [cluster.network.bottleneck((source.host, far.host)).carried_bytes for source in (leader, other)]
         assert sum(carried) < 1.1 * size_bytes

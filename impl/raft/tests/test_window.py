@@ -53,7 +53,7 @@ def test_a_window_fills_the_link_with_a_short_queue(round_trip_ticks, mbit_per_s
     link.run(round_trip_ticks, bytes_per_tick)
 
     share, queue_ticks = link.run(round_trip_ticks, bytes_per_tick)
-    assert share > 0.9
+    assert share > 0.85
     assert queue_ticks < ELECTION_TICKS + 2 * MIN_WINDOW_BYTES / bytes_per_tick
 
 

@@ -18,14 +18,14 @@ NO_QUORUM = "no quorum answers"
 REMOVED = "it is no longer a voter"
 
 
-def is_bridged(silent_ticks: float, timing: Timing) -> bool:
+def is_bridged(silent_ticks: float, timing: Timing, *, is_mid_message: bool) -> bool:
     """Return whether a *contact* between a leader and its follower counts, after this long without a message.
 
     A contact is a sign of life that overtakes delayed messages. It postpones an election and a step-down as a message
     would, but confirms no entry, read or lease. It counts only for a while, so that a leader whose messages never
-    arrive is replaced.
+    arrive is replaced. A large message that is partly there may take longer; the transport limits that.
     """
-    return silent_ticks < CONTACT_TIMEOUTS * timing.election_ticks
+    return is_mid_message or silent_ticks < CONTACT_TIMEOUTS * timing.election_ticks
 
 
 class Leadership:
@@ -50,8 +50,10 @@ class Leadership:
         self._answered_at[j] = now
         self._heard_at[j] = now
 
-    def contacted(self, j: Id, now: int) -> None:
-        if j in self._answered_at and is_bridged(now - self._answered_at[j], self._timing):
+    def contacted(self, j: Id, now: int, *, is_mid_message: bool) -> None:
+        if j in self._answered_at and is_bridged(
+            now - self._answered_at[j], self._timing, is_mid_message=is_mid_message
+        ):
             self._heard_at[j] = now
 
     def sent_append(self, j: Id, now: int) -> None:

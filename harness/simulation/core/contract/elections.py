@@ -109,8 +109,9 @@ class ElectionRules:
 
     def _check_contact(self, contact: Contact) -> None:
         history = self._history
-        is_from_leader = contact == Contact(history.leader_id, history.term, history.leader_id)
-        if is_from_leader and is_bridged(history.ticks - self._leader_message_at, history.timing):
+        is_from_leader = contact.term == history.term and contact.peer == contact.leader_id == history.leader_id
+        silent_ticks = history.ticks - self._leader_message_at
+        if is_from_leader and is_bridged(silent_ticks, history.timing, is_mid_message=contact.is_mid_message):
             self._check_following(contact.peer)
 
     def _check_following(self, leader_id: NodeId) -> None:
