@@ -42,6 +42,9 @@ LONG_ROUND_TRIP_S: Final = 0.08
 
 MEASUREMENT_LIFETIME_S: Final = 10.0
 
+ROUTE_CHANGE_RATIO: Final = 1.5
+"""A base that grows by this factor outdates the round trip, which only the start of an upload measures."""
+
 
 class Slot(NamedTuple):
     """The place of one chunk in the window."""
@@ -167,7 +170,7 @@ class ChunkWindow:
         finally:
             taken_s = trio.current_time() - slot.start_s
             if is_committed and slot.is_full:
-                self._base.record(taken_s, may_replace=slot.is_alone)
+                self._record_base(taken_s, is_alone=slot.is_alone)
             if slot.is_full and slot.is_alone:
                 self._is_measuring = False
             self._resize(slot, taken_s, may_grow=is_committed)
@@ -175,6 +178,13 @@ class ChunkWindow:
             self._in_flight -= 1
             self._has_left.set()
             self._has_left = trio.Event()
+
+    def _record_base(self, taken_s: float, *, is_alone: bool) -> None:
+        before_s = self._base.value_s or 0.0
+        self._base.record(taken_s, may_replace=is_alone)
+        has_route_changed = (self._base.value_s or 0.0) > ROUTE_CHANGE_RATIO * before_s
+        if has_route_changed and self._round_trip.has_expired():
+            self._round_trip = _RecentMinimum()  # or the added distance would count as time on the link
 
     def _resize(self, slot: Slot, taken_s: float, *, may_grow: bool) -> None:
         round_trip_s = self._round_trip_s()

@@ -47,6 +47,9 @@ CLEANUP_TIMEOUT_S = 3.0
 OnProgress: TypeAlias = Callable[[int, int], object]
 """Receives the number of bytes that were sent, and the size of all files together. May be an async function."""
 
+SHORT_RUNS = 8
+"""The runs that stay short after a first failure."""
+
 
 class FileSender:
     """One call of ``send`` or ``reply`` with files."""
@@ -76,6 +79,8 @@ class FileSender:
         self._latency_s = math.inf  # of the quickest request
         self._run_bytes = commands.CHUNK_BYTES
         self._max_run_bytes = MAX_RUN_BYTES
+        self._failed_runs = 0
+        self._short_runs_left = math.inf
 
     async def run(self) -> commands.Posted:
         try:
@@ -171,6 +176,9 @@ class FileSender:
                     self._shorten_runs(len(run), error)
                     continue
 
+                self._short_runs_left -= 1
+                if not self._short_runs_left:
+                    self._max_run_bytes = MAX_RUN_BYTES
                 if len(data) == self._run_bytes:  # the end of a file says little about the link
                     taken_s = self._scheduler.now() - began_s
                     target_s = target_for(self._latency_s)
@@ -182,7 +190,13 @@ class FileSender:
         return True
 
     def _shorten_runs(self, failed_chunks: int, error: TelegraftError) -> None:
-        """Go on with one chunk, and stay below the size that has failed. A proxy may have any limit."""
+        """Go on with one chunk, and stay below the size that has failed. A proxy may have any limit.
+
+        Unless the run was refused, the cause may have been an outage. So longer runs are tried again, ever more rarely.
+        """
+        self._failed_runs += 1
+        self._short_runs_left = math.inf if isinstance(error, RequestInvalid) else SHORT_RUNS**self._failed_runs
+
         is_earlier_release = (
             isinstance(error, RequestInvalid) and error.problem.get("limit_bytes") == commands.CHUNK_BYTES
         )

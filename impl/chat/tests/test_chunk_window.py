@@ -86,3 +86,12 @@ async def test_single_chunk_passes_waiting_streams(autojump_clock):
         with pytest.raises(NotDone):
             await link.window.enter(CHUNK_BYTES, 0.01)
         await link.carry(await link.window.enter(CHUNK_BYTES, 1.5))
+
+
+async def test_window_opens_when_the_route_gets_longer_within_an_upload(autojump_clock):
+    link = Link(0.002, 20)
+    await link.begin()
+    await link.upload(10)
+    link.round_trip_s = 0.15
+    await link.upload(100)
+    assert await link.upload(100) > 0.8 / link.transfer_s

@@ -374,3 +374,17 @@ def test_unsafe_names_are_changed():
         "." + "a" * 300 + ".png": "_." + "a" * 249 + ".png",
     }
     assert {name: safe_name(name) for name in expected} == expected
+
+
+async def test_runs_grow_again_after_an_outage(cluster, autojump_clock):
+    async def link(request):
+        if chunks := len(request.content) // CHUNK_BYTES:
+            seen.append(chunks)
+            if len(seen) == 2:
+                await trio.sleep_forever()
+        return await cluster.serve(request)
+
+    seen = []
+    cluster.link = link
+    await cluster.send([("a", bytes(40 * CHUNK_BYTES))])
+    assert seen == [1, 8, 1, *7 * [4], 10]

@@ -16,6 +16,7 @@ const RUN_MS = 2000; // many round trips, but little to repeat
 const MAX_RUN_BYTES = 2 * 2 ** 20;
 const MAX_GROWTH = 8; // from one run to the next; a short one may have fit into a burst
 const MAX_EARLY_COPY_BYTES = 32 * 2 ** 20; // a larger file is copied only once the cluster has accepted its size
+const SHORT_RUNS = 8; // after a first failure, which may have been an outage; ever more after further ones
 const MAX_REPEATS = 3;
 
 const UNREADABLE = "This file cannot be read, or has just changed. Remove it and attach it again.";
@@ -55,6 +56,8 @@ export class Upload {
     this.repeats = 0;
     this.runBytes = 0; // a run has at least one chunk
     this.maxRunBytes = MAX_RUN_BYTES;
+    this.failedRuns = 0;
+    this.shortRunsLeft = Infinity;
     this.isStalled = false;
     this.card = new UploadCard(this);
     if (!state.problem) this.run();
@@ -154,10 +157,14 @@ export class Upload {
       const takesNoRuns = isRun && error.status === 413; // a node of an earlier release
       if (!takesNoRuns && !(error instanceof RunFailed)) throw error;
       this.maxRunBytes = takesNoRuns ? 0 : (end - sentBytes) / 2; // a proxy may have any limit
+      this.failedRuns += 1;
+      this.shortRunsLeft = takesNoRuns ? Infinity : SHORT_RUNS ** this.failedRuns;
       this.runBytes = 0;
       return;
     }
 
+    this.shortRunsLeft -= 1;
+    if (!this.shortRunsLeft) this.maxRunBytes = MAX_RUN_BYTES;
     const growth = Math.min(RUN_MS / (performance.now() - began), MAX_GROWTH);
     this.runBytes = Math.min(growth * (end - sentBytes), this.maxRunBytes);
     this.update({ sentBytes: end });
