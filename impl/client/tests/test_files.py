@@ -386,5 +386,5 @@ async def test_runs_grow_again_after_an_outage(cluster, autojump_clock):
 
     seen = []
     cluster.link = link
-    await cluster.send([("a", bytes(40 * CHUNK_BYTES))])
-    assert seen == [1, 8, 1, *7 * [4], 10]
+    await cluster.send(3 * [("a", bytes(16 * CHUNK_BYTES))])
+    assert seen == [1, 8, 1, 4, 4, 4, 2, 4, 4, 4, 4, 16]
