@@ -29,6 +29,9 @@ LONG_ROUND_TRIP = AlarmKind("long-round-trip", stops_service=False)
 MAX_TIMEOUT_SHARE = 0.9
 """The share of the election timeout that a round trip may take. A vote also needs a disk write."""
 
+MAX_QUEUED_SHARE = 1.5
+"""The share that bulk data on a link of a supported length can explain."""
+
 ROUND_TRIPS_PER_TIMEOUT = 10
 """The recommended election timeout, at which split votes are rare."""
 
@@ -125,9 +128,17 @@ class Pings:
         round_trips.samples_s.append(now_s - reply.sent_s)
         self._update_alarm()
 
+    def _is_conclusive(self, samples_s: deque[float]) -> bool:
+        """Return whether there are enough samples. A node that returns may take its first ones during a snapshot."""
+        if len(samples_s) < MIN_SAMPLES:
+            return False
+        has_trouble = self._core.leader_id == NOBODY or LONG_ROUND_TRIP in self._alarms
+        is_beyond_queueing = min(samples_s) > MAX_QUEUED_SHARE * self._election_timeout_s
+        return has_trouble or is_beyond_queueing or len(samples_s) == MAX_SAMPLES
+
     def _update_alarm(self) -> None:
         measured = [
-            (min(one.samples_s), peer) for peer, one in self._peers.items() if len(one.samples_s) >= MIN_SAMPLES
+            (min(one.samples_s), peer) for peer, one in self._peers.items() if self._is_conclusive(one.samples_s)
         ]
         round_trip_s, peer = max(measured, default=(0.0, NOBODY))
         if round_trip_s < self._max_round_trip_s:

@@ -23,6 +23,11 @@ from impl.raft.messages import NO_ROUND, Base, Entry
 from impl.raft.settings import PeerStatistics
 from impl.raft.window import Window
 
+MIN_APPENDS = 3
+MIN_APPEND_WINDOW_BYTES = 192 * 1024
+"""What may be in flight however late acknowledgments are. They also wait behind the writes that the follower forwards,
+and a narrower window would then only make it fall behind."""
+
 
 class Progress:
     """The leader's record of replication to one other member: its log position and the appends in flight."""
@@ -56,7 +61,7 @@ class Progress:
     def may_send(self) -> bool:
         """Whether flow control allows sending this member another append with entries now."""
         if self.replicating:
-            return self.in_flight.has_room
+            return self.in_flight.has_room or self.in_flight.is_below(MIN_APPENDS, MIN_APPEND_WINDOW_BYTES)
         return not self.probe_pending and self.snapshot is None
 
     @property

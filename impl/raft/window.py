@@ -60,6 +60,11 @@ class Window:
         """The size of each message, the oldest first."""
         return [size_bytes for _, size_bytes, _, _ in self._messages]
 
+    def is_below(self, messages: int, size_bytes: int) -> bool:
+        """Return whether less is in flight than these bounds and the fixed ones."""
+        has_few = len(self._messages) < min(messages, self._max_messages)
+        return has_few and self.size_bytes < min(size_bytes, self._max_bytes)
+
     def has_end(self, end: int) -> bool:
         return any(message[0] == end for message in self._messages)
 

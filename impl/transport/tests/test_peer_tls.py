@@ -80,7 +80,7 @@ async def test_heartbeat_over_tls_is_delivered_ahead_of_waiting_clients(tmp_path
         await requests_arrive.wait()
         if not order:
             one.network.send_together([reply(3)])
-            assert select.select([two.network._inbound[1].stream._inner.socket], [], [], PATIENCE_S)[0]
+            assert select.select([two.network._inbound[1].reader.stream._inner.socket], [], [], PATIENCE_S)[0]
         order.append("client")
 
     async with pair(security(tmp_path, 1), security(tmp_path, 2)) as (one, two), trio.open_nursery() as clients:

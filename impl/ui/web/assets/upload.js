@@ -13,6 +13,8 @@ import { UploadCard } from "./upload_card.js";
 
 const CHUNK_TIMEOUT_MS = 15_000; // per attempt; the link may be slow, and the leader paces chunks
 const RUN_MS = 2000; // many round trips, but little to repeat
+const MAX_RUN_MS = 8000;
+const RUN_LATENCIES = 4; // far away, one chunk may take most of RUN_MS, and runs would never grow
 const MAX_RUN_BYTES = 2 * 2 ** 20;
 const MAX_GROWTH = 8; // from one run to the next; a short one may have fit into a burst
 const MAX_EARLY_COPY_BYTES = 32 * 2 ** 20; // a larger file is copied only once the cluster has accepted its size
@@ -56,6 +58,7 @@ export class Upload {
     this.repeats = 0;
     this.runBytes = 0; // a run has at least one chunk
     this.maxRunBytes = MAX_RUN_BYTES;
+    this.shortestRunMs = Infinity;
     this.failedRuns = 0;
     this.shortRunsLeft = Infinity;
     this.isStalled = false;
@@ -165,7 +168,11 @@ export class Upload {
 
     this.shortRunsLeft -= 1;
     if (!this.shortRunsLeft) this.maxRunBytes = MAX_RUN_BYTES;
-    const growth = Math.min(RUN_MS / (performance.now() - began), MAX_GROWTH);
+
+    const takenMs = performance.now() - began;
+    this.shortestRunMs = Math.min(this.shortestRunMs, takenMs);
+    const targetMs = Math.min(Math.max(RUN_LATENCIES * this.shortestRunMs, RUN_MS), MAX_RUN_MS);
+    const growth = Math.min(targetMs / takenMs, MAX_GROWTH);
     this.runBytes = Math.min(growth * (end - sentBytes), this.maxRunBytes);
     this.update({ sentBytes: end });
   }
