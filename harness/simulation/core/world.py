@@ -17,6 +17,7 @@ from harness.simulation.core.actions import Actions
 from harness.simulation.core.invariants import Violation
 from harness.simulation.core.member import Member
 from impl.raft.messages import NodeId
+from spec.raft.obligations.reads import REPEAT_TIMEOUTS
 
 STORM_LIMIT = 20_000
 """The delivery count at which ``settle`` reports a message storm. Tests need at most a few hundred."""
@@ -149,6 +150,8 @@ class World(Actions):
         self.tick_all(progress_ticks, chance)  # earlier requests may have exhausted the leader's limits
         leader = self._settled_leader(chance, leader_ticks)
         self._require_progress(leader, chance)
+        if any(member.reads for member in self.members.values()):  # a follower's request may have been lost
+            self.tick_all(REPEAT_TIMEOUTS * self.election_ticks - progress_ticks, chance)
         self._require_all_answered()
         return ticks
 

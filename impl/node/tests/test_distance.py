@@ -145,3 +145,14 @@ async def test_a_diverged_node_fetches_a_snapshot_once_at_the_speed_of_its_link(
         await until(lambda: far.rebuilds, within_s=1.3 * size_bytes * 8 / 1e6 / link.mbit_per_s)
         carried = [cluster.network.bottleneck((source.host, far.host)).carried_bytes for source in (leader, other)]
         assert sum(carried) < 1.1 * size_bytes
+
+
+async def test_a_transfer_is_not_repeated_after_another_has_undone_it(tmp_path, virtual_clock):
+    async with chatting(tmp_path, limits=replace(SIMULATED_LIMITS, retry_pause_s=1.0)) as chat:
+        first, second, _ = await chat.cluster.by_role()
+        term = first.node.status().term
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(lambda: second.call(second.node.transfer, second.node_id, timeout_s=3.0))
+            await trio.sleep(0.3)
+            await second.call(second.node.transfer, first.node_id, timeout_s=3.0)
+        assert (first.node.status().role, first.node.status().term) == ("leader", term + 2)
