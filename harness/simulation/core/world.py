@@ -17,7 +17,6 @@ from harness.simulation.core.actions import Actions
 from harness.simulation.core.invariants import Violation
 from harness.simulation.core.member import Member
 from impl.raft.messages import NodeId
-from spec.raft.obligations.reads import REPEAT_TIMEOUTS
 
 STORM_LIMIT = 20_000
 """The delivery count at which ``settle`` reports a message storm. Tests need at most a few hundred."""
@@ -150,8 +149,7 @@ class World(Actions):
         self.tick_all(progress_ticks, chance)  # earlier requests may have exhausted the leader's limits
         leader = self._settled_leader(chance, leader_ticks)
         self._require_progress(leader, chance)
-        if any(member.reads for member in self.members.values()):  # a follower's request may have been lost
-            self.tick_all(REPEAT_TIMEOUTS * self.election_ticks - progress_ticks, chance)
+        self._withdraw_reads_of_non_members(leader)
         self._require_all_answered()
         return ticks
 
@@ -169,6 +167,13 @@ class World(Actions):
         for member in self.named(leader):
             if member.written_entries != self.committed or member.applied != len(self.committed):
                 raise Violation("liveness_convergence", f"node {member.node_id} did not catch up: {self.describe()}")
+
+    def _withdraw_reads_of_non_members(self, leader: NodeId) -> None:
+        """A wiped node may hear a leader whose answers it must ignore. Only their callers' deadlines end its reads."""
+        named = {member.node_id for member in self.named(leader)}
+        for node_id in sorted(self.members.keys() - named):
+            for token in list(self.members[node_id].reads):
+                self.withdraw(node_id, token)
 
     def _require_all_answered(self) -> None:
         for member in self.members.values():

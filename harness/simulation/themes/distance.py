@@ -15,10 +15,10 @@ from harness.simulation.workloads.distance.requests import UNSUPPORTED_ROUND_TRI
 from harness.simulation.workloads.distance.user import STEP_BYTES
 
 ROUND_TRIPS_S = (0.002, 0.03, 0.08, 0.15, 0.15, 0.2, 0.2)
-MBIT_PER_S = (3, 5, 5, 20, 100)
+MBIT_PER_S = (3.0, 5.0, 5.0, 20.0, 100.0)
 QUEUES_S = (0.02, 0.05, 0.1)
 
-CLIENT_LINKS = (Link(0.05, 10), Link(0.3, 2), Link(0.6, 5))
+CLIENT_LINKS = (Link(0.05, 10.0), Link(0.3, 2.0), Link(0.6, 5.0))
 NARROW_CLIENT_LINK = Link(0.1, 0.2)
 
 TRANSFER_S = 6.0

@@ -91,7 +91,7 @@ def test_trickling_response_does_not_extend_the_deadline(backend):
             time.sleep(0.01)
 
     with raw_server(trickle) as url, pytest.raises(OutcomeUnknown, match="no response within"):
-        run(backend, lambda client: client.send(1, "x"), [url], user_id=1, timeout_s=0.3)
+        run(backend, lambda client: client.send(1, "x"), [url], user_id=1, timeout_s=1.5)
 
 
 @EVERY_BACKEND

@@ -8,7 +8,7 @@ from harness.simulation.cluster.outcome import CHECK_FAILED
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from impl.transport import tcp
-from impl.transport.framing import FrameReader, Hello
+from impl.transport.framing import FrameReader, Hello, PingHello
 
 pytestmark = pytest.mark.long
 
@@ -18,7 +18,7 @@ def test_message_that_reaches_a_core_twice_fails(monkeypatch):
 
     def feed_twice(reader, data):
         messages = feed(reader, data)
-        return messages + [message for message in messages if not isinstance(message, Hello)]
+        return messages + [message for message in messages if not isinstance(message, Hello | PingHello)]
 
     monkeypatch.setattr(FrameReader, "feed", feed_twice)
     assert run_plan(Plan(seed=1, duration_s=0.0)).failure.property == "peer-delivery"

@@ -10,7 +10,7 @@ from impl.node.snapshot_transfer import SnapshotTransfers
 from impl.node.state_machine import Application
 from impl.raft import Core
 from impl.transport import tcp
-from impl.transport.framing import Hello
+from impl.transport.framing import Hello, PingHello
 
 pytestmark = pytest.mark.long
 
@@ -43,7 +43,7 @@ def test_chunk_of_another_round_fails(monkeypatch):
 
 def test_message_that_reaches_a_core_twice_fails(monkeypatch):
     def repeat(messages):
-        return messages + [message for message in messages if not isinstance(message, Hello)]
+        return messages + [message for message in messages if not isinstance(message, Hello | PingHello)]
 
     change_result(monkeypatch, tcp.FrameReader, "feed", repeat)
     assert run_plan(Plan(seed=1, duration_s=0.0)).failure.property == "peer-delivery"
