@@ -237,10 +237,6 @@ class Follower:
         self._ask_leader()
 
     @property
-    def has_queued_reads(self) -> bool:
-        return self._read_requests.has_queued
-
-    @property
     def ticks_to_read_request(self) -> int:
         """The number of ticks after which the leader is asked again."""
         return self._read_requests.remaining_ticks

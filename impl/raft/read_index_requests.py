@@ -1,8 +1,8 @@
 """Batch a follower's linearizable reads into ReadIndex requests to the leader (dissertation 6.4).
 
 A read may use any request sent *after* it arrived, so requests are numbered and each process has its own ``run_id``.
-Reads that arrive while others await an answer share the next request. It leaves with that answer or with the next tick,
-so a distant leader has several requests at a time.
+Reads that arrive while others await an answer share the next request. It leaves with that answer or after a heartbeat
+interval, so a distant leader has several requests at a time. A shorter wait would split the batches of a busy LAN.
 
 No timer ends a read, because its answer may be on the way. The request is repeated instead, until the leader answers or
 changes, or the caller gives up.
@@ -25,6 +25,7 @@ class ReadIndexRequests:
 
     def __init__(self, settings: Settings) -> None:
         self._repeat_ticks = REPEAT_TIMEOUTS * settings.election_ticks
+        self._heartbeat_ticks = settings.heartbeat_ticks
         self._max_pending = settings.max_pending_reads
         self._context = 0  # the number of the latest request
         self._reads: dict[Token, int] = {}  # in order of arrival, each with the first request that can answer it
@@ -43,7 +44,7 @@ class ReadIndexRequests:
     def remaining_ticks(self) -> int:
         """The number of ticks until a request is due."""
         if self.has_queued:
-            return 1 - self._ticks
+            return self._heartbeat_ticks - self._ticks
         return self._repeat_ticks - (self._ticks if self._reads else 0)
 
     def add(self, tokens: Sequence[Token]) -> Sequence[Token]:

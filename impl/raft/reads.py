@@ -2,8 +2,7 @@
 
 A read gets the commit index at the start of the first round after its arrival, and is released once a quorum has
 acknowledged that round. Reads first wait for an entry of the current term to commit, since the commit index may be
-stale until then. Reads that arrive during a read round share the next. It begins when that round ends or with the next
-tick, so rounds overlap if the voters are distant.
+stale until then. One read round runs at a time; reads that arrive meanwhile share the next.
 
 *Leases.* For ``lease_ms`` from the start of a confirmed round, no quorum votes for another member, given the clock
 bound in ``Settings``. A membership change ends the lease, and a leadership transfer disables it for the term. It is
@@ -44,7 +43,7 @@ class PendingReads:
     def __init__(self, max_pending: int) -> None:
         self._max_pending = max_pending
         self._before_commit: list[Reader] = []  # wait for an entry of this term to commit
-        self._next_round: list[Reader] = []  # wait for the round in flight to end, or for a tick
+        self._next_round: list[Reader] = []  # wait for the round in flight to end
         self._in_round: deque[_Batch] = deque()
         self._round_starts: deque[tuple[int, int]] = deque()  # (round, clock in ms): not confirmed yet
         self._lease_from_ms: int | None = None  # the beginning of the newest confirmed round
@@ -68,11 +67,6 @@ class PendingReads:
     def lease_allowed(self) -> bool:
         """Whether the leader may hold a lease: False once it has asked another member to take over in this term."""
         return self._lease_allowed
-
-    @property
-    def has_queued(self) -> bool:
-        """Whether reads wait for the next heartbeat round to begin."""
-        return bool(self._next_round)
 
     @property
     def awaits_round(self) -> bool:

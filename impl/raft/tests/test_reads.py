@@ -128,13 +128,12 @@ def test_d6_4_a_follower_asks_again_and_still_uses_the_first_answer() -> None:
 
 
 @pytest.mark.parametrize("leads", [False, True])
-def test_d6_4_a_read_waits_one_tick_at_most_for_the_confirmation_of_earlier_reads(leads: bool) -> None:
+def test_d6_4_a_read_waits_one_heartbeat_at_most_for_the_confirmation_of_earlier_reads(leads: bool) -> None:
     core = committed(leader(started()), 2, 3) if leads else follower()
     assert core.step(Read((7,))).send
     assert not core.step(Read((8,))).send
-    assert (core.has_queued_reads, core.quiet_ticks) == (True, 0)
-    assert core.step(Tick(9)).send
-    assert not core.step(Tick(9)).send
+    assert core.quiet_ticks == core.settings.heartbeat_ticks - 1
+    assert core.step(Tick(9, count=core.settings.heartbeat_ticks)).send
 
 
 def test_d6_4_a_leader_treats_read_index_requests_like_reads() -> None:

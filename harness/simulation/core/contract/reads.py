@@ -156,7 +156,7 @@ class ReadRules:
         if core.leader is None:
             check_request(
                 history.ticks - self._asked_at,
-                core.settings.election_ticks,
+                history.timing,
                 covers_oldest=min(self._local.values()) < self._context,
                 covers_newest=max(self._local.values()) < self._context,
             )
