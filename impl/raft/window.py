@@ -38,6 +38,8 @@ class Window:
         self._limit_bytes = min(INITIAL_WINDOW_BYTES, max_bytes)
         self._messages: deque[tuple[int, int, int, int]] = deque()  # end, size, tick of sending, bytes ahead of it
         self.size_bytes = 0
+        self.max_link_ticks: int | None = None
+        """A bound on the link's current delay, if one is known. Any further delay is that of the peer's disk."""
         self._now = 0
         self._shortest_delays: deque[int] = deque(maxlen=BASE_PERIODS)
         self._idle_ticks = 0
@@ -87,6 +89,8 @@ class Window:
             self._idle_ticks = 0
 
             delay = self._now - sent_at
+            if self.max_link_ticks is not None and delay > self.max_link_ticks:
+                delay = self.max_link_ticks
             if ahead_bytes < MIN_WINDOW_BYTES:
                 self._shortest_delays.append(delay)
             elif delay < self._shortest_delays[-1]:
