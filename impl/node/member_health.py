@@ -6,7 +6,8 @@ lost since. Once per timeout, the leader also asks for a ``Report`` from each me
 Earlier releases reject the question harmlessly, so their applied index and version stay unknown.
 
 A reachable member is *lagging* if it is catching up, or has not stored and applied the log that the leader had one
-check earlier. Unlike a limit on the number of entries, this holds for any write rate. So is one whose reads time out.
+check earlier. Unlike a limit on the number of entries, this holds for any write rate.
+A member whose reads time out is also lagging.
 """
 
 from __future__ import annotations

@@ -19,7 +19,7 @@ from impl.runtime.event_loop import Wakeup
 from impl.runtime.limits import Limits
 
 PROBE_DELAY_S = 1.0
-"""The time from a doubt to its probe, which limits their rate."""
+"""The delay of a scheduled probe, which limits the rate of probes."""
 
 
 class ReadProbe:
@@ -29,19 +29,19 @@ class ReadProbe:
         self._driver = driver
         self._reads = reads
         self._limits = limits
-        self._doubt = Wakeup()
+        self._scheduled = Wakeup()
         self.has_failed = False
         self.on_change: Callable[[], None] = lambda: None
-        reads.on_timeout = self.doubt
+        reads.on_timeout = self.schedule
 
-    def doubt(self) -> None:
-        self._doubt.notify()
+    def schedule(self) -> None:
+        self._scheduled.notify()
 
     async def run(self) -> None:
         """Background task: probe, with the timeout of a client's request. A failed probe is repeated at once."""
         while True:
             if not self.has_failed:
-                await self._doubt.wait()
+                await self._scheduled.wait()
                 await trio.sleep(PROBE_DELAY_S)
             await self._driver.leader_known.wait()
             with trio.move_on_after(self._limits.request_timeout_s) as timeout:

@@ -25,7 +25,7 @@ QUEUE_DELAYS_PER_ELECTION_TIMEOUT = 3
 
 BASE_PERIODS = 8
 """The periods that count for the base delay. One begins with each message that has little ahead of it. So a standing
-queue never raises the base, and neither does one stall, but a longer route does once it has shrunk the window."""
+queue never raises the base, and neither does one stall, but a longer route does once little is in flight."""
 
 
 class Window:

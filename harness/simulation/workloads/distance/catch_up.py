@@ -1,7 +1,7 @@
 """The workload ``distant-catch-up``: a follower returns after it has missed bulk data.
 
 With the option ``keep_entries = 0`` it needs a snapshot, and otherwise the log. Meanwhile the leader may be asked for
-backups, and may lose so many other followers that it needs this one for a majority.
+backups, and other followers may stop until the quorum depends on the returning node.
 """
 
 from __future__ import annotations
