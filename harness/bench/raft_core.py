@@ -18,7 +18,7 @@ from itertools import pairwise
 from pathlib import Path
 
 from harness.bench.framework import BenchmarkError, Figure, Log, medians
-from impl.node.tracing import Trace
+from impl.node.replication.tracing import Trace
 from impl.raft import Core, Settings
 from impl.raft.events import Effects, Event, Persisted, Propose, Receive, Tick
 from impl.raft.messages import Entry, HardState, NodeId

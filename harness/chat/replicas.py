@@ -19,8 +19,7 @@ import trio
 from harness.chat.cluster import Cluster, Node
 from impl.client.client import Client
 from impl.client.connections import open_http, status_of
-from impl.node.integrity.comparison import DISPUTED, DIVERGED
-from impl.node.integrity.log_guard import LOG_DIVERGED
+from impl.node.alarms import DISPUTED, DIVERGED, LOG_DIVERGED
 from impl.runtime.supervisor import TimeLimit
 from impl.storage.initialization import STATE_FILE
 

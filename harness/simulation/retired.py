@@ -4,8 +4,8 @@ from __future__ import annotations
 
 RETIRED: dict[str, tuple[str, ...]] = {
     # requests
-    "applier": ("impl/node/tests/test_applier.py",),
-    "shared-entries": ("impl/node/tests/test_writes.py",),
+    "applier": ("impl/node/replication/tests/test_applier.py",),
+    "shared-entries": ("impl/node/requests/tests/test_writes.py",),
     # storage
     "write-ahead-log": ("impl/storage/tests/test_log_model.py",),
     "log-rules": ("impl/storage/tests/test_record_validation.py", "impl/storage/tests/test_torn_write.py"),
@@ -13,30 +13,33 @@ RETIRED: dict[str, tuple[str, ...]] = {
     "snapshot-store": ("impl/storage/tests/test_snapshot_model.py",),
     "data-directory": ("impl/storage/tests/test_directory_model.py",),
     "real-disk": ("impl/storage/tests/test_disk_model.py", "impl/storage/tests/test_real_disk.py"),
-    "log-writer": ("impl/node/tests/test_group_commit.py", "impl/node/tests/test_disk_watchdog.py"),
-    "log-reader": ("impl/node/tests/test_log_reader.py",),
+    "log-writer": ("impl/node/disk/tests/test_group_commit.py", "impl/node/disk/tests/test_disk_watchdog.py"),
+    "log-reader": ("impl/node/disk/tests/test_log_reader.py",),
     # connections
     "links": ("impl/transport/tests/test_links.py",),
     "peer-streams": ("impl/transport/tests/test_peers.py",),
     "peer-credentials": ("impl/transport/tests/test_peer_credentials.py",),
-    "lineages": ("impl/node/tests/test_lineage.py",),
-    "addresses": ("impl/node/tests/test_address_book.py",),
+    "lineages": ("impl/node/membership/tests/test_lineage.py",),
+    "addresses": ("impl/node/membership/tests/test_address_book.py",),
     "renewals": ("impl/transport/tls/tests/test_renewal.py",),
     "http-clients": ("impl/http/tests/test_unreliable_clients.py",),
     # snapshots
-    "snapshots": ("impl/node/tests/test_snapshots.py", "impl/node/tests/test_backups.py"),
-    "snapshot-pace": ("impl/node/tests/test_snapshots.py",),
+    "snapshots": ("impl/node/snapshots/tests/test_snapshots.py", "impl/node/backups/tests/test_backups.py"),
+    "snapshot-pace": ("impl/node/snapshots/tests/test_snapshots.py",),
     # operations and the upkeep of replicas
     "log-guard": ("impl/node/integrity/tests/test_log_guard.py",),
     "bootstrap": ("impl/chat/node/tests/test_auth_bootstrap.py", "impl/chat/node/tests/test_claims.py"),
     "required-login": ("impl/chat/node/tests/test_auth_bootstrap.py",),
-    "restores": ("impl/node/tests/test_restore.py",),
-    "health": ("impl/node/tests/test_member_health.py", "impl/node/tests/test_operator_requests.py"),
-    "clocks": ("impl/node/tests/test_cluster_clock.py", "impl/chat/node/tests/test_id_clock.py"),
-    "upgrades": ("impl/node/tests/test_member_versions.py", "impl/chat/node/tests/test_version_gate.py"),
-    "downloads": ("impl/node/tests/test_backup_download.py", "impl/node/tests/test_backup_file.py"),
-    "trace-files": ("impl/node/tests/test_tracing.py",),
-    "comparisons": ("impl/node/integrity/tests/test_rounds.py", "impl/node/integrity/tests/test_rebuild.py"),
+    "restores": ("impl/node/backups/tests/test_restore.py",),
+    "health": (
+        "impl/node/membership/tests/test_member_health.py",
+        "impl/node/membership/tests/test_operator_requests.py",
+    ),
+    "clocks": ("impl/node/membership/tests/test_cluster_clock.py", "impl/chat/node/tests/test_id_clock.py"),
+    "upgrades": ("impl/node/membership/tests/test_member_versions.py", "impl/chat/node/tests/test_version_gate.py"),
+    "downloads": ("impl/node/backups/tests/test_backup_download.py", "impl/node/backups/tests/test_backup_file.py"),
+    "trace-files": ("impl/node/replication/tests/test_tracing.py",),
+    "comparisons": ("impl/node/comparison/tests/test_rounds.py", "impl/node/integrity/tests/test_rebuild.py"),
     "lost-responses": ("impl/chat/node/tests/test_lost_responses.py",),
     "maintenance": (
         "impl/chat/node/tests/test_batches.py",
@@ -51,7 +54,7 @@ RETIRED: dict[str, tuple[str, ...]] = {
     "ids": ("impl/chat/tests/test_snowflake.py",),
     "state-machines": ("impl/chat/tests/test_replica_model.py",),
     # those with a remainder
-    "direct-forwards": ("impl/node/tests/test_request_routing.py",),
+    "direct-forwards": ("impl/node/requests/tests/test_request_routing.py",),
     "routes": (
         "impl/api/tests/test_cross_site.py",
         "impl/api/tests/test_openapi.py",
@@ -70,14 +73,17 @@ RETIRED_CHECKS: dict[str, tuple[str, ...]] = {
     # the core and its driver
     "election-timer": ("impl/raft/tests/test_paper.py", "impl/raft/tests/test_quiet_ticks.py"),
     "leader-timer": ("impl/raft/tests/test_paper.py", "impl/raft/tests/test_quiet_ticks.py"),
-    "needless-step-down": ("impl/raft/tests/test_paper.py", "impl/node/tests/test_operator_requests.py"),
-    "wrong-effect": ("impl/node/tests/test_driver.py", "impl/node/tests/test_reads.py"),
+    "needless-step-down": ("impl/raft/tests/test_paper.py", "impl/node/membership/tests/test_operator_requests.py"),
+    "wrong-effect": ("impl/node/replication/tests/test_driver.py", "impl/node/requests/tests/test_reads.py"),
     "wrong-setting": ("impl/node/tests/test_wiring.py",),
     # requests
-    "wrong-accounting": ("impl/node/tests/test_writes.py", "impl/node/tests/test_request_routing.py"),
-    "wrong-admission": ("impl/node/tests/test_admission_control.py", "impl/node/tests/test_writes.py"),
+    "wrong-accounting": ("impl/node/requests/tests/test_writes.py", "impl/node/requests/tests/test_request_routing.py"),
+    "wrong-admission": (
+        "impl/node/replication/tests/test_admission_control.py",
+        "impl/node/requests/tests/test_writes.py",
+    ),
     "wrong-sharing": RETIRED["shared-entries"],
-    "wrong-retry": ("impl/node/tests/test_request_routing.py", *RETIRED["lost-responses"]),
+    "wrong-retry": ("impl/node/requests/tests/test_request_routing.py", *RETIRED["lost-responses"]),
     "wrong-forward": RETIRED["direct-forwards"],
     "early-query": RETIRED["applier"],
     "state-machine-use": RETIRED["applier"],
@@ -98,7 +104,7 @@ RETIRED_CHECKS: dict[str, tuple[str, ...]] = {
     "snapshot-statistics": RETIRED["snapshot-pace"],
     "needless-snapshot": RETIRED["snapshot-pace"],
     "compaction": RETIRED["snapshot-pace"],
-    "backup": ("impl/node/tests/test_backups.py",),
+    "backup": ("impl/node/backups/tests/test_backups.py",),
     # operations
     "wrong-health": RETIRED["health"],
     "wrong-metric": (*RETIRED["health"], "impl/api/tests/test_metrics.py"),

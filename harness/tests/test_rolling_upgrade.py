@@ -17,8 +17,8 @@ from linearizability.verdict import ExitCode
 
 OTHER_DIGEST = """
 import hashlib, types
-from impl.node.integrity import comparison
-comparison.hashlib = types.SimpleNamespace(sha256=hashlib.sha3_256)
+from impl.node.comparison import rounds
+rounds.hashlib = types.SimpleNamespace(sha256=hashlib.sha3_256)
 """
 OTHER_PEER_PROTOCOL = """
 from impl.runtime import formats

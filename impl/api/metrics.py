@@ -27,7 +27,7 @@ from prometheus_client.registry import Collector
 
 from impl.chat.node.node import ChatStatistics
 from impl.http.counters import HttpCounters
-from impl.node.group_commit import SYNC_BUCKETS_S
+from impl.node.disk.group_commit import SYNC_BUCKETS_S
 from impl.node.service import ComparisonResult, NodeStatus
 from impl.runtime.output import ERROR
 from impl.transport.tcp import NetworkStatistics

@@ -34,10 +34,10 @@ from impl.cli.ownership import keeping_owner
 from impl.cli.path_limits import check_path_length
 from impl.client.operator import NodeApi, OperatorError, error_from_response
 from impl.http import header_formats
-from impl.node.backup_file import backup_draft, publish_backup
-from impl.node.data_directory import check_owner
-from impl.node.integrity.copies import Copy, FindDatabases, Inventory, StateUnreadable
-from impl.node.integrity.offline_backup import Recovered, all_copies, inventories_of, save_best_copy
+from impl.node.backups.backup_file import backup_draft, publish_backup
+from impl.node.backups.offline_backup import Recovered, all_copies, inventories_of, save_best_copy
+from impl.node.disk.copies import Copy, FindDatabases, Inventory, StateUnreadable
+from impl.node.disk.data_directory import check_owner
 from impl.plugin.process import ProcessFailed, running_plugin
 from impl.raft.messages import Base, Entry
 from impl.runtime.config import ConfigError, NodeConfig, load_config

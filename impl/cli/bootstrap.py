@@ -25,8 +25,8 @@ import structlog
 import trio
 
 from impl.cli.init import format_node
-from impl.node.membership import configured_addresses
-from impl.node.peer_verification import NO_INCARNATION
+from impl.node.membership.changes import configured_addresses
+from impl.node.membership.peer_verification import NO_INCARNATION
 from impl.raft.messages import NodeId
 from impl.runtime.config import NodeConfig, parse_address
 from impl.storage.disk import RealDisk

@@ -18,7 +18,7 @@ import trio
 from impl.cli.members import CAUGHT_UP_ENTRIES, ClusterAdmin, runs_as, table
 from impl.cli.options import OPEN_REGISTRATION
 from impl.client.operator import POLL_S, STATUS_TIMEOUT_S, Json, NodeApi, OperatorError
-from impl.node.integrity.log_guard import FENCED
+from impl.node.alarms import FENCED
 from impl.node.service import MemberHealth, NodeStatus, cluster_status
 
 EXIT_CODES = {"healthy": 0, "degraded": 1, "unavailable": 3}

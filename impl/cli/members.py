@@ -19,7 +19,7 @@ from contextlib import suppress
 import trio
 
 from impl.client.operator import LEADER_TIMEOUT_S, POLL_S, Json, NodeApi, OperatorError
-from impl.node.integrity.log_guard import FENCED
+from impl.node.alarms import FENCED
 from impl.node.service import NodeStatus
 from impl.runtime.stall import run_until_stalled
 from impl.storage.incarnation_file import is_same_directory

@@ -36,8 +36,8 @@ from impl.http.application import Application
 from impl.http.counters import HttpCounters
 from impl.http.https import Https
 from impl.http.server import CannotListen, serve
+from impl.node.alarms import FENCED
 from impl.node.environment import Environment
-from impl.node.integrity.log_guard import FENCED
 from impl.raft import ProtocolViolation
 from impl.runtime import event_loop
 from impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning

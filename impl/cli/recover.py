@@ -14,11 +14,11 @@ from impl.chat.store.database import StateUnusable, check_sqlite_version
 from impl.cli.backup import CannotSave, chat_inventories, owner_of, progress_display, save_inventories
 from impl.cli.ownership import keeping_owner
 from impl.cli.restore import restore_chat
-from impl.node.data_directory import check_owner
+from impl.node.backups.offline_backup import CHOOSE_HISTORY, known_loss
+from impl.node.backups.restore import CannotRestore, check_backup
+from impl.node.disk.copies import Copy, Inventory, StoredState, ranked_copies
+from impl.node.disk.data_directory import check_owner
 from impl.node.environment import Environment
-from impl.node.integrity.copies import Copy, Inventory, StoredState, ranked_copies
-from impl.node.integrity.offline_backup import CHOOSE_HISTORY, known_loss
-from impl.node.restore import CannotRestore, check_backup
 from impl.runtime.config import ConfigError, NodeConfig, load_config
 from impl.runtime.output import print_confirmation, report_errors
 from impl.storage.disk import RealDisk

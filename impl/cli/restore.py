@@ -1,7 +1,7 @@
 """``telegraft restore``: bootstraps a new cluster from a backup.
 
-``impl.node.restore`` creates the data directory. The chat's state begins a new epoch in it, by which clients recognize
-the restore (``impl.chat.store.epochs``), and loses its claim secrets and reset codes.
+``impl.node.backups.restore`` creates the data directory. The chat's state begins a new epoch in it, by which clients
+recognize the restore (``impl.chat.store.epochs``), and loses its claim secrets and reset codes.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ from impl.chat.store.epochs import Epoch, save_epoch
 from impl.chat.store.snapshots import SnapshotUnusable, place_database, prepare_state, read_rows, rename_cluster
 from impl.cli.ownership import advice_for_root, keeping_owner
 from impl.cli.path_limits import check_path_length
+from impl.node.backups.restore import USE_ANOTHER, CannotRestore, restore_directory, unwritable
 from impl.node.environment import Environment
-from impl.node.restore import USE_ANOTHER, CannotRestore, restore_directory, unwritable
 from impl.raft.messages import Base
 from impl.runtime.config import ConfigError, NodeConfig, load_config
 from impl.runtime.output import print_confirmation, report_errors

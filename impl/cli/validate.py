@@ -14,7 +14,7 @@ from impl.cli.init import check_name
 from impl.cli.node_process import OPERATOR_ERRORS, https
 from impl.cli.path_limits import check_paths
 from impl.client.operator import InvalidUrl, is_url_of_a_node
-from impl.node.data_directory import check_owner
+from impl.node.disk.data_directory import check_owner
 from impl.runtime.config import ConfigError, NodeConfig, load_config
 from impl.runtime.output import print_error, print_result
 from impl.storage.disk import RealDisk

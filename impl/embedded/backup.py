@@ -18,11 +18,11 @@ from impl.embedded.member import EmbeddedMember
 from impl.embedded.records import decode_state
 from impl.embedded.replica import Replica
 from impl.node import reasons
-from impl.node.backup_file import backup_draft
+from impl.node.backups.backup_file import backup_draft
+from impl.node.backups.offline_backup import PartialCopy, Recovered, inventories_of, save_best_copy
+from impl.node.backups.restore import CannotRestore, restore_directory
+from impl.node.disk.copies import Copy, Inventory
 from impl.node.environment import Environment
-from impl.node.integrity.copies import Copy, Inventory
-from impl.node.integrity.offline_backup import PartialCopy, Recovered, inventories_of, save_best_copy
-from impl.node.restore import CannotRestore, restore_directory
 from impl.node.service import BackupView, NotDone
 from impl.raft.messages import Base
 from impl.runtime.config import ConfigError

@@ -34,10 +34,9 @@ from impl.embedded.records import Outcome, Receipt
 from impl.embedded.replica import MISMATCH_ADVICE, Replica, name_of
 from impl.embedded.state_hashes import StateHashes
 from impl.node import reasons
-from impl.node.alarms import AlarmKind
-from impl.node.futures import LeaderChanged
-from impl.node.integrity.comparison import DIVERGED
+from impl.node.alarms import DIVERGED, RESULTS_DISPUTED
 from impl.node.node import Node
+from impl.node.replication.futures import LeaderChanged
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft.configuration import all_voters
 from impl.raft.messages import NOBODY, NodeId
@@ -50,7 +49,6 @@ OUTCOMES_KIND = 120
 MAX_OUTCOMES = 1024
 """The most outcomes in one report or receipt: about 20 KB."""
 
-RESULTS_DISPUTED = AlarmKind("results-disputed", stops_service=False)
 
 _decode_outcomes = msgpack.Decoder(list[Outcome]).decode
 

@@ -16,7 +16,7 @@ from impl.embedded.member import EmbeddedMember
 from impl.embedded.node import Node
 from impl.embedded.replica import Replica
 from impl.embedded.state_hashes import last_state_hash
-from impl.node.data_directory import OpenDirectory, open_directory
+from impl.node.disk.data_directory import OpenDirectory, open_directory
 from impl.node.environment import Environment
 from impl.raft.configuration import initial_configuration
 from impl.raft.log import RaftLog

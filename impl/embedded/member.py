@@ -19,15 +19,15 @@ from impl.embedded.records import FIRST_VERSION, Call, Command, Receipt, Request
 from impl.embedded.replica import Answer, CapturedState, Replica
 from impl.embedded.responses import anonymous_caller
 from impl.embedded.snapshot_replay import replay
-from impl.embedded.state_hashes import REPLAY_DIFFERS, StateHashes
+from impl.embedded.state_hashes import StateHashes
 from impl.embedded.values import fingerprint
 from impl.node import reasons
-from impl.node.data_directory import OpenDirectory
+from impl.node.alarms import DIVERGED, REPLAY_DIFFERS
+from impl.node.disk.data_directory import OpenDirectory
 from impl.node.environment import Environment
-from impl.node.futures import LeaderChanged
-from impl.node.integrity.comparison import DIVERGED
-from impl.node.member_versions import ASSUMED
+from impl.node.membership.member_versions import ASSUMED
 from impl.node.node import Node
+from impl.node.replication.futures import LeaderChanged
 from impl.node.service import Consistency, NodeStatus, NotDone, OutcomeUnknown
 from impl.node.state_machine import Application
 from impl.runtime.formats import FORMAT_7, FORMAT_9

@@ -2,8 +2,8 @@
 
 An operation looks at the configuration, makes the next change toward its goal, and looks again. So it survives leader
 changes and concurrent operations, and can be repeated after any failure. The leader checks each change
-(``impl.node.membership``). A new node is a learner until it has caught up, and a replacement then takes the old node's
-vote in one change.
+(``impl.node.membership.changes``). A new node is a learner until it has caught up, and a replacement then takes the old
+node's vote in one change.
 
 The configuration must name the new node's incarnation. A node tells that to any peer that it refuses.
 """
@@ -18,8 +18,8 @@ from msgspec.structs import replace
 
 from impl.embedded.member import EmbeddedMember, version_of
 from impl.node import reasons
-from impl.node.peer_verification import NO_INCARNATION
-from impl.node.request_routing import RETRIED
+from impl.node.membership.peer_verification import NO_INCARNATION
+from impl.node.requests.request_routing import RETRIED
 from impl.node.service import ClusterView, NotDone, OutcomeUnknown
 from impl.raft.messages import NOBODY, Member, NodeId
 from impl.runtime.config import parse_address

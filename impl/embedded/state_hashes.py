@@ -15,12 +15,10 @@ import msgspec
 
 from impl.embedded.records import Receipt, StateHash, decode_entry
 from impl.embedded.replica import MISMATCH_ADVICE, Replica
-from impl.node.alarms import AlarmKind
-from impl.node.integrity.comparison import DISPUTED, DIVERGED, PAUSE_RATIO, SNAPSHOTS_DIFFER
+from impl.node.alarms import DISPUTED, DIVERGED, REPLAY_DIFFERS, SNAPSHOTS_DIFFER
+from impl.node.comparison.rounds import PAUSE_RATIO
 from impl.node.node import Node
 from impl.raft.messages import NORMAL, Entry
-
-REPLAY_DIFFERS = AlarmKind("replay-differs", stops_service=False)
 
 MAX_STATE_BYTES = 1024 * 1024
 """A larger state is not hashed, because a command would wait for its snapshot."""

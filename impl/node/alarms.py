@@ -27,6 +27,26 @@ class AlarmKind(NamedTuple):
     stops_service: bool
 
 
+RESULTS_DISPUTED = AlarmKind("results-disputed", stops_service=False)
+REPLAY_DIFFERS = AlarmKind("replay-differs", stops_service=False)
+DIVERGED = AlarmKind("state-diverged", stops_service=True)
+DISPUTED = AlarmKind("state-disputed", stops_service=False)
+SNAPSHOTS_DIFFER = AlarmKind("snapshots-differ", stops_service=False)
+DISK_HUNG = AlarmKind("disk-hung", stops_service=True)
+STATE_MACHINE_HUNG = AlarmKind("state-machine-hung", stops_service=True)
+FILES_MISSING = AlarmKind("files-missing", stops_service=True)
+FENCED = AlarmKind("fenced", stops_service=True)
+LOG_DIVERGED = AlarmKind("log-diverged", stops_service=True)
+LOG_END_LOST = AlarmKind("log-end-lost", stops_service=False)
+CLOCK_SKEW = AlarmKind("clock-skew", stops_service=False)
+FOREIGN_PEER = AlarmKind("foreign-peer", stops_service=False)
+SUPERSEDED = AlarmKind("superseded", stops_service=True)
+LONG_ROUND_TRIP = AlarmKind("long-round-trip", stops_service=False)
+SNAPSHOT_UNVERIFIED = AlarmKind("snapshot-unverified", stops_service=False)
+SNAPSHOT_LOST = AlarmKind("snapshot-lost", stops_service=False)
+REBUILDING = AlarmKind("state-rebuilding", stops_service=True)
+
+
 class Alarms:
     """The active alarms of one node."""
 

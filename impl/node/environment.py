@@ -18,9 +18,9 @@ from typing import Any
 
 import trio
 
-from impl.node.disk_io import RunBlocking, ThreadPool, run_detached
-from impl.node.low_priority_thread import run_at_low_priority
-from impl.node.worker_thread import Worker, WorkerThread
+from impl.node.threads.disk_io import RunBlocking, ThreadPool, run_detached
+from impl.node.threads.low_priority_thread import run_at_low_priority
+from impl.node.threads.worker_thread import Worker, WorkerThread
 from impl.runtime.free_space import FreeBytes, real_free_bytes
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.disk import Disk, RealDisk

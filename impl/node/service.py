@@ -125,7 +125,7 @@ class Leadership(NamedTuple):
 
 class MemberHealth(msgspec.Struct, frozen=True):
     """The health of one member, as the leader sees it. None means unknown, as do the defaults, which stand for a leader
-    of an earlier release. See ``impl.node.member_health``."""
+    of an earlier release. See ``impl.node.membership.member_health``."""
 
     state: str = "unknown"  # or "healthy", "lagging", "disk-full", "unreachable"
     reachable: bool | None = None

@@ -2,9 +2,9 @@
 codes.
 
 A node must survive being unable to log: the log file is often on the disk that has just filled up, and the node keeps
-running in that case (``impl.node.disk_io``). So nodes and supervisors write through a ``Stream``, which drops and
-counts lines that cannot be written. It bypasses Python's buffers, so a failed write is not retried at interpreter exit.
-A truncated line is terminated before the next one, so that a reader of JSON lines loses only that line.
+running in that case (``impl.node.threads.disk_io``). So nodes and supervisors write through a ``Stream``, which drops
+and counts lines that cannot be written. It bypasses Python's buffers, so a failed write is not retried at interpreter
+exit. A truncated line is terminated before the next one, so that a reader of JSON lines loses only that line.
 
 A command whose purpose is its output fails if that cannot be written (``print_result``). A command that has changed
 something falls back to standard error (``print_confirmation``).

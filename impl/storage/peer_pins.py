@@ -55,7 +55,7 @@ class Pin(NamedTuple):
 
 
 class PeerVersion(NamedTuple):
-    """What the release and the options of a pinned peer support; see ``impl.node.member_versions``."""
+    """What the release and the options of a pinned peer support; see ``impl.node.membership.member_versions``."""
 
     node_id: int
     incarnation: int

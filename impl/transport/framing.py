@@ -37,7 +37,8 @@ TLS = b"\x16\x03"
 
 
 class Lineage(msgspec.Struct, frozen=True, array_like=True):
-    """What tells a node's cluster from another of the same name, besides its pins; see ``impl.node.lineage``."""
+    """What tells a node's cluster from another of the same name, besides its pins; see
+    ``impl.node.membership.lineage``."""
 
     initial_members: tuple[tuple[NodeId, int], ...] = ()  # with incarnations; empty if the log does not show them
     voters: tuple[NodeId, ...] = ()  # of the committed configuration
@@ -110,7 +111,7 @@ class PingHello(msgspec.Struct, frozen=True, array_like=True, tag=13):
 
 @final
 class Ping(msgspec.Struct, frozen=True, array_like=True, tag=14):
-    """A sign of life, with the sender's term and leader; see ``impl.node.pings``."""
+    """A sign of life, with the sender's term and leader; see ``impl.node.membership.pings``."""
 
     source: NodeId
     target: NodeId

@@ -38,8 +38,8 @@ from impl.chat.store.change_log import Change
 from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.chat.subscriptions.subscriber import Gap, SharedMessage, Subscriber
 from impl.node import reasons
+from impl.node.requests.writes import Writes
 from impl.node.service import NotDone, OutcomeUnknown
-from impl.node.writes import Writes
 from impl.raft import Core
 from impl.raft.chunk_schedule import ChunkSchedule
 from impl.raft.events import Accepted

@@ -18,7 +18,7 @@ from harness.simulation.runtime.scheduler import POLL_S, wait_out
 from impl.chat.commands import ListMembers, UseSession
 from impl.chat.node.node import ChatNode
 from impl.chat.store.logical_state import NEVER_AN_ID
-from impl.node.integrity.log_guard import FENCED
+from impl.node.alarms import FENCED
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft import Core
 from impl.raft.events import Effects, Event, Receive

@@ -16,7 +16,8 @@ from harness.simulation.cluster.machines import Machine, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.faults.file_damage import DirectoryCopy
 from harness.simulation.runtime.scheduler import wait_out
-from impl.node.integrity.log_guard import LOG_DIVERGED, MARK_PERIOD_S
+from impl.node.alarms import LOG_DIVERGED
+from impl.node.integrity.log_guard import MARK_PERIOD_S
 
 CONTAINED = "lost history contained"
 COVERAGE = (CONTAINED,)

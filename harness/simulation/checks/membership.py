@@ -10,8 +10,8 @@ from dataclasses import dataclass
 
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
-from impl.node.member_health import answer_timeout_s
-from impl.node.membership import Change
+from impl.node.membership.changes import Change
+from impl.node.membership.member_health import answer_timeout_s
 from impl.raft import Core
 from impl.raft.events import Effects, Event, Receive, Reconfigure, Token, Transfer
 from impl.raft.leader import Leader

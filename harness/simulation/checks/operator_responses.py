@@ -25,7 +25,7 @@ from impl.chat.store.database import IN_MEMORY, Origin
 from impl.chat.store.snapshots import prepare_state
 from impl.client.operator import Json, OperatorError
 from impl.node import reasons
-from impl.node.member_health import answer_timeout_s
+from impl.node.membership.member_health import answer_timeout_s
 from impl.raft import Core
 from impl.raft.configuration import configuration_of, final, initial_configuration
 from impl.raft.messages import Base, Configuration, Entry, Member

@@ -14,7 +14,7 @@ from harness.simulation.checks.liveness import unsettled
 from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.runtime.scheduler import wait_out
-from impl.node.integrity.log_guard import LOG_END_LOST
+from impl.node.alarms import LOG_END_LOST
 from impl.raft import Core
 from impl.raft.events import Effects, Event
 from impl.raft.messages import AppendEntriesResponse, Entry, HardState, Message, RequestVote, RequestVoteResponse

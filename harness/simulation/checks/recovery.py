@@ -26,7 +26,7 @@ from harness.simulation.disk import SimulatedDisk
 from harness.simulation.faults.file_damage import damage_file, segments_of
 from harness.simulation.faults.injection import RARE_OPERATIONS
 from impl.chat.recovery import verify
-from impl.node.data_directory import OpenDirectory, last_index, open_directory
+from impl.node.disk.data_directory import OpenDirectory, last_index, open_directory
 from impl.raft import Core
 from impl.raft.events import Effects, Event, Persisted
 from impl.raft.messages import Base, Entry, HardState

@@ -13,7 +13,8 @@ from harness.simulation.checks.stored_log import LogState, Record, read_segments
 from harness.simulation.cluster.machines import DATA_DIR, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.supervisor import Supervisor
-from impl.node.disk_watchdog import DISK_HUNG, HANG_CHECKS, check_interval_s
+from impl.node.alarms import DISK_HUNG
+from impl.node.disk.disk_watchdog import HANG_CHECKS, check_interval_s
 from impl.raft import Core
 from impl.raft.events import ChunkStored, Compact, Effects, Event, Loaded, Persisted, Tick
 from impl.raft.leader import STALLED_ELECTION_TIMEOUTS

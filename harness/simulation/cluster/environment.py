@@ -13,8 +13,8 @@ import trio
 from harness.simulation.call_sites import CallSites
 from harness.simulation.runtime.network import Socket
 from harness.simulation.runtime.scheduler import BlockingCall, Process
-from impl.node.thread_start import run_once_started
-from impl.node.worker_thread import Worker
+from impl.node.threads.thread_start import run_once_started
+from impl.node.threads.worker_thread import Worker
 from impl.runtime.direct_socket import DirectSocket, direct_socket
 
 T = TypeVar("T")

@@ -17,7 +17,7 @@ from harness.simulation.call_sites import InjectedError
 from harness.simulation.cluster.machines import NodeProcess
 from harness.simulation.cluster.supervisor import EXIT_S
 from harness.simulation.faults.injection import FaultKinds, Injection
-from impl.node.disk_io import RETRY_S
+from impl.node.threads.disk_io import RETRY_S
 from impl.runtime import log_events
 
 OPTIONAL_CALLS = ("disk.file_id", "disk.file_size", "disk.list_directory", "disk.remove", "disk.truncate", "disk.close")

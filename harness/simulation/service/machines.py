@@ -24,7 +24,7 @@ from impl.embedded.lifecycle import run_node
 from impl.embedded.member import EmbeddedMember
 from impl.embedded.node import Node
 from impl.node import reasons
-from impl.node.data_directory import check_owner
+from impl.node.disk.data_directory import check_owner
 from impl.node.service import NotDone, OutcomeUnknown
 
 T = TypeVar("T")

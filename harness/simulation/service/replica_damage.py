@@ -21,7 +21,7 @@ from harness.simulation.service.coverage import REBUILT
 from harness.simulation.service.history import Call
 from impl.embedded.records import SET_ASIDE_FILE, decode_state
 from impl.embedded.replica import MISMATCH_ADVICE
-from impl.node.integrity.comparison import DIVERGED, SNAPSHOTS_DIFFER
+from impl.node.alarms import DIVERGED, SNAPSHOTS_DIFFER
 from impl.node.service import NotDone
 from impl.storage.snapshot_file import payload
 

@@ -33,8 +33,7 @@ from harness.simulation.service.nemesis import ServiceNemesis
 from harness.simulation.service.operators import Backup
 from harness.simulation.service.other_process import check_in_other_process
 from harness.simulation.service.replica_damage import check_damaged_replica
-from impl.embedded.state_hashes import REPLAY_DIFFERS
-from impl.node.integrity.comparison import SNAPSHOTS_DIFFER
+from impl.node.alarms import REPLAY_DIFFERS, SNAPSHOTS_DIFFER
 
 HEALTHY_COMMANDS = 4
 """The commands on a healthy cluster, because the faults may have prevented all earlier ones."""

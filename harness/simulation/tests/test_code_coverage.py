@@ -18,5 +18,5 @@ def test_a_fault_reaches_handlers_that_the_next_plan_lists_as_never_reached():
     with_fault, without_fault = (outcome for _, outcome in run_plans([faulty, quiet], jobs=1))
 
     closed = {*coverage_of(without_fault.reached).never_reached} - {*coverage_of(with_fault.reached).never_reached}
-    assert any(gap.is_handler and gap.path == "impl/node/applier.py" for gap in closed)
+    assert any(gap.is_handler and gap.path == "impl/node/replication/applier.py" for gap in closed)
     assert with_fault.digest == run_plan(faulty).digest

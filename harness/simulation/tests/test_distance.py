@@ -14,8 +14,8 @@ from harness.simulation.workloads.distance.catch_up import FROM_LOG, FROM_SNAPSH
 from impl.chat.commands import ListMembers
 from impl.chat.node.node import ChatNode
 from impl.client import uploads
-from impl.node.pings import Pings
-from impl.node.read_probe import ReadProbe
+from impl.node.membership.pings import Pings
+from impl.node.requests.read_probe import ReadProbe
 from impl.node.service import NotDone
 from impl.raft.chunk_schedule import ChunkSchedule
 from impl.raft.window import Window

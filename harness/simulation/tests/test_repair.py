@@ -9,9 +9,9 @@ from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.cluster.validation import check_plan
 from harness.simulation.themes.repair import SCENARIOS, TICKS
-from impl.node.address_book import AddressBook
 from impl.node.integrity.log_guard import LogGuard
-from impl.node.membership import Membership
+from impl.node.membership.address_book import AddressBook
+from impl.node.membership.changes import Membership
 from impl.storage.incarnation_file import Incarnations
 from model_checks.mutants import Bug, injected, wrap
 

@@ -20,7 +20,8 @@ from impl.chat.commands import replies
 from impl.chat.node import auth_bootstrap
 from impl.chat.node.tests import test_auth_bootstrap as successor
 from impl.client import retry_loop
-from impl.node import address_book, snapshots
+from impl.node.membership import address_book
+from impl.node.snapshots import taker
 from impl.transport import tcp
 
 pytestmark = pytest.mark.long
@@ -54,7 +55,7 @@ BUGS = {
         "survived-disk-error",
     ),
     "eraser_compacted_with_snapshot_ahead_of_state": (
-        snapshots.Snapshotter.cover,
+        taker.Snapshotter.cover,
         "self._newest_index <= reached",
         "self._newest_index",
         "unexpected-exit",
@@ -66,7 +67,7 @@ BUGS = {
         "liveness",
     ),
     "node_survived_failed_write_of_backup": (
-        snapshots.Snapshotter.raise_backup_failure,
+        taker.Snapshotter.raise_backup_failure,
         "raise self._backup_failure",
         "pass",
         "survived-disk-error",

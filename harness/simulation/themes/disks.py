@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from harness.randomness import substream
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.themes.common import SLOW_RETRIES
-from impl.node.disk_watchdog import HANG_CHECKS
+from impl.node.disk.disk_watchdog import HANG_CHECKS
 from impl.raft.leader import STALLED_ELECTION_TIMEOUTS
 
 TICKS = {"tick_ms": 50, "heartbeat_ticks": 3, "election_ticks": 6}

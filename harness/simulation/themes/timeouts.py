@@ -12,9 +12,13 @@ from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.small_limits import limits_of
 from impl.cli.node_process import HAND_OVER_ELECTION_TIMEOUTS
 from impl.http import limits as http_limits
-from impl.node import cluster_clock, disk_io, disk_watchdog, foreign_peers, request_routing
-from impl.node.integrity import comparison, log_guard
+from impl.node.comparison import rounds
+from impl.node.disk import disk_watchdog
+from impl.node.integrity import log_guard
+from impl.node.membership import cluster_clock, foreign_peers
 from impl.node.node import LOG_CLOSE_TIMEOUT_S
+from impl.node.requests import request_routing
+from impl.node.threads import disk_io
 from impl.raft import leader
 from impl.runtime.config import NodeConfig
 from impl.transport import links, tcp
@@ -55,7 +59,7 @@ def timeouts_of(plan: Plan) -> dict[str, float]:
         "snapshot retry": limits.snapshot_pause_s,
         "active snapshot transfer": limits.transfer_active_s,
         "stalled snapshot transfer": limits.transfer_stalled_s,
-        "comparison": comparison.MIN_PEER_TIMEOUT_S,
+        "comparison": rounds.MIN_PEER_TIMEOUT_S,
         "clock report": cluster_clock.ANSWER_TIMEOUT_MS / 1000,
         "foreign peer": foreign_peers.GONE_AFTER_S,
         "peer connect": tcp.SECURE_CONNECT_TIMEOUT_S if plan.tls else tcp.CONNECT_TIMEOUT_S,

@@ -28,9 +28,9 @@ from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.http.limits import LOGIN_LIMIT_PER_ACCOUNT, LOGIN_LIMIT_PER_ADDRESS, RETRY_AFTER_S
 from impl.http.problems import TOO_MANY_WRITES, Problem
 from impl.node import reasons
-from impl.node.disk_io import RunBlocking
 from impl.node.environment import Environment
 from impl.node.service import ClusterService, Consistency, NotDone, OutcomeUnknown
+from impl.node.threads.disk_io import RunBlocking
 from impl.runtime.event_loop import current_time
 from impl.runtime.steps import EntryPacer, join_in_steps
 

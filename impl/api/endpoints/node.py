@@ -8,7 +8,7 @@ from impl.api.routing import Operation
 from impl.http import problems
 from impl.http.application import Response
 from impl.http.problems import Problem
-from impl.node.pings import LONG_ROUND_TRIP
+from impl.node.alarms import LONG_ROUND_TRIP
 
 METRICS_MEDIA_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 """The text format of Prometheus."""

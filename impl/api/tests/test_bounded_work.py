@@ -41,8 +41,8 @@ from impl.cli.node_process import NodeServer
 from impl.http import limits
 from impl.http.header_formats import ID_MAX, read_token, token_of
 from impl.http.tests.memory_net import PlainClient, request_bytes
-from impl.node import disk_io
 from impl.node.environment import Environment
+from impl.node.threads import disk_io
 from impl.runtime import event_loop, steps
 from impl.runtime.config import NodeConfig, parse_address
 from impl.runtime.limits import Limits

@@ -12,7 +12,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from impl.api.metrics import metrics_of
 from impl.chat.store.snapshots import remove_database
 from impl.http.counters import HttpCounters
-from impl.node.membership import MembershipStatistics
+from impl.node.membership.changes import MembershipStatistics
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import OFTEN, chatting
 from impl.runtime.version import version

@@ -15,8 +15,8 @@ from impl.api.auth.password_strength import guessable_pieces
 from impl.api.auth.passwords import MAX_WAITING, Passwords
 from impl.api.tests.in_memory_api import PASSWORD, InMemoryApi
 from impl.node.environment import Environment
-from impl.node.low_priority_thread import NICENESS
 from impl.node.service import NotDone
+from impl.node.threads.low_priority_thread import NICENESS
 from impl.tests.budget import examples
 
 

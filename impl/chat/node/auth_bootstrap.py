@@ -37,7 +37,7 @@ from impl.chat.node.claims import Claims
 from impl.chat.secrets import digest_of
 from impl.node import reasons
 from impl.node.node import Node
-from impl.node.reads import ANY_INDEX
+from impl.node.requests.reads import ANY_INDEX
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft.messages import Entry
 from impl.runtime.config import is_reachable

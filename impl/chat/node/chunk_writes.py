@@ -20,7 +20,7 @@ from msgspec.structs import replace
 from impl.chat.chunk_window import ChunkWindow
 from impl.chat.commands import BeginUpload, PutChunk, Reply, SendFiles, Write, in_session
 from impl.node.node import Node
-from impl.node.request_routing import RequestKind
+from impl.node.requests.request_routing import RequestKind
 
 PACING_S: Final = 10.0
 """How long chunks are paced after another request. People pause between messages."""

@@ -1,7 +1,7 @@
 """Provides the time in ids, which must keep advancing when the cluster's clock is set back.
 
-*Id time* is the cluster time (``impl.node.cluster_clock``) plus a replicated offset, normally 0. Log time, and with it
-all expiry, advances only while id time does. So if the log is ahead of the id time, the leader commits a
+*Id time* is the cluster time (``impl.node.membership.cluster_clock``) plus a replicated offset, normally 0. Log time,
+and with it all expiry, advances only while id time does. So if the log is ahead of the id time, the leader commits a
 ``CorrectClock`` that raises the offset, and stamps nothing else meanwhile. Messages are dated without the offset.
 
 When the clock jumps forward, the leader lowers the offset again, as far as it can. Otherwise a clock that goes back and
@@ -27,9 +27,9 @@ from impl.chat.snowflake import EPOCH_MS, TIME_MAX_MS, TIME_SHIFT
 from impl.chat.state_machine import writes_of
 from impl.chat.store.logical_state import LOG_TIME_STEP_MS
 from impl.node import reasons
-from impl.node.cluster_clock import CHECK_INTERVAL_MS, MAX_SKEW_MS
-from impl.node.futures import LeaderChanged
+from impl.node.membership.cluster_clock import CHECK_INTERVAL_MS, MAX_SKEW_MS
 from impl.node.node import Node
+from impl.node.replication.futures import LeaderChanged
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft.messages import NORMAL, Entry
 

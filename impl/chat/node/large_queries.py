@@ -21,10 +21,10 @@ from impl.chat.node.maintenance import try_commit
 from impl.chat.rules.dispatch import OVER_BUDGET, WithinBudget
 from impl.chat.state_machine import ChatStateMachine, query_reader
 from impl.node import reasons
-from impl.node.disk_io import RunBlocking
 from impl.node.node import Node
-from impl.node.reads import StaleIndex
+from impl.node.requests.reads import StaleIndex
 from impl.node.service import Consistency, NotDone
+from impl.node.threads.disk_io import RunBlocking
 
 if TYPE_CHECKING:
     from impl.chat.out_of_process.proxy import AnyMachine

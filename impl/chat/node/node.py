@@ -80,7 +80,7 @@ from impl.chat.subscriptions.dispatcher import Dispatcher, SubscriptionStatistic
 from impl.node import reasons
 from impl.node.environment import Environment
 from impl.node.node import Network, Node, NodeStatistics
-from impl.node.request_routing import RequestKind
+from impl.node.requests.request_routing import RequestKind
 from impl.node.service import Consistency, NodeStatus, NotDone, OutcomeUnknown
 from impl.node.state_machine import Application, Bulk
 from impl.raft.messages import NOBODY

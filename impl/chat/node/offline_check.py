@@ -13,7 +13,7 @@ from impl.chat.commands import CustomDigest
 from impl.chat.node.snapshot_replay import scratch_state
 from impl.chat.store.database import Origin, open_read_only
 from impl.chat.store.logical_state import UnusableEntry
-from impl.node.integrity.copies import Copy, StateUnreadable, StoredState
+from impl.node.disk.copies import Copy, StateUnreadable, StoredState
 
 
 class Agreement(Enum):

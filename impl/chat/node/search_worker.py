@@ -14,8 +14,8 @@ from impl.chat.node.maintenance import try_commit
 from impl.chat.search_index import IndexStatus, SearchIndex, SearchQuery
 from impl.chat.state_machine import ChatStateMachine
 from impl.node import reasons
-from impl.node.applier import Applier
 from impl.node.environment import Environment
+from impl.node.replication.applier import Applier
 from impl.node.service import NotDone
 
 if TYPE_CHECKING:

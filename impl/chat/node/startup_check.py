@@ -20,7 +20,7 @@ from impl.chat.store import abridged
 from impl.chat.store.database import is_corruption, used_bytes
 from impl.chat.store.logical_state import UnusableEntry
 from impl.chat.store.snapshots import SnapshotUnusable, abridge
-from impl.node.data_directory import OpenDirectory
+from impl.node.disk.data_directory import OpenDirectory
 from impl.node.state_machine import SnapshotSource
 from impl.raft.messages import NORMAL, Entry
 from impl.storage.codec import FRAME_HEADER_BYTES

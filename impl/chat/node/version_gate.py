@@ -1,7 +1,8 @@
 """Keeps commands out of the log until every member can apply them, during a rolling upgrade.
 
 A node stops at a committed entry that its release does not know, and at a plug-in command if it has no plug-in.
-``impl.node.member_versions`` knows each member's schema version (``impl.chat.commands``), and whether it has a plug-in.
+``impl.node.membership.member_versions`` knows each member's schema version (``impl.chat.commands``), and whether it has
+a plug-in.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from impl.chat.commands import (
 )
 from impl.chat.commands.batch_entry import BatchEntry, schema_of_batch
 from impl.node import reasons
-from impl.node.member_versions import MemberVersions
+from impl.node.membership.member_versions import MemberVersions
 from impl.node.service import NotDone
 from impl.raft.messages import NodeId
 

@@ -21,7 +21,7 @@ cluster, raises ``StateDamaged`` and can be rebuilt.
 
 SQLite has no page checksums, so opening a file detects only structural damage, and only up to ``CHECKED_BYTES``: with a
 million messages the check would take ten seconds. Free pages and the bytes of files do not count. Any other damage
-shows in a comparison with the log (``impl.chat.recovery``) or with the peers (``impl.node.integrity.comparison``).
+shows in a comparison with the log (``impl.chat.recovery``) or with the peers (``impl.node.comparison.rounds``).
 
 Tables are STRICT. The replicated ones have no counters that could disagree with their rows: a chat's length is
 ``max(seq)``, an index lookup. The connection uses the legacy transaction mode, which sqlite-utils requires.

@@ -1,7 +1,7 @@
 """Compares a stopped node's chat state with a temporary copy rebuilt from its snapshot and log.
 
 ``chat.db`` is the only file without checksums, so a flipped bit shows only in a comparison. Damage that the snapshot
-already holds is in both copies; only the peers can tell that (``impl.node.integrity.comparison``).
+already holds is in both copies; only the peers can tell that (``impl.node.comparison.rounds``).
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from impl.chat.recovery import verify
 from impl.chat.store.database import Origin, open_read_only
 from impl.chat.store.logical_state import UnusableEntry, progress_of
 from impl.chat.store.snapshots import SnapshotUnusable
-from impl.node.integrity.copies import Inventory
+from impl.node.disk.copies import Inventory
 from impl.plugin.process import ProcessFailed, running_plugin
 from impl.storage.disk import Disk
 from impl.storage.identity import Identity

@@ -14,8 +14,8 @@ from impl.cli.doctor.inspection import examine
 from impl.cli.init import format_node
 from impl.cli.recover import NOTHING_LOST, recover
 from impl.cli.tests.stopped_nodes import MEMBERS, config, entry, stopped_follower, users_in
-from impl.node.integrity.offline_backup import PartialCopy
-from impl.node.restore import CannotRestore, check_backup
+from impl.node.backups.offline_backup import PartialCopy
+from impl.node.backups.restore import CannotRestore, check_backup
 from impl.raft.configuration import encode_configuration, initial_configuration
 from impl.raft.divergence import Landmark
 from impl.raft.messages import CONFIGURATION, Configuration, Entry, HardState, Member

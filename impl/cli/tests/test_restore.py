@@ -19,10 +19,10 @@ from impl.cli.backup import CannotSave, save
 from impl.cli.init import format_node
 from impl.cli.restore import CannotRestore, main, restore
 from impl.cli.tests.stopped_nodes import MEMBERS, config, entry, stopped_follower, users_in
-from impl.node.disk_io import ThreadPool
+from impl.node.backups.restore import members_of
 from impl.node.environment import Environment
-from impl.node.peer_verification import PeerVerifier
-from impl.node.restore import members_of
+from impl.node.membership.peer_verification import PeerVerifier
+from impl.node.threads.disk_io import ThreadPool
 from impl.raft.configuration import initial_configuration
 from impl.raft.messages import Base, Entry
 from impl.runtime.config import ConfigError
@@ -185,7 +185,7 @@ def test_the_data_directory_may_be_the_root_of_a_disk(tmp_path, backup, monkeypa
     (target / "lock").touch()
     root = target.stat().st_ino
     with monkeypatch.context() as patched:
-        patched.setattr("impl.node.restore.move_into_place", lambda *_: 1 / 0)
+        patched.setattr("impl.node.backups.restore.move_into_place", lambda *_: 1 / 0)
         with pytest.raises(ZeroDivisionError):
             restore(config(tmp_path, 1), backup)
     assert {path.name for path in target.iterdir()} == {"lost+found", "lock"}

@@ -20,7 +20,7 @@ from impl.http.stream import ClientStream
 from impl.http.tests.applications import Responding
 from impl.http.tests.memory_net import PlainClient, request_bytes
 from impl.http.tests.real_sockets import connect, flood, serve
-from impl.node.futures import Futures, Tokens
+from impl.node.replication.futures import Futures, Tokens
 from impl.runtime.limits import Limits
 from impl.runtime.socket_progress import Carried
 

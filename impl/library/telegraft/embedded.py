@@ -28,9 +28,9 @@ from impl.embedded.member import HAND_OVER_ELECTION_TIMEOUTS as HAND_OVER_ELECTI
 from impl.embedded.node import MAX_REQUEST_ID_BYTES, Node
 from impl.embedded.records import SET_ASIDE_FILE
 from impl.embedded.values import MAX_VALUE_BYTES
+from impl.node.backups.offline_backup import Recovered
+from impl.node.backups.restore import CannotRestore
 from impl.node.environment import Environment
-from impl.node.integrity.offline_backup import Recovered
-from impl.node.restore import CannotRestore
 from impl.node.service import BackupView, ClusterView, MemberView, NotDone, OutcomeUnknown
 from impl.node.service import Consistency as Consistency
 from impl.node.service import NodeStatus as NodeStatus

@@ -2,7 +2,7 @@
 
 *Noticing.* Nodes send each other a ``Mark`` of their progress and store the marks of their peers. A handshake returns
 the stored mark, so a node learns that its directory was rolled back before it gets any other message of that peer. A
-leader also tells a member that rejects entries which it had acknowledged. ``impl.node.integrity.log_repair`` notices
+leader also tells a member that rejects entries which it had acknowledged. ``impl.node.disk.log_repair`` notices
 damage.
 
 *Fencing.* Such a node goes out of service and takes a new incarnation. It handles no Raft message until that is stored.
@@ -24,9 +24,9 @@ import msgspec
 import trio
 from msgspec.structs import replace
 
-from impl.node.alarms import AlarmKind, Alarms
-from impl.node.disk_io import RunBlocking
-from impl.node.driver import Driver
+from impl.node.alarms import FENCED, LOG_DIVERGED, LOG_END_LOST, Alarms
+from impl.node.replication.driver import Driver
+from impl.node.threads.disk_io import RunBlocking
 from impl.raft.configuration import all_voters
 from impl.raft.divergence import Landmark, Landmarks, conflict, contradiction
 from impl.raft.events import Forgot
@@ -47,9 +47,6 @@ LOG_REPORT_KIND = 116
 MARK_PERIOD_S = 1.0
 """How often a mark that has changed is sent and stored. The first mark of a process is not delayed."""
 
-FENCED = AlarmKind("fenced", stops_service=True)
-LOG_DIVERGED = AlarmKind("log-diverged", stops_service=True)
-LOG_END_LOST = AlarmKind("log-end-lost", stops_service=False)
 
 WAITING = "It waits for the leader to repair it (see `telegraft manual operations/log_repair`)"
 

@@ -26,16 +26,16 @@ import msgspec
 import structlog
 import trio
 
-from impl.node.alarms import Alarms
-from impl.node.applier import Applier
-from impl.node.disk_io import RunBlocking, run_once_space_allows
-from impl.node.driver import Driver
+from impl.node.alarms import DIVERGED, Alarms
+from impl.node.comparison.rounds import Comparisons, Participation
+from impl.node.comparison.tally import TRUSTED
 from impl.node.environment import Environment
-from impl.node.integrity.comparison import DIVERGED, Comparisons, Participation
 from impl.node.integrity.state_marker import DIFFERED, UNVERIFIED, create_marker, read_marker, remove_marker
-from impl.node.integrity.tally import TRUSTED
+from impl.node.replication.applier import Applier
+from impl.node.replication.driver import Driver
 from impl.node.service import NotDone
-from impl.node.snapshot_transfer import ChunkRequests, SnapshotTransfers
+from impl.node.snapshots.transfer import ChunkRequests, SnapshotTransfers
+from impl.node.threads.disk_io import RunBlocking, run_once_space_allows
 from impl.raft.chunk_schedule import ChunkSchedule
 from impl.raft.messages import Base, NodeId
 from impl.runtime import log_events
@@ -84,7 +84,7 @@ class _Chunk(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Snapshots(Protocol):
-    """The parts of ``impl.node.snapshots.Snapshotter`` that a rebuild uses."""
+    """The parts of ``impl.node.snapshots.taker.Snapshotter`` that a rebuild uses."""
 
     newest: Snapshot | None
 

@@ -11,11 +11,11 @@ import trio
 from msgspec.structs import replace
 
 from impl.node import reasons
-from impl.node.driver import Driver
-from impl.node.futures import LeaderChanged
 from impl.node.integrity.log_guard import LogGuard
-from impl.node.membership import Change, Membership
-from impl.node.request_routing import RequestRouter
+from impl.node.membership.changes import Change, Membership
+from impl.node.replication.driver import Driver
+from impl.node.replication.futures import LeaderChanged
+from impl.node.requests.request_routing import RequestRouter
 from impl.node.service import ClusterView, NotDone, OutcomeUnknown
 from impl.raft.messages import NOBODY, Member
 from impl.storage.incarnation_file import is_same_directory

@@ -14,13 +14,13 @@ from impl.chat.node.data_directory import is_disk_full
 from impl.chat.rules.dispatch import is_short
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.logical_state import Progress
-from impl.node.applier import (
+from impl.node.replication.applier import (
     Applier,
 )
-from impl.node.disk_io import DiskMonitor
-from impl.node.futures import Tokens
+from impl.node.replication.futures import Tokens
 from impl.node.tests.chatting import application
 from impl.node.tests.inline_workers import InlineRunner
+from impl.node.threads.disk_io import DiskMonitor
 from impl.raft.events import Event
 from impl.raft.messages import Base, Entry
 from impl.tests.cleanup import closed_after_test

@@ -9,10 +9,10 @@ import trio
 from structlog.testing import capture_logs
 
 from harness.simulation.disk import SimulatedDisk
-from impl.node.alarms import Alarms
-from impl.node.foreign_peers import FOREIGN_PEER, GONE_AFTER_S, ForeignPeers
-from impl.node.lineage import lineage_of
-from impl.node.peer_verification import PeerVerifier
+from impl.node.alarms import FOREIGN_PEER, Alarms
+from impl.node.membership.foreign_peers import GONE_AFTER_S, ForeignPeers
+from impl.node.membership.lineage import lineage_of
+from impl.node.membership.peer_verification import PeerVerifier
 from impl.raft import Core, Settings
 from impl.raft.messages import Base, Configuration, HardState, Member
 from impl.runtime import log_events

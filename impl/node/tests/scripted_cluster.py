@@ -29,8 +29,8 @@ from harness.simulation.cluster.machines import (
 from harness.simulation.runtime.scheduler import CURRENT_PROCESS, VirtualClock, wait_out
 from impl.chat.node.node import ChatNode
 from impl.cli.node_process import NodeServer
-from impl.node.cluster_clock import CHECK_INTERVAL_MS
 from impl.node.environment import Environment
+from impl.node.membership.cluster_clock import CHECK_INTERVAL_MS
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft.messages import Member
 from impl.runtime.output import leaf_exceptions

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from trio.testing import wait_all_tasks_blocked
 
 from harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
-from impl.node.futures import DeadlineExceeded, LeaderChanged
+from impl.node.replication.futures import DeadlineExceeded, LeaderChanged
 from impl.node.service import NotDone, OutcomeUnknown
 
 MS = 1 / 1024

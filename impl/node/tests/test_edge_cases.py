@@ -14,7 +14,7 @@ from msgspec import structs
 from impl.chat.commands import CreateUser, ReadMessages, Rejected, UserCreated
 from impl.chat.snowflake import TIME_MAX_MS
 from impl.http.limits import PAGE_MAX_ITEMS, TEXT_MAX_CHARACTERS
-from impl.node.request_routing import RequestKind
+from impl.node.requests.request_routing import RequestKind
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import chatting
 from impl.node.tests.scripted_cluster import ScriptedCluster, ask

@@ -11,7 +11,7 @@ import trio.testing
 
 from impl.chat.commands import CreateUser, ListChats, Posted, Rejected, Send, SetMuted, UserCreated
 from impl.chat.store.logical_state import RETENTION_MS
-from impl.node import request_routing
+from impl.node.requests import request_routing
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import chatting
 from impl.node.tests.scripted_cluster import ScriptedCluster, ask

@@ -17,21 +17,22 @@ from harness.simulation.cluster import machines
 from impl.chat import snowflake
 from impl.chat.commands import SCHEMA_VERSION, CreateUser, FindUser, Users
 from impl.chat.node.node import ChatNode
-from impl.node import data_directory, reasons
 from impl.node import node as node_module
-from impl.node.driver import DriverStatistics
+from impl.node import reasons
+from impl.node.disk import data_directory
+from impl.node.disk.group_commit import SYNC_BUCKETS_S
 from impl.node.environment import Environment, monotonic_ms
-from impl.node.group_commit import SYNC_BUCKETS_S
-from impl.node.membership import MembershipStatistics, role_in
-from impl.node.peer_verification import PeerVerifierStatistics
-from impl.node.reads import ReadsStatistics
-from impl.node.request_routing import RequestRouterStatistics
+from impl.node.membership.changes import MembershipStatistics, role_in
+from impl.node.membership.peer_verification import PeerVerifierStatistics
+from impl.node.replication.driver import DriverStatistics
+from impl.node.requests.reads import ReadsStatistics
+from impl.node.requests.request_routing import RequestRouterStatistics
+from impl.node.requests.writes import WritesStatistics
 from impl.node.service import ClusterView, MemberView, OutcomeUnknown
-from impl.node.snapshot_transfer import SnapshotTransferStatistics
-from impl.node.snapshots import SnapshotStatistics
+from impl.node.snapshots.taker import SnapshotStatistics
+from impl.node.snapshots.transfer import SnapshotTransferStatistics
 from impl.node.tests.chatting import OFTEN, chatting
 from impl.node.tests.scripted_cluster import ScriptedCluster, ask, node_in_real_time
-from impl.node.writes import WritesStatistics
 from impl.raft import CheckedCore, Core, ProtocolViolation, Settings
 from impl.raft.events import Reason
 from impl.raft.messages import Configuration, InstallSnapshot, Member

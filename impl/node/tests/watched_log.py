@@ -7,11 +7,11 @@ import trio
 
 from harness.simulation.checks.stored_log import LogState, read_segments, state_of
 from impl.node.alarms import Alarms
-from impl.node.disk_io import DiskMonitor
-from impl.node.disk_watchdog import DiskWatchdog
+from impl.node.disk.disk_watchdog import DiskWatchdog
+from impl.node.disk.group_commit import LogWriter
 from impl.node.environment import Environment
-from impl.node.group_commit import LogWriter
 from impl.node.tests.inline_workers import InlineWorker
+from impl.node.threads.disk_io import DiskMonitor
 from impl.raft.events import DiskSpace, Persist
 from impl.runtime.limits import Limits
 from impl.storage.identity import Identity

@@ -13,7 +13,7 @@ from packaging.requirements import Requirement
 from structlog.testing import capture_logs
 from trio.testing import wait_all_tasks_blocked
 
-from impl.node.futures import Futures, Tokens
+from impl.node.replication.futures import Futures, Tokens
 from impl.runtime import event_loop
 from impl.runtime.event_loop import MAX_EVENTS_PER_POLL, Alarm, Readable, Wakeup
 

@@ -16,7 +16,7 @@ from structlog.testing import capture_logs
 
 from harness.simulation.disk import TEAR_BYTES, SimulatedDisk
 from harness.simulation.failing_disk import FailingDisk
-from impl.node.data_directory import open_directory
+from impl.node.disk.data_directory import open_directory
 from impl.runtime.config import NodeConfig
 from impl.storage.errors import DiskFull, StorageFailed
 from impl.tests.budget import examples

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from harness.simulation.checks.stored_log import LogState, read_segments, state_of
-from impl.node.integrity.copies import StoredState
+from impl.node.disk.copies import StoredState
 from impl.raft.configuration import initial_configuration
 from impl.raft.log import ENTRY_OVERHEAD_BYTES
 from impl.raft.messages import Base, Entry, HardState

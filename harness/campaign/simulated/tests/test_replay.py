@@ -145,7 +145,7 @@ def test_saved_failure_of_a_retired_check_is_unknown_and_so_is_its_replay(tmp_pa
     for path in (tmp_path, tmp_path / "replay/latest"):
         result = harness("replay", path, "--out", tmp_path)
         assert result.exit_code == 3
-        assert "impl/node/tests/test_writes.py" in result.stdout
+        assert "impl/node/requests/tests/test_writes.py" in result.stdout
         assert "of 1 planned fault or action" in result.stdout
     assert harness("replay", tmp_path / "seed-2", "--out", tmp_path).exit_code == 0
 

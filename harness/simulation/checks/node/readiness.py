@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from harness.simulation.checks.node.watch import Watch
-from impl.node.integrity.log_guard import FENCED
+from impl.node.alarms import FENCED
 from impl.raft import Core
 from impl.raft.events import Effects, Event, Tick, Transfer
 from impl.raft.messages import NOBODY

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from harness.simulation.checks.node.watch import Watch
 from harness.simulation.checks.raft import RaftInvariants
 from impl.node import reasons
-from impl.node.request_routing import ObservedRequest
+from impl.node.requests.request_routing import ObservedRequest
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft import Core
 from impl.raft.events import Effects, Event, Read, Token, Unreachable

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 
 from harness.simulation.checks.node.watch import Watch
-from impl.node.driver import SLEEPS_PER_ELECTION_TIMEOUT
+from impl.node.replication.driver import SLEEPS_PER_ELECTION_TIMEOUT
 from impl.raft import Core
 from impl.raft.events import Effects, Event, Read, Tick
 

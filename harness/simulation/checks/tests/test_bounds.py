@@ -8,7 +8,7 @@ from harness.simulation.cluster.small_limits import HARMLESS
 from impl.api.quotas import Quota
 from impl.chat.store.cache import TableCache
 from impl.http.connection_limiter import ConnectionLimiter
-from impl.node.writes import Writes
+from impl.node.requests.writes import Writes
 from impl.raft.log import RaftLog
 from model_checks.mutants import Bug, injected, wrap
 

@@ -11,14 +11,14 @@ from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.runtime.scheduler import VirtualClock
 from harness.simulation.themes.raft import TIMING
-from impl.node.admission_control import WriteQueue
-from impl.node.catch_up import CatchUp
-from impl.node.driver import Driver, Ticks
-from impl.node.futures import Deadlines
-from impl.node.reads import Reads
-from impl.node.request_routing import RequestRouter
+from impl.node.replication.admission_control import WriteQueue
+from impl.node.replication.catch_up import CatchUp
+from impl.node.replication.driver import Driver, Ticks
+from impl.node.replication.futures import Deadlines
+from impl.node.requests.reads import Reads
+from impl.node.requests.request_routing import RequestRouter
+from impl.node.requests.writes import Writes
 from impl.node.service import NotDone, OutcomeUnknown
-from impl.node.writes import Writes
 from impl.runtime.event_loop import Waiter
 from model_checks.mutants import Bug, injected, wrap
 from model_checks.mutants.core import BUGS

@@ -8,7 +8,7 @@ from harness.simulation.cluster.run import run_plan
 from impl.chat import recovery
 from impl.chat.node.claims import Claims
 from impl.chat.out_of_process.proxy import StateMachineProxy
-from impl.node.tracing import Trace
+from impl.node.replication.tracing import Trace
 from impl.storage import quarantine
 from model_checks.mutants import Bug, injected, wrap
 

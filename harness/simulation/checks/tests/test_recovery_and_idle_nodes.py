@@ -5,11 +5,11 @@ import trio
 
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.run import run_plan
-from impl.node.applier import Applier
-from impl.node.driver import Driver
-from impl.node.futures import Future
-from impl.node.group_commit import LogWriter
-from impl.node.snapshots import Snapshotter
+from impl.node.disk.group_commit import LogWriter
+from impl.node.replication.applier import Applier
+from impl.node.replication.driver import Driver
+from impl.node.replication.futures import Future
+from impl.node.snapshots.taker import Snapshotter
 from impl.raft.events import Compact
 from impl.storage.recovery import Recovery
 from impl.storage.segments import Segments

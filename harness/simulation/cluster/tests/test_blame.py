@@ -22,7 +22,7 @@ from harness.simulation.cluster.run import run_plan
 from harness.simulation.cluster.supervisor import Supervisor
 from harness.simulation.runtime.socket_options import SocketOptions, UnsupportedOption
 from harness.simulation.service.loading import BUILT_IN
-from impl.node.writes import Writes
+from impl.node.requests.writes import Writes
 
 pytestmark = pytest.mark.long
 

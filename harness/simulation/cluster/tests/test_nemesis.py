@@ -20,11 +20,11 @@ from harness.simulation.cluster.run import run_plan
 from harness.simulation.runtime.scheduler import VirtualClock
 from harness.simulation.themes.general import draw_mixed
 from impl.chat.store.snapshots import StateSnapshot
-from impl.node import membership
-from impl.node.group_commit import LogWriter
+from impl.node.disk.group_commit import LogWriter
+from impl.node.membership import changes
 from impl.node.node import Node
 from impl.node.service import NotDone
-from impl.node.snapshots import Snapshotter
+from impl.node.snapshots.taker import Snapshotter
 from impl.raft import Core
 from impl.storage.errors import StorageFailed
 from model_checks.mutants import Bug, injected, wrap
@@ -89,13 +89,13 @@ CASES = {
     "refused change": (wrap(Node, "reconfigure", _refuse_afterwards), plan_of(DEMOTE), "operator-response", "refused"),
     "transfer not made": (wrap(Node, "transfer", _do_nothing), plan_of(TRANSFER), "operator-response", "new term"),
     "no quorum check": (
-        wrap(membership, "check_quorum", _do_nothing),
+        wrap(changes, "check_quorum", _do_nothing),
         plan_of(Fault("mistakes", 0.1), mode="calm", duration_s=0.2),
         "missing-refusal",
         "no running quorum",
     ),
     "wrong role": (
-        wrap(membership, "role_in", lambda *_: "leaving"),
+        wrap(changes, "role_in", lambda *_: "leaving"),
         plan_of(Fault("inspect", 0.1), voters=1),
         "operator-response",
         "never true",

@@ -16,9 +16,9 @@ from harness.simulation.cluster.run import run_plan
 from harness.simulation.disk import SimulatedDisk
 from harness.simulation.failing_disk import ERRORS, FailingDisk, FailingFile
 from harness.simulation.runtime.scheduler import Process, VirtualClock, run_deterministically
-from impl.node.disk_watchdog import WatchedWorker
+from impl.node.disk.disk_watchdog import WatchedWorker
+from impl.node.disk.log_reader import LogReader
 from impl.node.environment import Environment
-from impl.node.log_reader import LogReader
 from impl.storage.checksummed_file import read_if_exists
 from impl.storage.disk import Disk, DiskFile, find_file
 from impl.storage.errors import StorageFailed

@@ -22,5 +22,5 @@ def test_stray_nodes_are_refused():
 
 
 def test_check_fails_if_lineages_are_not_compared(monkeypatch):
-    monkeypatch.setattr("impl.node.foreign_peers.why_foreign", lambda *_: "")
+    monkeypatch.setattr("impl.node.membership.foreign_peers.why_foreign", lambda *_: "")
     assert run_plan(PLAN).failure.property == "mixed-clusters"

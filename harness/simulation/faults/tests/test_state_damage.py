@@ -39,6 +39,6 @@ def test_flipped_bits_of_a_stopped_node_are_never_served():
 
 
 def test_without_comparisons_and_replays_the_damage_spreads(monkeypatch):
-    monkeypatch.setattr("impl.node.integrity.comparison.Comparisons.is_possible", False)
-    monkeypatch.setattr("impl.node.integrity.snapshot_verifier.SnapshotVerifier.can_verify", False)
+    monkeypatch.setattr("impl.node.comparison.rounds.Comparisons.is_possible", False)
+    monkeypatch.setattr("impl.node.snapshots.verifier.SnapshotVerifier.can_verify", False)
     assert run_plan(LEADER_DAMAGED).failure.property == "damage-spread"

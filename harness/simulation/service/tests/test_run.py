@@ -19,7 +19,7 @@ from harness.simulation.service.coverage import REBUILT
 from harness.simulation.service.diagnosis import ServiceUnusable
 from impl.embedded.member import EmbeddedMember
 from impl.embedded.responses import StoredResponses
-from impl.node.integrity.tally import Tally
+from impl.node.comparison.tally import Tally
 from telegraft.embedded import NotDone, Refused
 from telegraft.simulation import Service, assert_valid_in_simulation
 

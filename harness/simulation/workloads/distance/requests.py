@@ -14,7 +14,7 @@ from harness.simulation.runtime.scheduler import wait_out
 from harness.simulation.workloads.api.caller import Caller, User
 from harness.simulation.workloads.distance.user import NAME, DistantUser, background
 from impl.client.timeouts import CALL_TIMEOUT_S
-from impl.node.pings import LONG_ROUND_TRIP
+from impl.node.alarms import LONG_ROUND_TRIP
 
 STREAMS = ("events", "socket")
 

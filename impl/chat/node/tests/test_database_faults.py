@@ -13,9 +13,9 @@ from harness.simulation.faults.file_damage import snapshots_of
 from impl.chat.node.data_directory import DATABASE
 from impl.chat.node.tests.sole_voter import INDEXED_S, sole_voter
 from impl.chat.store.snapshots import SET_ASIDE_SUFFIX
-from impl.node.disk_io import RETRY_S
 from impl.node.tests.replayed_log import assert_specified
 from impl.node.tests.scripted_cluster import until
+from impl.node.threads.disk_io import RETRY_S
 from model_checks.conformance.chat_lockstep import to_impl
 from spec.chat.timeline import ReadTimeline
 

@@ -125,7 +125,7 @@ async def test_a_node_that_joins_learns_that_its_cluster_has_accounts(tmp_path, 
 @pytest.fixture
 def long_wait(monkeypatch):
     """Keep a request waiting until the node has joined, as happens if it arrives just before."""
-    monkeypatch.setattr("impl.node.request_routing.JOIN_WAIT_S", 10.0)
+    monkeypatch.setattr("impl.node.requests.request_routing.JOIN_WAIT_S", 10.0)
 
 
 @pytest.mark.parametrize("path", ["/v1/users/me", BACKUP])

@@ -5,7 +5,7 @@ import pytest
 from impl.chat.commands import MAX_LINK_CHATS, RegisterByLink, Send
 from impl.chat.node.id_clock import TOLERANCE_MS
 from impl.chat.snowflake import SEQUENCE_MAX, decode
-from impl.node.request_routing import RETRIED
+from impl.node.requests.request_routing import RETRIED
 from impl.node.service import NotDone
 from impl.node.tests.chatting import chatting
 

@@ -19,8 +19,8 @@ from impl.chat.commands import (
     SendAbout,
     SetRegistration,
 )
-from impl.node.cluster_clock import TIME_KIND, TIME_REQUEST_KIND
-from impl.node.member_health import REPORT_KIND
+from impl.node.membership.cluster_clock import TIME_KIND, TIME_REQUEST_KIND
+from impl.node.membership.member_health import REPORT_KIND
 from impl.node.node import Node
 from impl.node.service import EARLIER_RELEASE, NotDone
 from impl.node.tests.chatting import chatting, open_chat

@@ -10,8 +10,9 @@ from msgspec.structs import replace
 
 from harness.simulation.cluster.machines import DATA_DIR
 from harness.simulation.runtime.scheduler import wait_out
-from impl.node.data_directory import open_directory
-from impl.node.integrity.comparison import DIVERGED, MAX_RUNNING_ROUNDS
+from impl.node.alarms import DIVERGED
+from impl.node.comparison.rounds import MAX_RUNNING_ROUNDS
+from impl.node.disk.data_directory import open_directory
 from impl.node.integrity.state_marker import MARKER_FILE
 from impl.node.node import Node
 from impl.node.state_machine import Application, SnapshotAbandoned, StateDigest

@@ -9,7 +9,8 @@ import trio
 
 from harness.simulation.cluster.machines import DATA_DIR
 from harness.simulation.faults.file_damage import DirectoryCopy, erase_log_end, segments_of
-from impl.node.integrity.log_guard import FENCED, MARK_PERIOD_S
+from impl.node.alarms import FENCED
+from impl.node.integrity.log_guard import MARK_PERIOD_S
 from impl.node.tests.chatting import chatting
 from impl.node.tests.log_damage import alarms, assert_repaired, flip_text
 from impl.node.tests.scripted_cluster import QUIET, until

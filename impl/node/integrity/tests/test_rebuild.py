@@ -10,7 +10,8 @@ from msgspec.structs import replace
 from harness.simulation.cluster.machines import DATA_DIR
 from harness.simulation.faults.file_damage import snapshots_of
 from impl.node import reasons
-from impl.node.integrity.comparison import COMPARISON_KIND, DISPUTED, MIN_PAUSE_S, MIN_PEER_TIMEOUT_S, SNAPSHOTS_DIFFER
+from impl.node.alarms import DISPUTED, SNAPSHOTS_DIFFER
+from impl.node.comparison.rounds import COMPARISON_KIND, MIN_PAUSE_S, MIN_PEER_TIMEOUT_S
 from impl.node.integrity.rebuild import CHUNK_KIND, FETCH_KIND
 from impl.node.integrity.state_marker import UNVERIFIED, create_marker
 from impl.node.integrity.tests.summing_cluster import (

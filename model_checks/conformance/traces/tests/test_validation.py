@@ -519,7 +519,7 @@ def test_a_trace_without_clocks_is_valid(tmp_path: Path) -> None:
 
 def test_a_log_reset_to_a_snapshot_is_valid(tmp_path: Path) -> None:
     """A node has received a snapshot whole, and is killed before its log begins there: the driver makes up for that
-    before it starts the core (``impl.node.data_directory``)."""
+    before it starts the core (``impl.node.disk.data_directory``)."""
     world = RecordedWorld(3)
     world.elect(1)
     world.isolate(3)

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from harness.simulation.cluster.draw import draw_plan
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.run import run_plan
-from impl.node.snapshot_transfer import SnapshotTransfers
+from impl.node.snapshots.transfer import SnapshotTransfers
 from impl.node.state_machine import Application
 from impl.raft import Core
 from impl.transport import tcp

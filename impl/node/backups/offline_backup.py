@@ -1,0 +1,194 @@
+"""Builds a backup from the best copy in one or more stopped nodes' directories, and says what it may lack.
+
+It holds the whole log, because a node learns that an entry is committed only after the leader may have acknowledged it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from itertools import permutations
+from pathlib import Path
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from impl.node.disk.copies import Copy, FindDatabases, Inventory, StateUnreadable, no_databases, ranked_copies
+from impl.raft.configuration import all_voters
+from impl.raft.divergence import conflict
+from impl.raft.messages import Base, NodeId
+from impl.raft.quorum import has_majority
+from impl.runtime.config import ConfigError
+from impl.storage.disk import Disk
+from impl.storage.errors import NotFormatted, StorageError
+from impl.storage.identity import Identity, lock_directory
+from impl.storage.incarnation_file import is_same_directory
+from impl.storage.quarantine import read_owner
+from impl.storage.spans import Position
+
+CHOOSE_HISTORY = (
+    "Nothing was changed. Choose the history to keep, move the other's data directories away, and recover "
+    "into a new file"
+)
+
+
+class PartialCopy(StorageError):
+    """Entries that a node had stored have no usable copy."""
+
+
+class Recovered(NamedTuple):
+    """What a backup of stopped nodes holds."""
+
+    term: int
+    last_index: int
+    losses: tuple[str, ...]
+    """A sentence for each way in which acknowledged writes may be missing or changed. Empty if none is."""
+
+
+@contextmanager
+def inventories_of(
+    disk: Disk,
+    directories: Sequence[Path],
+    databases_in: Callable[[Path], FindDatabases] = lambda _: no_databases,
+    owner_of: Callable[[Disk, Path], Identity] = read_owner,
+) -> Iterator[list[Inventory]]:
+    """Lock and read the directories of nodes of one cluster. Raises ``StorageError`` or ``ConfigError``."""
+    with ExitStack() as stack:
+        inventories = []
+        for directory in {path.resolve(): path for path in directories}.values():
+            try:
+                identity = owner_of(disk, directory)
+            except NotFormatted as error:
+                raise ConfigError(f"{directory} is not the data directory of a node: check the path") from error
+            stack.callback(lock_directory(disk, directory).release)
+            inventories.append(Inventory(disk, directory, identity, databases_in(directory)))
+        _check_one_cluster(inventories)
+        _check_one_history(inventories)
+        yield inventories
+
+
+def _check_one_cluster(inventories: Sequence[Inventory]) -> None:
+    """Raise ``ConfigError`` for directories of different clusters, whose entries would seem to continue each other."""
+    used = [inventory for inventory in inventories if inventory.reached.log_index]
+    for other in used[1:]:
+        first_ids = {pin.directory_id for pin in used[0].pins}
+        other_ids = {pin.directory_id for pin in other.pins}
+        are_strangers = bool(first_ids and other_ids) and first_ids.isdisjoint(other_ids)
+        if are_strangers or other.identity.cluster != used[0].identity.cluster:
+            raise ConfigError(
+                f"{used[0].directory} and {other.directory} come from different clusters, or from before and after a "
+                "restore: leave one of them out. Nothing was changed"
+            )
+
+
+def _check_one_history(inventories: Sequence[Inventory]) -> None:
+    """Raise ``ConfigError`` if the nodes have committed different entries. No rule can say which to give up."""
+    copies = all_copies(inventories)
+    best_end = copies[0].end
+    best = [copy for copy in copies if copy.end == best_end]  # one that starts from an earlier state shows more terms
+    for one, other in permutations(inventories, 2):
+        would_lose = other.reached >= best_end and any(map(one.contradicts, best))
+        has_diverged = one.integrity.diverged and not other.integrity.diverged and other.reached > one.reached
+        if would_lose or has_diverged or conflict(one.integrity.landmarks, other.integrity.landmarks):
+            raise ConfigError(
+                f"{one.directory} (up to entry {one.end.index}) and {other.directory} (up to entry {other.end.index}) "
+                f"have different histories, as after a rollback. {CHOOSE_HISTORY}"
+            )
+
+
+def all_copies(inventories: Sequence[Inventory]) -> list[Copy]:
+    """Return the copies that the directories give together, the best first."""
+    states = [state for inventory in inventories for state in inventory.states]
+    spans = [span for inventory in inventories for span in inventory.spans]
+    return ranked_copies(states, spans)
+
+
+def save_best_copy(
+    inventories: Sequence[Inventory], save: Callable[[Copy, Base], object], *, accepts_partial: bool
+) -> Recovered:
+    """Call ``save`` with the best copy and its last entry, and with the next best if it raises ``StateUnreadable``.
+
+    Raises ``PartialCopy`` if no entry is left, or if stored entries are missing and the caller does not accept that.
+    """
+    newest = max(inventories, key=lambda inventory: inventory.reached)
+    places = ", ".join(str(inventory.directory) for inventory in inventories)
+
+    for copy in all_copies(inventories):
+        term, index = copy.end
+        if not index:
+            break
+        if copy.end < newest.reached and not accepts_partial:
+            raise PartialCopy(
+                f"{places} holds only a partial copy. {known_loss(copy.end, newest)} Back up another node, or recover "
+                "what is left: `telegraft recover`, or recover() for an embedded node"
+            )
+        with suppress(StateUnreadable):
+            save(copy, replace(_latest_end(inventories), index=index, term=term))
+            return Recovered(term, index, tuple(_losses(copy, newest, inventories)))
+    raise PartialCopy(f"no usable copy of the state is left in {places}: use another node, or restore a backup")
+
+
+def _latest_end(inventories: Sequence[Inventory]) -> Base:
+    return max((inventory.end for inventory in inventories), key=Position.of)
+
+
+def known_loss(end: Position, newest: Inventory) -> str:
+    return (
+        f"The writes after entry {end.log_index} are lost: {newest.directory} had reached entry "
+        f"{newest.reached.log_index}."
+    )
+
+
+def _losses(copy: Copy, newest: Inventory, inventories: Sequence[Inventory]) -> Iterator[str]:
+    marks = [mark for inventory in inventories for mark in inventory.integrity.marks.values()]
+    committed_index = max((mark.index for mark in marks), default=0)
+    if copy.end < newest.reached:
+        yield known_loss(copy.end, newest)
+    elif copy.end.log_index < committed_index:
+        yield f"The writes after entry {copy.end.log_index} are lost: a peer had committed entry {committed_index}."
+    elif unaccounted := _unaccounted_majority(inventories):
+        names = ", ".join(f"node {node_id}" for node_id in unaccounted)
+        yield (
+            f"Any writes after entry {copy.end.log_index} are lost. There may have been some, because the end of the "
+            f"log is unknown for {names}."
+        )
+
+    if copy.state.database is not None:
+        yield (
+            f"The state up to entry {copy.state.position.log_index} comes from {copy.state.database}, which has no "
+            "checksums, so a damaged text in it would go unnoticed."
+        )
+    for inventory in inventories:
+        if inventory.integrity.unrepaired:
+            yield f"The log in {inventory.integrity.unrepaired} was damaged, and {inventory.integrity.unrepaired_loss}."
+
+
+def _is_contradicted(inventory: Inventory, witnesses: Sequence[Inventory]) -> bool:
+    """Return whether a directory may have been formatted again or rolled back."""
+    own = inventory.own_pin
+    for witness in witnesses:
+        mark = witness.integrity.marks.get(inventory.identity.node_id)
+        if mark is not None and (mark.index > inventory.end.index or 0 < inventory.integrity.runs < mark.runs):
+            return True
+        if own is not None and any(pin.key == own.key and pin.directory_id != own.directory_id for pin in witness.pins):
+            return True
+    return not inventory.end.index
+
+
+def _unaccounted_majority(inventories: Sequence[Inventory]) -> list[NodeId]:
+    """Return the voters whose last entries are unknown, if they are enough to have committed more."""
+    configuration = _latest_end(inventories).configuration
+    if not configuration.voters:
+        return sorted({inventory.identity.node_id for inventory in inventories})
+
+    unaccounted = set(all_voters(configuration))
+    for inventory in inventories:
+        member = configuration.member(inventory.identity.node_id)
+        if member is None or inventory.may_lack_end or _is_contradicted(inventory, inventories):
+            continue
+        if is_same_directory(member.incarnation, inventory.identity.incarnation):
+            unaccounted.discard(member.node_id)
+
+    # A joint configuration may have been undone or completed since, so each half counts by itself.
+    halves = filter(None, (configuration.voters, configuration.outgoing))
+    return sorted(unaccounted) if any(has_majority(voters, unaccounted) for voters in halves) else []

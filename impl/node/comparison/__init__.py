@@ -1,0 +1,1 @@
+"""Compares the states of the replicas. ``rounds`` exchanges their digests, and ``tally`` counts them."""

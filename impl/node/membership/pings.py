@@ -1,0 +1,151 @@
+"""Exchanges pings with peers, to stand in for delayed heartbeats and to measure round trips.
+
+Raft's messages to a peer share one ordered stream. A large message, TCP's slow start or a lost packet can hold it up
+for longer than an election timeout. Pings have a connection of their own. A leader pings each member that has not
+answered its previous heartbeat, and both pass the contact to their cores (``events.Contact``).
+
+Every node also pings each peer until it has measured a short round trip, and while it has no leader. It raises an alarm
+if the shortest recent round trip leaves no room in the election timeout. Releases before format 10 get no pings.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from impl.node.alarms import LONG_ROUND_TRIP, Alarms
+from impl.node.replication.driver import Driver
+from impl.raft.events import Contact
+from impl.raft.leader import Leader
+from impl.raft.messages import NOBODY, NodeId
+from impl.runtime.config import NodeConfig
+from impl.runtime.event_loop import current_time
+from impl.transport.framing import Ping
+
+MAX_TIMEOUT_SHARE = 0.9
+"""The share of the election timeout that a round trip may take. A vote also needs a disk write."""
+
+MAX_QUEUED_SHARE = 1.5
+"""The share that bulk data on a link of a supported length can explain."""
+
+ROUND_TRIPS_PER_TIMEOUT = 10
+"""The recommended election timeout, at which split votes are rare."""
+
+SAMPLE_INTERVAL_S = 1.0
+
+MIN_SAMPLES = 3
+MAX_SAMPLES = 30
+"""The shortest of this many round trips counts, so that a busy link does not look like a long one. After the loss of a
+leader, only the last ``MIN_SAMPLES`` do."""
+
+
+@dataclass
+class _RoundTrips:
+    """The measurements of one peer."""
+
+    samples_s: deque[float] = field(default_factory=lambda: deque(maxlen=MAX_SAMPLES))
+    next_ping_s: float = -math.inf
+    next_sample_s: float = -math.inf  # earlier pings give no sample
+
+
+class Pings:
+    """Sends and answers the pings of one node."""
+
+    def __init__(self, config: NodeConfig, driver: Driver, alarms: Alarms, send: Callable[[Ping], bool]) -> None:
+        self._driver = driver
+        self._core = driver.core
+        self._alarms = alarms
+        self._send = send
+        self._tick_s = config.tick_ms / 1000
+        self._election_timeout_s = config.election_ticks * self._tick_s
+        self._max_round_trip_s = MAX_TIMEOUT_SHARE * self._election_timeout_s
+        self._check_interval_s = (config.heartbeat_ticks - 0.5) * self._tick_s  # so that jitter skips no heartbeat
+
+        self._next_check_s = -math.inf
+        self._checked_round = 0  # the leader's latest at the last check
+        self._peers: dict[NodeId, _RoundTrips] = {}
+
+    def check(self) -> None:
+        """Send the pings that are due. Called on Raft ticks."""
+        now_s = current_time()
+        if now_s < self._next_check_s:
+            return
+        self._next_check_s = now_s + self._check_interval_s
+
+        leader = self._core.leader
+        if leader is not None:
+            self._ping_late_members(leader, now_s)
+        self._checked_round = leader.round if leader else 0
+
+        self._peers = {peer: self._peers.get(peer) or _RoundTrips() for peer in self._core.peers}
+        for peer, round_trips in self._peers.items():
+            self._sample(peer, round_trips, now_s)
+        if LONG_ROUND_TRIP in self._alarms:  # the peer may be gone
+            self._update_alarm()
+
+    def _ping_late_members(self, leader: Leader, now_s: float) -> None:
+        for peer, progress in leader.progress.items():
+            if progress.round_acked < self._checked_round:
+                self._ping(peer, now_s, is_for_heartbeat=True)
+
+    def _sample(self, peer: NodeId, round_trips: _RoundTrips, now_s: float) -> None:
+        samples_s = round_trips.samples_s
+        if self._core.leader_id == NOBODY:
+            while len(samples_s) > MIN_SAMPLES:
+                samples_s.popleft()
+        elif samples_s and samples_s[-1] < self._max_round_trip_s:
+            return
+        if now_s >= round_trips.next_ping_s and self._ping(peer, now_s):
+            round_trips.next_ping_s = now_s + SAMPLE_INTERVAL_S
+
+    def _ping(self, peer: NodeId, sent_s: float, *, is_reply: bool = False, is_for_heartbeat: bool = False) -> bool:
+        core = self._core
+        return self._send(Ping(core.node_id, peer, core.term, core.leader_id, sent_s, is_reply, is_for_heartbeat))
+
+    def receive(self, ping: Ping) -> None:
+        if ping.is_reply:
+            self._measure(ping)
+        else:
+            self._ping(ping.source, ping.sent_s, is_reply=True, is_for_heartbeat=ping.is_for_heartbeat)
+        if ping.is_for_heartbeat:
+            self._driver.take(Contact(ping.source, ping.term, ping.leader_id, ping.is_mid_message))
+
+    def forget(self, peer: NodeId) -> None:
+        """Discard the measurements of a peer that may have stopped or moved."""
+        self._peers.pop(peer, None)
+
+    def _measure(self, reply: Ping) -> None:
+        # Samples do not overlap, so one pause of either process spoils only one of them.
+        round_trips = self._peers.get(reply.source)
+        if round_trips is None or reply.sent_s < round_trips.next_sample_s:
+            return
+        now_s = current_time()
+        round_trips.next_sample_s = max(now_s, reply.sent_s + SAMPLE_INTERVAL_S)
+        round_trips.samples_s.append(now_s - reply.sent_s)
+        self._update_alarm()
+
+    def _is_conclusive(self, samples_s: deque[float]) -> bool:
+        """Return whether there are enough samples. A node that returns may take its first ones during a snapshot."""
+        if len(samples_s) < MIN_SAMPLES:
+            return False
+        has_trouble = self._core.leader_id == NOBODY or LONG_ROUND_TRIP in self._alarms
+        is_beyond_queueing = min(samples_s) > MAX_QUEUED_SHARE * self._election_timeout_s
+        return has_trouble or is_beyond_queueing or len(samples_s) == MAX_SAMPLES
+
+    def _update_alarm(self) -> None:
+        measured = [
+            (min(one.samples_s), peer) for peer, one in self._peers.items() if self._is_conclusive(one.samples_s)
+        ]
+        round_trip_s, peer = max(measured, default=(0.0, NOBODY))
+        if round_trip_s < self._max_round_trip_s:
+            self._alarms.clear(LONG_ROUND_TRIP)
+            return
+
+        ticks = ROUND_TRIPS_PER_TIMEOUT * math.ceil(round_trip_s / self._tick_s)
+        self._alarms.activate(
+            LONG_ROUND_TRIP,
+            f"a round trip to node {peer} takes {round_trip_s * 1000:.0f} ms, which is too long for the election "
+            f"timeout of {self._election_timeout_s * 1000:.0f} ms: set election_ticks = {ticks} on every node",
+        )

@@ -1,0 +1,1 @@
+"""Feeds the Raft core, and applies what it commits. Start reading at ``driver``."""

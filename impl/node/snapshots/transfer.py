@@ -1,0 +1,260 @@
+"""Sends and receives snapshots in chunks.
+
+*Sending.* The core requests a window of chunks for each member, which are read and sent in order. Each transfer, or
+restart after corruption, first verifies the whole file. If the snapshot is gone, the core gets ``Unreachable`` and
+starts over with the newest. The same happens if the snapshot is so old that a new one is taken for the member, which is
+done only while no other transfer is active. A member that needs a snapshot meanwhile waits for the new one too.
+
+*Receiving.* Chunks are stored in arrival order, and progress is reported to the core. If the queue or the disk is full,
+the chunk is dropped and the leader resends it. Once the snapshot is complete and verified, the core resets its log to
+it and has ``applier`` restore the state.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Awaitable, Callable
+from typing import Generic, TypeVar
+
+import msgspec
+import structlog
+import trio
+
+from impl.node.replication.driver import Driver
+from impl.node.threads.disk_io import RunBlocking, run_once_space_allows
+from impl.raft.events import ChunkStored, SendChunk, StoreChunk, Unreachable
+from impl.raft.messages import Base, InstallSnapshot, Message, NodeId
+from impl.runtime.event_loop import Wakeup
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
+from impl.storage.errors import DiskFull, SnapshotMissing
+from impl.storage.snapshots import SnapshotStore
+
+T = TypeVar("T")
+log = structlog.get_logger()
+
+
+class ChunkRequests(Generic[T]):
+    """A bounded queue of requests for each peer. Peers take turns."""
+
+    def __init__(self, limits: Limits) -> None:
+        self._max_requests = 2 * limits.max_queued_chunks  # a window, and one that was given up
+        self._queues: dict[NodeId, deque[T]] = {}
+        self._wake = Wakeup()
+
+    def put(self, peer: NodeId, request: T) -> None:
+        """Queue a request. If the queue is full, the request is lost, and a later probe finds the gap."""
+        queue = self._queues.setdefault(peer, deque())
+        if len(queue) < self._max_requests:
+            queue.append(request)
+            self._wake.notify()
+
+    def discard(self, peer: NodeId) -> None:
+        self._queues.pop(peer, None)
+
+    async def take(self) -> tuple[NodeId, T]:
+        while not self._queues:
+            await self._wake.wait()
+        peer = next(iter(self._queues))
+        queue = self._queues.pop(peer)
+        request = queue.popleft()
+        if queue:
+            self._queues[peer] = queue
+        return peer, request
+
+
+class SnapshotTransferStatistics(msgspec.Struct):
+    """Counters of the snapshot chunks and bytes sent and received since process start."""
+
+    sent_chunks: int = 0
+    sent_bytes: int = 0
+    received_chunks: int = 0
+    received_bytes: int = 0
+
+
+class _Transfer(msgspec.Struct):
+    """The progress of an outgoing snapshot."""
+
+    reached: tuple[int, int]  # snapshot index and highest requested offset
+    progressed_s: float  # when that offset was first requested
+    requested_s: float  # time of the latest request
+
+    def ends_s(self, limits: Limits) -> float:
+        """Return the time at which the transfer is no longer considered active, unless another chunk is requested."""
+        return min(self.requested_s + limits.transfer_active_s, self.progressed_s + limits.transfer_stalled_s)
+
+
+class SnapshotTransfers:
+    """Handles a node's outgoing and incoming snapshot transfers."""
+
+    def __init__(
+        self,
+        store: SnapshotStore,
+        driver: Driver,
+        run_blocking: RunBlocking,
+        send: Callable[[Message], object],
+        missing: Callable[[Base, SnapshotMissing], None],
+        renew: Callable[[], Awaitable[bool]],
+        limits: Limits = DEFAULT_LIMITS,
+    ) -> None:
+        self._store = store
+        self._driver = driver
+        self._run_blocking = run_blocking
+        self._send = send
+        self._missing = missing  # called when a snapshot cannot be read
+        self._renew = renew  # see ``Snapshotter.renew``
+        self._limits = limits
+
+        self._requests: ChunkRequests[SendChunk] = ChunkRequests(limits)
+        self._transfers: dict[NodeId, _Transfer] = {}  # only those whose snapshot is readable
+        self._begun: dict[NodeId, tuple[Base, int]] = {}  # member -> last snapshot sent, byte offset
+        self._renewed_for: set[NodeId] = set()  # members that have got nothing of the snapshot taken for them
+        self._received: deque[StoreChunk] = deque()
+        self._store_wake = trio.Event()
+        self._counters = SnapshotTransferStatistics()
+
+    def check_invariants(self) -> None:
+        assert len(self._received) <= self._limits.max_queued_chunks, "the received chunks fit their queue"
+        for transfer in self._transfers.values():
+            assert transfer.progressed_s <= transfer.requested_s, "a transfer advances only by a request"
+
+    # --- sending -----------------------------------------------------------------------------------------------------
+
+    def sends_until_s(self) -> float:
+        """Return the trio time at which no outgoing transfer is active, assuming no more chunks are requested."""
+        return max((transfer.ends_s(self._limits) for transfer in self._transfers.values()), default=float("-inf"))
+
+    def partly_sent(self) -> set[int]:
+        """Return the indexes of the snapshots whose active transfers have got past the first chunk."""
+        now = trio.current_time()
+        reached = [transfer.reached for transfer in self._transfers.values() if now < transfer.ends_s(self._limits)]
+        return {index for index, offset in reached if offset}
+
+    def reverify_all(self) -> None:
+        """Make outgoing transfers verify the snapshot's checksums again. Called when the newest snapshot changes."""
+        self._begun.clear()
+
+    def send_chunk(self, request: SendChunk) -> None:
+        """Queue the Raft core's request to read a chunk of a snapshot and send it to another member."""
+        self._requests.put(request.target, request)
+        self.note_request(request.target, request.base.index, request.offset)
+
+    def note_request(self, peer: NodeId, index: int, offset: int) -> None:
+        """Record that ``peer`` needs the chunk at ``offset`` of snapshot ``index``, keeping its transfer active."""
+        now = trio.current_time()
+        reached = (index, offset)
+        transfer = self._transfers.get(peer)
+        if transfer is None or now >= transfer.requested_s + self._limits.transfer_active_s:
+            transfer = _Transfer(reached, now, now)  # any earlier transfer to this peer has ended
+            self._transfers[peer] = transfer
+
+        transfer.requested_s = now
+        if reached > transfer.reached:
+            transfer.reached = reached
+            transfer.progressed_s = now
+
+    async def send_chunks(self) -> None:
+        """Background task: read the requested snapshot chunks and send them to peers. Raises ``StorageError``."""
+        while True:
+            _, request = await self._requests.take()
+            await self._serve(request)
+
+    async def _serve(self, request: SendChunk) -> None:
+        """Read the requested snapshot chunk and send it to the peer.
+
+        If the snapshot is gone or a newer one has just been taken, report the peer as unreachable instead. That makes
+        the Raft core restart the transfer with the newest snapshot.
+        """
+        peer = request.target
+        if self._may_renew(request) and await self._renew():
+            self._renewed_for.add(peer)
+            self._requests.discard(peer)
+            self._driver.post(Unreachable(peer))
+            return
+
+        try:
+            data, total_bytes = await run_once_space_allows(
+                self._run_blocking,
+                self._store.read,
+                request.base,
+                request.offset,
+                request.limit_bytes,
+                self._begins(request),
+            )
+        except SnapshotMissing as error:
+            self._transfers.pop(peer, None)
+            self._requests.discard(peer)
+            self._missing(request.base, error)
+            self._driver.post(Unreachable(peer))
+            return
+
+        assert len(data) <= request.limit_bytes, "a chunk is no larger than requested"
+
+        # After the last chunk, a request for offset 0 is a restart, even if the snapshot has only one chunk.
+        is_last = request.offset + len(data) >= total_bytes
+        position = total_bytes if is_last else request.offset
+        self._begun[peer] = (request.base, position)
+        self._renewed_for.discard(peer)
+
+        self._counters.sent_chunks += 1
+        self._counters.sent_bytes += len(data)
+        self._send(self._message(request, data, total_bytes))
+
+    def _may_renew(self, request: SendChunk) -> bool:
+        """Return whether a fresh snapshot may be taken before this chunk request is served.
+
+        That is allowed once, at the start of a transfer, and only if it would interrupt no transfer to another peer.
+        A transfer that resumes on a new connection keeps its snapshot.
+        """
+        if self.partly_sent():
+            return False
+        now = trio.current_time()
+        others = (transfer for peer, transfer in self._transfers.items() if peer != request.target)
+        is_alone = all(other.ends_s(self._limits) <= now for other in others)
+        return is_alone and self._begins(request) and request.target not in self._renewed_for
+
+    def _begins(self, request: SendChunk) -> bool:
+        """Return whether a chunk request starts or restarts a snapshot transfer, and is not just a retransmission."""
+        return request.offset == 0 and self._begun.get(request.target) != (request.base, 0)
+
+    def _message(self, request: SendChunk, data: bytes, total_bytes: int) -> InstallSnapshot:
+        settings = self._driver.core.settings
+        return InstallSnapshot(
+            group=settings.group,
+            source=settings.node_id,
+            target=request.target,
+            term=request.term,
+            base=request.base,
+            offset=request.offset,
+            data=data,
+            total_bytes=total_bytes,
+            round=request.round,
+        )
+
+    # --- receiving ---------------------------------------------------------------------------------------------------
+
+    def store_chunk(self, chunk: StoreChunk) -> None:
+        """Queue a received chunk, or drop it if the queue is full."""
+        if len(self._received) < self._limits.max_queued_chunks:
+            self._received.append(chunk)
+            self._store_wake.set()
+
+    async def store_chunks(self) -> None:
+        """Background task: write the received snapshot chunks to disk. Raises ``StorageError``."""
+        while True:
+            await self._store_wake.wait()
+            self._store_wake = trio.Event()
+            while self._received:
+                chunk = self._received.popleft()
+                try:
+                    progress = await self._run_blocking(
+                        self._store.store, chunk.base, chunk.offset, chunk.data, chunk.total_bytes
+                    )
+                except DiskFull as error:
+                    log.warning("no space for a snapshot chunk; the leader will resend it", error=str(error))
+                    continue
+                self._counters.received_chunks += 1
+                self._counters.received_bytes += len(chunk.data)
+                self._driver.post(ChunkStored(chunk.base, progress.bytes, progress.complete))
+
+    def statistics(self) -> SnapshotTransferStatistics:
+        return msgspec.structs.replace(self._counters)
