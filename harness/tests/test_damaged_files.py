@@ -167,7 +167,7 @@ async def start(folder, scene, directories):
 async def read_everywhere(chat):
     await chat.cluster.settled()
     nodes = chat.cluster.nodes.values()
-    while any(node.raft.alarms.blocking or node.raft.snapshotter.newest is None for node in nodes):
+    while any(node.raft.alarms.blocking or node.raft.snapshots.newest is None for node in nodes):
         await trio.sleep(0.1)
     first, *others = [await chat.texts(node) for node in nodes]
     assert all(texts == first for texts in others)

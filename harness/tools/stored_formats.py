@@ -34,7 +34,7 @@ STORING_MODULES = (
     "impl.chat.search_index",
     "impl.chat.secrets",
     "impl.embedded.records",
-    "impl.node.integrity.state_marker",
+    "impl.node.disk.state_marker",
 )
 
 CONSTANT_NAME = re.compile(r"(.*_)?(FORMATS?|VERSION|SCHEMA|MAGIC|FILE|FOLDER|NAME|SUFFIX|ALIGNMENT_BYTES)")

@@ -79,7 +79,7 @@ class StateHashes:
     def update_alarm(self) -> None:
         """Keep the alarm active for as long as the previous code could recover the logged state."""
         index = self._replica.differing_index
-        newest = self._raft.snapshotter.newest
+        newest = self._raft.snapshots.newest
         if not index or (newest is not None and newest.base.index >= index):
             self._raft.alarms.clear(REPLAY_DIFFERS)
         elif REPLAY_DIFFERS not in self._raft.alarms:

@@ -144,7 +144,7 @@ class IdleChecker:
             yield _Measurement("count of snapshot files", len(file_sizes), 1, 1 + self._backups + received_chunks)
 
         config = raft.config
-        is_sending = raft.transfers.sends_until_s() >= process.clock.now
+        is_sending = raft.transfers.progress.sends_until_s() >= process.clock.now
         may_postpone = reported.failed or is_sending or reported.newest_bytes > config.snapshot_bytes
         if not may_postpone:
             yield _Measurement("count of entries that await a snapshot", entries_since, 0, config.snapshot_entries - 1)

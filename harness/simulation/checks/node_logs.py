@@ -20,8 +20,8 @@ from harness.simulation.faults import call_errors, file_damage, second_bootstrap
 from harness.simulation.faults.service_errors import InjectedBug
 from harness.simulation.faults.state_damage import explains_alarm
 from harness.simulation.runtime.scheduler import CURRENT_PROCESS
+from impl.node.membership.own_membership import MEMBERSHIP_LOST_MESSAGES
 from impl.node.membership.peer_verification import member_at
-from impl.node.node import MEMBERSHIP_LOST_MESSAGES
 from impl.raft import Core
 from impl.raft.messages import Configuration
 from impl.runtime import log_events

@@ -21,8 +21,8 @@ from harness.simulation.faults.damaged_node import aim_at_damaged_node
 from harness.simulation.faults.injection import Injection
 from harness.simulation.runtime.scheduler import wait_out
 from impl.node.alarms import DIVERGED, FENCED, LOG_DIVERGED, LOG_END_LOST, SNAPSHOT_LOST
+from impl.node.disk.state_marker import UNVERIFIED
 from impl.node.integrity.rebuild import NO_STATE
-from impl.node.integrity.state_marker import UNVERIFIED
 from impl.runtime import log_events
 from impl.storage.codec import FRAME_MAGIC, first_sequence_of
 from impl.storage.initialization import SNAPSHOTS_FOLDER

@@ -68,7 +68,7 @@ async def _spoil_snapshot(injection: Injection) -> None:
 
     target = injection.target
     raft = injection.cluster.nodes[target.node_id].raft
-    snapshot = raft.snapshotter.newest
+    snapshot = raft.snapshots.newest
     if snapshot is None or not target.disk.exists(snapshot.path):
         return
     if raft.applier.applied_index < snapshot.base.index or raft.alarms.blocking is not None:

@@ -62,10 +62,10 @@ def flip_bit(database: Path, random: Random) -> str:
 def _has_intact_snapshot(machine: Machine) -> bool:
     """Return whether a running node has an intact snapshot or a complete log, against which to check its database."""
     raft = machine.cluster.nodes[machine.node_id].raft
-    if raft.snapshotter.newest is None:
+    if raft.snapshots.newest is None:
         return raft.driver.core.log.base.index == 0  # a complete log needs no snapshot
     try:
-        verify_snapshot(machine.disk, raft.snapshotter.newest.path)
+        verify_snapshot(machine.disk, raft.snapshots.newest.path)
     except (SnapshotDamaged, FileNotFoundError):
         return False
     return True

@@ -20,6 +20,7 @@ from impl.chat.commands import replies
 from impl.chat.node import auth_bootstrap
 from impl.chat.node.tests import test_auth_bootstrap as successor
 from impl.client import retry_loop
+from impl.node.disk.fatal_errors import FatalErrors
 from impl.node.membership import address_book
 from impl.node.snapshots import taker
 from impl.transport import tcp
@@ -56,8 +57,8 @@ BUGS = {
     ),
     "eraser_compacted_with_snapshot_ahead_of_state": (
         taker.Snapshotter.cover,
-        "self._newest_index <= reached",
-        "self._newest_index",
+        "self.snapshots.newest_index <= reached",
+        "self.snapshots.newest_index",
         "unexpected-exit",
     ),
     "joiner_led_without_address_of_stale_member": (
@@ -67,8 +68,8 @@ BUGS = {
         "liveness",
     ),
     "node_survived_failed_write_of_backup": (
-        taker.Snapshotter.raise_backup_failure,
-        "raise self._backup_failure",
+        FatalErrors.run,
+        "raise self._failure",
         "pass",
         "survived-disk-error",
     ),

@@ -34,7 +34,7 @@ from impl.chat.store.database import (
 from impl.chat.store.snapshots import NEW_SUFFIX, SET_ASIDE_SUFFIX, SnapshotUnusable, remove_database
 from impl.node.disk.copies import StateUnreadable, StoredState
 from impl.node.disk.data_directory import OpenDirectory, last_index, open_directory, set_damaged_snapshot_aside, term_at
-from impl.node.integrity.state_marker import UNVERIFIED, create_marker
+from impl.node.disk.state_marker import UNVERIFIED, create_marker
 from impl.raft.log import RaftLog
 from impl.raft.messages import Base, Entry
 from impl.runtime import log_events

@@ -43,7 +43,7 @@ class LogShortener:
     def notify(self) -> None:
         """Record that entries were applied."""
         node = self._node
-        newest = node.snapshotter.newest
+        newest = node.snapshots.newest
         has_large_snapshot = newest is not None and newest.size_bytes > node.config.snapshot_bytes
         if node.application.has_bulk or has_large_snapshot:  # a snapshot outlasts the files that made it large
             self._wakeup.notify()

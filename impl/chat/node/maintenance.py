@@ -222,13 +222,13 @@ class LogEraser:
         """Start a new log segment, delete superseded snapshots, and compact away the entries older than ``age_ms``."""
         self._on_check(self._expired_ms())
         self._node.persistence.begin_file()
-        await self._node.snapshotter.remove_older()
+        await self._node.snapshots.remove_older()
 
         index = await self._last_expired_index()
         if index > self._node.driver.core.log.base.index:
             snapshot = await self._node.snapshotter.cover(index)
             if snapshot is not None:
-                self._node.snapshotter.shorten_log(snapshot, index)
+                self._node.compactor.shorten_log(snapshot, index)
 
     def _expired_ms(self) -> int:
         """Return the leader timestamp before which deleted data must be erased now."""

@@ -24,7 +24,7 @@ from impl.chat.rules.accounts import EVERY_NAME
 from impl.chat.store.database import StateUnusable, open_read_only
 from impl.node.disk.copies import Inventory
 from impl.node.disk.data_directory import FILES_WITH_COPY
-from impl.node.integrity.state_marker import read_marker
+from impl.node.disk.state_marker import read_marker
 from impl.raft.messages import Base
 from impl.storage.codec import Record
 from impl.storage.disk import DiskLock, RealDisk

@@ -55,7 +55,7 @@ async def test_verified_snapshots_replace_the_log_without_touching_the_live_mach
             await retried(node.execute, item, request_id=item)
             view = await node.backup(tmp_path / item)
         assert not node.status().alarms
-        assert node._member.raft.snapshotter.newest.base.index == view.index
+        assert node._member.raft.snapshots.newest.base.index == view.index
     assert (machine.items, machine.restored) == ([*"abcd"], 0)
 
     async with alone(tmp_path / "node", kind()) as node:

@@ -92,6 +92,9 @@ KEPT_ROUNDS = 16
 """The rounds for which late digests are still accepted."""
 
 
+ReadState = Callable[[Callable[[bytes], object] | None], Awaitable[None]]
+"""Exports the state of a round, passes each block to the argument, and returns once the round has its result."""
+
 log = structlog.get_logger()
 
 
@@ -184,8 +187,8 @@ class Comparisons:
     run_blocking: RunBlocking
     notify: Callable[[NodeId, int, bytes], None]
     start_task: Callable[..., None]
-    export: Callable[[Participation], Awaitable[None]]
-    """Calls ``read``, with or without writing a snapshot."""
+    export: Callable[[Participation, ReadState], Awaitable[None]]
+    """Reads the state in a round that could confirm a snapshot, with or without writing one."""
     on_diverged: Callable[[Participation], None]
 
     def __post_init__(self) -> None:
@@ -232,6 +235,11 @@ class Comparisons:
     def is_possible(self) -> bool:
         """Whether this node is a member, and all members take part in comparisons."""
         return self.driver.core.configuration.member(self._node_id) is not None and self.versions.supports(FORMAT_6)
+
+    @property
+    def needs_peers(self) -> bool:
+        """Whether a snapshot needs the confirmation of other members."""
+        return self.is_possible and bool(self.driver.core.peers)
 
     @property
     def must_abstain(self) -> bool:
@@ -508,10 +516,10 @@ class Comparisons:
 
         try:
             part.state = await run_until_stalled(opened, progress, MIN_PEER_TIMEOUT_S)
-            if part.state is None or part.round.is_abridged:
-                await self.read(part)
+            if part.state is None or part.round.is_abridged or not self.needs_peers:
+                await self._read(part)
             else:
-                await self.export(part)
+                await self.export(part, partial(self._read, part))
         finally:
             _close(part.state)
             part.state = None
@@ -526,7 +534,7 @@ class Comparisons:
         part.done.set()
         self._notify_waiters()
 
-    async def read(self, part: Participation, write: Callable[[bytes], object] | None = None) -> None:
+    async def _read(self, part: Participation, write: Callable[[bytes], object] | None = None) -> None:
         """Export the state, compare its digest with those of the other members, and set ``part.result``.
 
         If ``write`` is given, it receives each exported block, so that the same export can serve as a snapshot.

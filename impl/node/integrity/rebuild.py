@@ -16,11 +16,11 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
-from contextlib import AbstractContextManager, suppress
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any
 
 import msgspec
 import structlog
@@ -28,21 +28,25 @@ import trio
 
 from impl.node.alarms import DIVERGED, Alarms
 from impl.node.comparison.rounds import Comparisons, Participation
+from impl.node.comparison.suspicion import Suspicion
 from impl.node.comparison.tally import TRUSTED
+from impl.node.disk.state_marker import DIFFERED, UNVERIFIED, create_marker, remove_marker
 from impl.node.environment import Environment
-from impl.node.integrity.state_marker import DIFFERED, UNVERIFIED, create_marker, read_marker, remove_marker
 from impl.node.replication.applier import Applier
 from impl.node.replication.driver import Driver
 from impl.node.service import NotDone
-from impl.node.snapshots.transfer import ChunkRequests, SnapshotTransfers
+from impl.node.snapshots.attempts import Attempts
+from impl.node.snapshots.retention import RetainedSnapshots
+from impl.node.snapshots.taker import Snapshotter
+from impl.node.snapshots.transfer import ChunkRequests
+from impl.node.snapshots.transfer_progress import TransferProgress
 from impl.node.threads.disk_io import RunBlocking, run_once_space_allows
 from impl.raft.chunk_schedule import ChunkSchedule
 from impl.raft.messages import Base, NodeId
 from impl.runtime import log_events
-from impl.runtime.event_loop import Wakeup
 from impl.runtime.formats import FORMAT_6
 from impl.storage.errors import DiskFull
-from impl.storage.snapshots import MAX_CHUNK_BYTES, Snapshot, SnapshotStore
+from impl.storage.snapshots import MAX_CHUNK_BYTES, Snapshot
 
 FETCH_KIND = 106
 CHUNK_KIND = 107
@@ -60,8 +64,6 @@ NO_STATE = (
     "stop all nodes and run `telegraft recover`, or recover() if they are embedded "
     "(see `telegraft manual operations/recovery`)"
 )
-
-REMEDY = "it serves again once a majority has confirmed or replaced the state. Check its disk and memory"
 
 
 log = structlog.get_logger()
@@ -83,111 +85,65 @@ class _Chunk(msgspec.Struct, frozen=True, array_like=True):
     total_bytes: int
 
 
-class Snapshots(Protocol):
-    """The parts of ``impl.node.snapshots.taker.Snapshotter`` that a rebuild uses."""
-
-    newest: Snapshot | None
-
-    def may_send(self, base: Base) -> bool: ...
-    def held(self, snapshot: Snapshot) -> AbstractContextManager[None]: ...
-    def adopt(self, snapshot: Snapshot, *, is_confirmed: bool) -> None: ...
-    async def confirmed(self, index: int) -> Snapshot | None: ...
-    async def read(self, snapshot: Snapshot, offset: int, limit_bytes: int, *, reverify: bool = False) -> bytes: ...
-    async def copy_from(self, other: SnapshotStore, base: Base) -> Snapshot: ...
-    async def remove_older(self) -> None: ...
-
-
 @dataclass(eq=False, repr=False, kw_only=True)
 class Rebuilder:
     """Both sides of the rebuilding of a state."""
 
     data_dir: Path
     tick_s: float
-    store: SnapshotStore
     driver: Driver
     applier: Applier[Any]
     comparisons: Comparisons
-    snapshotter: Snapshots
-    transfers: SnapshotTransfers
+    suspicion: Suspicion
+    snapshots: RetainedSnapshots
+    snapshotter: Snapshotter
+    attempts: Attempts
+    transfers: TransferProgress
     alarms: Alarms
     environment: Environment
     run_blocking: RunBlocking
     notify: Callable[[NodeId, int, bytes], None]
 
     def __post_init__(self) -> None:
-        self._incoming = self.store.sibling("fetched")  # this node may have a wrong snapshot with the same name
-        self._evidence: Participation | None = None  # the last round in which the state differed
-        self._outvoted: Participation | None = None  # the round of a snapshot that is to be fetched instead
-        self._has_diverged = Wakeup()
+        # This node may have a wrong snapshot with the same name.
+        self._incoming = self.snapshots.store.sibling("fetched")
         self._source: NodeId | None = None  # of the snapshot that is being fetched
         self._extra_wait_s = 0.0
         self._send_chunk, self._chunks = trio.open_memory_channel[_Chunk](self.environment.limits.max_queued_chunks)
         self._fetches: ChunkRequests[_Fetch] = ChunkRequests(self.environment.limits)
         self._served: dict[NodeId, Snapshot] = {}  # the snapshot that each peer has last got a chunk of
-        self._reason = read_marker(self.environment.disk, self.data_dir)
         if self._lacks_state:
             self.alarms.activate(DIVERGED, NO_STATE)
-            self._has_diverged.notify()
-        elif self._reason is not None:
-            self.leave_service(self._reason)
-
-    def check_invariants(self) -> None:
-        if self._evidence is not None:
-            assert DIVERGED in self.alarms, "a state that is known to differ is out of service"
-            assert self._reason == DIFFERED, "a state that is known to differ is not merely suspected"
+            self.suspicion.raised.notify()
+        elif self.suspicion.reason is not None:
+            self.suspicion.leave_service(self.suspicion.reason)
 
     @property
     def _lacks_state(self) -> bool:
         """Whether neither the state nor a snapshot reaches the start of the log."""
-        return self.snapshotter.newest is None and self.applier.applied_index < self.driver.core.log.base.index
+        return self.snapshots.newest is None and self.applier.applied_index < self.driver.core.log.base.index
 
     # --- on the node that has diverged -------------------------------------------------------------------------------
-
-    def diverged(self, part: Participation) -> None:
-        """Take the node out of service and start rebuilding its state, which a comparison has found to be wrong.
-
-        If the state is unreadable and no majority agrees on a replacement, raise the storage error instead. The
-        application then rebuilds the state from this node's snapshot and log at the next start.
-        """
-        agreeing = part.tally.agreeing()
-        if part.damage is not None:
-            if not agreeing:
-                raise part.damage
-            log.warning("the state is damaged", error=str(part.damage))  # may quote user data, so not in the alarm
-        self._evidence = part
-        self._reason = DIFFERED
-        peers = ", ".join(map(str, agreeing))
-        self.leave_service(f"its state at entry {part.round.index} differs from that of nodes {peers}")
-
-    def outvoted(self, part: Participation) -> None:
-        """Fetch the majority's snapshot in place of the one that this node has drafted in a round."""
-        self._outvoted = part
-        self._has_diverged.notify()
-
-    def leave_service(self, problem: str) -> None:
-        """Stay out of service until a comparison has confirmed the state, or has led to its replacement."""
-        self.alarms.activate(DIVERGED, f"{problem}; {REMEDY}")
-        self._has_diverged.notify()
 
     async def run(self) -> None:
         """Background task: rebuild the state whenever it has diverged. Raises ``StorageError``."""
         attempts = count()
         while True:
-            await self._has_diverged.wait()
-            part = self._outvoted
+            await self.suspicion.raised.wait()
+            part = self.suspicion.outvoted
             if part is not None:
                 with suppress(DiskFull):
                     await self._replace_snapshot(part, next(attempts))
                 await run_once_space_allows(self.run_blocking, self._incoming.clear)
-                self._outvoted = None  # if a snapshot is still due, another round follows
+                self.suspicion.outvoted = None  # if a snapshot is still due, another round follows
 
             while DIVERGED in self.alarms:
-                is_rebuilding = self._evidence is not None
+                is_rebuilding = self.suspicion.evidence is not None
                 with suppress(DiskFull):
                     await self._try_to_return(next(attempts))
                 if DIVERGED in self.alarms:
                     # The first rebuild starts at once. A repeated one pauses, because all members export for it.
-                    is_first_evidence = self._evidence is not None and not is_rebuilding
+                    is_first_evidence = self.suspicion.evidence is not None and not is_rebuilding
                     await trio.sleep(0 if is_first_evidence else self.comparisons.min_pause_s)
 
     async def _replace_snapshot(self, part: Participation, attempt: int) -> None:
@@ -195,8 +151,8 @@ class Rebuilder:
         sources = part.tally.identical()
         snapshot = await self._copy_snapshot(sources[attempt % len(sources)], part.round.index)
         if snapshot is not None:
-            self.snapshotter.adopt(snapshot, is_confirmed=True)
-            await self.snapshotter.remove_older()
+            self.snapshots.adopt(snapshot, is_confirmed=True)
+            await self.snapshots.remove_older()
 
     async def _try_to_return(self, attempt: int) -> None:
         """Rebuild the state if it is known to differ, and return to service if a new comparison confirms it."""
@@ -207,13 +163,13 @@ class Rebuilder:
         if self._lacks_state:
             return
 
-        evidence = self._evidence
+        evidence = self.suspicion.evidence
         if evidence is not None:
             await self.run_blocking(create_marker, self.environment.disk, self.data_dir, DIFFERED)
             sources = evidence.tally.identical() or evidence.tally.agreeing()
             await self._rebuild(sources[attempt % len(sources)], evidence.round.index)
 
-        if self._reason == UNVERIFIED and not self.comparisons.versions.supports(FORMAT_6):
+        if self.suspicion.reason == UNVERIFIED and not self.comparisons.versions.supports(FORMAT_6):
             self.alarms.clear(DIVERGED)  # a mere suspicion must not keep the node down for a whole upgrade
             return
 
@@ -221,12 +177,13 @@ class Rebuilder:
         part = await self.comparisons.compare(is_full=True)
         if part is not None and part.result in TRUSTED:
             await self.run_blocking(self._remove_marker)
-            has_diverged_again = self._evidence is not None and self._evidence.number >= part.number
+            has_diverged_again = self.suspicion.evidence is not None and self.suspicion.evidence.number >= part.number
             if not has_diverged_again:
-                self._evidence = None
+                self.suspicion.evidence = None
                 self.alarms.clear(DIVERGED)
         elif part is None or part.result != "diverged":
-            self._evidence = None  # the state may be right by now, and must not replace the one that was set aside
+            # The state may be right by now, and must not replace the one that was set aside.
+            self.suspicion.evidence = None
 
     def _remove_marker(self) -> None:
         self._incoming.clear()
@@ -238,8 +195,8 @@ class Rebuilder:
         if snapshot is None:
             return
         assert DIVERGED in self.alarms, "a state is replaced only while it is out of service"
-        with self.snapshotter.held(snapshot):
-            self.snapshotter.adopt(snapshot, is_confirmed=not self._lacks_state)
+        with self.snapshots.held(snapshot):
+            self.snapshots.adopt(snapshot, is_confirmed=not self._lacks_state)
             await self.applier.rebuild(snapshot.base)
         log.warning(log_events.STATE_REBUILT_FROM_PEER, peer=source, index=snapshot.base.index)
 
@@ -274,7 +231,7 @@ class Rebuilder:
         if self.comparisons.must_abstain:
             return None
 
-        snapshot = await self.snapshotter.copy_from(self._incoming, base)
+        snapshot = await self.attempts.copy_from(self._incoming, base)
         await self.run_blocking(self._incoming.clear)
         if core.snapshot is not None and core.snapshot.index > base.index:
             return None  # the leader has sent a later one meanwhile
@@ -348,8 +305,8 @@ class Rebuilder:
         """Send ``peer`` the requested chunk of a confirmed snapshot, or else the first chunk of a newer one."""
         snapshot = self._served.pop(peer, None)
         if snapshot is None or snapshot.base.index != request.index or not request.offset:
-            snapshot = self.snapshotter.newest if request.accepts_stored else None
-        if snapshot is None or snapshot.base.index < request.index or not self.snapshotter.may_send(snapshot.base):
+            snapshot = self.snapshots.newest if request.accepts_stored else None
+        if snapshot is None or snapshot.base.index < request.index or not self.snapshots.may_send(snapshot.base):
             snapshot = await self.snapshotter.confirmed(request.index)
         if snapshot is None:
             self._fetches.discard(peer)  # each would cost another comparison
@@ -358,8 +315,8 @@ class Rebuilder:
         offset = request.offset if snapshot.base.index == request.index else 0
         self.transfers.note_request(peer, snapshot.base.index, offset)
         limit_bytes = min(max(request.limit_bytes, 1), self.environment.limits.snapshot_chunk_bytes)
-        with self.snapshotter.held(snapshot):
-            data = await self.snapshotter.read(snapshot, offset, limit_bytes, reverify=offset == 0)
+        with self.snapshots.held(snapshot):
+            data = await self.snapshots.read(snapshot, offset, limit_bytes, reverify=offset == 0)
         if offset == 0:
             self._fetches.discard(peer)  # they were made without this chunk, and would each verify the file again
         self._served[peer] = snapshot

@@ -115,10 +115,11 @@ class Applier(Generic[M]):
         application: Application,
         read_log: Callable[[int, int], Awaitable[Sequence[Entry]]],
         limits: Limits = DEFAULT_LIMITS,
+        checks_invariants: bool = False,
     ) -> None:
         self.machine = machine
         """Other tasks may only read its properties; method calls go through ``between_batches``."""
-        self.checks_invariants = False
+        self.checks_invariants = checks_invariants
         """Whether to assert the bounds of each batch, which takes another pass over it."""
         self._read_snapshot = read_snapshot  # blocks
         self._run_blocking = run_blocking

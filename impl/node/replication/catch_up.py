@@ -16,11 +16,10 @@ from impl.raft.messages import AppendEntries, InstallSnapshot
 class CatchUp:
     """The index that one node must apply before it is ready. The driver reports each event after the core's step."""
 
-    def __init__(self, core: Core, max_lag: int) -> None:
+    def __init__(self, core: Core, max_lag: int, count_writes: Callable[[bytes], int]) -> None:
         self._core = core
         self._max_lag = max_lag  # the committed writes that a node may lack and still be ready
-        self.count_writes: Callable[[bytes], int] = lambda payload: 1
-        """See ``Application.count_writes``."""
+        self._count_writes = count_writes  # see ``Application.count_writes``
         self._target_index = math.inf  # unknown until the node hears a leader
         self._target_term = 0  # of the leader whose log ended there
         self.applied_index = core.commit_index
@@ -45,7 +44,7 @@ class CatchUp:
         is_target_outdated = self.applied_index < self._target_index and append.term > self._target_term
         lag = append.leader_commit - self._core.log.last_index
         if lag > 0 and append.entries:  # assume that the missing entries hold as many writes as these
-            writes = sum(self.count_writes(entry.payload) for entry in append.entries)
+            writes = sum(self._count_writes(entry.payload) for entry in append.entries)
             lag = lag * writes // len(append.entries)
 
         if is_target_outdated or lag > self._max_lag:

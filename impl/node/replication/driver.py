@@ -88,7 +88,7 @@ log = structlog.get_logger()
 
 @dataclass(frozen=True)
 class EffectHandlers:
-    """One callback per kind of action that the Raft core requests. They must not block or call back into the core."""
+    """What the driver calls, mostly for actions that the core requests. They must not block or step the core."""
 
     send: Callable[[Sequence[Message]], None]
     """Called once per turn with all outgoing messages."""
@@ -108,6 +108,13 @@ class EffectHandlers:
     """Called when the leader or term changes, or the leader is lost."""
     ticked: Callable[[], None]
     """Called after a turn in which the core's clock advanced."""
+
+    accepts: Callable[[Message], bool]
+    """Decides whether the core gets a message of a peer."""
+    take_proposals: Callable[[int, int], tuple[tuple[Token, bytes], ...]]
+    """Turns queued writes into entries; see ``Writes.take_proposals``."""
+    check_node: Callable[[], None] | None
+    """Asserts the node's invariants after the turns of the driver's own tasks, when no other task is mid-step."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -218,22 +225,17 @@ class Driver:
         monotonic_ms: Callable[[], int],
         trace: Trace | None = None,
         limits: Limits = DEFAULT_LIMITS,
+        count_writes: Callable[[bytes], int] = lambda payload: 1,
     ) -> None:
         self._limits = limits
         self._trace = trace
         self.on_step: list[Callable[[Core, Event, Effects], None]] = [] if trace is None else [trace.step]
         """Observers of each step of the core. They run before its effects are executed, and must not step it."""
-        self.check_node: Callable[[], None] | None = None
-        """Asserts the node's invariants after the turns of the driver's own tasks, when no other task is mid-step."""
         self.core = core
         """Others may read its state. Only the driver steps it."""
         self.is_running = False
         self.leader_known = trio.Event()
-        self.catch_up = CatchUp(core, max_lag=limits.max_uncommitted_entries)
-        self.accepts: Callable[[Message], bool] = lambda message: True
-        """Decides whether the core gets a message of a peer."""
-        self.take_proposals: Callable[[int, int], tuple[tuple[Token, bytes], ...]] = lambda room, room_bytes: ()
-        """Turns queued writes into entries; see ``Writes.take_proposals``."""
+        self.catch_up = CatchUp(core, max_lag=limits.max_uncommitted_entries, count_writes=count_writes)
 
         self._random = random
         self._tick_s = tick_ms / 1000
@@ -323,8 +325,8 @@ class Driver:
             self._alarm.set(math.inf)
             self._is_alarm_stale = True
             self._take_turn_now(with_requests=True)
-            if self.check_node is not None and self._handlers is not None:  # not after a failed turn
-                self.check_node()
+            if self._handlers is not None and self._handlers.check_node is not None:  # not after a failed turn
+                self._handlers.check_node()
             await self._alarm.wait()
 
     async def run(self, handlers: EffectHandlers) -> None:
@@ -341,8 +343,8 @@ class Driver:
                 if self._failure is not None:  # left by ``_take_turn_now``, which runs in other tasks
                     raise self._failure
                 self._take_turn(handlers, with_requests=True)
-                if self.check_node is not None:
-                    self.check_node()
+                if handlers.check_node is not None:
+                    handlers.check_node()
         finally:
             self.is_running = False
             self._handlers = None
@@ -376,7 +378,9 @@ class Driver:
         is_alarm_stale = self._is_alarm_stale
         self._is_alarm_stale = False  # now, because a handler may post an event for the next turn
         while self._inbox:
-            self._step(self._inbox.popleft())
+            event = self._inbox.popleft()
+            if type(event) is not Receive or handlers.accepts(event.message):
+                self._step(event)
         if with_requests:
             self._step_through_requests(handlers)
         if self._was_full:
@@ -462,9 +466,9 @@ class Driver:
                 arrival_s = now_s - queue.wait_s(now_s)
                 next_index = self.core.log.last_index + 1
 
-            proposals = self.take_proposals(*self._room_in_log())
+            proposals = handlers.take_proposals(*self._room_in_log())
             if proposals:
-                if self.check_node is not None:
+                if handlers.check_node is not None:
                     assert self._fits_log(len(proposals)), "a leader adds nothing to a full backlog"
                 self._proposal_count += len(proposals)
                 self._step(Propose(proposals))
@@ -500,9 +504,6 @@ class Driver:
 
     def _step(self, event: Event) -> None:
         """Pass one event to the Raft core, and keep the resulting effects for the end of the turn."""
-        if type(event) is Receive and not self.accepts(event.message):
-            return
-
         effects = self.core.step(event)
         for observe in self.on_step:
             observe(self.core, event, effects)

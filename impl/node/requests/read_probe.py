@@ -15,7 +15,6 @@ import trio
 from impl.node.replication.driver import Driver
 from impl.node.requests.reads import Reads
 from impl.node.service import NotDone
-from impl.runtime.event_loop import Wakeup
 from impl.runtime.limits import Limits
 
 PROBE_DELAY_S = 1.0
@@ -25,23 +24,21 @@ PROBE_DELAY_S = 1.0
 class ReadProbe:
     """The outcome of this node's latest attempt to read."""
 
-    def __init__(self, driver: Driver, reads: Reads, limits: Limits) -> None:
+    def __init__(self, driver: Driver, reads: Reads, on_change: Callable[[], None], limits: Limits) -> None:
         self._driver = driver
         self._reads = reads
         self._limits = limits
-        self._scheduled = Wakeup()
+        self._on_change = on_change
         self.has_failed = False
-        self.on_change: Callable[[], None] = lambda: None
-        reads.on_timeout = self.schedule
 
     def schedule(self) -> None:
-        self._scheduled.notify()
+        self._reads.in_doubt.notify()
 
     async def run(self) -> None:
         """Background task: probe, with the timeout of a client's request. A failed probe is repeated at once."""
         while True:
             if not self.has_failed:
-                await self._scheduled.wait()
+                await self._reads.in_doubt.wait()
                 await trio.sleep(PROBE_DELAY_S)
             await self._driver.leader_known.wait()
             with trio.move_on_after(self._limits.request_timeout_s) as timeout:
@@ -50,7 +47,7 @@ class ReadProbe:
                     await trio.sleep(self._limits.retry_pause_s)
             if self.has_failed != timeout.cancelled_caught:
                 self.has_failed = timeout.cancelled_caught
-                self.on_change()
+                self._on_change()
 
     async def _read_index(self) -> int:
         while True:

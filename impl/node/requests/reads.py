@@ -66,7 +66,8 @@ class Reads:
         self._applier = applier
         self._futures: Futures[int] = Futures(tokens)
         self._counters = ReadsStatistics()
-        self.on_timeout: Callable[[], None] = lambda: None
+        self.in_doubt = Wakeup()
+        """Notified when this node may be unable to serve reads; see ``read_probe``."""
 
     async def query(
         self, query: Any, consistency: Consistency, deadline: float, stale_index: StaleIndex | None = None
@@ -85,7 +86,7 @@ class Reads:
         try:
             answer = await self._applier.query(query, index, deadline)
         except DeadlineExceeded:
-            self.on_timeout()
+            self.in_doubt.notify()
             problem = "this node is behind and did not catch up in time; try another node"
             raise NotDone(reasons.READ_TIMEOUT, problem) from None
         self._alarms.check_in_service()  # an alarm may have been raised while the query waited
@@ -108,7 +109,7 @@ class Reads:
             self._counters.confirmed += is_counted
             return outcome
         if isinstance(outcome, DeadlineExceeded):
-            self.on_timeout()
+            self.in_doubt.notify()
             raise NotDone(reasons.READ_TIMEOUT, REFUSAL_DETAILS[reasons.READ_TIMEOUT])
         self._counters.refused += is_counted
         raise outcome

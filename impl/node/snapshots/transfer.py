@@ -21,6 +21,7 @@ import structlog
 import trio
 
 from impl.node.replication.driver import Driver
+from impl.node.snapshots.transfer_progress import TransferProgress
 from impl.node.threads.disk_io import RunBlocking, run_once_space_allows
 from impl.raft.events import ChunkStored, SendChunk, StoreChunk, Unreachable
 from impl.raft.messages import Base, InstallSnapshot, Message, NodeId
@@ -71,24 +72,13 @@ class SnapshotTransferStatistics(msgspec.Struct):
     received_bytes: int = 0
 
 
-class _Transfer(msgspec.Struct):
-    """The progress of an outgoing snapshot."""
-
-    reached: tuple[int, int]  # snapshot index and highest requested offset
-    progressed_s: float  # when that offset was first requested
-    requested_s: float  # time of the latest request
-
-    def ends_s(self, limits: Limits) -> float:
-        """Return the time at which the transfer is no longer considered active, unless another chunk is requested."""
-        return min(self.requested_s + limits.transfer_active_s, self.progressed_s + limits.transfer_stalled_s)
-
-
 class SnapshotTransfers:
     """Handles a node's outgoing and incoming snapshot transfers."""
 
     def __init__(
         self,
         store: SnapshotStore,
+        progress: TransferProgress,
         driver: Driver,
         run_blocking: RunBlocking,
         send: Callable[[Message], object],
@@ -97,6 +87,7 @@ class SnapshotTransfers:
         limits: Limits = DEFAULT_LIMITS,
     ) -> None:
         self._store = store
+        self.progress = progress
         self._driver = driver
         self._run_blocking = run_blocking
         self._send = send
@@ -105,8 +96,6 @@ class SnapshotTransfers:
         self._limits = limits
 
         self._requests: ChunkRequests[SendChunk] = ChunkRequests(limits)
-        self._transfers: dict[NodeId, _Transfer] = {}  # only those whose snapshot is readable
-        self._begun: dict[NodeId, tuple[Base, int]] = {}  # member -> last snapshot sent, byte offset
         self._renewed_for: set[NodeId] = set()  # members that have got nothing of the snapshot taken for them
         self._received: deque[StoreChunk] = deque()
         self._store_wake = trio.Event()
@@ -114,43 +103,14 @@ class SnapshotTransfers:
 
     def check_invariants(self) -> None:
         assert len(self._received) <= self._limits.max_queued_chunks, "the received chunks fit their queue"
-        for transfer in self._transfers.values():
-            assert transfer.progressed_s <= transfer.requested_s, "a transfer advances only by a request"
+        self.progress.check_invariants()
 
     # --- sending -----------------------------------------------------------------------------------------------------
-
-    def sends_until_s(self) -> float:
-        """Return the trio time at which no outgoing transfer is active, assuming no more chunks are requested."""
-        return max((transfer.ends_s(self._limits) for transfer in self._transfers.values()), default=float("-inf"))
-
-    def partly_sent(self) -> set[int]:
-        """Return the indexes of the snapshots whose active transfers have got past the first chunk."""
-        now = trio.current_time()
-        reached = [transfer.reached for transfer in self._transfers.values() if now < transfer.ends_s(self._limits)]
-        return {index for index, offset in reached if offset}
-
-    def reverify_all(self) -> None:
-        """Make outgoing transfers verify the snapshot's checksums again. Called when the newest snapshot changes."""
-        self._begun.clear()
 
     def send_chunk(self, request: SendChunk) -> None:
         """Queue the Raft core's request to read a chunk of a snapshot and send it to another member."""
         self._requests.put(request.target, request)
-        self.note_request(request.target, request.base.index, request.offset)
-
-    def note_request(self, peer: NodeId, index: int, offset: int) -> None:
-        """Record that ``peer`` needs the chunk at ``offset`` of snapshot ``index``, keeping its transfer active."""
-        now = trio.current_time()
-        reached = (index, offset)
-        transfer = self._transfers.get(peer)
-        if transfer is None or now >= transfer.requested_s + self._limits.transfer_active_s:
-            transfer = _Transfer(reached, now, now)  # any earlier transfer to this peer has ended
-            self._transfers[peer] = transfer
-
-        transfer.requested_s = now
-        if reached > transfer.reached:
-            transfer.reached = reached
-            transfer.progressed_s = now
+        self.progress.note_request(request.target, request.base.index, request.offset)
 
     async def send_chunks(self) -> None:
         """Background task: read the requested snapshot chunks and send them to peers. Raises ``StorageError``."""
@@ -178,10 +138,10 @@ class SnapshotTransfers:
                 request.base,
                 request.offset,
                 request.limit_bytes,
-                self._begins(request),
+                self.progress.begins(request),
             )
         except SnapshotMissing as error:
-            self._transfers.pop(peer, None)
+            self.progress.end(peer)
             self._requests.discard(peer)
             self._missing(request.base, error)
             self._driver.post(Unreachable(peer))
@@ -192,7 +152,7 @@ class SnapshotTransfers:
         # After the last chunk, a request for offset 0 is a restart, even if the snapshot has only one chunk.
         is_last = request.offset + len(data) >= total_bytes
         position = total_bytes if is_last else request.offset
-        self._begun[peer] = (request.base, position)
+        self.progress.note_sent(peer, request.base, position)
         self._renewed_for.discard(peer)
 
         self._counters.sent_chunks += 1
@@ -205,16 +165,10 @@ class SnapshotTransfers:
         That is allowed once, at the start of a transfer, and only if it would interrupt no transfer to another peer.
         A transfer that resumes on a new connection keeps its snapshot.
         """
-        if self.partly_sent():
+        if self.progress.partly_sent():
             return False
-        now = trio.current_time()
-        others = (transfer for peer, transfer in self._transfers.items() if peer != request.target)
-        is_alone = all(other.ends_s(self._limits) <= now for other in others)
-        return is_alone and self._begins(request) and request.target not in self._renewed_for
-
-    def _begins(self, request: SendChunk) -> bool:
-        """Return whether a chunk request starts or restarts a snapshot transfer, and is not just a retransmission."""
-        return request.offset == 0 and self._begun.get(request.target) != (request.base, 0)
+        is_alone = self.progress.receivers() <= {request.target}
+        return is_alone and self.progress.begins(request) and request.target not in self._renewed_for
 
     def _message(self, request: SendChunk, data: bytes, total_bytes: int) -> InstallSnapshot:
         settings = self._driver.core.settings

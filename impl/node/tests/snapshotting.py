@@ -24,7 +24,7 @@ async def download(node, *, fresh=True):
 
 def damage(cluster, node):
     """Flip a bit in the middle of the newest snapshot of a node."""
-    newest = node.raft.snapshotter.newest
+    newest = node.raft.snapshots.newest
     cluster.machines[node.config.node_id].disk.flip_bit(newest.path, newest.size_bytes // 2, 3)
 
 

@@ -12,7 +12,8 @@ from harness.simulation.core.seed_search import seeds_from
 from impl.api import schemas
 from impl.chat.state_machine import ChatStateMachine
 from impl.http.connection import Connection
-from impl.node.node import MEMBERSHIP_LOST_MESSAGES, Node
+from impl.node.membership.own_membership import MEMBERSHIP_LOST_MESSAGES
+from impl.node.node import Node
 from impl.raft import Core
 from impl.raft.log import RaftLog
 from impl.raft.messages import RequestVoteResponse

@@ -20,11 +20,11 @@ from harness.simulation.cluster.run import run_plan
 from harness.simulation.runtime.scheduler import VirtualClock
 from harness.simulation.themes.general import draw_mixed
 from impl.chat.store.snapshots import StateSnapshot
+from impl.node.backups.online_backup import OnlineBackups
 from impl.node.disk.group_commit import LogWriter
 from impl.node.membership import changes
 from impl.node.node import Node
 from impl.node.service import NotDone
-from impl.node.snapshots.taker import Snapshotter
 from impl.raft import Core
 from impl.storage.errors import StorageFailed
 from model_checks.mutants import Bug, injected, wrap
@@ -101,7 +101,7 @@ CASES = {
         "never true",
     ),
     "old backup": (
-        wrap(Snapshotter, "verified", lambda original, self, fresh: original(self, fresh=False)),
+        wrap(OnlineBackups, "verified", lambda original, self, fresh: original(self, fresh=False)),
         plan_of(*FRESH_BACKUPS, voters=1),
         "operator-response",
         "outside of",

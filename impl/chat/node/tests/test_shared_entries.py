@@ -83,7 +83,7 @@ async def burst_in(chat):
     async with trio.open_nursery() as nursery:
         burst = Burst(chat, nursery)
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(driver, "take_proposals", lambda *_: ())
+            patch.setattr(driver, "_room_in_log", lambda: (0, 0))
             yield burst
     entries = log.slice(first_index, log.last_index)
     burst.entry_sizes = [len(writes_of(entry).commands) for entry in entries if entry.payload]

@@ -12,9 +12,9 @@ import trio.testing
 
 from harness.simulation.cluster.machines import DATA_DIR
 from impl.node import reasons
+from impl.node.backups.online_backup import BACKUP_ATTEMPTS
 from impl.node.node import BLOCKING_THREADS
 from impl.node.service import NotDone
-from impl.node.snapshots.taker import BACKUP_ATTEMPTS
 from impl.node.tests.chatting import OFTEN, chatting, open_chat
 from impl.node.tests.inline_workers import InlineRunner, InlineWorker
 from impl.node.tests.scripted_cluster import ScriptedCluster
@@ -240,7 +240,7 @@ async def test_backup_whose_file_vanishes_is_refused_and_the_snapshot_replaced(t
     async with chatting(tmp_path) as chat:
         node = chat.cluster.nodes[chat.followers[0]]
         async with node.backup(fresh=True, timeout_s=3.0) as backup:
-            chat.cluster.machines[node.config.node_id].disk.put(node.raft.snapshotter.newest.path, None)
+            chat.cluster.machines[node.config.node_id].disk.put(node.raft.snapshots.newest.path, None)
             with pytest.raises(NotDone) as refusal:
                 await backup.read(0, 100)
         assert refusal.value.reason == reasons.SNAPSHOT_GONE
@@ -265,7 +265,7 @@ async def test_unconfirmed_backup_leaves_no_file_however_it_ends(tmp_path, virtu
                 request.cancel()
                 await trio.lowlevel.checkpoint()
         assert not disk.files(UNCONFIRMED)
-        assert node.raft.snapshotter.newest is None
+        assert node.raft.snapshots.newest is None
 
         disk.capacity_bytes = disk.used_bytes + 200
         with pytest.raises(NotDone, check=has_no_snapshot):

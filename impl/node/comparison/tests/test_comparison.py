@@ -11,7 +11,7 @@ from harness.simulation.cluster.machines import DATA_DIR, SIMULATED_LIMITS
 from impl.chat.search_index import SearchQuery
 from impl.chat.state_machine import ChatStateMachine
 from impl.node.comparison.rounds import COMPARISON_KIND, MIN_PEER_TIMEOUT_S
-from impl.node.integrity.state_marker import MARKER_FILE
+from impl.node.disk.state_marker import MARKER_FILE
 from impl.node.integrity.tests.state_damage import TEXT, alter, flip, rebuilt, send_and_commit
 from impl.node.membership.member_versions import MemberVersions
 from impl.node.service import NotDone
@@ -90,14 +90,14 @@ async def test_dispute_replaces_nothing_until_the_third_node_returns(tmp_path, v
         await cluster.stop(lagging)
         await chat.send_many(chat.leader, "before", 3)
         assert await is_backup_confirmed(chat.leader)
-        confirmed = chat.leader.raft.snapshotter.newest
+        confirmed = chat.leader.raft.snapshots.newest
         alter(cluster, chat.leader_id)
         await chat.send_many(chat.leader, "after", 8)
 
         await until(lambda: all("state-disputed" in node.status().alarms for node in cluster.nodes.values()))
         with pytest.raises(NotDone, match="differs from that of its peers"):
             await is_backup_confirmed(chat.leader)
-        assert chat.leader.raft.snapshotter.newest == confirmed
+        assert chat.leader.raft.snapshots.newest == confirmed
         assert not [*tmp_path.glob("*/*set-aside")]
 
         await cluster.stop(other)
@@ -221,14 +221,14 @@ async def test_cluster_with_an_earlier_release_takes_snapshots_without_comparing
 async def test_long_pause_needs_five_slow_rounds_and_is_bounded(tmp_path, virtual_clock, exports_s, busy_s, longest_s):
     async with chatting(tmp_path, 1) as chat:
         comparisons = chat.leader.raft.comparisons
-        export = comparisons.export
+        read = comparisons._read
         durations_s = iter(exports_s)
 
         async def slow_export(part):
             part.duration_s = next(durations_s)
-            await export(part)
+            await read(part)
 
-        comparisons.export = slow_export
+        comparisons._read = slow_export
         for _ in exports_s:
             await chat.leader.compare()
         assert round(comparisons.statistics().interval_s) == longest_s
@@ -251,9 +251,9 @@ async def test_idle_node_doubles_its_pause_until_the_next_write(tmp_path, virtua
 def delay_exports(node, delay_s):
     export = node.raft.comparisons.export
 
-    async def delayed(part):
+    async def delayed(part, read):
         await trio.sleep(delay_s)
-        await export(part)
+        await export(part, read)
 
     node.raft.comparisons.export = delayed
 

@@ -200,7 +200,7 @@ def record_alarms(node):
 def delay_state_machine(machine, delays_s):
     """Make the next calls of the state machine take this long, and no other call."""
     remaining = iter(delays_s)
-    worker = machine.process.node.raft._state_thread._worker
+    worker = machine.process.node.raft._watchdog.state_thread._worker
     worker._threads = SimulatedThreads(machine.process, lambda: next(remaining, 0.0))
 
 

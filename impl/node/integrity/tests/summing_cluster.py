@@ -13,7 +13,7 @@ from harness.simulation.runtime.scheduler import wait_out
 from impl.node.alarms import DIVERGED
 from impl.node.comparison.rounds import MAX_RUNNING_ROUNDS
 from impl.node.disk.data_directory import open_directory
-from impl.node.integrity.state_marker import MARKER_FILE
+from impl.node.disk.state_marker import MARKER_FILE
 from impl.node.node import Node
 from impl.node.state_machine import Application, SnapshotAbandoned, StateDigest
 from impl.node.tests.scripted_cluster import ScriptedCluster, ScriptedMachine, direct
@@ -186,7 +186,7 @@ class SummingMachine(ScriptedMachine):
 
     def stored_content(self):
         """Return the state in the newest snapshot."""
-        file = self.disk.read_file(self.raft.snapshotter.newest.path)
+        file = self.disk.read_file(self.raft.snapshots.newest.path)
         return msgspec.json.decode(file[file.index(b'{"applied_index"') : file.index(PADDING[:100])], type=Content)
 
     def damage(self, unreadable_at=""):
@@ -221,7 +221,7 @@ class SummingMachine(ScriptedMachine):
         raft = Node(config, environment, opened, application)
         assert (DIVERGED in raft.alarms) == self.has_marker
         self._served = not self.has_marker
-        self._newest = raft.snapshotter.newest
+        self._newest = raft.snapshots.newest
         raft.alarms.on_change.append(self._check_service)
         raft.driver.on_step.append(self._check_snapshot)
 
@@ -251,7 +251,7 @@ class SummingMachine(ScriptedMachine):
         self._served = self.serves
 
     def _check_snapshot(self, *_):
-        newest = self.process and self.raft.snapshotter.newest
+        newest = self.process and self.raft.snapshots.newest
         if newest not in (None, self._newest):
             self._newest = newest
             content = self.stored_content()

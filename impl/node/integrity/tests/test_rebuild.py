@@ -12,8 +12,8 @@ from harness.simulation.faults.file_damage import snapshots_of
 from impl.node import reasons
 from impl.node.alarms import DISPUTED, SNAPSHOTS_DIFFER
 from impl.node.comparison.rounds import COMPARISON_KIND, MIN_PAUSE_S, MIN_PEER_TIMEOUT_S
+from impl.node.disk.state_marker import UNVERIFIED, create_marker
 from impl.node.integrity.rebuild import CHUNK_KIND, FETCH_KIND
-from impl.node.integrity.state_marker import UNVERIFIED, create_marker
 from impl.node.integrity.tests.summing_cluster import (
     DELIVERY_S,
     PADDING,
@@ -39,7 +39,7 @@ async def test_each_kind_of_damage_is_repaired_at_once_although_chunks_arrive_tw
             await until(lambda odd=odd: odd.serves, SLACK_S)
 
             (index,) = odd.rebuilds
-            assert odd.raft.snapshotter.newest.base.index >= index
+            assert odd.raft.snapshots.newest.base.index >= index
             odd.rebuilds.clear()
             await cluster.recover()
 
@@ -183,7 +183,7 @@ async def test_two_voters_that_differ_keep_comparing_and_take_no_snapshot(tmp_pa
         assert await follower.compare() == disputed
         for machine in (leader, follower):
             assert DISPUTED in machine.raft.alarms
-            assert machine.raft.snapshotter.newest is None
+            assert machine.raft.snapshots.newest is None
 
 
 async def test_unreadable_state_stops_its_node_if_no_majority_has_another(tmp_path, virtual_clock):
@@ -209,7 +209,7 @@ async def test_equal_state_with_other_bytes_stays_in_service_but_stores_the_majo
 
         await silent_source(odd)
         await cluster.write(SNAPSHOT_ENTRIES)
-        await until(lambda: odd.raft.snapshotter.newest != before)
+        await until(lambda: odd.raft.snapshots.newest != before)
         assert odd.stored_content().layout == 0
         await until(lambda: len(snapshots_of(odd.disk)) == 1, SLACK_S)
         odd.state.content = replace(odd.state.content, layout=0)

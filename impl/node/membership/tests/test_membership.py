@@ -22,8 +22,8 @@ from impl.node.membership.changes import (
     peer_addresses,
 )
 from impl.node.membership.member_health import MIN_WAIT_S, POLL_S
+from impl.node.membership.own_membership import MEMBERSHIP_LOST_MESSAGES
 from impl.node.membership.peer_verification import MemberAt
-from impl.node.node import MEMBERSHIP_LOST_MESSAGES
 from impl.node.replication.futures import LeaderChanged
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import OFTEN, chatting
@@ -401,7 +401,7 @@ async def test_a_node_that_joined_and_was_removed_still_knows_it_after_compactio
         node = await cluster.join(4)
         await cluster.change(remove=[4])
         await trio.sleep(2 * LINGER_S)
-        await cluster.while_up(4, lambda: node.raft.snapshotter.verified(fresh=True))
+        await cluster.while_up(4, lambda: node.raft.backups.verified(fresh=True))
         await trio.sleep(1.0)
         assert not any(one.member(4) for one in node.raft.driver.core.log.configurations_since(0))
         assert node.status().membership == "removed"

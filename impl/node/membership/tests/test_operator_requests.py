@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from impl.api.schemas.response_builders import cluster_health
-from impl.node.node import MEMBERSHIP_LOST_MESSAGES
+from impl.node.membership.own_membership import MEMBERSHIP_LOST_MESSAGES
 from impl.node.reasons import NO_PLACE
 from impl.node.service import OutcomeUnknown
 from impl.node.tests.chatting import chatting

@@ -23,7 +23,7 @@ def core():
 
 @pytest.fixture
 def catch_up(core):
-    return CatchUp(core, MAX_LAG)
+    return CatchUp(core, MAX_LAG, lambda _: 1)
 
 
 def test_a_started_node_is_ready_only_after_an_append_of_the_current_leader(catch_up):
@@ -69,7 +69,7 @@ def test_the_target_includes_the_entries_of_the_first_append_and_the_backlog_all
 
 @pytest.mark.parametrize(("lag", "writes", "backlog"), [(1, (4, 7), 0), (1, (5, 7), 1), (2, (2, 3), 0), (2, (3, 3), 1)])
 def test_missing_entries_count_with_as_many_writes_as_the_received_ones(catch_up, lag, writes, backlog):
-    catch_up.count_writes = len
+    catch_up._count_writes = len
     catch_up.note_append(heartbeat(2, 10, 10))
     entries = tuple(Entry(index, 2, bytes(count)) for index, count in enumerate(writes, 9))
     catch_up.note_append(replace(heartbeat(2, 8, 10 + lag), entries=entries))

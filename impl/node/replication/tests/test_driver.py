@@ -229,10 +229,11 @@ async def test_appends_and_snapshots_of_the_leader_decide_readiness(driver, nurs
 
 
 async def test_a_leader_change_gives_queued_writes_a_turn(driver, nursery, autojump_clock):
-    nursery.start_soon(driver.run, handlers())
+    take_proposals = Mock(return_value=())
+    nursery.start_soon(driver.run, handlers(take_proposals=take_proposals))
     driver.propose(Mock(token=1, arrival_s=0.0))
     await trio.testing.wait_all_tasks_blocked()
-    driver.take_proposals = Mock(return_value=())
+    take_proposals.reset_mock()
     driver.take(Receive(AppendEntries(0, 2, 1, 1, 0, 0, (), 0, 1)))
     await trio.testing.wait_all_tasks_blocked()
-    driver.take_proposals.assert_called_once()
+    take_proposals.assert_called_once()

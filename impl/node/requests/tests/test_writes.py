@@ -112,12 +112,12 @@ class Model:
         )
         self.writes = Writes(self.driver, self.tokens, codecs, self.alarms, limits)
         self.router = RequestRouter(NODE, "run", self.driver, self.tokens, self.forward, (), limits=limits)
-        self.driver.take_proposals = self.writes.take_proposals
         self.driver.on_step.append(self.on_step)
 
     async def start(self, nursery):
         effects = handlers(
             persist=lambda batch: self.driver.post(Persisted(batch.sequence)),
+            take_proposals=self.writes.take_proposals,
             accepted=self.writes.accepted,
             refused=self.writes.refused,
             leadership_changed=self.writes.leader_changed,

@@ -11,6 +11,7 @@ import trio
 import trio.testing
 
 from impl.node.snapshots.transfer import SnapshotTransfers, SnapshotTransferStatistics
+from impl.node.snapshots.transfer_progress import TransferProgress
 from impl.node.tests.inline_workers import InlineRunner
 from impl.raft import Settings
 from impl.raft.events import ChunkStored, SendChunk, StoreChunk, Unreachable
@@ -52,6 +53,7 @@ class Parts:
         driver = SimpleNamespace(post=self.posted.append, core=SimpleNamespace(settings=Settings(1, group=7)))
         self.transfers = SnapshotTransfers(
             self.store,
+            TransferProgress(DEFAULT_LIMITS),
             driver,
             InlineRunner(),
             self.sent.append,
@@ -99,14 +101,14 @@ async def test_a_snapshot_is_verified_whenever_a_transfer_begins(parts, autojump
     assert not await ask(0)
     assert await ask(0, target=3)
     assert [await ask(0, target=4, limit_bytes=10) for _ in range(2)] == [True, True]
-    parts.transfers.reverify_all()
+    parts.transfers.progress.reverify_all()
     assert await ask(0)
 
 
 async def test_a_snapshot_that_is_gone_is_reported_and_the_next_one_asked_for_is_sent(parts, autojump_clock):
     parts.transfers.send_chunk(chunk(0, base=GONE))
     parts.transfers.send_chunk(chunk(0, target=3))
-    assert parts.transfers.sends_until_s() == DEFAULT_LIMITS.transfer_active_s
+    assert parts.transfers.progress.sends_until_s() == DEFAULT_LIMITS.transfer_active_s
     await trio.testing.wait_all_tasks_blocked()
     assert parts.posted == [Unreachable(2)]
     ((base, why),) = parts.missing
@@ -134,7 +136,7 @@ async def test_old_snapshot_is_renewed_once_for_each_transfer_that_interrupts_no
 
 async def test_a_transfer_is_active_until_it_is_idle_or_stalled(parts, autojump_clock):
     """As long as chunks are asked for, and it gets further."""
-    sends_until_s = parts.transfers.sends_until_s
+    sends_until_s = parts.transfers.progress.sends_until_s
     assert sends_until_s() < 0
     parts.transfers.send_chunk(chunk(0))
     await trio.sleep(4.0)

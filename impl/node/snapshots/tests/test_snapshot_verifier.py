@@ -6,12 +6,13 @@ from dataclasses import replace
 
 import pytest
 import trio
+from msgspec import structs
 
 from harness.simulation.cluster.machines import SIMULATED_LIMITS
 from impl.chat import recovery
 from impl.node.integrity.tests.state_damage import TEXT, alter, flip, rebuilt, send_and_commit
+from impl.node.node import Node
 from impl.node.service import NotDone
-from impl.node.snapshots.taker import Snapshotter
 from impl.node.tests.chatting import chatting
 from impl.node.tests.scripted_cluster import until
 from impl.node.tests.snapshotting import damage, download, files
@@ -87,7 +88,7 @@ async def test_rebuild_keeps_the_writes_that_arrive_during_the_replay(tmp_path, 
         node = chat.leader
         sent = await take_first_snapshot(chat)
         alter(chat.cluster, 1)
-        verifier = node.raft.snapshotter._verifier
+        verifier = node.raft.snapshotter.alone.verifier
 
         async def after_writes(function, *arguments):
             sent.extend(await chat.send_many(node, "meanwhile", 5))
@@ -128,14 +129,14 @@ async def test_sole_voter_whose_learner_is_down_verifies_its_snapshot(tmp_path, 
 async def test_backup_without_a_majority_omits_the_damage_of_the_state(tmp_path, virtual_clock):
     async with chatting(tmp_path, keep_entries=0) as chat:
         await take_first_snapshot(chat)
-        before = chat.leader.raft.snapshotter.newest
+        before = chat.leader.raft.snapshots.newest
         chat.cluster.isolate(chat.leader_id)
         alter(chat.cluster, chat.leader_id)
 
         _, content = await download(chat.leader)
         assert b"later11" in content
         assert b"pay 9000" not in content
-        assert chat.leader.raft.snapshotter.newest == before
+        assert chat.leader.raft.snapshots.newest == before
 
 
 async def test_whole_log_is_replayed_if_the_previous_snapshot_is_damaged(tmp_path, virtual_clock):
@@ -237,7 +238,7 @@ async def test_canceled_snapshot_ends_its_replay_and_leaves_no_file(tmp_path, vi
             for _ in range(3):  # lets the other tasks see it
                 await trio.lowlevel.cancel_shielded_checkpoint()
 
-        snapshotter._verifier.run_blocking = trio.to_thread.run_sync
+        snapshotter.alone.verifier.run_blocking = trio.to_thread.run_sync
         before_each_batch(monkeypatch, lambda: batches.append(trio.from_thread.run(cancel)))
         with scope:
             await snapshotter.take()
@@ -252,8 +253,10 @@ async def test_idle_node_that_starts_without_its_snapshot_takes_another(tmp_path
     async with chatting(tmp_path, count, keep_entries=0) as chat:
         await take_first_snapshot(chat)
         await chat.cluster.stop(chat.leader_id)
-        create = Snapshotter.__init__
-        monkeypatch.setattr(Snapshotter, "__init__", lambda self, **parts: create(self, **parts | {"newest": None}))
+        set_up = Node._set_up_retention
+        monkeypatch.setattr(
+            Node, "_set_up_retention", lambda self, opened: set_up(self, structs.replace(opened, newest=None))
+        )
 
         node = await chat.cluster.start(chat.leader_id)
         await until(lambda: node.statistics().snapshots.taken == 1, within_s=3)

@@ -411,7 +411,7 @@ async def test_a_snapshot_that_is_done_after_a_newer_one_was_received_is_not_the
                     await trio.sleep(1.0)
                 return result
 
-        monkeypatch.setattr(node.raft.snapshotter._verifier, "run_blocking", PausesAfterWriting())
+        monkeypatch.setattr(node.raft.snapshotter.alone.verifier, "run_blocking", PausesAfterWriting())
         async with trio.open_nursery() as nursery:
             got = []
 
@@ -483,7 +483,7 @@ async def test_a_damaged_snapshot_is_replaced_as_soon_as_a_member_needs_it(writt
         cluster, leader = chat.cluster, chat.leader
         away, _ = await stop_one_behind_a_snapshot(chat)
         await chat.send_many(leader, "b", written_since)
-        leader.raft.snapshotter._store._verified.clear()  # as after a start
+        leader.raft.snapshots.store._verified.clear()  # as after a start
         leader.raft.alarms.on_change.append(lambda: pytest.fail("a quorum can confirm another snapshot"))
         damage(cluster, leader)
         node = await cluster.start(away)
@@ -500,7 +500,7 @@ async def test_lost_snapshot_on_a_full_disk_is_tried_once_after_each_pause(tmp_p
         node = chat.leader
         disk = chat.cluster.machines[1].disk
         await download(node)
-        disk.put(node.raft.snapshotter.newest.path, None)
+        disk.put(node.raft.snapshots.newest.path, None)
         disk.capacity_bytes = disk.used_bytes
         with pytest.raises(NotDone):
             await download(node, fresh=False)
@@ -588,7 +588,7 @@ async def test_entries_that_are_applied_while_a_snapshot_is_finished_are_counted
         snapshot = await snapshotter.take()
 
         def finish_snapshot(*_):  # runs after the state has changed, and before the snapshotter is told
-            snapshotter._set_newest(snapshot)
+            raft.snapshots._set_newest(snapshot)
 
         raft.on_applied.append(finish_snapshot)
         await chat.send(chat.leader, "one")
