@@ -3,6 +3,7 @@
 Too few leave a long link idle, and too many queue ahead of later messages. The *base delay* is the shortest recent time
 until an acknowledgment. Any further delay is queueing. A window that is in use doubles with each
 round trip while there is none, grows more slowly as queueing nears its target, and shrinks if it stays beyond that.
+From then on, it moves only to the size at which a full link would meet the target.
 """
 
 from __future__ import annotations
@@ -20,8 +21,9 @@ chunk of a snapshot waits for its verification."""
 MESSAGES_PER_WINDOW = 8
 """Bulk data is divided into this many messages per window, so that each takes a small part of a round trip."""
 
-QUEUE_DELAYS_PER_ELECTION_TIMEOUT = 3
-"""The target for queueing is the election timeout divided by this."""
+QUEUE_DELAYS_PER_ELECTION_TIMEOUT = 5
+"""The target for queueing is the election timeout divided by this. With a whole message on top, the queue must fit a
+router's buffer of one long round trip. An overflow also drops pings, and can then cause an election."""
 
 BASE_PERIODS = 8
 """The periods that count for the base delay. One begins with each message that has little ahead of it. So a standing
@@ -44,6 +46,7 @@ class Window:
         self._shortest_delays: deque[int] = deque(maxlen=BASE_PERIODS)
         self._idle_ticks = 0
         self._late_bytes = 0  # acknowledged in a row with too much queueing
+        self._has_filled_link = False
         self._max_idle_ticks = election_ticks
 
     @property
@@ -75,6 +78,7 @@ class Window:
         self._idle_ticks += count
         if not self._messages and self._idle_ticks > self._max_idle_ticks:
             self._shortest_delays.clear()
+            self._has_filled_link = False
 
     def add(self, end: int, size_bytes: int) -> None:
         self._messages.append((end, size_bytes, self._now, self.size_bytes))
@@ -99,8 +103,11 @@ class Window:
             spare_ticks = min(self._shortest_delays) + self._target_ticks - delay
             self._late_bytes = self._late_bytes + size_bytes if spare_ticks < 0 else 0
             has_standing_queue = self._late_bytes > ahead_bytes + size_bytes  # one stall delays only what is in flight
+            self._has_filled_link |= has_standing_queue
             if has_standing_queue or (is_in_use and spare_ticks > 0):
-                change_bytes = max(size_bytes * spare_ticks // self._target_ticks, -size_bytes // 2)
+                # On a full link, the delay is proportional to the window. A larger step would make it oscillate.
+                scale_ticks = max(delay, self._target_ticks) if self._has_filled_link else self._target_ticks
+                change_bytes = max(size_bytes * spare_ticks // scale_ticks, -size_bytes // 2)
                 self._resize(self._limit_bytes + change_bytes)
 
     def clear(self) -> None:

@@ -57,6 +57,13 @@ def test_a_window_fills_the_link_with_a_short_queue(round_trip_ticks, mbit_per_s
     assert queue_ticks < ELECTION_TICKS + 2 * MIN_WINDOW_BYTES / bytes_per_tick
 
 
+def test_the_queue_leaves_room_in_a_buffer_of_one_long_round_trip():
+    link = BusyLink()
+    link.run(15, 20 * 1250)
+    _, queue_ticks = link.run(15, 20 * 1250)
+    assert queue_ticks < 10
+
+
 def in_office(leads):
     """Return a leader, or a follower of node 2."""
     if leads:
