@@ -40,9 +40,7 @@ from impl.transport.framing import Hello
 
 MARK_KIND = 113
 LOSS_KIND = 114
-LOG_REQUEST_KIND = 115
-LOG_REPORT_KIND = 116
-"""Kinds of messages between nodes. The numbers are part of the wire format."""
+"""Kinds of messages between nodes. The numbers are part of the wire format, in which 115 and 116 are retired."""
 
 MARK_PERIOD_S = 1.0
 """How often a mark that has changed is sent and stored. The first mark of a process is not delayed."""
@@ -95,7 +93,6 @@ class LogGuard:
         self.handlers: dict[int, Callable[[NodeId, bytes], None]] = {
             MARK_KIND: self._receive_mark,
             LOSS_KIND: self._receive_loss,
-            LOG_REQUEST_KIND: self._receive_request,
         }
 
         stored = file.stored
@@ -382,24 +379,6 @@ class LogGuard:
         self.incarnations = replace(self.incarnations, fenced="", reclaims_vote=False)
         self._is_listed = True
         self._wake.set()
-
-    def _receive_request(self, source: NodeId, request: bytes) -> None:
-        """Tell a fenced node of version 0.5.0 where this log ends. It rejoins once all other voters have done so.
-
-        Its rules hold only for one forgetful node among fixed members, so it gets no answer otherwise.
-        """
-        core = self._core
-        committed_index = max(core.commit_index, self._committed_index)
-        if self.incarnations.fenced or core.configuration.joint or core.configuration_index > committed_index:
-            return
-        report = {
-            "node_id": core.node_id,
-            "incarnation": core.incarnation,
-            "term": core.term,
-            "position": (core.log.last_term, core.log.last_index),
-            "configuration": core.configuration,
-        }
-        self._notify(source, LOG_REPORT_KIND, msgspec.msgpack.encode((request, report)))
 
     # --- diverging ---------------------------------------------------------------------------------------------------
 

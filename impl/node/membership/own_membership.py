@@ -54,7 +54,7 @@ class OwnMembership:
     def listed_incarnation(self) -> int:
         """Return the incarnation by which the cluster knows this directory. During a repair, it may be a retired one.
 
-        Operators' tools and peers of version 0.5.0 would take any other for a second directory.
+        Operators' tools would take any other for a second directory.
         """
         core = self._core
         index, configuration = core.log.committed_configuration(core.commit_index)

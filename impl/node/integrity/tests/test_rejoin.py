@@ -1,6 +1,5 @@
 """A fenced node returns as a new incarnation in its old role, with the help of a majority."""
 
-from functools import partial
 from random import Random
 
 import pytest
@@ -9,7 +8,6 @@ from msgspec.structs import replace
 
 from harness.simulation.cluster.machines import DATA_DIR
 from harness.simulation.faults.file_damage import DirectoryCopy, segments_of, snapshots_of
-from impl.node.integrity.log_guard import LOG_REPORT_KIND, LOG_REQUEST_KIND
 from impl.node.tests.chatting import chatting
 from impl.node.tests.log_damage import alarms, assert_repaired, flip_text
 from impl.raft.events import Receive
@@ -212,7 +210,7 @@ async def test_cluster_of_two_changes_nothing_and_names_the_recovery(tmp_path, v
 
 
 @pytest.mark.parametrize("voters", [1, 3])
-async def test_fence_of_the_previous_release_is_lifted(tmp_path, virtual_clock, voters):
+async def test_fence_that_version_0_5_has_left_is_lifted(tmp_path, virtual_clock, voters):
     async with chatting(tmp_path, voters) as chat:
         texts = await chat.send_many(chat.leader, "early", 2)
         await chat.cluster.stop(1)
@@ -220,38 +218,6 @@ async def test_fence_of_the_previous_release_is_lifted(tmp_path, virtual_clock, 
         node = await chat.cluster.start(1)
         await assert_repaired(chat, texts)
         assert (node.status().incarnation == 1) == (voters == 1)
-
-
-async def test_fenced_node_of_the_previous_release_gets_no_report_during_a_change(tmp_path, virtual_clock):
-    async with chatting(tmp_path) as chat, trio.open_nursery() as nursery:
-        cluster = chat.cluster
-        leader = chat.leader.raft
-        node_id = chat.followers[0]
-        for follower in chat.followers:
-            cluster.machines[follower].disk_delay_s = 0.1
-        nursery.start_soon(partial(cluster.change, demote=[node_id]))
-        sent = []
-        cluster.observe_send = lambda source, message: sent.append(getattr(message, "kind", None))
-        for is_changing in (True, False):
-            with trio.fail_after(5):
-                while (leader.driver.core.configuration_index > leader.driver.core.commit_index) != is_changing:
-                    await trio.sleep(0.001)
-            leader.on_broadcast[LOG_REQUEST_KIND](node_id, b"id")
-            await trio.sleep(0.01)
-            assert (LOG_REPORT_KIND in sent) != is_changing
-
-
-async def test_fenced_node_of_the_previous_release_gets_no_report_from_a_fenced_peer(tmp_path, virtual_clock):
-    async with chatting(tmp_path) as chat:
-        cluster = chat.cluster
-        await chat.send_many(chat.leader, "early", 6)
-        await damage(cluster, 1, 2)
-        await trio.sleep(1)
-        sent = []
-        cluster.observe_send = lambda source, message: sent.append((source, getattr(message, "kind", None)))
-        cluster.nodes[1].raft.requests.broadcast(LOG_REQUEST_KIND, b"id")
-        await trio.sleep(0.1)
-        assert [source for source, kind in sent if kind == LOG_REPORT_KIND] == [3]
 
 
 @pytest.mark.parametrize("voters", [2, 3])
