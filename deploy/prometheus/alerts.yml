@@ -117,7 +117,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Telegraft node {{ $labels.instance }} has the alarm {{ $labels.alarm }}
-          description: Run `telegraft cluster health`, which says what happened and what to do (see `telegraft manual operations/monitoring`).
+          description: Run `telegraft cluster health`, which says what happened and what to do (see `telegraft manual operations/recovery`).
 
       - alert: TelegraftStateNotCompared
         expr: >-

@@ -268,12 +268,12 @@ tests:
             exp_annotations:
               summary: Telegraft node a has the alarm fenced
               description: >-
-                Run `telegraft cluster health`, which says what happened and what to do (see `telegraft manual operations/monitoring`).
+                Run `telegraft cluster health`, which says what happened and what to do (see `telegraft manual operations/recovery`).
           - exp_labels: {severity: critical, job: telegraft, instance: c, alarm: fenced}
             exp_annotations:
               summary: Telegraft node c has the alarm fenced
               description: >-
-                Run `telegraft cluster health`, which says what happened and what to do (see `telegraft manual operations/monitoring`).
+                Run `telegraft cluster health`, which says what happened and what to do (see `telegraft manual operations/recovery`).
 
   - name: TelegraftStateNotCompared, where a stops comparing, b gets no confirmation, and c misses one
     interval: 1m

@@ -18,6 +18,7 @@ from impl.api.metrics import metrics_of
 from impl.cli.options import TOKEN_VARIABLE, URL_VARIABLE
 from impl.client.connections import CA_VARIABLE, CERTIFICATE_VARIABLE
 from impl.http.counters import HttpCounters
+from impl.node import alarms
 from impl.node.tests.scripted_cluster import ScriptedCluster
 from impl.runtime.config import PREFIX, NodeConfig
 from impl.transport.tcp import NetworkStatistics
@@ -95,6 +96,14 @@ def test_the_configuration_of_the_operating_guide_is_valid() -> None:
 def test_the_configuration_of_the_deployment_guide_is_valid() -> None:
     (example,) = re.findall(r"```toml\n(.*?)```", TEXTS["docs/operations/deployment.md"], re.DOTALL)
     assert NodeConfig(**tomllib.loads(example)).url == "https://10.0.0.1:8101"
+
+
+def test_the_recovery_page_opens_with_the_action_of_each_alarm() -> None:
+    opening, *sections = TEXTS["docs/operations/recovery.md"].split("\n## ")
+    rows = re.findall(r"^\| ((?:`[a-z-]+`,? )+)\|.*\| \[(.*?)\]", opening, re.MULTILINE)
+    listed = {name: action.lower() for names, action in rows for name in re.findall(r"[a-z-]+", names)}
+    assert listed == {kind.name: kind.action for kind in vars(alarms).values() if isinstance(kind, alarms.AlarmKind)}
+    assert [section.partition("\n")[0].lower() for section in sections[:4]] == list(alarms.Action)
 
 
 async def test_metrics_exist(tmp_path: Path, virtual_clock: trio.abc.Clock) -> None:

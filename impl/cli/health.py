@@ -18,12 +18,15 @@ import trio
 from impl.cli.members import CAUGHT_UP_ENTRIES, ClusterAdmin, runs_as, table
 from impl.cli.options import OPEN_REGISTRATION
 from impl.client.operator import POLL_S, STATUS_TIMEOUT_S, Json, NodeApi, OperatorError
-from impl.node.alarms import FENCED
+from impl.node.alarms import FENCED, SEE_MANUAL
 from impl.node.service import MemberHealth, NodeStatus, cluster_status
 
 EXIT_CODES = {"healthy": 0, "degraded": 1, "unavailable": 3}
 
-NO_LEADER = "no leader was found: a majority of the voters may be down or cut off"
+NO_LEADER = (
+    "no leader was found: a majority of the voters may be down or cut off. Start them. If half or more are fenced or "
+    f"gone for good, recover {SEE_MANUAL}"
+)
 
 UNKNOWN_HEALTH = msgspec.structs.asdict(MemberHealth()) | {"awaits_vote": False}
 del UNKNOWN_HEALTH["is_out_of_service"]  # the API shows it in the state

@@ -247,6 +247,6 @@ class Confirmation:
             self._raft.alarms.activate(
                 RESULTS_DISPUTED,
                 f"{name_of(oldest[0])} gives different results (node {sides}), and nothing is acknowledged until a "
-                f"majority agrees. Start any missing voters. {MISMATCH_ADVICE}",
+                f"majority agrees. {MISMATCH_ADVICE}",
             )
         self._disputed_index = index

@@ -86,6 +86,5 @@ class StateHashes:
             self._raft.alarms.activate(
                 REPLAY_DIFFERS,
                 f"the replay of the log up to entry {index} gives another state than before, so acknowledged commands "
-                f"may have lost their effect. {MISMATCH_ADVICE}. If only the encoding of the state differs, take a "
-                "backup on this node to accept it, and define state_digest()",
+                f"may have lost their effect. {MISMATCH_ADVICE}",
             )

@@ -14,7 +14,7 @@ NO_SPACE_ERRNOS = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 """The errno values for a full file system, an exhausted quota and the file size limit (``ulimit -f``)."""
 
 RECOVERY_ADVICE = (
-    "Nothing was changed. A starting node repairs its log if it can (see `telegraft manual operations/log_repair`). "
+    "Nothing was changed. A starting node repairs its log if it can (see `telegraft manual operations/recovery`). "
     "If no majority is intact, stop all nodes and run `telegraft recover`. "
     "To replace the node instead, `telegraft doctor "
     "--set-aside` keeps the files and prints the steps. "

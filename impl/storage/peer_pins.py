@@ -138,7 +138,7 @@ class Pins:
         """Durably record that this directory must not serve. Raises like ``add``."""
         note = (
             b"A majority of the cluster knows another data directory for this node. "
-            b"See `telegraft manual operations/recovery`.\n"
+            b"See `telegraft manual operations/alarms`.\n"
         )
         replace_file(self._disk, self._directory / SUPERSEDED_FILE, self._directory / PINS_DRAFT, note)
         self.is_superseded = True

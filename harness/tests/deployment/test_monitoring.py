@@ -19,7 +19,7 @@ from harness.tests.deployment.programs import DEPLOY, program
 from harness.tests.local_cluster import PATIENCE_S, Cluster
 from impl.api.metrics import metrics_of
 from impl.http.counters import HttpCounters
-from impl.node.alarms import AlarmKind
+from impl.node.alarms import Action, AlarmKind
 from impl.node.tests.chatting import chatting
 from impl.transport.tcp import LinkStatistics, NetworkStatistics
 
@@ -41,7 +41,9 @@ async def served_text(folder, certificate_days):
     network = NetworkStatistics({2: LinkStatistics(True, 1, 0, 0, 0, 0)}, {}, 0)
     async with chatting(folder) as chat:
         chat.leader.certificate_days = lambda: certificate_days
-        chat.leader.raft.alarms.activate(AlarmKind("test", stops_service=False), "gives the metric a sample")
+        chat.leader.raft.alarms.activate(
+            AlarmKind("test", Action.FIX, "Mend it", stops_service=False), "gives the metric a sample"
+        )
         return metrics_of(chat.leader.statistics, lambda: network, chat.leader.status, HttpCounters)().decode()
 
 

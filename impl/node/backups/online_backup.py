@@ -109,7 +109,10 @@ class OnlineBackups:
                 "this one and back up its snapshot and log with --config"
             )
         if self.snapshots.dispute:
-            return f"node {self.config.node_id} cannot verify a snapshot, because {self.snapshots.dispute}"
+            return (
+                f"node {self.config.node_id} cannot verify a snapshot, because {self.snapshots.dispute}. See 'A "
+                "snapshot that cannot be verified' in `telegraft manual operations/alarms`"
+            )
         return (
             f"node {self.config.node_id} could not take a snapshot in time: it failed, or made no progress for "
             f"{timeout_s:g} s. See the node's log, or ask another node"

@@ -613,8 +613,7 @@ class Comparisons:
             self.alarms.activate(
                 DISPUTED,
                 f"the states differ at entry {index} (node {groups}) and no majority agrees, so none is replaced and "
-                "no snapshot is taken: start the missing voters, or see 'States that differ' in "
-                "`telegraft manual operations/recovery`",
+                "no snapshot is taken",
             )
         elif part.result != "unconfirmed":
             self.alarms.clear(DISPUTED)
@@ -623,7 +622,7 @@ class Comparisons:
             self.alarms.activate(
                 SNAPSHOTS_DIFFER,
                 f"its snapshot at entry {index} matches that of no majority: either its state differs, or equal states "
-                "give different bytes. Define state_digest(), so that the node can tell and repair it",
+                "give different bytes",
             )
         elif part.result == "confirmed":
             self.alarms.clear(SNAPSHOTS_DIFFER)

@@ -9,8 +9,6 @@ from impl.node.comparison.rounds import Participation
 from impl.node.disk.state_marker import DIFFERED
 from impl.runtime.event_loop import Wakeup
 
-REMEDY = "it serves again once a majority has confirmed or replaced the state. Check its disk and memory"
-
 log = structlog.get_logger()
 
 
@@ -56,5 +54,5 @@ class Suspicion:
 
     def leave_service(self, problem: str) -> None:
         """Stay out of service until a comparison has confirmed the state, or has led to its replacement."""
-        self._alarms.activate(DIVERGED, f"{problem}; {REMEDY}")
+        self._alarms.activate(DIVERGED, problem)
         self.raised.notify()

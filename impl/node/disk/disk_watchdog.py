@@ -275,19 +275,11 @@ class DiskWatchdog:
         limit_s = HANG_CHECKS * self._interval_s
         details = {}
         if self.log_thread.hangs or self._thread.hangs:
-            details[DISK_HUNG] = (
-                f"the disk has not responded for {limit_s:g} s: check the disk and the kernel log, or replace the node"
-            )
+            details[DISK_HUNG] = f"the disk has not responded for {limit_s:g} s"
         if self.state_thread.hangs:
-            details[STATE_MACHINE_HUNG] = (
-                f"the state machine has not responded for {limit_s:g} s: check its disk, and its process if it has one"
-            )
+            details[STATE_MACHINE_HUNG] = f"the state machine has not responded for {limit_s:g} s"
         if self._missing:
-            details[FILES_MISSING] = (
-                f"the data directory, or its file {self._missing}, was deleted, moved or replaced: move it back, or "
-                "restart or replace the node. If no other node has the data, do not stop this one before you have "
-                "rescued it (see `telegraft manual operations/recovery`)"
-            )
+            details[FILES_MISSING] = f"the data directory, or its file {self._missing}, was deleted, moved or replaced"
 
         for kind in (FILES_MISSING, DISK_HUNG, STATE_MACHINE_HUNG):
             if kind in details:

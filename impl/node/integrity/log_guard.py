@@ -46,7 +46,7 @@ MARK_PERIOD_S = 1.0
 """How often a mark that has changed is sent and stored. The first mark of a process is not delayed."""
 
 
-WAITING = "It waits for the leader to repair it (see `telegraft manual operations/log_repair`)"
+WAITING = "It waits for the leader to repair it"
 
 T = TypeVar("T")
 
@@ -347,11 +347,11 @@ class LogGuard:
         while not self.may_rejoin:
             await self._incarnations_stored.wait()
 
-    def report(self, remedy: str) -> None:
+    def report(self, stage: str) -> None:
         """Raise or update the alarm of a fenced node."""
         reason = self.incarnations.fenced
         if reason and not self._divergence:
-            self._alarms.activate(FENCED, f"the node may have forgotten votes or entries: {reason}. {remedy}")
+            self._alarms.activate(FENCED, f"the node may have forgotten votes or entries: {reason}. {stage}")
 
     def note_listed(self, incarnation: int) -> None:
         """Record the incarnation that the leader lists for this directory."""
@@ -413,8 +413,7 @@ class LogGuard:
         self._alarms.activate(
             LOG_DIVERGED,
             f"{reason}. A data directory was probably rolled back, and this node may have the only copy of "
-            "acknowledged writes. Stop it and save them (telegraft backup --config); then restore that backup, or "
-            "replace this node",
+            "acknowledged writes",
         )
         self._alarms.clear(FENCED)
         self._wake.set()

@@ -59,11 +59,7 @@ MAX_EXTRA_WAIT_S = 300.0
 """A peer verifies its whole snapshot before the first chunk, and a node without a state cannot tell how long that
 takes. So it waits longer after each timeout, by up to this much."""
 
-NO_STATE = (
-    "its snapshot and its state are lost, and it waits for a peer's. If no peer has one, put the snapshot back, or "
-    "stop all nodes and run `telegraft recover`, or recover() if they are embedded "
-    "(see `telegraft manual operations/recovery`)"
-)
+NO_STATE = "its snapshot and its state are lost, and it needs a peer's snapshot or its own back"
 
 
 log = structlog.get_logger()

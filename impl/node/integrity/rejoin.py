@@ -23,12 +23,8 @@ from impl.storage.incarnation_file import is_same_directory
 RETRY_S = 0.1
 STEP_TIMEOUT_S = 3.0
 
-NO_LEADER = (
-    "It waits for a leader, which takes a majority of intact voters: start them. If there is no such majority, stop "
-    "all nodes and run `telegraft recover`, or recover() if they are embedded "
-    "(see `telegraft manual operations/recovery`)"
-)
-NOT_LISTED = "It is not a member: stop it. To add it again, format a new directory with `telegraft init --join`"
+NO_LEADER = "It has found no leader that can repair it"
+NOT_LISTED = "It is not a member, so waiting will not help: stop it"
 IN_PROGRESS = "Its repair has begun, and goes on while it runs"
 
 

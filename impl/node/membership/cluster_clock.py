@@ -238,7 +238,7 @@ class ClusterClock:
 
         self._skewed_since_ms = min(self._skewed_since_ms, monotonic_ms)
         if monotonic_ms - self._skewed_since_ms >= ALARM_DELAY_MS:
-            self._alarms.activate(CLOCK_SKEW, f"{problem}: synchronize the clocks (NTP); no restart is needed")
+            self._alarms.activate(CLOCK_SKEW, problem)
 
     # --- the peers ---------------------------------------------------------------------------------------------------
 

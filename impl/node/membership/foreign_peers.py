@@ -19,7 +19,7 @@ from impl.node.threads.disk_io import RunBlocking
 from impl.raft.messages import NodeId
 from impl.runtime.event_loop import Wakeup
 from impl.storage.errors import DiskFull
-from impl.storage.peer_pins import SUPERSEDED_FILE, Pins
+from impl.storage.peer_pins import Pins
 from impl.transport.framing import Hello
 from impl.transport.tcp import RECONNECT_MAX_S
 
@@ -33,12 +33,7 @@ SEPARATE_ADVICE = (
     "was left out of a recovery needs only `telegraft recover` with the same file"
 )
 
-SUPERSEDED_DETAIL = (
-    "Another data directory has superseded this one, which comes from a second bootstrap or restore. Stop this node "
-    "and mount the right directory, or move this one away and replace the node: telegraft member remove, init --join, "
-    "member add. If a majority was lost, see `telegraft manual operations/recovery`. To keep this directory "
-    f"instead, stop the other cluster for good, delete the file {SUPERSEDED_FILE} if it exists, and restart this node"
-)
+SUPERSEDED_DETAIL = "another data directory has superseded this one, which comes from a second bootstrap or restore"
 
 
 class _Contact(NamedTuple):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import structlog
 
 from impl.node import reasons
+from impl.node.alarms import Alarms
 from impl.node.membership.changes import (
     membership_status,
 )
@@ -28,9 +29,10 @@ log = structlog.get_logger()
 class OwnMembership:
     """The place of this node's data directory in the cluster."""
 
-    def __init__(self, core: Core, peers: PeerVerifier, first_incarnation: int) -> None:
+    def __init__(self, core: Core, peers: PeerVerifier, alarms: Alarms, first_incarnation: int) -> None:
         self._core = core
         self._peers = peers
+        self._alarms = alarms
         self._first_incarnation = first_incarnation
         self._logged_loss = ""  # the last of ``MEMBERSHIP_LOST_MESSAGES`` that was logged
         self._was_member = False  # outlasts the compaction of the entries that show it
@@ -61,12 +63,16 @@ class OwnMembership:
         listed = max(member_at(index, configuration, core.node_id), self._peers.reported).incarnation
         return listed if is_same_directory(listed, core.incarnation) else core.incarnation
 
+    def update_alarms(self) -> None:
+        self._alarms.advice_without_membership = MEMBERSHIP_LOST_MESSAGES.get(self.status(), "")
+
     def note_handshake(self, hello: Hello) -> None:
         """Log once if a verified handshake has shown that this node was removed or replaced."""
         membership = self.status()
         has_lost_membership = membership in MEMBERSHIP_LOST_MESSAGES
         if has_lost_membership or is_same_directory(hello.expects, self._first_incarnation):
             self._was_member = True
+        self.update_alarms()
         if has_lost_membership and membership != self._logged_loss:
             self._logged_loss = membership
             log.error(

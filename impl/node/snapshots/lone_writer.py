@@ -79,9 +79,7 @@ class LoneWriter:
 
     def _note_dispute(self, error: ReplayDisputed, store: SnapshotStore) -> None:
         self.attempts.note_failure(f"{error}: {error.__cause__}" if error.__cause__ else str(error))
-        self.snapshots.dispute = (
-            f"{error}. See 'A snapshot that cannot be verified' in `telegraft manual operations/recovery`"
-        )
+        self.snapshots.dispute = str(error)
         if store is self.snapshots.store:
             self.alarms.activate(SNAPSHOT_UNVERIFIED, f"it keeps its log, because {self.snapshots.dispute}")
 

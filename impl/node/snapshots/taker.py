@@ -116,8 +116,7 @@ class Snapshotter:
             if self.schedule.is_lost and self._is_needed_for_quorum():
                 self.alarms.activate(
                     SNAPSHOT_LOST,
-                    "its snapshot is damaged or missing, and too few voters are up to date to confirm another: start "
-                    "the missing voters, or see 'When a majority is lost' in `telegraft manual operations/recovery`",
+                    "its snapshot is damaged or missing, and too few voters are up to date to confirm another",
                 )
             if self.attempts.failed == failed_before:  # the peers may just not have been ready
                 pause_s = ASK_S

@@ -5,12 +5,13 @@ import trio
 
 from impl.api.schemas.response_builders import cluster_health
 from impl.chat.commands import Send
-from impl.node.alarms import AlarmKind
+from impl.node import alarms
+from impl.node.alarms import Action, AlarmKind
 from impl.node.service import NotDone
 from impl.node.tests.chatting import chatting
 
-BLOCKING = AlarmKind("broken", stops_service=True)
-ADVISORY = AlarmKind("worn", stops_service=False)
+BLOCKING = AlarmKind("broken", Action.FIX, "Mend it", stops_service=True)
+ADVISORY = AlarmKind("worn", Action.FIX, "Mend it", stops_service=False)
 
 
 @pytest.mark.long
@@ -45,7 +46,8 @@ async def test_a_cluster_is_unavailable_if_all_nodes_are_out_of_service(kind, st
         await trio.sleep(2)
         health = cluster_health(await chat.leader.cluster(timeout_s=4.0))
         assert health.status == status
-        assert [member.alarms for member in health.members] == [{kind.name: "replace it"}] * 3
+        detail = f"replace it. Action: fix the machine. Mend it {alarms.SEE_MANUAL}"
+        assert [member.alarms for member in health.members] == [{kind.name: detail}] * 3
 
 
 @pytest.mark.long

@@ -5,7 +5,7 @@ import pytest
 from impl.chat.commands import Decline
 from impl.chat.node.node import MAX_ENTRY_BYTES
 from impl.node import reasons
-from impl.node.alarms import AlarmKind
+from impl.node.alarms import Action, AlarmKind
 from impl.node.tests.chatting import chatting
 from impl.node.tests.replayed_log import ReplayedLog
 from model_checks.conformance.chat_lockstep import to_spec
@@ -33,5 +33,5 @@ async def test_each_write_of_a_refused_batch_gets_the_reason(tmp_path, virtual_c
 
         huge = chat.new_message("." * (MAX_ENTRY_BYTES // 2))
         assert await refusals(huge, huge) == [reasons.TOO_LARGE] * 2
-        chat.leader.raft.alarms.activate(AlarmKind("broken", stops_service=True), "")
+        chat.leader.raft.alarms.activate(AlarmKind("broken", Action.FIX, "Mend it", stops_service=True), "")
         assert await refusals(chat.new_message(), Decline(chat.user, chat.chat, "d")) == ["broken"] * 2

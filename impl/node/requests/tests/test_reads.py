@@ -5,13 +5,13 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from impl.node.alarms import AlarmKind, Alarms
+from impl.node.alarms import Action, AlarmKind, Alarms
 from impl.node.replication.futures import DeadlineExceeded, Tokens
 from impl.node.requests.reads import POLL_PAUSES_S, Reads, ReadsStatistics
 from impl.node.tests.steps import outcome_of, settle, summary
 from impl.raft.events import ReadReady, Refused
 
-BROKEN = AlarmKind("broken", stops_service=True)
+BROKEN = AlarmKind("broken", Action.FIX, "Mend it", stops_service=True)
 DEADLINE = 2.0
 
 

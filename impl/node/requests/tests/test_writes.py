@@ -10,7 +10,7 @@ import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.node.alarms import AlarmKind, Alarms
+from impl.node.alarms import Action, AlarmKind, Alarms
 from impl.node.replication.driver import SAMPLE_INTERVAL_S, SAMPLE_LIFETIME_S, Driver, WriteLatencySampler
 from impl.node.replication.futures import LeaderChanged, Tokens
 from impl.node.requests.request_routing import RequestRouter
@@ -26,7 +26,7 @@ from impl.runtime.limits import Limits
 from impl.tests.budget import examples
 
 NODE, PEER = 1, 2
-BROKEN = AlarmKind("broken", stops_service=True)
+BROKEN = AlarmKind("broken", Action.FIX, "Mend it", stops_service=True)
 WRITE_BYTES = 10
 NEVER_MS = 10**9
 
