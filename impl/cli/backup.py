@@ -24,6 +24,7 @@ import httpx2
 
 from impl.chat.node.data_directory import DATABASE, origin_of, stored_databases
 from impl.chat.node.offline_check import Agreement, check_replay
+from impl.chat.node.write_times import time_of_backup, time_of_copy
 from impl.chat.recovery import replayed
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import Origin, StateUnusable, check_sqlite_version, open_read_only
@@ -41,6 +42,7 @@ from impl.node.disk.data_directory import check_owner
 from impl.plugin.process import ProcessFailed, running_plugin
 from impl.raft.messages import Base, Entry
 from impl.runtime.config import ConfigError, NodeConfig, load_config
+from impl.runtime.entry_time import describe_entry
 from impl.runtime.output import ERROR, print_confirmation, print_error, report_errors
 from impl.runtime.stall import run_until_stalled
 from impl.storage.disk import Disk, DiskFile, RealDisk
@@ -238,7 +240,7 @@ def chat_inventories(directories: Sequence[Path], file: Path) -> Iterator[tuple[
         def databases_in(directory: Path) -> FindDatabases:
             return partial(stored_databases, directory / DATABASE, folder / "source.db")
 
-        yield stack.enter_context(inventories_of(RealDisk(), directories, databases_in, owner_of)), folder
+        yield stack.enter_context(inventories_of(RealDisk(), directories, databases_in, owner_of, time_of_copy)), folder
 
 
 def save_inventories(
@@ -331,7 +333,8 @@ def main(file: Path, cluster: str, config: Path | None, *, fresh: bool, offline:
     if config is None and not offline:
         index, size_bytes, is_confirmed = operate(cluster, download_from)
         confirmation = CONFIRMED if is_confirmed else UNCONFIRMED
-        print_confirmation(f"{file}: everything up to entry {index}, {size_bytes:,} bytes\n{confirmation}")
+        last = describe_entry(index, time_of_backup(file))
+        print_confirmation(f"{file}: everything up to {last}, {size_bytes:,} bytes\n{confirmation}")
         return 0
     try:
         with progress_display() as report:
@@ -339,6 +342,7 @@ def main(file: Path, cluster: str, config: Path | None, *, fresh: bool, offline:
     except Exception as raised:
         known = (CannotSave, ConfigError, StorageError, StateUnusable, OSError)
         return report_errors(raised, known, (StorageFailed, DiskFull))
-    summary = f"{file}: everything up to entry {saved.base.index}, {saved.size_bytes:,} bytes, term {saved.base.term}"
+    last = describe_entry(saved.base.index, time_of_backup(file))
+    summary = f"{file}: everything up to {last}, {saved.size_bytes:,} bytes, term {saved.base.term}"
     print_confirmation(f"{summary}\n{UNCONFIRMED}\n{WHAT_MAY_BE_LOST}")
     return 0

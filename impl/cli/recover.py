@@ -8,8 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 
+from impl.chat.node.write_times import time_of_backup, time_of_copy
 from impl.chat.store.database import StateUnusable, check_sqlite_version
 from impl.cli.backup import CannotSave, chat_inventories, owner_of, progress_display, save_inventories
 from impl.cli.ownership import keeping_owner
@@ -20,12 +22,14 @@ from impl.node.disk.copies import Copy, Inventory, StoredState, ranked_copies
 from impl.node.disk.data_directory import check_owner
 from impl.node.environment import Environment
 from impl.runtime.config import ConfigError, NodeConfig, load_config
+from impl.runtime.entry_time import describe_entry
 from impl.runtime.output import print_confirmation, report_errors
 from impl.storage.disk import RealDisk
 from impl.storage.errors import DiskFull, LogDamaged, NotFormatted, OrphanedNodeFiles, StorageError, StorageFailed
 from impl.storage.identity import IDENTITY_FILE, list_data_directory
 from impl.storage.initialization import last_quarantine_number
 from impl.storage.peer_pins import PINS_FILE
+from impl.storage.snapshot_file import payload
 from impl.storage.spans import Position
 from impl.storage.spare_copy import COPY_SUFFIX
 from impl.storage.sync_marker import SYNC_MARKER_FILE
@@ -135,10 +139,11 @@ def _save(file: Path, config: NodeConfig, directories: Sequence[Path]) -> None:
     with chat_inventories(directories, file) as (inventories, folder), progress_display() as report:
         _check_name(inventories[0].identity.cluster, config, directories[0])
         _, recovered = save_inventories(inventories, folder, config, file, report, accepts_partial=True)
-    for inventory in inventories:
-        state = inventory.damage or f"intact up to entry {inventory.end.index}"
+        states = [one.damage or f"intact up to {one.describe(Position.of(one.end))}" for one in inventories]
+    for inventory, state in zip(inventories, states, strict=True):
         print_confirmation(f"{inventory.directory}: {state}")
-    print_confirmation(f"{file}: the writes up to entry {recovered.last_index}, term {recovered.term}")
+    last = describe_entry(recovered.last_index, time_of_backup(file))
+    print_confirmation(f"{file}: the writes up to {last}, term {recovered.term}")
     print_confirmation("\n".join(recovered.losses) or NOTHING_LOST)
 
     used = {directory.resolve() for directory in directories}
@@ -160,7 +165,8 @@ def _check_is_best(file: Path, config: NodeConfig, directories: Sequence[Path]) 
     header = check_backup(RealDisk(), file)
     _check_name(header.cluster, config, file)
     end = Position.of(header.base)
-    saved = StoredState(end)
+    saved = StoredState(end, partial(payload, RealDisk(), file))
+    last = describe_entry(end.log_index, time_of_backup(file))
     losses = []
     for directory in directories:
         with _inventory_of(directory) as inventory:
@@ -175,13 +181,14 @@ def _check_is_best(file: Path, config: NodeConfig, directories: Sequence[Path]) 
         if inventory.contradicts(Copy(saved, [])):
             raise CannotRestore(f"{directory} has committed entries that {file} lacks. {CHOOSE_HISTORY}")
         if best.end > end:
+            reached = describe_entry(best.end.log_index, time_of_copy(best))
             raise CannotRestore(
-                f"{directory} reaches entry {best.end.log_index} of term {best.end.term}, but {file} ends at entry "
-                f"{end.log_index} of term {end.term}. Nothing was changed. Recover into a new file, with this "
+                f"{directory} reaches {reached} of term {best.end.term}, but {file} ends at {last} "
+                f"of term {end.term}. Nothing was changed. Recover into a new file, with this "
                 "directory among the sources; or, to give up those writes, move the directory away"
             )
         if inventory.reached > end:
-            losses.append(known_loss(end, inventory))
+            losses.append(known_loss(last, inventory))
         elif inventory.may_lack_end:
             losses.append(
                 f"The end of the log in {directory} is unknown. Later writes may be lost, unless the recovery that "
@@ -192,7 +199,7 @@ def _check_is_best(file: Path, config: NodeConfig, directories: Sequence[Path]) 
                 f"{file} ends in a later term than {directory}, so their histories cannot be compared. If the file "
                 "was written without that directory and a node had been rolled back, acknowledged writes may be lost."
             )
-    print_confirmation(f"{file} exists, and holds the writes up to entry {end.log_index}. No directory here has more.")
+    print_confirmation(f"{file} exists, and holds the writes up to {last}. No directory here has more.")
     for loss in losses:
         print_confirmation(loss)
 

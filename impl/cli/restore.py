@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path
 
 from impl.chat.node.data_directory import DATABASE, origin_of
+from impl.chat.node.write_times import time_of_backup
 from impl.chat.rules.accounts import revoke_restored_secrets
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import Origin, StateUnusable, check_sqlite_version, update_user_version
@@ -23,6 +24,7 @@ from impl.node.backups.restore import USE_ANOTHER, CannotRestore, restore_direct
 from impl.node.environment import Environment
 from impl.raft.messages import Base
 from impl.runtime.config import ConfigError, NodeConfig, load_config
+from impl.runtime.entry_time import describe_entry
 from impl.runtime.output import print_confirmation, report_errors
 from impl.storage.disk import Disk, RealDisk
 from impl.storage.errors import DiskFull, StorageError, StorageFailed
@@ -110,10 +112,11 @@ def main(config_path: Path | None, backup: Path, *, same_name: bool) -> int:
         )
     others = [voter for voter in config.voters if voter != config.node_id]
     also = f"; do the same for nodes {', '.join(map(str, others))} with the same backup" if others else ""
+    last = describe_entry(header.base.index, time_of_backup(backup))
     print_confirmation(
         f"{config.data_dir} holds the state of cluster {header.cluster!r} up to entry {header.base.index}, as node "
         f"{config.node_id} of cluster {config.cluster!r}{also}; then start the node{'s' if others else ''}\n"
-        f"Writes after entry {header.base.index} are lost, including logouts and deletions. Stop all nodes of the old "
+        f"Writes after {last} are lost, including logouts and deletions. Stop all nodes of the old "
         f"cluster for good. Clients are told to reload.{advice_for_root(config.data_dir)}"
     )
     return 0

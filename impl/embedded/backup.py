@@ -17,6 +17,7 @@ from impl.embedded.machine import StateMachine, StateMachineWithContext, check_m
 from impl.embedded.member import EmbeddedMember
 from impl.embedded.records import decode_state
 from impl.embedded.replica import Replica
+from impl.embedded.write_times import time_of_copy
 from impl.node import reasons
 from impl.node.backups.backup_file import backup_draft
 from impl.node.backups.offline_backup import PartialCopy, Recovered, inventories_of, save_best_copy
@@ -83,7 +84,7 @@ def backup_directory(
     check_machine(machine)
     if read_identity(RealDisk(), Path(data_dir)) is None:
         raise ConfigError(f"{data_dir} holds no node")
-    with inventories_of(RealDisk(), [Path(data_dir)]) as (inventory,):
+    with inventories_of(RealDisk(), [Path(data_dir)], time_of=time_of_copy) as (inventory,):
         if inventory.may_lack_end:
             raise PartialCopy(f"{data_dir} may hold only a partial copy: {inventory.damage}. Use recover()")
         if not inventory.reached.log_index:
@@ -105,7 +106,7 @@ def recover(
     check_machine(machine)
     if isinstance(data_dirs, str | os.PathLike) or not data_dirs:
         raise ConfigError("data_dirs must be a list with at least one directory")
-    with inventories_of(RealDisk(), [Path(data_dir) for data_dir in data_dirs]) as inventories:
+    with inventories_of(RealDisk(), [Path(data_dir) for data_dir in data_dirs], time_of=time_of_copy) as inventories:
         return _save(machine, inventories, Path(file), options, accepts_partial=True)
 
 

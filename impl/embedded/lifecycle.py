@@ -16,6 +16,7 @@ from impl.embedded.member import EmbeddedMember
 from impl.embedded.node import Node
 from impl.embedded.replica import Replica
 from impl.embedded.state_hashes import last_state_hash
+from impl.embedded.write_times import time_of_copy
 from impl.node.disk.data_directory import OpenDirectory, open_directory
 from impl.node.environment import Environment
 from impl.raft.configuration import initial_configuration
@@ -115,7 +116,7 @@ def _recover(
         return Replica(machine, config, environment.disk, read_snapshot(), log_end, last_state_hash(entries))
 
     try:
-        opened = open_directory(environment.disk, config, open_replica, limits=environment.limits)
+        opened = open_directory(environment.disk, config, open_replica, limits=environment.limits, time_of=time_of_copy)
     except NotFormatted as error:
         raise ConfigError(
             f"{config.data_dir} holds no node; pass bootstrap=True to create a new cluster, or join=True to join one"

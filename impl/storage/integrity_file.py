@@ -8,6 +8,7 @@ import msgspec
 
 from impl.raft.divergence import Landmark
 from impl.runtime import formats
+from impl.runtime.entry_time import describe_entry
 from impl.storage.checksummed_file import decode_line, encode_line, read_if_exists, replace_file
 from impl.storage.disk import Disk
 from impl.storage.errors import LogDamaged
@@ -44,13 +45,18 @@ class Integrity(msgspec.Struct, frozen=True, omit_defaults=True):
     runs: int = 0  # the processes that have met a peer
     landmarks: tuple[Landmark, ...] = ()
     marks: dict[int, Mark] = {}  # the latest of each peer
+    kept_index: int | None = None  # the last entry that was saved from the unrepaired log; None before format 10
+    kept_time_ms: int | None = None  # the Unix time of the last write up to that entry
 
     @property
     def unrepaired_loss(self) -> str:
+        when = "whose time is unknown"
+        if self.kept_index is not None:
+            when = f"made after {describe_entry(self.kept_index, self.kept_time_ms)}"
         if self.lost_entries:
             last = "entry" if self.lost_entries == 1 else f"{self.lost_entries} entries"
-            return f"the writes in its last {last} are lost"
-        return "its last writes may be lost"
+            return f"the writes in its last {last}, {when}, are lost"
+        return f"its last writes, {when}, may be lost"
 
 
 class IntegrityFile:

@@ -20,6 +20,7 @@ import msgspec
 import structlog
 
 from impl.chat.node.startup_check import differences
+from impl.chat.node.write_times import time_of_copy
 from impl.chat.recovery import LogExtent, applied_in, open_or_rebuild, position_of, replayed, retire
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import (
@@ -139,7 +140,7 @@ def open_chat_directory(
     find_databases = partial(stored_databases, Path(database), Path(database))
     was_state_replaced = False
     while True:  # each further pass follows the removal of a damaged file
-        opened = open_directory(disk, config, open_machine, stored_index, limits, find_databases)
+        opened = open_directory(disk, config, open_machine, stored_index, limits, find_databases, time_of_copy)
         with ExitStack() as unless_verified:
             unless_verified.callback(opened.close)
             try:

@@ -255,8 +255,13 @@ def _before_chunks(blocks: Iterable[Block]) -> Iterator[Block]:
 
 def read_rows(chunks: Iterable[bytes], names: Collection[str]) -> Iterator[tuple[str, list[Any]]]:
     """Yield the rows that a snapshot has in some tables, each with its table's name. Raises ``SnapshotUnusable``."""
+    return rows_in(read_blocks(chunks), names)
+
+
+def rows_in(blocks: Iterable[Block], names: Collection[str]) -> Iterator[tuple[str, list[Any]]]:
+    """Like ``read_rows``, for the result of ``read_blocks``."""
     by_number = {bytes((number,)): table.name for number, table in enumerate(BEFORE_CHUNKS)}
-    for block in _before_chunks(read_blocks(chunks)):
+    for block in _before_chunks(blocks):
         name = by_number.get(bytes(block.content[:1]), "")
         if block.kind == ROWS and name in names:
             with _decoding(f"the rows in {block.location} cannot be read"):

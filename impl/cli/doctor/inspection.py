@@ -20,6 +20,7 @@ from typing import Literal, TypeAlias
 import msgspec
 
 from impl.chat.node.data_directory import stored_databases
+from impl.chat.node.write_times import time_of_copy, time_of_database
 from impl.chat.rules.accounts import EVERY_NAME
 from impl.chat.store.database import StateUnusable, open_read_only
 from impl.node.disk.copies import Inventory
@@ -121,6 +122,10 @@ class Report(msgspec.Struct):
     has_accounts: bool = False  # the cluster was bootstrapped by a release that has accounts
     is_reachable: bool | None = None  # from other machines; None without a configuration
     is_registration_open: bool | None = None  # None if unknown
+    # The Unix time of the last write up to each of these indexes; None if it is unknown.
+    applied_time_ms: int | None = None
+    recoverable_time_ms: int | None = None
+    reached_time_ms: int | None = None
 
     def mark_damaged(self, advice: str) -> None:
         self.verdict = "damaged"
@@ -171,6 +176,7 @@ def examine(directory: Path, *, compare_state: bool = False, program: Path | Non
         _examine_snapshots(disk, directory / SNAPSHOTS_FOLDER, report)
         report.applied_index, report.state_problem = _applied_index(directory / STATE_FILE)
         if report.applied_index is not None:
+            report.applied_time_ms = time_of_database(directory / STATE_FILE)
             report.needs_sessions = _holds(directory / STATE_FILE, NEEDS_SESSIONS)
             report.is_registration_open = _holds(directory / STATE_FILE, REGISTRATION_IS_OPEN)
         try:
@@ -293,9 +299,12 @@ def _examine_copies(disk: RealDisk, directory: Path, report: Report) -> None:
     database = directory / STATE_FILE
     with suppress(StateUnusable, LogDamaged):  # the report says already that the database or the owner is unreadable
         identity = report.identity or read_owner(disk, directory)
-        inventory = Inventory(disk, directory, identity, partial(stored_databases, database, database))
-        report.recoverable_index = inventory.copies()[0].end.log_index
+        inventory = Inventory(disk, directory, identity, partial(stored_databases, database, database), time_of_copy)
+        best = inventory.copies()[0]
+        report.recoverable_index = best.end.log_index
+        report.recoverable_time_ms = time_of_copy(best)
         report.reached_index = inventory.reached.log_index
+        report.reached_time_ms = inventory.time_at(inventory.reached)
 
 
 def _check_snapshots(directory: Path, report: Report) -> None:

@@ -16,6 +16,7 @@ from impl.cli.path_limits import check_path_length
 from impl.raft.messages import Configuration
 from impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning
 from impl.runtime.config import ConfigError, NodeConfig, is_configured_by_environment, is_reachable, load_config
+from impl.runtime.entry_time import describe_entry
 from impl.runtime.output import EXIT_FAILED, EXIT_USAGE, print_confirmation, print_error, print_result
 from impl.storage.disk import RealDisk
 from impl.storage.errors import DiskFull, StorageError
@@ -93,13 +94,15 @@ def _state_lines(report: Report) -> Iterator[str]:
             f"  snapshot {snapshot.name}: entry {snapshot.index}, term {snapshot.term}, {snapshot.size_bytes:,} bytes, "
             f"{state}"
         )
-    if report.recoverable_index is not None:
-        yield f"  best copy: up to entry {report.recoverable_index} of at least {report.reached_index}"
+    if report.recoverable_index is not None and report.reached_index is not None:
+        recoverable = describe_entry(report.recoverable_index, report.recoverable_time_ms)
+        reached = describe_entry(report.reached_index, report.reached_time_ms)
+        yield f"  best copy: up to {recoverable}; the node had reached at least {reached}"
     if report.pins:
         yield f"  pins: records the directories of {report.pins} peers"
 
     if report.applied_index is not None:
-        yield f"  chat.db: applied up to entry {report.applied_index} at least"
+        yield f"  chat.db: applied up to {describe_entry(report.applied_index, report.applied_time_ms)} at least"
     if report.state_differences == []:
         yield "  chat.db: every row matches the snapshot and the log"
         yield "    not checked: other nodes, and damage from before the snapshot; run `telegraft cluster compare`"

@@ -16,7 +16,12 @@ MEMBERS = (1, 2, 3)
 
 
 def entry(index, name):
-    return Entry(index, 3, encode_command(CreateUser(f"t-{name}", name, proposed_id=index << 22)))
+    return Entry(index, 3, encode_command(CreateUser(f"t-{name}", name, proposed_id=index * 1000 << 22)))
+
+
+def dated(index):
+    """How an operator is told of that entry."""
+    return f"entry {index} (2025-01-01 00:00:{index:02} UTC)"
 
 
 def config(tmp_path, node_id, cluster="after"):

@@ -2,6 +2,7 @@
 
 import errno
 import os
+import re
 import sqlite3
 from contextlib import closing, suppress
 from itertools import count
@@ -9,11 +10,12 @@ from itertools import count
 import pytest
 
 from impl.chat.node.data_directory import DATABASE, open_chat_directory
+from impl.chat.snowflake import EPOCH_MS
 from impl.cli.backup import save
 from impl.cli.doctor.inspection import examine
 from impl.cli.init import format_node
 from impl.cli.recover import NOTHING_LOST, recover
-from impl.cli.tests.stopped_nodes import MEMBERS, config, entry, stopped_follower, users_in
+from impl.cli.tests.stopped_nodes import MEMBERS, config, dated, entry, stopped_follower, users_in
 from impl.node.backups.offline_backup import PartialCopy
 from impl.node.backups.restore import CannotRestore, check_backup
 from impl.raft.configuration import encode_configuration, initial_configuration
@@ -59,12 +61,20 @@ def test_repeated_damage_and_starts_cost_the_survivor_nothing(tmp_path):
 def test_partial_copy_fails_a_backup_and_is_reported_by_a_recovery(tmp_path, capfd):
     node = member(tmp_path)
     damage_and_start(node, 4)
-    with pytest.raises(PartialCopy, match="after entry 3 are lost"):
+    with pytest.raises(PartialCopy, match=re.escape(f"after {dated(3)} are lost")):
         save(node, tmp_path / "saved")
     assert not [*tmp_path.glob("saved*")]
 
-    recover([node], tmp_path / "saved")
-    assert f"after entry 3 are lost: {node.data_dir} had reached entry 5" in capfd.readouterr().out
+    report = examine(node.data_dir)
+    assert report.applied_time_ms == report.recoverable_time_ms == EPOCH_MS + 3000
+    assert report.reached_time_ms == EPOCH_MS + 5000
+
+    for _ in range(2):  # the second finds the file
+        recover([node], tmp_path / "saved")
+        output = capfd.readouterr().out
+        assert f"the writes up to {dated(3)}" in output
+        assert f"after {dated(3)} are lost: {node.data_dir}" in output
+        assert f"had reached {dated(5)}" in output
     assert users_in(tmp_path, tmp_path / "saved") == 3
 
 
@@ -90,7 +100,7 @@ def test_existing_file_restores_further_nodes_unless_they_hold_more(tmp_path):
     ahead = member(tmp_path, 2)
     recover([behind], tmp_path / "saved")
     assert examine(behind.data_dir / "damaged-1").last_index == 4
-    with pytest.raises(CannotRestore, match="reaches entry 5"):
+    with pytest.raises(CannotRestore, match=re.escape(f"reaches {dated(5)}")):
         recover([ahead], tmp_path / "saved")
 
     new = config(tmp_path, 3, "old")
@@ -235,12 +245,13 @@ def test_backup_of_a_truncated_log_succeeds_only_if_the_database_has_the_rest(tm
         save(node, tmp_path / "saved")
         assert users_in(tmp_path, tmp_path / "saved") == 5
     else:
-        with pytest.raises(PartialCopy, match="after entry 2 are lost"):
+        with pytest.raises(PartialCopy, match=re.escape(f"after {dated(2)} are lost")):
             save(node, tmp_path / "saved")
 
 
 @pytest.mark.parametrize(
-    ("marker_bytes", "loss"), [(32, "had reached entry 5"), (12, "is unknown"), (20, "is unknown"), (0, "is unknown")]
+    ("marker_bytes", "loss"),
+    [(32, "had reached entry 5 (time unknown)"), (12, "is unknown"), (20, "is unknown"), (0, "is unknown")],
 )
 def test_recovery_from_an_existing_file_says_what_is_lost(tmp_path, capfd, marker_bytes, loss):
     save(member(tmp_path, 2, stored=3), tmp_path / "saved")
@@ -259,7 +270,7 @@ def test_sole_voter_that_continues_after_a_loss_keeps_its_size(tmp_path, capfd):
     cut_log(node, 4)
     open_chat_directory(RealDisk(), node, node.data_dir / DATABASE).close()
     save(node, tmp_path / "saved")
-    assert "the writes in its last 4 entries are lost" in capfd.readouterr().err
+    assert f"the writes in its last 4 entries, made after {dated(5)}, are lost" in capfd.readouterr().err
 
 
 def test_damaged_position_before_the_log_is_no_other_history(tmp_path):
@@ -399,5 +410,5 @@ def test_database_is_used_without_a_log_and_an_identity(tmp_path, capfd):
     for file in (*node.data_dir.glob("log*"), *node.data_dir.glob("identity*")):
         file.unlink()
     recover([node], tmp_path / "saved")
-    assert "Any writes after entry 4 are lost" in capfd.readouterr().out
+    assert f"Any writes after {dated(4)} are lost" in capfd.readouterr().out
     assert users_in(tmp_path, tmp_path / "saved") == 4

@@ -16,9 +16,11 @@ from impl.chat.store.database import Origin
 from impl.chat.tests.logs import exported
 from impl.cli import certificates
 from impl.cli.backup import CannotSave, save
+from impl.cli.backup import main as backup_main
 from impl.cli.init import format_node
 from impl.cli.restore import CannotRestore, main, restore
-from impl.cli.tests.stopped_nodes import MEMBERS, config, entry, stopped_follower, users_in
+from impl.cli.restore import main as restore_main
+from impl.cli.tests.stopped_nodes import MEMBERS, config, dated, entry, stopped_follower, users_in
 from impl.node.backups.restore import members_of
 from impl.node.environment import Environment
 from impl.node.membership.peer_verification import PeerVerifier
@@ -314,7 +316,7 @@ def test_an_offline_backup_uses_a_received_snapshot_that_is_ahead_of_the_log(tmp
 def test_offline_backup_uses_the_database_where_the_log_has_lost_entries(tmp_path, capsys):
     save(stopped_follower(tmp_path, stored=0, applied=2), tmp_path / "saved")
     assert users_in(tmp_path, tmp_path / "saved") == 2
-    assert "Any writes after entry 2 are lost" in capsys.readouterr().err
+    assert f"Any writes after {dated(2)} are lost" in capsys.readouterr().err
 
 
 @pytest.mark.long
@@ -410,3 +412,14 @@ def test_restore_uses_the_given_disk(tmp_path, backup):
 
     with pytest.raises(CannotRestore, match="read-only"):
         restore(config(tmp_path, 1), backup, disk=ReadOnlyDisk())
+
+
+@pytest.mark.long
+def test_backup_and_restore_give_the_time_of_the_last_write(tmp_path, capfd, monkeypatch):
+    monkeypatch.setattr("impl.cli.backup.load_config", lambda _: stopped_follower(tmp_path))
+    assert backup_main(tmp_path / "saved", "", None, fresh=False, offline=True) == 0
+    assert f"everything up to {dated(5)}" in capfd.readouterr().out
+
+    monkeypatch.setattr("impl.cli.restore.load_config", lambda _: config(tmp_path, 2))
+    assert restore_main(None, tmp_path / "saved", same_name=False) == 0
+    assert f"Writes after {dated(5)} are lost" in capfd.readouterr().out

@@ -75,6 +75,7 @@ async def test_recovery_joins_damaged_logs_and_reports_what_none_has(tmp_path, l
 
     recovered = recover(Journal(), directories, tmp_path / "backup")
     assert bool(recovered.losses) == (kept < len(ITEMS))
+    assert all(" UTC) are lost" in loss for loss in recovered.losses)
     restore(tmp_path / "backup", node_id=1, peers={1: "127.0.0.1:1"}, data_dir=tmp_path / "new", same_name=True)
     async with alone(tmp_path / "new") as node:
         assert await retried(node.query) == ITEMS[:kept]

@@ -13,12 +13,22 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from impl.node.disk.copies import Copy, FindDatabases, Inventory, StateUnreadable, no_databases, ranked_copies
+from impl.node.disk.copies import (
+    Copy,
+    FindDatabases,
+    Inventory,
+    StateUnreadable,
+    TimeOfCopy,
+    no_databases,
+    no_time,
+    ranked_copies,
+)
 from impl.raft.configuration import all_voters
 from impl.raft.divergence import conflict
 from impl.raft.messages import Base, NodeId
 from impl.raft.quorum import has_majority
 from impl.runtime.config import ConfigError
+from impl.runtime.entry_time import describe_entry
 from impl.storage.disk import Disk
 from impl.storage.errors import NotFormatted, StorageError
 from impl.storage.identity import Identity, lock_directory
@@ -51,6 +61,7 @@ def inventories_of(
     directories: Sequence[Path],
     databases_in: Callable[[Path], FindDatabases] = lambda _: no_databases,
     owner_of: Callable[[Disk, Path], Identity] = read_owner,
+    time_of: TimeOfCopy = no_time,
 ) -> Iterator[list[Inventory]]:
     """Lock and read the directories of nodes of one cluster. Raises ``StorageError`` or ``ConfigError``."""
     with ExitStack() as stack:
@@ -61,7 +72,7 @@ def inventories_of(
             except NotFormatted as error:
                 raise ConfigError(f"{directory} is not the data directory of a node: check the path") from error
             stack.callback(lock_directory(disk, directory).release)
-            inventories.append(Inventory(disk, directory, identity, databases_in(directory)))
+            inventories.append(Inventory(disk, directory, identity, databases_in(directory), time_of))
         _check_one_cluster(inventories)
         _check_one_history(inventories)
         yield inventories
@@ -91,8 +102,9 @@ def _check_one_history(inventories: Sequence[Inventory]) -> None:
         has_diverged = one.integrity.diverged and not other.integrity.diverged and other.reached > one.reached
         if would_lose or has_diverged or conflict(one.integrity.landmarks, other.integrity.landmarks):
             raise ConfigError(
-                f"{one.directory} (up to entry {one.end.index}) and {other.directory} (up to entry {other.end.index}) "
-                f"have different histories, as after a rollback. {CHOOSE_HISTORY}"
+                f"{one.directory} and {other.directory} have different histories, as after a rollback. The first ends "
+                f"at {one.describe(Position.of(one.end))}, and the second at {other.describe(Position.of(other.end))}. "
+                f"{CHOOSE_HISTORY}"
             )
 
 
@@ -118,8 +130,9 @@ def save_best_copy(
         if not index:
             break
         if copy.end < newest.reached and not accepts_partial:
+            loss = known_loss(describe_entry(index, newest.time_of(copy)), newest)
             raise PartialCopy(
-                f"{places} holds only a partial copy. {known_loss(copy.end, newest)} Back up another node, or recover "
+                f"{places} holds only a partial copy. {loss} Back up another node, or recover "
                 "what is left: `telegraft recover`, or recover() for an embedded node"
             )
         with suppress(StateUnreadable):
@@ -132,30 +145,30 @@ def _latest_end(inventories: Sequence[Inventory]) -> Base:
     return max((inventory.end for inventory in inventories), key=Position.of)
 
 
-def known_loss(end: Position, newest: Inventory) -> str:
-    return (
-        f"The writes after entry {end.log_index} are lost: {newest.directory} had reached entry "
-        f"{newest.reached.log_index}."
-    )
+def known_loss(last_kept: str, newest: Inventory) -> str:
+    """Describe the loss of what a node had after the entry ``last_kept``, which ``describe_entry`` has named."""
+    return f"The writes after {last_kept} are lost: {newest.directory} had reached {newest.describe(newest.reached)}."
 
 
 def _losses(copy: Copy, newest: Inventory, inventories: Sequence[Inventory]) -> Iterator[str]:
     marks = [mark for inventory in inventories for mark in inventory.integrity.marks.values()]
     committed_index = max((mark.index for mark in marks), default=0)
+    last_kept = describe_entry(copy.end.log_index, newest.time_of(copy))
     if copy.end < newest.reached:
-        yield known_loss(copy.end, newest)
+        yield known_loss(last_kept, newest)
     elif copy.end.log_index < committed_index:
-        yield f"The writes after entry {copy.end.log_index} are lost: a peer had committed entry {committed_index}."
+        yield f"The writes after {last_kept} are lost: a peer had committed {describe_entry(committed_index, None)}."
     elif unaccounted := _unaccounted_majority(inventories):
         names = ", ".join(f"node {node_id}" for node_id in unaccounted)
         yield (
-            f"Any writes after entry {copy.end.log_index} are lost. There may have been some, because the end of the "
+            f"Any writes after {last_kept} are lost. There may have been some, because the end of the "
             f"log is unknown for {names}."
         )
 
     if copy.state.database is not None:
+        last_applied = describe_entry(copy.state.position.log_index, newest.time_of(Copy(copy.state, [])))
         yield (
-            f"The state up to entry {copy.state.position.log_index} comes from {copy.state.database}, which has no "
+            f"The state up to {last_applied} comes from {copy.state.database}, which has no "
             "checksums, so a damaged text in it would go unnoticed."
         )
     for inventory in inventories:

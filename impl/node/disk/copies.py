@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from impl.raft.log import RaftLog
 from impl.raft.messages import Base, Entry
+from impl.runtime.entry_time import describe_entry
 from impl.storage.codec import frame_seed
 from impl.storage.disk import Disk
 from impl.storage.errors import LogDamaged, OrphanedNodeFiles, SnapshotDamaged, StorageError, disk_operation
@@ -83,6 +84,14 @@ class Copy(NamedTuple):
         return any(span.term != term for span in self.spans if span.first <= index <= span.last)
 
 
+TimeOfCopy: TypeAlias = Callable[[Copy], int | None]
+"""Returns the Unix time in milliseconds of a copy's last write, if it is known. Only the application can read it."""
+
+
+def no_time(copy: Copy) -> int | None:
+    return None
+
+
 def ranked_copies(states: Iterable[StoredState], spans: Sequence[Span], *, is_strict: bool = False) -> list[Copy]:
     """Continue each state as far as possible, and return the copies, the best first.
 
@@ -104,8 +113,14 @@ class Inventory:
     """
 
     def __init__(
-        self, disk: Disk, directory: Path, identity: Identity, find_databases: FindDatabases = no_databases
+        self,
+        disk: Disk,
+        directory: Path,
+        identity: Identity,
+        find_databases: FindDatabases = no_databases,
+        time_of: TimeOfCopy = no_time,
     ) -> None:
+        self.time_of = time_of
         self._disk = disk
         self.directory = directory
         self.identity = identity
@@ -150,6 +165,25 @@ class Inventory:
 
     def copies(self) -> list[Copy]:
         return ranked_copies(self.states, self.spans)
+
+    def time_at(self, end: Position) -> int | None:
+        """Return the time of the last write up to ``end``, if a copy or a piece of a log ends there."""
+        copies = self.copies()
+        for copy in copies:
+            if copy.end == end:
+                return self.time_of(copy)
+
+        # A piece after a gap cannot be replayed, but it shows when the lost writes were made.
+        best = copies[0]
+        for span in self.spans:
+            if span.end == end and end > best.end:
+                time_ms = self.time_of(Copy(best.state, [*best.spans, span]))
+                has_later_write = time_ms != self.time_of(best)
+                return time_ms if has_later_write else None
+        return None
+
+    def describe(self, end: Position) -> str:
+        return describe_entry(end.log_index, self.time_at(end))
 
     def contradicts(self, copy: Copy) -> bool:
         """Return whether a copy has certainly replaced entries that this node has committed."""

@@ -24,7 +24,7 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
-from impl.node.disk.copies import FindDatabases, no_databases
+from impl.node.disk.copies import FindDatabases, TimeOfCopy, no_databases, no_time
 from impl.node.disk.log_repair import LogRepair
 from impl.node.state_machine import StateMachine
 from impl.raft.configuration import all_voters
@@ -98,12 +98,14 @@ def open_directory(
     stored_index: Callable[[Identity], int] = lambda identity: 0,
     limits: Limits = DEFAULT_LIMITS,
     find_databases: FindDatabases = no_databases,
+    time_of: TimeOfCopy = no_time,
 ) -> OpenDirectory[M]:
     """Open and recover the configured data directory. Raises ``StorageError``, and any error of the callbacks.
 
     ``open_machine`` receives the log's base and entries and a function that reads the newest snapshot, if any. It must
     return a state machine whose applied index lies within that log. ``stored_index`` returns the applied index of the
-    state that the application keeps on disk, and ``find_databases`` offers that state for a repair.
+    state that the application keeps on disk, and ``find_databases`` offers that state for a repair. If that
+    loses writes, ``time_of`` dates the loss.
     """
     identity = check_owner(disk, config)
     for _ in range(MAX_REPAIRS):
@@ -118,7 +120,7 @@ def open_directory(
         try:
             if isinstance(damage, SnapshotDamaged):
                 set_damaged_snapshot_aside(SnapshotStore(disk, config.data_dir / SNAPSHOTS_FOLDER, identity), damage)
-            elif not LogRepair(disk, config, identity, find_databases, limits).run(damage):
+            elif not LogRepair(disk, config, identity, find_databases, limits, time_of).run(damage):
                 open_machine = _in_initial_state(open_machine)
         finally:
             lock.release()

@@ -6,12 +6,12 @@ peers send the rest. A node that has never had a peer continues from its databas
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 import structlog
 from msgspec.structs import replace
 
-from impl.node.disk.copies import Copy, FindDatabases, StateUnreadable, StoredState, ranked_copies
+from impl.node.disk.copies import Copy, FindDatabases, StateUnreadable, StoredState, TimeOfCopy, no_time, ranked_copies
 from impl.raft.configuration import all_voters, initial_configuration
 from impl.raft.messages import Base, HardState
 from impl.runtime import log_events
@@ -36,13 +36,20 @@ class LogRepair:
     """One attempt to repair a stopped node's log. The caller must hold the directory's lock."""
 
     def __init__(
-        self, disk: Disk, config: NodeConfig, identity: Identity, find_databases: FindDatabases, limits: Limits
+        self,
+        disk: Disk,
+        config: NodeConfig,
+        identity: Identity,
+        find_databases: FindDatabases,
+        limits: Limits,
+        time_of: TimeOfCopy = no_time,
     ) -> None:
         directory = config.data_dir
         self._disk = disk
         self._config = config
         self._identity = identity
         self._limits = limits
+        self._time_of = time_of
         self._integrity = IntegrityFile(disk, directory)
         self._salvage = Salvage(disk, directory, segment_names(disk, directory), identity)
         self._databases = [
@@ -56,6 +63,7 @@ class LogRepair:
         self._snapshots = SnapshotStore(disk, directory / SNAPSHOTS_FOLDER, identity, has_accounts=has_accounts)
         newest = self._snapshots.newest_intact()
         base = newest.base if newest is not None else self._salvage.initial_base()
+        self._newest = newest
         self._is_base_known = base is not None
         self._base = base or self._configured_base()
 
@@ -69,8 +77,11 @@ class LogRepair:
             return Base(configuration=initial_configuration(self._config.voters))
         return Base()
 
+    def _read_snapshot(self) -> Iterable[bytes] | None:
+        return self._snapshots.open(self._newest.base) if self._newest is not None else None
+
     def _copies(self, *databases: StoredState) -> list[Copy]:
-        states = (StoredState(Position.of(self._base)), *databases)
+        states = (StoredState(Position.of(self._base), self._read_snapshot), *databases)
         return ranked_copies(states, self._salvage.spans(), is_strict=not self._is_sole_voter)
 
     def run(self, damage: LogDamaged | EntriesLost | SnapshotNeeded) -> bool:
@@ -127,7 +138,14 @@ class LogRepair:
         if salvage.may_lack_end:
             folder = folder_for_segments(self._disk, self._config.data_dir)
             lost_entries = max(salvage.lost_end.log_index - copy.end.log_index, 0)
-            self._integrity.save(replace(self._integrity.stored, unrepaired=folder.name, lost_entries=lost_entries))
+            loss = replace(
+                self._integrity.stored,
+                unrepaired=folder.name,
+                lost_entries=lost_entries,
+                kept_index=copy.end.log_index,
+                kept_time_ms=self._time_of(copy),
+            )
+            self._integrity.save(loss)
         self._replace_log(base, copy, damage)
 
     def _replace_log(self, base: Base, copy: Copy, damage: StorageError) -> None:

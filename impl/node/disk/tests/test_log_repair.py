@@ -171,12 +171,15 @@ async def test_sole_voter_with_a_damaged_last_write_serves_with_a_lasting_alarm(
     async with chatting(tmp_path, 1) as chat:
         texts = await chat.send_many(chat.leader, "early", 2)
         machine = chat.cluster.machines[1]
+        sent_at = (await machine.execute(chat.query)).items[-1].sent_at
+        kept = f"made after entry {chat.leader.status().last_index} ({sent_at:%Y-%m-%d %H:%M:%S} UTC)"
         await chat.cluster.stop(1)
         flip_last_write(machine.disk, Random(1))
         for _ in range(2):
             node = await chat.cluster.start(1)
             await trio.sleep(1)
             assert (await chat.texts(node), alarms(chat.cluster)) == (texts, {1: ["log-end-lost"]})
+            assert kept in node.raft.alarms.details()["log-end-lost"]
             await chat.cluster.stop(1)
         machine.disk.rename(DATA_DIR / "damaged-log-1", DATA_DIR.parent / "inspected")
         await chat.cluster.start(1)

@@ -1,0 +1,16 @@
+"""Names a log entry for an operator, who needs its time to know which writes a copy holds or has lost."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from datetime import UTC, datetime
+
+
+def describe_entry(index: int, time_ms: int | None) -> str:
+    """Name an entry, with the cluster's Unix time at the last write up to it."""
+    if not index:
+        return "entry 0 (before the first write)"
+    if time_ms is not None:
+        with suppress(ValueError, OverflowError, OSError):  # a damaged database can hold any number
+            return f"entry {index} ({datetime.fromtimestamp(time_ms // 1000, UTC):%Y-%m-%d %H:%M:%S} UTC)"
+    return f"entry {index} (time unknown)"
