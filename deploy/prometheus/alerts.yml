@@ -191,13 +191,19 @@ groups:
           description: The search index is too far behind. Check the node's CPU and free disk space.
 
       - alert: TelegraftFileQuotaNearLimit
-        expr: max by (job) (telegraft_server_file_used_bytes / (telegraft_server_file_quota_bytes > 0)) > 0.9
+        # Version 0.6.0 reports only the configured quota. A low disk can reduce the effective one to 0.
+        expr: >-
+          count by (job) (
+            telegraft_server_file_used_bytes >= 0.9 * (telegraft_server_file_effective_quota_bytes or telegraft_server_file_quota_bytes)
+            and telegraft_server_file_quota_bytes > 0
+          )
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: Telegraft cluster {{ $labels.job }} has used over 90% of its quota for files
           description: >-
-            Once it is full, new files are refused. Remove old files or raise `file_quota_mib` (see `telegraft manual chat/files`).
+            Once it is full, new files are refused. Remove old files, raise `file_quota_mib`, or enlarge a low disk
+            (see `telegraft manual chat/files`).
 
       - alert: TelegraftCertificateExpiresSoon
         expr: telegraft_server_certificate_remaining_seconds < 30 * 86400

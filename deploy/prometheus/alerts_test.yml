@@ -692,4 +692,26 @@ tests:
             exp_annotations:
               summary: Telegraft cluster telegraft has used over 90% of its quota for files
               description: >-
-                Once it is full, new files are refused. Remove old files or raise `file_quota_mib` (see `telegraft manual chat/files`).
+                Once it is full, new files are refused. Remove old files, raise `file_quota_mib`, or enlarge a low disk
+                (see `telegraft manual chat/files`).
+
+  - name: TelegraftFileQuotaNearLimit, where a low disk leaves no quota
+    interval: 10s
+    input_series:
+      - series: telegraft_server_file_used_bytes{job="telegraft", instance="a"}
+        values: 0x81
+      - series: telegraft_server_file_quota_bytes{job="telegraft", instance="a"}
+        values: 1000x81
+      - series: telegraft_server_file_effective_quota_bytes{job="telegraft", instance="a"}
+        values: 500x40 0x40
+    alert_rule_test:
+      - {alertname: TelegraftFileQuotaNearLimit, eval_time: 6m, exp_alerts: []}
+      - alertname: TelegraftFileQuotaNearLimit
+        eval_time: 13m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: telegraft}
+            exp_annotations:
+              summary: Telegraft cluster telegraft has used over 90% of its quota for files
+              description: >-
+                Once it is full, new files are refused. Remove old files, raise `file_quota_mib`, or enlarge a low disk
+                (see `telegraft manual chat/files`).

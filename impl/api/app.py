@@ -61,6 +61,7 @@ def create_app(
         push=getattr(service, "push_settings", None),
         max_file_bytes=max_file_mib * 2**20,
         file_quota_bytes=file_quota_mib * 2**20,
+        file_quotas=getattr(service, "file_quotas", None),
     )
     authenticator = authenticator or Authenticator(service, request_timeout_s=request_timeout_s)
 

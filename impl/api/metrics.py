@@ -126,6 +126,10 @@ def _node(node: ChatStatistics, status: NodeStatus) -> Iterator[Metric]:
         "telegraft_server_files": ("Stored files and unsent uploads.", node.machine.files),
         "telegraft_server_file_used_bytes": ("Bytes of files and uploads.", node.machine.file_bytes),
         "telegraft_server_file_quota_bytes": ("This node's quota for files; 0 if they are off.", node.file_quota_bytes),
+        "telegraft_server_file_effective_quota_bytes": (
+            "The quota for files that this node's disk allows. The leader's is in effect.",
+            node.effective_file_quota_bytes,
+        ),
         "telegraft_push_subscriptions": ("Push subscriptions; 0 except on the leader.", node.push.subscriptions),
         "telegraft_push_subscriptions_unusable": ("Those that the leader's options rule out.", node.push.unusable),
         "telegraft_disk_wal_bytes": ("Bytes in the segments of the log.", persistence.log.bytes),

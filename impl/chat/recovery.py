@@ -292,6 +292,8 @@ def replayed(
         try:
             while batch := _next_batch(missing):
                 copy.apply(batch)
+                while copy.needs_purge and not is_hollow:  # or the copy would need space for every file in the log
+                    copy.purge_files()
         finally:
             copy.plugin = None  # it belongs to the caller
         if copy.applied_index != index:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
+import msgspec
 import trio
 
 from impl.chat.commands import Command, FoundMessages, Reply, Write, in_session
@@ -31,6 +32,13 @@ class ChatService(Protocol):
 
 
 # --- optional methods of a service -------------------------------------------------------------------------------
+
+
+class FileQuotas(msgspec.Struct, frozen=True):
+    """The limit on the total size of files, as a service's optional method ``file_quotas`` returns it."""
+
+    configured_bytes: int
+    effective_bytes: int  # less if the disk is low
 
 
 def leadership_of(service: ChatService) -> Callable[[], Leadership]:

@@ -42,7 +42,7 @@ def usage(cluster: ClusterOption = None, username: UserOption = None, as_json: J
 
     from impl.cli.user_client import check_user, open_client, report_failure
     from impl.client.errors import TelegraftError
-    from impl.ui.files import format_size
+    from impl.ui.files import format_quota, format_size
 
     try:
         check_user(username)
@@ -53,7 +53,7 @@ def usage(cluster: ClusterOption = None, username: UserOption = None, as_json: J
 
     if as_json:
         raise typer.Exit(print_result(json.dumps(msgspec.structs.asdict(space))))
-    limits = f"quota {format_size(space.quota_bytes)}, at most {format_size(space.max_file_bytes)} per file"
+    limits = f"quota {format_quota(space)}, at most {format_size(space.max_file_bytes)} per file"
     if not space.quota_bytes:
         limits = "new files are turned off, because file_quota_mib is 0"
     raise typer.Exit(print_result(f"{_amount(space.files, space.used_bytes)}; {limits}"))

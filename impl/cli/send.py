@@ -125,7 +125,7 @@ def _attachments(client: SyncClient, paths: Sequence[str], stdin_name: str) -> I
             except OSError as error:
                 raise Unsendable(f"cannot attach {path!r}: {error.strerror}") from error
             files.append((name, copy))
-        with explain_full_quota(usage.used_bytes, usage.quota_bytes):
+        with explain_full_quota(usage):
             yield files
 
 

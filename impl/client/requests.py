@@ -338,8 +338,9 @@ class FileUsage(msgspec.Struct, frozen=True):
 
     files: int  # including unsent uploads
     used_bytes: int
-    quota_bytes: int  # 0 if new files are refused
+    quota_bytes: int  # as configured; 0 if files are turned off
     max_file_bytes: int
+    effective_quota_bytes: int | None = None  # less than the quota if the disk is low; None from version 0.6.0
 
 
 class PushSettings(msgspec.Struct, frozen=True):

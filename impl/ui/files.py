@@ -8,6 +8,7 @@ from typing import IO, Final
 
 from impl.chat.commands import CHUNK_BYTES
 from impl.client.errors import RequestRejected, Unsendable
+from impl.client.requests import FileUsage
 
 _UNITS: Final = (("GiB", 2**30), ("MiB", 2**20), ("KiB", 2**10))
 
@@ -17,6 +18,14 @@ def format_size(size_bytes: int) -> str:
         if size_bytes >= unit_bytes:
             return f"{size_bytes / unit_bytes:,.1f} {unit}"
     return f"{size_bytes} B"
+
+
+def format_quota(usage: FileUsage) -> str:
+    """Return the quota that is in effect, and the reason if it is not the configured one."""
+    configured = format_size(usage.quota_bytes)
+    if usage.effective_quota_bytes is None or usage.effective_quota_bytes >= usage.quota_bytes:
+        return configured
+    return f"{format_size(usage.effective_quota_bytes)} (reduced from {configured} by low disk space)"
 
 
 def copy_for_upload(name: str, source: IO[bytes], copy: IO[bytes], max_bytes: int) -> None:
@@ -32,7 +41,7 @@ def copy_for_upload(name: str, source: IO[bytes], copy: IO[bytes], max_bytes: in
 
 
 @contextmanager
-def explain_full_quota(used_bytes: int, quota_bytes: int) -> Iterator[None]:
+def explain_full_quota(usage: FileUsage) -> Iterator[None]:
     """Reword a refusal for lack of space, because a node gives the same one if files are turned off."""
     try:
         yield
@@ -40,10 +49,10 @@ def explain_full_quota(used_bytes: int, quota_bytes: int) -> Iterator[None]:
         if error.reply.reason != "file-quota-full":
             raise
         detail = "Files are turned off on this server. Send a link, or ask an administrator to raise file_quota_mib."
-        if quota_bytes:
+        if usage.quota_bytes:
             detail = (
-                f"The server's quota or disk has no room; files use {format_size(used_bytes)} of "
-                f"{format_size(quota_bytes)}. Delete messages with files, or ask an administrator to free space."
+                f"The server's quota or disk has no room; files use {format_size(usage.used_bytes)} of "
+                f"{format_quota(usage)}. Delete messages with files, or ask an administrator to free space."
             )
         raise RequestRejected(
             error.reply, attempts=error.attempts, node=error.node, detail=detail, txn_id=error.txn_id

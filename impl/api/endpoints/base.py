@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from functools import cached_property, partial
@@ -23,7 +23,7 @@ from impl.chat.chunk_window import ChunkWindow
 from impl.chat.commands import RULES_V7, Command, DoneInPart, ForgetTexts, Page, Reply, is_write
 from impl.chat.commands.replies import masks_stored_response
 from impl.chat.push.settings import PushSettings
-from impl.chat.service import ChatService
+from impl.chat.service import ChatService, FileQuotas
 from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.http.limits import LOGIN_LIMIT_PER_ACCOUNT, LOGIN_LIMIT_PER_ADDRESS, RETRY_AFTER_S
 from impl.http.problems import TOO_MANY_WRITES, Problem
@@ -65,7 +65,9 @@ class Context:
     """None while Web Push is off."""
     max_file_bytes: int = field(kw_only=True)
     file_quota_bytes: int = field(kw_only=True)
-    """Only reported. The leader's own option decides."""
+    """Reported if the service has no ``file_quotas``."""
+    file_quotas: Callable[[Consistency], Awaitable[FileQuotas]] | None = None
+    """Returns the leader's quota for files."""
 
     def now_ms(self) -> int:
         """Return the cluster's Unix time."""

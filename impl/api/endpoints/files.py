@@ -41,13 +41,14 @@ from impl.api.routing import Operation
 from impl.chat import commands
 from impl.chat.chunk_window import Slot
 from impl.chat.commands import CHUNK_BYTES
+from impl.chat.service import FileQuotas
 from impl.http import problems
 from impl.http.application import Receive, Response, Scope, Send
 from impl.http.downloads import ByteRange, describe_download
 from impl.http.header_formats import BINARY_MEDIA_TYPE, ID_MAX
 from impl.http.limits import CHUNK_TIMEOUT_S
 from impl.http.problems import Problem
-from impl.node.service import NotDone, OutcomeUnknown
+from impl.node.service import Consistency, NotDone, OutcomeUnknown
 
 log = structlog.get_logger("telegraft.http")
 
@@ -65,9 +66,31 @@ class FileEndpoints(EndpointGroup):
         """Begin an upload, and reserve its space. Then put its chunks, and list it in the `files` of a message."""
         self._check_size(body.size)
         command = commands.BeginUpload(actor, chat, txn_id, body.name, body.size)
-        with self._context.chunk_window.timing_round_trip():
-            begun = await self._execute(command, commands.UploadBegun)
+        begun = await self._begin(self._execute(command, commands.UploadBegun))
         return schemas.upload(command, begun)
+
+    async def _begin(self, request: Awaitable[commands.UploadBegun]) -> commands.UploadBegun:
+        """Await the beginning of an upload. If it is refused on a low disk, name the quota that is in effect."""
+        try:
+            with self._context.chunk_window.timing_round_trip():
+                return await request
+        except Problem as problem:
+            if problem.kind is not problems.FILE_QUOTA_FULL:
+                raise
+            quotas = await self._file_quotas("linearizable")
+            if quotas.effective_bytes < quotas.configured_bytes:
+                problem.detail = (
+                    f"Low disk space has reduced the cluster's quota for files from {quotas.configured_bytes:,} to "
+                    f"{quotas.effective_bytes:,} bytes (see GET /v1/files/usage). Delete messages with files, or ask "
+                    "an administrator to free space or enlarge the disks."
+                )
+            raise
+
+    async def _file_quotas(self, consistency: Consistency) -> FileQuotas:
+        context = self._context
+        if context.file_quotas is None:
+            return FileQuotas(context.file_quota_bytes, context.file_quota_bytes)
+        return await context.file_quotas(consistency)
 
     def _check_size(self, size: int) -> None:
         max_bytes = self._context.max_file_bytes
@@ -150,8 +173,7 @@ class FileEndpoints(EndpointGroup):
         # The transaction id itself is left for the message.
         upload_txn_id = "upload-" + hashlib.sha256(txn_id.encode("ascii")).hexdigest()
         begin = commands.BeginUpload(actor, chat, upload_txn_id, name, body.size)
-        with self._context.chunk_window.timing_round_trip():
-            begun = await self._transfer_step(begin, commands.UploadBegun, costs.WRITE)
+        begun = await self._begin(self._transfer_step(begin, commands.UploadBegun, costs.WRITE))
         upload = schemas.upload(begin, begun)
 
         try:
@@ -264,11 +286,13 @@ class FileEndpoints(EndpointGroup):
     async def file_usage(self, actor: Caller, consistency: ConsistencyParameter) -> schemas.FileUsage:
         """Get the space that the cluster's files take, and the limits."""
         usage = await self._execute(commands.FindFileUsage(actor), commands.FileUsage, consistency)
+        quotas = await self._file_quotas(consistency)
         return schemas.FileUsage(
             files=usage.files,
             used_bytes=usage.used_bytes,
-            quota_bytes=self._context.file_quota_bytes,
+            quota_bytes=quotas.configured_bytes,
             max_file_bytes=self._context.max_file_bytes,
+            effective_quota_bytes=quotas.effective_bytes,
         )
 
     @Operation("GET", "/v1/files", problems=(problems.NOT_AN_ADMINISTRATOR,))

@@ -281,8 +281,9 @@ class Granted(Body):
 class FileUsage(Body):
     files: int = Field(ge=0, description="The number of stored files and unsent uploads.")
     used_bytes: int = Field(ge=0, description="Their total size.")
-    quota_bytes: int = Field(ge=0, description="The limit on that total; 0 if new files are refused.")
+    quota_bytes: int = Field(ge=0, description="The configured limit on that total; 0 if files are turned off.")
     max_file_bytes: int = Field(ge=0, description="The limit on one file.")
+    effective_quota_bytes: int = Field(ge=0, description="The limit in effect: less than `quota_bytes` on a low disk.")
 
 
 class StoredFile(Body):

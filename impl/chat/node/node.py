@@ -51,6 +51,7 @@ from impl.chat.node.chunk_writes import UPLOAD_COMMANDS, ChunkWrites
 from impl.chat.node.claims import Claims
 from impl.chat.node.data_directory import DATABASE, is_disk_full, open_configured
 from impl.chat.node.file_quota import FileQuota
+from impl.chat.node.file_space import FileSpaceMeter
 from impl.chat.node.id_clock import IdClock
 from impl.chat.node.large_queries import MAY_BE_LARGE, LargeQueries
 from impl.chat.node.link_queries import LINK_QUERIES, query_links
@@ -89,6 +90,7 @@ from impl.runtime.event_loop import Wakeup, current_time
 
 BATCH_KIND = 4
 CHUNK_KIND = 5
+FILE_QUOTA_KIND = 6
 PRESENCE_KIND = 100
 """Kinds of messages between nodes. The numbers are part of the wire format."""
 
@@ -122,6 +124,7 @@ class ChatStatistics(NodeStatistics, frozen=True):
     startup_rebuilds: int = 0  # 1 if the database differed from the log when this process started
     file_quota_bytes: int = 0  # as configured
     push: PushStatistics = msgspec.field(default_factory=PushStatistics)
+    effective_file_quota_bytes: int = 0  # as this node's disk allows
 
 
 class ChatNode:
@@ -196,8 +199,8 @@ class ChatNode:
         self._auth: AuthBootstrap = AuthBootstrap(raft, disk, opened.snapshots, claims)
         self._search = SearchWorker(raft.applier, environment)
         self._erasure = LogEraser(raft, self._id_clock.applied_ms, self._search.erase_before)
-        self._file_quota: FileQuota = FileQuota(raft, environment.free_bytes)
-        self._log_shortener = LogShortener(raft)
+        self._file_quota: FileQuota = FileQuota(raft, FILE_QUOTA_KIND, environment.free_bytes)
+        self._log_shortener = LogShortener(raft, self._file_quota, FileSpaceMeter(raft, opened.snapshots))
         self._purge_wakeup = Wakeup()
         self._chunks: ChunkWrites = ChunkWrites(raft, CHUNK_KIND, self._versions.check)
         self._large_queries = LargeQueries(raft, environment.thread_pool(1))
@@ -224,6 +227,7 @@ class ChatNode:
         # The rest of ``ChatService`` and ``ClusterService``, bound directly because some run for every request.
         self.cluster_time_ms = raft.clock.now_ms
         self.refuses_users = self._auth.refuses_users
+        self.file_quotas = self._file_quota.in_effect
         self.leadership = raft.leadership
         self.overload = raft.overload
         self.cluster = raft.cluster
@@ -374,6 +378,7 @@ class ChatNode:
             search_backlog=self._search.status.backlog,
             startup_rebuilds=self._startup_rebuilds,
             file_quota_bytes=self.config.file_quota_bytes,
+            effective_file_quota_bytes=self._file_quota.own().effective_bytes,
             push=msgspec.structs.replace(self._push.statistics),
         )
 

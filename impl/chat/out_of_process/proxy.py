@@ -237,6 +237,7 @@ class StateMachineProxy(BaseStateMachine):
         if status.statistics.applied_index >= self.applied_index:
             self.progress = status.statistics
             self.needs_purge = status.statistics.needs_purge
+            self.reusable_bytes = status.statistics.reusable_bytes
             self.push_change_index = status.statistics.push_change_index
             self.uncommitted = status.uncommitted
             self.needs_sessions = status.needs_sessions

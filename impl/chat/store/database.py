@@ -497,7 +497,12 @@ def size_bytes(connection: sqlite3.Connection) -> int:
 
 def used_bytes(connection: sqlite3.Connection) -> int:
     """Return the size of the database without its free pages, which no check reads."""
-    return size_bytes(connection) - read_pragma(connection, "freelist_count") * read_pragma(connection, "page_size")
+    return size_bytes(connection) - free_page_bytes(connection)
+
+
+def free_page_bytes(connection: sqlite3.Connection) -> int:
+    """Return the size of the pages that SQLite reuses before it enlarges the file."""
+    return read_pragma(connection, "freelist_count") * read_pragma(connection, "page_size")
 
 
 def check_structure(connection: sqlite3.Connection) -> None:

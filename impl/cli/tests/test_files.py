@@ -10,7 +10,9 @@ import pytest
 from typer.testing import CliRunner
 
 from impl.api.app import create_app
+from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat import commands
+from impl.chat.service import FileQuotas
 from impl.cli import files
 from impl.cli.app import app
 from impl.client.tests.threaded import threaded_nodes
@@ -72,6 +74,18 @@ def test_unusable_file_is_named_before_anything_is_uploaded(team):
         result = team.run(f"send CHAT --user ann {arguments}")
         assert result.exit_code == 2
         assert cause in result.stderr
+
+
+def test_usage_and_refusal_name_the_quota_that_a_low_disk_leaves(request, monkeypatch):
+    async def file_quotas(_service, _consistency):
+        return FileQuotas(2**31, 0)
+
+    monkeypatch.setattr(InMemoryService, "file_quotas", file_quotas, raising=False)
+    team = request.getfixturevalue("team")
+    team.service.file_quota_bytes = 0
+    quota = "0 B (reduced from 2.0 GiB by low disk space)"
+    assert f"quota {quota}" in team.run("files usage --user ann").stdout
+    assert quota in team.run("send CHAT --user ann --file - --name a", stdin=b"tea").stderr
     assert team.ann.file_usage().files == 0
 
 

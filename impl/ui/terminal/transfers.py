@@ -69,12 +69,12 @@ class Transfers:
         usage = await self._chats.retry(self._client.file_usage)
         with tempfile.TemporaryFile() as copy:
             await trio.to_thread.run_sync(_copy_regular_file, path, copy, usage.max_file_bytes, abandon_on_cancel=True)
-            with explain_full_quota(usage.used_bytes, usage.quota_bytes):
+            with explain_full_quota(usage):
                 return await self._send(chat_id, path.name, copy, txn_id)
 
     async def send_long_text(self, chat_id: int, text: str, *, txn_id: str) -> Posted:
         usage = await self._chats.retry(self._client.file_usage)
-        with explain_full_quota(usage.used_bytes, usage.quota_bytes):
+        with explain_full_quota(usage):
             return await self._send(chat_id, LONG_TEXT_NAME, text.encode(), txn_id)
 
     async def _send(self, chat_id: int, name: str, content: bytes | IO[bytes], txn_id: str) -> Posted:

@@ -19,11 +19,13 @@ export async function filesSection(context) {
   }
 
   const { files, used_bytes: used, quota_bytes: quota, max_file_bytes: max } = usage;
-  const share = quota ? `${formatSize(used)} of ${formatSize(quota)}` : formatSize(used);
+  const effective = usage.effective_quota_bytes ?? quota; // version 0.6.0 does not report it
+  const reduction = effective < quota ? ` Low disk space has reduced the quota from ${formatSize(quota)}.` : "";
+  const share = quota ? `${formatSize(used)} of ${formatSize(effective)}` : formatSize(used);
   const limit = quota ? `A file can have up to ${formatSize(max)}.` : "New files are turned off.";
   return section(
-    quota > 0 && h("progress", { max: quota, value: used, "aria-label": "Space used" }),
-    h("p", { className: "note" }, `${share} used by ${plural(files, "file")}. ${limit}`),
+    effective > 0 && h("progress", { max: effective, value: used, "aria-label": "Space used" }),
+    h("p", { className: "note" }, `${share} used by ${plural(files, "file")}. ${limit}${reduction}`),
     files > 0 && h("div", null, h("button", { onclick: () => removeOld(context) }, "Remove old files"), actionButton("List files", () => showFiles(context))),
   );
 }
