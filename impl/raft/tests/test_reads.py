@@ -293,6 +293,17 @@ def test_d6_4_1_no_lease_from_before_a_change_of_the_cluster() -> None:
     assert slow.step(Read((7,), lease=True, now_ms=1001)).reads == [], "nor from a round that was out by then"
 
 
+def test_a_read_waits_for_no_voter_that_a_change_has_left_out() -> None:
+    core = committed(leader(started()), 2, 3)
+    committed_round = core.leader.round
+    reconfigured(core, (1, 2, 3), (1,))
+    flushed(core)
+    core.step(Read((7,)))
+    effects = acknowledge(core, 2, core.log.last_index, round=committed_round)
+    assert not core.configuration.joint
+    assert [ready.token for ready in effects.reads] == [7]
+
+
 def test_d6_4_1_a_follower_has_no_lease() -> None:
     core = follower(lease_ms=LEASE_MS)
     effects = core.step(Read((7,), lease=True, now_ms=0))
