@@ -47,7 +47,7 @@ class _RoundTrips:
 
     samples_s: deque[float] = field(default_factory=lambda: deque(maxlen=MAX_SAMPLES))
     next_ping_s: float = -math.inf
-    next_sample_s: float = -math.inf  # earlier pings give no sample
+    next_sample_s: float = -math.inf  # earlier pings can only shorten the last sample
 
 
 class Pings:
@@ -119,11 +119,16 @@ class Pings:
     def _measure(self, reply: Ping) -> None:
         # Samples do not overlap, so one pause of either process spoils only one of them.
         round_trips = self._peers.get(reply.source)
-        if round_trips is None or reply.sent_s < round_trips.next_sample_s:
+        if round_trips is None:
             return
         now_s = current_time()
-        round_trips.next_sample_s = max(now_s, reply.sent_s + SAMPLE_INTERVAL_S)
-        round_trips.samples_s.append(now_s - reply.sent_s)
+        samples_s = round_trips.samples_s
+        if reply.sent_s >= round_trips.next_sample_s:
+            round_trips.next_sample_s = max(now_s, reply.sent_s + SAMPLE_INTERVAL_S)
+            samples_s.append(math.inf)
+        samples_s[-1] = min(samples_s[-1], now_s - reply.sent_s)
+        if samples_s[-1] >= self._max_round_trip_s:
+            round_trips.next_ping_s = now_s  # if the cause was a pause, the next reply corrects the sample
         self._update_alarm()
 
     def _is_conclusive(self, samples_s: deque[float]) -> bool:
