@@ -45,7 +45,8 @@ SEE_MANUAL = "(see `telegraft manual operations/recovery`)"
 
 _WITHOUT_MAJORITY = (
     "If the whole cluster has no leader or cannot serve, start the missing voters. If half or more of the voters are "
-    f"fenced, without a state or gone for good, {Action.RECOVER} instead"
+    f"fenced, without a state or gone for good, {Action.RECOVER} instead, with `telegraft recover` or, if embedded, "
+    "recover()"
 )
 
 FENCED = AlarmKind(
