@@ -1,5 +1,6 @@
 """Recovery from a lost majority, and what subscribers see of a restore: real nodes and files, in virtual time."""
 
+import shutil
 import sqlite3
 from contextlib import asynccontextmanager, closing
 
@@ -15,6 +16,7 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import DATABASE_VERSION, FORMAT_4_USER_VERSION, Origin, read_pragma
 from impl.cli.backup import save
 from impl.cli.init import format_node
+from impl.cli.recover import recover
 from impl.cli.restore import restore
 from impl.node.tests.scripted_cluster import ScriptedCluster, ScriptedMachine, ask
 from impl.storage.disk import RealDisk
@@ -77,8 +79,16 @@ class ClusterOnDisk(ScriptedCluster):
         async with super().running():
             await self.settled()
             yield self
-            for node_id in self.nodes:
-                await self.stop(node_id)
+            await self.stop_all()
+
+    async def stop_all(self):
+        for node_id in self.nodes:
+            await self.stop(node_id)
+
+    async def start_all(self):
+        for node_id in self.machines:
+            self._read_incarnation(node_id)
+            await self.start(node_id)
 
     async def back_up(self, node_id, name):
         await self.settled()
@@ -153,6 +163,55 @@ async def test_one_survivor_keeps_an_acknowledged_write_that_it_did_not_know_to_
         for node in new.nodes.values():
             assert await chat.texts(node) == ["acknowledged", "later"]
         assert len(set(new.digests().values())) == 1
+
+
+@pytest.mark.nightly_except("0-True")
+@pytest.mark.parametrize("is_started_first", [False, True])
+@pytest.mark.parametrize("leaders_turn", [0, 2])
+async def test_volume_snapshots_taken_seconds_apart_are_recovered(
+    tmp_path, virtual_clock, leaders_turn, is_started_first
+):
+    async with ClusterOnDisk(tmp_path / "nodes", 3).running() as cluster:
+        chat = await Chat().create(cluster)
+        leader, *order = await cluster.by_role()
+        order.insert(leaders_turn, leader)
+        texts = []
+        for machine in order:
+            for _ in range(4):
+                texts.append(f"second {len(texts)}")
+                await chat.say(cluster, texts[-1])
+                await trio.sleep(1)
+            volume = machine.config().data_dir
+            shutil.copytree(volume, tmp_path / "snapshots" / volume.name)  # atomic, because no node runs meanwhile
+        await chat.say(cluster, "after the last snapshot")
+
+        await cluster.stop_all()
+        configs = [cluster.config(node_id) for node_id in cluster.machines]
+        for config in configs:
+            shutil.rmtree(config.data_dir)
+            shutil.copytree(tmp_path / "snapshots" / config.data_dir.name, config.data_dir)
+
+        if is_started_first:
+            await cluster.start_all()
+            await trio.sleep(10)
+            assert ["fenced" in machine.node.status().alarms for machine in order] == [True, True, False]
+            assert not any(node.status().leader_id for node in cluster.nodes.values())
+            await cluster.stop_all()
+
+        # As on separate machines: the first node gets copies of the other directories, and the others get its file.
+        first, *others = configs
+        copies = [shutil.copytree(other.data_dir, tmp_path / "copies" / other.data_dir.name) for other in others]
+        recover([first], tmp_path / "chat.backup", copies)
+        for other in others:
+            recover([other], tmp_path / "chat.backup")
+
+        await cluster.start_all()
+        await chat.say(cluster, "recovered")
+        await cluster.settled()
+        for machine in order:
+            assert await chat.texts(machine.node) == [*texts, "recovered"]
+            assert machine.node.status().alarms == {}
+        assert len(set(cluster.digests().values())) == 1
 
 
 async def test_positions_that_a_restore_has_lost_are_rejected_by_every_node(tmp_path, virtual_clock):
