@@ -6,7 +6,7 @@ import os
 import pytest
 import trio
 
-from impl.chat.commands import CustomCommand, CustomQuery
+from impl.chat.commands import CustomCommand, CustomQuery, SetAdministrator
 from impl.chat.rules import plugin as plugin_rules
 from impl.chat.tests.custom import KV
 from impl.node.integrity.tests.state_damage import TEXT, alter, rebuilt, send_and_commit
@@ -65,6 +65,15 @@ async def test_snapshot_repairs_damage_if_the_log_has_plugin_commands(tmp_path, 
         node = await restart_without_database(chat.cluster)
         assert await chat.texts(node) == [TEXT]
         assert await first_value(node) == "acknowledged"
+
+
+async def test_node_that_requires_login_reads_the_recorded_effects_but_a_stranger_cannot(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1, logs_in=True, state_machine=KV) as chat:
+        await put(chat.leader, "first")
+        await ask(chat.leader, SetAdministrator(chat.user, chat.user, True))
+
+        await download(chat.leader)
+        assert (await chat.cluster.machines[1].http("GET", "/v1/state-machine/digests")).status_code == 401
 
 
 @pytest.mark.parametrize("chat_process", ["none", "separate"])
