@@ -249,7 +249,7 @@ def test_a_database_opens_with_all_rows_and_stays_in_its_format(name: str, versi
         assert listed == machine.database.conn.execute(is_open).fetchall() != []
         assert machine.database.conn.execute("PRAGMA user_version").fetchone() == (version,)
     created = [event.get("creating") for event in events]
-    assert created == [*FORMAT_5_SCHEMA, None, *FORMAT_6_SCHEMA, None, *ADDITIONS[9], None]
+    assert created == [*FORMAT_5_SCHEMA, None, *FORMAT_6_SCHEMA, None, *ADDITIONS[9], None, *ADDITIONS[10], None]
 
 
 @pytest.mark.nightly_except("format_1", "format_7")

@@ -213,7 +213,7 @@ class RequestDispatcher(Application):
             tokens = socket_authorization(head) or tokens
         caller = await self._authenticator.authenticate(tokens) if tokens else None
         if operation.admin_only:
-            await self._authenticator.check_operator(caller, changes=operation.method != "GET")
+            await self._authenticator.check_operator(caller, operation.permission, changes=operation.method != "GET")
         return caller
 
     def _batch_units(self, content: bytes) -> int:

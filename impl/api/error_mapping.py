@@ -20,6 +20,7 @@ from impl.chat.commands import (
     CancelUpload,
     Command,
     CreateJoinLink,
+    MayBackUp,
     ReadChunk,
     Rejected,
     Reply,
@@ -96,6 +97,8 @@ COMMAND_REJECTIONS: Mapping[tuple[type, str], str] = {
     (CreateJoinLink, "not-a-member"): "A join link leads only to chats of which its issuer is a member. Check the "
     "ids, or join the chats first.",
     (CreateJoinLink, "not-allowed"): "A join link cannot lead to a direct chat, or list a chat twice.",
+    (MayBackUp, "out-of-scope"): "This API token cannot take a backup. An administrator creates one with the scope "
+    "backup: `telegraft auth token LABEL --backup`.",
     (ReadChunk, "no-such-file"): "No message of this chat has this file: it was deleted, or is not sent yet. GET "
     "/v1/chats/{chat}/timeline lists the messages with their files.",
 }

@@ -27,6 +27,7 @@ from impl.api import costs
 from impl.api.common_headers import caching_headers
 from impl.api.cross_site import SAFE_METHODS
 from impl.api.request_body import BodyStream
+from impl.chat.commands import MayBackUp, MayOperate
 from impl.http import problems as kinds
 from impl.http.header_formats import USER_HEADER
 from impl.http.limits import BODY_MAX_BYTES, BODY_TIMEOUT_S
@@ -86,6 +87,7 @@ class Operation:
     is_webhook: bool = False  # the token is in the path
     is_public: bool = False  # needs no authentication
     admin_only: bool = False  # requires an administrator, once one exists
+    permission: type[MayOperate | MayBackUp] = MayOperate  # the query that checks ``admin_only``
     is_deprecated: bool = False
     cache_control: str = NO_STORE  # on success
     cost: costs.Cost = _USUAL_COST  # by default that of a write, a list or another read

@@ -337,18 +337,25 @@ def make_token(
     webhook: Annotated[
         bool, typer.Option("--webhook", help="Only allow posting to --chat, at /v1/webhooks/TOKEN.")
     ] = False,
+    backup: Annotated[
+        bool, typer.Option("--backup", help="Only allow `telegraft backup`. It ends with your administrator role.")
+    ] = False,
 ) -> None:
     """Create and print an API token for the user of TELEGRAFT_TOKEN. It is read-only by default.
 
     Examples:
         telegraft auth token builds --post --days 90
         telegraft auth token alerts --webhook --chat 1234567
+        telegraft auth token nightly --backup
     """
-    scopes = [scope for scope, is_chosen in (("post", post), ("write", write), ("webhook", webhook)) if is_chosen]
+    flags = {"post": post, "write": write, "webhook": webhook, "backup": backup}
+    scopes = [scope for scope, is_chosen in flags.items() if is_chosen]
     if len(scopes) > 1:
-        raise typer.BadParameter("use only one of --post, --write and --webhook")
+        raise typer.BadParameter("use only one of --post, --write, --webhook and --backup")
     if webhook and chat is None:
         raise typer.BadParameter("--webhook requires --chat")
+    if backup and chat is not None:
+        raise typer.BadParameter("a backup holds all chats: use --backup without --chat")
 
     body: dict[str, object] = {"label": label, "scope": scopes[0] if scopes else "read"}
     body |= {} if chat is None else {"chat_id": str(chat)}
@@ -416,6 +423,8 @@ def require(username: Username, cluster: ClusterOption = None) -> None:
 @app.command()
 def demote(username: Username, cluster: ClusterOption = None) -> None:
     """Revoke a user's administrator role. The last administrator cannot be demoted.
+
+    The reset codes, join links and backup tokens that the user issued stop working.
 
     Examples:
         telegraft auth demote bob

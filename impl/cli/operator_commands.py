@@ -473,6 +473,9 @@ def backup(
 ) -> None:
     """Save a snapshot of a node's state for `telegraft restore`.
 
+    If login is required, set TELEGRAFT_TOKEN to an administrator's session or a token from `telegraft auth token
+    LABEL --backup`.
+
     Examples:
         telegraft backup chat.backup --cluster http://10.0.0.1:8101
         telegraft backup chat.backup --config node.toml

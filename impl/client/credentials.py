@@ -28,7 +28,7 @@ class Session(msgspec.Struct, frozen=True):
     label: str
     is_this: bool  # whether this is the session of the request
     idle_s: int  # seconds since its last recorded use
-    scope: str = "all"  # for an API token: "read", "post", "write" or "webhook"
+    scope: str = "all"  # for an API token: "read", "post", "write", "webhook" or "backup"
     chat_id: int | None = None  # the only chat in which an API token is valid
     ends_in_s: int | None = None  # seconds until an API token expires; None if it has no fixed lifetime
 

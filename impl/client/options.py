@@ -11,7 +11,7 @@ import httpx2
 
 from impl.client.credentials import Credentials
 
-Scope: TypeAlias = Literal["read", "post", "write", "webhook"]
+Scope: TypeAlias = Literal["read", "post", "write", "webhook", "backup"]
 """What an API token may do."""
 
 Role: TypeAlias = Literal["moderator", "member", "owner"]

@@ -24,12 +24,16 @@ from impl.client.exchange import HttpResponse
 from impl.http import header_formats
 from impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
 from impl.node.service import Consistency
+from impl.runtime.formats import CHAT_VERSIONS
 
 _TXN_ID = re.compile(header_formats.TXN_ID_PATTERN)
 _BATCH_BODY = b'{"messages":[%b]}'
 
 Decode: TypeAlias = Callable[[bytes], Any]
 """Decodes the body of a 2xx response. Raises ``ValueError`` or ``msgspec.MsgspecError``."""
+
+NEW_ROUTES_SINCE = CHAT_VERSIONS[9].commands
+"""The last released schema version that added routes."""
 
 
 class Request(NamedTuple):
@@ -44,7 +48,7 @@ class Request(NamedTuple):
     decode: Decode
     has_txn_id: bool = False  # so the server recognizes a retry
     send: commands.Send | None = None  # the message, if the request may join a batch
-    is_new_route: bool = False  # nodes of the previous release lack it
+    is_new_route: bool = False  # nodes of an earlier release lack it
     txn_id: str | None = None  # for errors; None for a batch
     is_chunk: bool = False  # of an upload
     is_continuing: bool = False  # part of a transfer that has already had its turn in the client's queue
@@ -112,7 +116,7 @@ def build_request(
         decode=decode or decoder_for(declared.replies),
         has_txn_id="txn_id" in fields,
         txn_id=fields.get("txn_id"),
-        is_new_route=declared.since == commands.SCHEMA_VERSION,
+        is_new_route=declared.since >= NEW_ROUTES_SINCE,
     )
 
 

@@ -28,7 +28,7 @@ CHAT_VERSIONS: Final = {
     7: ChatVersions(database=8, snapshot=7, commands=7),  # unchanged
     8: ChatVersions(database=8, snapshot=7, commands=7),  # the time of the last scrub, which earlier releases ignore
     9: ChatVersions(database=9, snapshot=8, commands=8),  # files, bots, notification levels, push, join links
-    10: ChatVersions(database=9, snapshot=8, commands=8),  # unchanged
+    10: ChatVersions(database=10, snapshot=9, commands=9),  # backup tokens
 }
 """By format."""
 

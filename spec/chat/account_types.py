@@ -30,8 +30,8 @@ class Session(NamedTuple):
     ends_ms: int = 0  # log time at which an API token expires; 0: never
 
 
-NARROW_SCOPES = ("post", "webhook")
-"""The scopes that allow only some writes; see ``sessions.scope_allows``."""
+NARROW_SCOPES = ("post", "webhook", "backup")
+"""The scopes that allow only some requests; see ``sessions.scope_allows``."""
 
 UNKNOWN_ISSUER = 0
 
@@ -283,7 +283,13 @@ class FindRegistration(NamedTuple):
 
 
 class MayOperate(NamedTuple):
-    """Query whether the actor may change the cluster's membership and copy its data."""
+    """Query whether the actor may inspect the cluster and change its membership."""
+
+    actor: int
+
+
+class MayBackUp(NamedTuple):
+    """Query whether the actor may copy all of the cluster's data."""
 
     actor: int
 
@@ -410,6 +416,7 @@ AccountQuery: TypeAlias = (
     | ListSessions
     | FindRegistration
     | MayOperate
+    | MayBackUp
     | ListPushSubscriptions
     | ListJoinLinks
     | FindJoinLink

@@ -23,6 +23,10 @@ ends when any administrator does.
 one chat. No token can change passwords, sessions or administrators. It has no idle timeout, since a program may be
 silent for months.
 
+*Backup tokens.* A token with the scope "backup" allows ``MayBackUp`` and nothing else, and no other token allows that.
+A backup holds every private chat, so only an administrator can create such a token, even where login is not required.
+It ends, for good, when its user stops being an administrator.
+
 *Closing an account* removes everything stored about the user: name, password, sessions, and the stored responses for
 creating a user of that name. The user leaves its chats, and those it owns get a new owner. Its messages remain, with an
 id that no longer belongs to a user. The name is never reused, because people would mistake the new user for the old one
@@ -75,6 +79,7 @@ from spec.chat.account_types import (
     ListSessions,
     LogIn,
     MakeToken,
+    MayBackUp,
     MayOperate,
     OfferClaim,
     RecordPushes,
@@ -214,7 +219,7 @@ def query(state: State, command: AccountQuery) -> Reply:
             return find_session(state, command)
         case ListSessions():
             return list_sessions(state, command)
-        case MayOperate():
+        case MayOperate() | MayBackUp():
             return administrators.may_operate(state, command)
         case FindRegistration():
             return find_registration(state)

@@ -19,6 +19,7 @@ from spec.chat.account_types import (
     ClaimAdministration,
     Done,
     IssueResetCode,
+    MayBackUp,
     MayOperate,
     OfferClaim,
     Reply,
@@ -66,7 +67,7 @@ def claim_administration(state: State, command: ClaimAdministration) -> tuple[St
     return without_claims(state)._replace(administrators=state.administrators | {command.actor}), Done()
 
 
-def may_operate(state: State, command: MayOperate) -> Done | Rejected:
+def may_operate(state: State, command: MayOperate | MayBackUp) -> Done | Rejected:
     if not may_administer(state, command.actor):
         return Rejected("not-an-administrator", 0)
     return Done()
@@ -88,14 +89,16 @@ def set_administrator(state: State, command: SetAdministrator) -> tuple[State, R
 
 
 def demote(state: State, user_id: int) -> State:
-    """Revoke a user's administrator role, and end the password reset codes and join links that the user issued."""
+    """Revoke a user's administrator role, and end the reset codes, join links and backup tokens that it issued."""
     if user_id not in state.administrators:
         return state
 
     issuers = {user_id, UNKNOWN_ISSUER}  # a code without a recorded issuer may be this user's
     codes = tuple(code._replace(ends_ms=0) if code.issuer in issuers else code for code in state.reset_codes)
     links = tuple(link for link in state.join_links if link.issuer != user_id)
-    return state._replace(administrators=state.administrators - {user_id}, reset_codes=codes, join_links=links)
+    sessions = tuple(session for session in state.sessions if session.user_id != user_id or session.scope != "backup")
+    administrators = state.administrators - {user_id}
+    return state._replace(administrators=administrators, reset_codes=codes, join_links=links, sessions=sessions)
 
 
 def issue_reset_code(state: State, command: IssueResetCode) -> tuple[State, Reply]:

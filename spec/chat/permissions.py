@@ -413,7 +413,7 @@ def deletion_follows_roles(c: Constants, state: State) -> bool:
 
 
 def narrow_tokens_change_no_rights(c: Constants, state: State) -> bool:
-    # Holds if every action leaves the service unchanged when it is sent with a "post" or "webhook" token.
+    # Holds if every action leaves the service unchanged when it is sent with a token of a narrow scope.
     # It is enough to check the states in which every user is a member, because they cover every role.
     if len(state.members) < c.users:
         return True
@@ -455,7 +455,7 @@ def properties(c: Constants) -> Sequence[Property]:
         Always("FormerMemberCanReturn", "a user who left a private chat may rejoin", former_members_can_return),
         Always("ChatCanBeAdministered", "a chat with members has an owner who can act", chat_can_be_administered),
         Always("DeletionFollowsRoles", "only who can remove a member deletes its messages", deletion_follows_roles),
-        Always("NarrowTokenOnlyPosts", "a post or webhook token changes no rights", narrow_tokens_change_no_rights),
+        Always("NarrowTokenOnlyPosts", "a narrow token changes no rights", narrow_tokens_change_no_rights),
         EachStep("OwnerIsStable", "only the owner's own command changes the owner", only_the_owner_gives_up_the_chat),
         EachStep("JoiningIsVoluntary", "nobody is made a member by someone else", only_joining_makes_a_member),
         Terminal("NoDeadlock", "somebody can act until all accounts are closed", lambda c, state: not state.accounts),

@@ -15,6 +15,7 @@ from spec.chat.account_types import (
     ListSessions,
     LogIn,
     MakeToken,
+    MayBackUp,
     Password,
     RedeemResetCode,
     Reply,
@@ -79,6 +80,8 @@ def may_administer(state: State, user_id: int) -> bool:
 
 def scope_allows(session: Session, request: Request) -> bool:
     """Return whether the session has the rights for this request. A login session may do all but pose as a bot."""
+    if session.scope == "backup":
+        return isinstance(request, MayBackUp) and not session.only_chat  # a backup holds all chats
     if session.scope == "webhook":
         return isinstance(request, chat.Send | chat.SendAsBot) and request.chat_id == session.only_chat
     if isinstance(request, chat.SendAsBot):
@@ -148,6 +151,8 @@ def log_in(state: State, command: LogIn) -> tuple[State, Reply]:
 
 def make_token(state: State, command: MakeToken) -> tuple[State, Reply]:
     """Create an API token for the actor. A retry, recognized by its secret, gets the token that it created before."""
+    if command.scope == "backup" and command.actor not in state.administrators:
+        return state, Rejected("not-an-administrator", 0)
     existing = session_with_secret(state, command.secret)
     if existing is not None:
         return state, SessionOpened(existing.session_id)

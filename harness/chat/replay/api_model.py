@@ -907,7 +907,8 @@ def responses_at_last(q: Question, states: Sequence[State], response: Json) -> I
     if q.operation.admin_only:
         # The specification covers only who may use an operator's endpoint, not what it returns.
         operator = q.actor if q.session_id else 0
-        yield _NO_PROBLEM | _permission(q, state, account.MayOperate(operator))
+        query = account.MayBackUp(operator) if name == "download_snapshot" else account.MayOperate(operator)
+        yield _NO_PROBLEM | _permission(q, state, query)
     elif name in QUERIES:
         yield _NO_PROBLEM | QUERIES[name](q, state)
     else:

@@ -40,6 +40,7 @@ def required_names(*, is_secured: bool) -> list[str]:
     """Return the names of the commands and queries that must be accepted in a run."""
     exempt: list[type] = [account_types.CorrectClock]  # only after most clocks were set back
     exempt.append(file_types.ExpireUploads)  # only after a day
+    exempt.append(account_types.MayBackUp)  # only the operator of a simulation takes backups
     exempt += [account_types.SubscribePush, *OF_PUSH_SENDER]  # push is off
     if not is_secured:  # only a cluster that requires login from its start has claims
         exempt += [account_types.AskForSessions, account_types.OfferClaim, *ADMINISTRATIVE]

@@ -41,7 +41,7 @@ SUBSCRIPTIONS = ("events", "socket", "sync")
 CONFIRMED_BY = {"download_file": commands.Chunk, "export_chat": commands.OwnChat, "export_account": commands.Users}
 """The reply after which a long response goes on from the node's own state."""
 THROTTLED = {*CHECKED_PASSWORDS, *NEW_PASSWORDS, "claim_administration", "join_offer"}
-LOOKUPS = (commands.FindSession, commands.UseSession, commands.MayOperate)
+LOOKUPS = (commands.FindSession, commands.UseSession, commands.MayOperate, commands.MayBackUp)
 """The commands with which a node finds out who the caller is."""
 
 

@@ -130,6 +130,7 @@ RULES: dict[str, list[Probe]] = {
     ],
     "make_token": [
         _invalid("body", "", {"label": "a", "scope": "webhook"}, "chat_id"),
+        _invalid("body", "", {"label": "a", "scope": "backup", "chat_id": "1"}, "chat_id"),
         Probe("body", "", {"label": "a", "chat_id": TOO_LARGE}, 404),
     ],
     "post_to_webhook": _probes("path", "token", ["x", "%C3%A9", "a%20b", f"tgs_1_{'a' * 43}"], 401),

@@ -193,6 +193,36 @@ def test_settings_default_to_the_post_scope_and_manage_webhooks(team):
     assert ann.errors == []
 
 
+def test_settings_offer_backup_tokens_only_to_administrators(team):
+    ann = team.ann
+    ann.register()
+    ann.create_chat("alerts")
+    ann.open_settings("API tokens")
+    ann.press("New token")
+    access = ann.page.get_by_role("combobox", name="Access")
+    team.expect(access.locator("option")).to_have_text(["Read and post", "Read only", "Read, post and manage"])
+    ann.press("Cancel")
+
+    ann.press("Administration")
+    ann.fill("Claim secret", next(team.folder.glob("data*/first-administrator")).read_text())
+    ann.press("Become administrator")
+    ann.sees("You are the first administrator.")
+    ann.press("API tokens")
+    ann.press("New token")
+    ann.fill("Label", "nightly")
+    ann.page.get_by_role("combobox", name="Chat").select_option(label="alerts")  # must not be sent
+    access.select_option("backup")
+    team.expect(ann.page.get_by_role("combobox", name="Chat")).to_be_hidden()
+    team.look(ann, "new_backup_token")
+    ann.confirm()
+    assert ann.page.inner_text("[aria-label=Token]") in ann.page.inner_text("[aria-label=Example]")
+    team.look(ann, "backup_token")
+    ann.press("Done")
+    ann.sees("Take backups · Everyone's chats")
+    team.look(ann, "backup_tokens")
+    assert ann.errors == []
+
+
 def look_at_other_views(team):
     ann = team.ann
     ann.open_chat("alerts")

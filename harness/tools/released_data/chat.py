@@ -221,6 +221,14 @@ def _push_subscription(api: Recording, phase: str) -> None:
     api.call(name, "PUT /v1/push/subscription", {"endpoint": f"{api.cluster.urls[1]}/{name}", "keys": keys})
 
 
+def _backup_token(api: Recording, phase: str) -> None:
+    if api.cluster.format < 10:
+        return
+    name = f"backup {phase}"
+    api.tokens[name] = api.call("ann", "POST /v1/tokens", {"label": name, "scope": "backup"})["token"]
+    api.later(name, "GET /v1/users/me/chats", status=403)  # neither ended, nor taken for a token that reads
+
+
 FEATURES = (
     _conversation,
     _invitations_and_bans,
@@ -231,6 +239,7 @@ FEATURES = (
     _notifications,
     _join_links,
     _push_subscription,
+    _backup_token,
 )
 """Add what a new format stores here, for ``api.cluster.format`` from that one on."""
 

@@ -25,6 +25,7 @@ from impl.chat.commands import (
     Command,
     FindSession,
     FoundMessages,
+    MayBackUp,
     MayOperate,
     QueryInSession,
     Rejected,
@@ -105,8 +106,10 @@ class Authenticator:
         caller, until = self._cache.get(authorization[0], (None, 0.0))
         return caller if until > current_time() and len(authorization) == 1 else None
 
-    async def check_operator(self, caller: Caller | None, *, changes: bool) -> None:
-        """Raise ``Problem`` (401 or 403) unless the caller may view or change the cluster.
+    async def check_operator(
+        self, caller: Caller | None, permission: type[MayOperate | MayBackUp], *, changes: bool
+    ) -> None:
+        """Raise ``Problem`` (401 or 403) unless the caller has the permission to view, change or copy the cluster.
 
         Anyone may while no administrator exists. This node may not know of the first administrator yet, and the leader
         accepts every forwarded change, so a change requires a linearizable check. A stale read suffices for viewing, as
@@ -122,14 +125,14 @@ class Authenticator:
 
         timeout_s = self._request_timeout_s
         if caller is not None:
-            reply = await caller.service.execute(MayOperate(caller.user_id), timeout_s=timeout_s)
+            reply = await caller.service.execute(permission(caller.user_id), timeout_s=timeout_s)
         else:
             is_member = status.membership in ("voter", "learner")  # other nodes reject changes anyway
             must_be_current = status.needs_sessions or (changes and is_member)
             consistency: Consistency = "linearizable" if must_be_current else "stale"
-            reply = await self._service.execute(MayOperate(0), timeout_s=timeout_s, consistency=consistency)
+            reply = await self._service.execute(permission(0), timeout_s=timeout_s, consistency=consistency)
         if isinstance(reply, Rejected):
-            raise rejection(reply, None)
+            raise rejection(reply, None, permission)
 
     async def _authenticate(self, token: str) -> Caller:
         """Look up a token in the replicated state and return its caller. Raises ``Problem`` (401) if it is invalid."""

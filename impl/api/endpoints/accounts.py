@@ -96,11 +96,18 @@ class AccountEndpoints(EndpointGroup):
         self._context.account_logins.reset(body.username)
         return _token_response(opened, secret, account.user_id)
 
-    @Operation("POST", "/v1/tokens", status=201, problems=(problems.TOO_MANY_TOKENS, problems.UNKNOWN_CHAT))
+    @Operation(
+        "POST",
+        "/v1/tokens",
+        status=201,
+        problems=(problems.TOO_MANY_TOKENS, problems.UNKNOWN_CHAT, problems.NOT_AN_ADMINISTRATOR),
+    )
     async def make_token(self, actor: Caller, body: schemas.NewToken) -> schemas.SessionOpened:
         """Create an API token with a subset of the caller's permissions, or the token of an incoming webhook."""
         if body.scope == "webhook" and body.chat_id is None:
             raise problems.invalid([("chat_id", "a webhook needs the id of the chat to which it posts")])
+        if body.scope == "backup" and body.chat_id is not None:
+            raise problems.invalid([("chat_id", "a backup holds all chats, so its token cannot be restricted to one")])
         only_chat = 0 if body.chat_id is None else schemas.parse_id(body.chat_id)
         if only_chat is None:
             raise problems.unknown_chat(str(body.chat_id))

@@ -8,6 +8,7 @@ from impl.api import costs, schemas
 from impl.api.endpoints.base import EndpointGroup
 from impl.api.parameters import Fresh
 from impl.api.routing import Operation
+from impl.chat.commands import MayBackUp
 from impl.http import header_formats, problems
 from impl.http.application import Receive, Response, Scope, Send
 from impl.http.limits import CHANGE_TIMEOUT_S, SNAPSHOT_TIMEOUT_S
@@ -82,10 +83,14 @@ class ClusterEndpoints(EndpointGroup):
         problems=(problems.NOT_DONE, problems.NOT_FOUND, problems.FOREIGN_PAGE),
         media_type="application/octet-stream",
         admin_only=True,
+        permission=MayBackUp,
         cost=costs.BACKUP,
     )
     async def download_snapshot(self, fresh: Fresh) -> Response:
-        """Download this node's latest snapshot for `telegraft restore`; with `fresh`, take a new one first."""
+        """Download this node's latest snapshot for `telegraft restore`; with `fresh`, take a new one first.
+
+        It needs an administrator's session, or an API token with the scope `backup`.
+        """
         return _Download(self._cluster, self._context.environment.limits.backup_piece_bytes, fresh=fresh)
 
 

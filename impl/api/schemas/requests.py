@@ -69,10 +69,11 @@ class NewToken(Body):
     """An API token for a program that acts on the caller's behalf."""
 
     label: TokenLabel = Field(description="A label for the token.")
-    scope: Literal["read", "post", "write", "webhook"] = Field(
+    scope: Literal["read", "post", "write", "webhook", "backup"] = Field(
         "read",
         description="`post` also sends, replies, reacts and marks as read. `write` also edits, deletes and manages "
-        "chats. `webhook` reads nothing, and only sends texts to `chat_id`, which it requires.",
+        "chats. `webhook` reads nothing, and only sends texts to `chat_id`, which it requires. `backup` only "
+        "downloads backups. Only an administrator can grant it, and it ends with that role.",
     )
     chat_id: Id | None = Field(None, description="Restricts the token to one chat; by default, all chats.")
     lasts_s: int | None = Field(

@@ -25,7 +25,9 @@ class SessionItem(Body):
     label: Line
     is_this: bool = Field(description="Whether the request was made in this session.")
     idle_s: int = Field(description="Seconds since the last recorded use. Use is recorded once an hour.")
-    scope: Literal["all", "read", "post", "write", "webhook"] = Field(description="`all`, except for API tokens.")
+    scope: Literal["all", "read", "post", "write", "webhook", "backup"] = Field(
+        description="`all`, except for API tokens."
+    )
     chat_id: Id | None = Field(description="The chat to which an API token is restricted; null if unrestricted.")
     ends_in_s: int | None = Field(description="Seconds until an API token expires; null if it has no fixed lifetime.")
 

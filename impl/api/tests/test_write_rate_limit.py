@@ -45,7 +45,8 @@ async def test_every_operation_that_is_described_as_limited_counts(autojump_cloc
     for operation in LIMITED:
         target, body, headers = minimal_request(operation, 8, 9)
         assert (await call(app, operation.method, target, body, headers=headers)).status == 429, operation.endpoint
-    assert {type(command) for command in service.commands} <= {commands.MayOperate, commands.FindSession}
+    lookups = {commands.MayOperate, commands.MayBackUp, commands.FindSession}
+    assert {type(command) for command in service.commands} <= lookups
 
 
 def test_only_health_checks_are_not_limited():

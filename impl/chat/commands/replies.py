@@ -208,7 +208,7 @@ class Session(msgspec.Struct, frozen=True, array_like=True, gc=False):
     label: str  # a name for the device or program
     opened_ms: int  # log time
     used_ms: int  # log time of the last recorded use
-    scope: Literal["", "read", "post", "write", "webhook"] = ""  # of an API token
+    scope: Literal["", "read", "post", "write", "webhook", "backup"] = ""  # of an API token
     only_chat: int = 0  # the only chat in which an API token is valid; 0: all chats of the user
     ends_ms: int = 0  # log time at which an API token expires; 0: never
 

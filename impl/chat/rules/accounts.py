@@ -48,7 +48,7 @@ SESSIONLESS: Final = commands_where(lambda declared: declared.access is Access.A
 """Commands and queries that precede a session or look one up."""
 
 DENIED_TO_TOKENS: Final = commands_where(lambda declared: not declared.tokens)
-"""Commands and queries that no API token permits."""
+"""Commands and queries that the scopes ``read``, ``post`` and ``write`` do not permit."""
 
 NEED_WRITE_SCOPE: Final = commands_where(lambda declared: declared.tokens and declared.is_write)
 """Commands that an API token permits only with the scope ``write``, or in part with ``post``."""
@@ -70,7 +70,8 @@ NO_CHAT: Final = -1
 
 SELECT_SESSION: Final = """
     SELECT session_id, user_id, secret, label, opened_ms, used_ms,
-           coalesce(narrow_scope, scope, ''), coalesce(only_chat, 0), coalesce(ends_ms, 0)
+           iif(session_id IN backup_tokens, 'backup', coalesce(narrow_scope, scope, '')),
+           coalesce(only_chat, 0), coalesce(ends_ms, 0)
     FROM sessions LEFT JOIN programs USING (session_id) LEFT JOIN narrow_scopes USING (session_id)
 """
 
@@ -116,6 +117,8 @@ def permits(session: Session, request: commands.PlainWrite | commands.PlainQuery
         return True
     if session.scope == "webhook":
         return type(request) is commands.Send and request.chat_id == session.only_chat
+    if session.scope == "backup":
+        return type(request) is commands.MayBackUp and not session.only_chat  # a backup holds all chats
 
     if type(request) in DENIED_TO_TOKENS:
         return False
@@ -232,6 +235,9 @@ def log_in(state: State, progress: Progress, command: commands.LogIn, _session_i
 
 def make_token(state: State, progress: Progress, command: commands.MakeToken, _session_id: int) -> Reply:
     """Create an API token, which is a session with a scope. A retry returns the token of the first attempt."""
+    # ``may_administer`` would let anyone prepare a token before login is required.
+    if command.scope == "backup" and command.actor not in load_administrators(state):
+        return Rejected("not-an-administrator", 0)
     if existing := _existing_session(state, command.secret):
         return existing
     unexpired = _drop_expired(state, progress.time_ms, command.actor)
@@ -247,7 +253,11 @@ def make_token(state: State, progress: Progress, command: commands.MakeToken, _s
         "INSERT INTO programs (session_id, scope, only_chat, ends_ms) VALUES (?, ?, ?, ?)",
         (opened.session_id, "write" if command.may_write else "read", only_chat, ends_ms),
     )
-    if command.scope:  # "post" or "webhook", which overrides the scope above
+
+    # A narrow scope overrides the one above.
+    if command.scope == "backup":
+        state.database.conn.execute("INSERT INTO backup_tokens VALUES (?)", (opened.session_id,))
+    elif command.scope:
         state.database.conn.execute("INSERT INTO narrow_scopes VALUES (?, ?)", (opened.session_id, command.scope))
     update_user_version(state.database.conn)
     return opened
@@ -399,11 +409,12 @@ def set_administrator(state: State, _progress: Progress, command: commands.SetAd
 
 
 def demote(state: State, user_id: int) -> None:
-    """Revoke the user's administrator role, if any, and end the reset codes and join links that the user issued."""
+    """Revoke the user's administrator role, if any, and end the reset codes, join links and backup tokens it issued."""
     if state.database.conn.execute("DELETE FROM administrators WHERE user_id = ?", (storable(user_id),)).rowcount:
         state.cache.auth = None
         reset_codes.end_for_issuer(state, user_id)
         state.database.conn.execute("DELETE FROM join_links WHERE issuer = ?", (user_id,))
+        delete_sessions(state, "user_id = ? AND +session_id IN backup_tokens", user_id)  # ``+``: search by the user
 
 
 def set_registration(state: State, _progress: Progress, command: commands.SetRegistration, _session_id: int) -> Reply:
@@ -543,8 +554,8 @@ def find_registration(state: State, _query: commands.FindRegistration) -> comman
     return commands.Registration(not is_registration_closed(state, 0))
 
 
-def may_operate(state: State, query: commands.MayOperate) -> Reply:
-    """Check that the caller may change the cluster's membership and take backups."""
+def may_operate(state: State, query: commands.MayOperate | commands.MayBackUp) -> Reply:
+    """Check that the caller has an operator's rights. ``permits`` has checked the scope of a token."""
     if not may_administer(state, query.actor):
         return Rejected("not-an-administrator", 0)
     return Done()
@@ -571,4 +582,5 @@ HANDLERS: Final[Handlers] = {
     commands.ListSessions: list_sessions,
     commands.FindRegistration: find_registration,
     commands.MayOperate: may_operate,
+    commands.MayBackUp: may_operate,
 }

@@ -85,6 +85,7 @@ FORMAT_BY_TABLE: Final = {
     "followed_chats": 9,
     "push_subscriptions": 9,
     "join_links": 9,
+    "backup_tokens": 10,
 }
 """The replicated tables that came after format 2, and the format that added each."""
 

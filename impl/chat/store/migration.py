@@ -225,11 +225,23 @@ FORMAT_9_SCHEMA: Final[dict[str, tuple[str, ...]]] = {
     ),
 }
 
+FORMAT_10_SCHEMA: Final[dict[str, tuple[str, ...]]] = {
+    # Overrides the scope in ``programs``. Earlier releases would let a token with a new ``narrow_scope`` read chats.
+    "backup_tokens": (
+        "CREATE TABLE backup_tokens (session_id INTEGER PRIMARY KEY) STRICT",
+        """
+        CREATE TRIGGER backup_token_ended AFTER DELETE ON sessions
+        BEGIN DELETE FROM backup_tokens WHERE session_id = old.session_id; END
+        """,
+    ),
+}
+
 ADDITIONS: Final[dict[int, Mapping[str, Sequence[str]]]] = {
     3: FORMAT_3_SCHEMA,
     5: FORMAT_5_SCHEMA,
     6: FORMAT_6_SCHEMA,
     9: FORMAT_9_SCHEMA,
+    10: FORMAT_10_SCHEMA,
 }
 """The additions of each format."""
 

@@ -110,6 +110,9 @@ def test_auth_token_creates_an_api_token(auth, monkeypatch):
         auth("end", narrow.split()[0])
     assert auth("sessions") == mine
 
+    auth("token", "nightly", "--backup")
+    assert auth("sessions").endswith("backup, idle 0 days  nightly")
+
 
 @pytest.mark.long
 def test_accounts_are_closed_by_their_users_and_by_administrators(auth, monkeypatch):

@@ -87,7 +87,7 @@ def callers(driver: Driver) -> None:
     logins = {user: driver.log_in(user) for user in users}
     sessions = [(ann, 0), *logins.items()]
     for only_chat in (0, chat_id, driver.create_chat(ann)):
-        for may_write, scope in ((False, ""), *product([True], ("", *account.NARROW_SCOPES))):
+        for may_write, scope in ((False, ""), *product([True], ("", "post", "webhook"))):
             sessions.append((ann, driver.make_token(ann, may_write=may_write, only_chat=only_chat, scope=scope)))
     for user in (root, ann):
         driver.do(account.InSession(logins[root], account.SetAdministrator(root, user, True)))

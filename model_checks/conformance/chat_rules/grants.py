@@ -19,7 +19,7 @@ VERSIONS = (chat.RULES_V6, chat.RULES_V7)
 
 
 def scenarios() -> Iterator[Scenario]:
-    yield from (narrow_scopes, moderated_messages, replaced_limit)
+    yield from (narrow_scopes, backup_tokens, moderated_messages, replaced_limit)
     for granted_under, ended_under in product(VERSIONS, repeat=2):
         for scenario in (reset_codes, invitations):
             yield partial(scenario, granted_under=granted_under, ended_under=ended_under)
@@ -33,13 +33,14 @@ def narrow_scopes(driver: Driver) -> None:
     chats = [owned, moderated]
     seqs = sorted({driver.send(author, chat_id) for author, chat_id in product((ann, cat), chats)})
     driver.do(chat.Manage(bob, moderated, driver.unique(), "moderator", ann))
-    limits = product(account.NARROW_SCOPES, (0, owned))
-    tokens = [driver.make_token(ann, scope=scope, only_chat=only_chat) for scope, only_chat in limits]
-    driver.do(account.SetAdministrator(ann, ann, True))
+    login = driver.make_administrator(ann)
+    tokens = []
+    for scope, only_chat in product(account.NARROW_SCOPES, (0, owned)):
+        make_token = account.MakeToken(ann, driver.unique(), "bot", True, only_chat, 0, scope=scope)
+        tokens.append(driver.do(InSession(login, make_token)).session_id)
     driver.take(Event.COMPARE_STATES)
     driver.take(Event.SNAPSHOT)
 
-    login = driver.log_in(ann)
     values = {"actor": [ann], "user_id": [cat], "chat_id": chats, "seq": seqs, "session_id": [login]}
     for token in tokens:
         driver.try_each(InSession(token, request) for request in all_requests(driver, values))
@@ -50,6 +51,43 @@ def narrow_scopes(driver: Driver) -> None:
         for _ in ("before the revocation", "after it"):
             driver.do(InSession(token, chat.Send(ann, owned, driver.unique(), "hello")))
             driver.do(InSession(login, account.EndSession(ann, token)))
+
+
+def backup_tokens(driver: Driver) -> None:
+    """Let each role ask for a backup token. End one issuer's role in every way, and give it back."""
+    root, issuer, plain = users = driver.register("root", "issuer", "plain")
+    logins = {user: driver.log_in(user) for user in users}
+    as_root = partial(InSession, logins[root])
+    as_issuer = partial(InSession, logins[issuer])
+    for scope in ("", "post"):
+        driver.make_token(issuer, scope=scope)
+
+    def ask_for_tokens() -> None:
+        for user, login in logins.items():
+            make_token = account.MakeToken(user, driver.unique(), "nightly", False, 0, 0, scope="backup")
+            for _ in ("the first attempt", "a retry"):
+                driver.do(InSession(login, make_token))
+
+    ask_for_tokens()  # while login is not required
+    for user in (root, issuer):
+        driver.do(as_root(account.SetAdministrator(root, user, True)))
+    ask_for_tokens()
+    backups = [InSession(session.session_id, account.MayBackUp(session.user_id)) for session in driver.state.sessions]
+
+    endings = [
+        as_root(account.SetAdministrator(root, issuer, False)),
+        as_issuer(account.SetAdministrator(issuer, issuer, False)),
+        as_root(account.CloseAccount(root, issuer, "")),
+        as_root(account.SetAdministrator(root, plain, False)),
+    ]
+    reappointment = as_root(account.SetAdministrator(root, issuer, True))
+    for ending, rules_version in product(endings, VERSIONS):
+        driver.rules_version = rules_version
+        with driver.trial():
+            for command in (*backups, ending, *backups, reappointment, *backups):
+                driver.finish(command)
+    driver.do(endings[0])
+    driver.take(Event.SNAPSHOT)
 
 
 def moderated_messages(driver: Driver) -> None:

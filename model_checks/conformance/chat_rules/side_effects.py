@@ -42,6 +42,7 @@ _LEFTOVERS = " UNION ".join(
         """,
         "SELECT 'guests' FROM guests WHERE chat_id NOT IN (SELECT chat_id FROM private_chats)",
         "SELECT 'narrow_scopes' FROM narrow_scopes WHERE session_id NOT IN (SELECT session_id FROM sessions)",
+        "SELECT 'backup_tokens' FROM backup_tokens WHERE session_id NOT IN (SELECT session_id FROM sessions)",
         "SELECT 'reset_code_issuers' FROM reset_code_issuers WHERE user_id NOT IN (SELECT user_id FROM reset_codes)",
         *(
             f"SELECT '{table.name}' FROM {table.name} WHERE chat_id NOT IN (SELECT chat_id FROM chats)"

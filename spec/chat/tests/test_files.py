@@ -185,7 +185,7 @@ def test_promise_fails_without_its_rule(promise, function, wrong):
 
 
 @pytest.mark.parametrize("only_chat", [0, *CHATS])
-@pytest.mark.parametrize("scope", ["read", "write", *account.NARROW_SCOPES])
+@pytest.mark.parametrize("scope", ["read", "write", "post", "webhook"])
 def test_token_has_the_rights_to_files_that_it_has_to_messages(scope, only_chat):
     observer = Observer()
     chat_id = CHATS[0]

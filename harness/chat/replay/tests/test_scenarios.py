@@ -12,7 +12,9 @@ from harness.chat.replay.coverage import OF_PUSH_SENDER
 from harness.chat.replay.tests.recorded_service import checked, play_scenarios, record
 from harness.chat.run import coverage_rows
 from harness.chat.workloads.api_calls import ALL_CALLS
+from harness.chat.workloads.client_calls import PASSWORD
 from harness.chat.workloads.scenarios import SCENARIOS, Scenarios
+from harness.chat.workloads.sessions import ADMINISTRATOR
 from impl.api.endpoints import webhooks
 from impl.chat.commands import Done, RevokeJoinLink, SendAsBot, in_session
 from impl.chat.rules import accounts, admission, chats, reset_codes
@@ -36,8 +38,17 @@ def test_step_refers_only_to_a_known_call_and_to_one_earlier_message(name):
         posted.append(step.posts)
 
 
+async def play_scenarios_and_back_up(run):
+    await play_scenarios(run)
+    administrator = await run.client.log_in(ADMINISTRATOR, PASSWORD)
+    for scope in ("write", "backup"):
+        token = await administrator.make_token("nightly", scope=scope)
+        for path in ("/v1/cluster", "/v1/cluster/snapshot"):
+            await run.service.http.get(run.service.urls[1] + path, headers={"Authorization": f"Bearer {token}"})
+
+
 def test_every_command_and_query_of_the_specification_is_accepted_and_checked(tmp_path):
-    record(tmp_path, play_scenarios, needs_login=True)
+    record(tmp_path, play_scenarios_and_back_up, needs_login=True)
     result = checked(tmp_path)
     assert result.verdict == "valid", f"{result.reason}: correct the endpoint, or harness/chat/replay/api_model.py"
 
@@ -59,7 +70,7 @@ def test_run_without_logins_checks_all_but_the_bootstrap_and_administration(tmp_
     record(tmp_path, play_scenarios)
     result = checked(tmp_path)
     coverage = result.coverage
-    assert f"{len(coverage) - 14} of the chat's {len(coverage)} kinds of request" in result.reason
+    assert f"{len(coverage) - 15} of the chat's {len(coverage)} kinds of request" in result.reason
     assert all(row.ok for row in coverage_rows(coverage, is_secured=False))
     unmet = [row.advice for row in coverage_rows(coverage, is_secured=True) if not row.ok]
     assert unmet == [

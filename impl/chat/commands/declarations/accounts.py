@@ -32,15 +32,15 @@ class LogIn(msgspec.Struct, frozen=True, array_like=True, tag=12):
     proposed_id: int = 0
 
 
-NARROW_SCOPES = ("post", "webhook")
-"""The scopes of API tokens that allow only some writes."""
+NARROW_SCOPES = ("post", "webhook", "backup")
+"""The scopes of API tokens that allow only some requests."""
 
 
 @declare(
     2,
     replies.SessionOpened,
     Route("POST /v1/tokens"),
-    scope=Values({"": 2, "post": 7, "webhook": 7}),
+    scope=Values({"": 2, "post": 7, "webhook": 7, "backup": 9}),
     access=Access.USER,
 )
 class MakeToken(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True, tag=30):
@@ -253,7 +253,14 @@ class FindRegistration(msgspec.Struct, frozen=True, array_like=True, tag=82):
 
 @declare(2, replies.Done, internal=True, access=Access.SESSION, reads=Reads.LOOKUP)
 class MayOperate(msgspec.Struct, frozen=True, array_like=True, tag=21):
-    """Check that the calling user may change cluster membership and take backups."""
+    """Check that the calling user may inspect the cluster and change its membership."""
+
+    actor: int
+
+
+@declare(9, replies.Done, internal=True, access=Access.SESSION, reads=Reads.LOOKUP)
+class MayBackUp(msgspec.Struct, frozen=True, array_like=True, tag=145):
+    """Check that the calling user may take backups. Of the API tokens, only one with the scope ``backup`` may ask."""
 
     actor: int
 
@@ -279,4 +286,4 @@ AccountWrite: TypeAlias = (
     | OfferClaim
     | ClaimAdministration
 )
-AccountQuery: TypeAlias = FindAccount | FindSession | ListSessions | FindRegistration | MayOperate
+AccountQuery: TypeAlias = FindAccount | FindSession | ListSessions | FindRegistration | MayOperate | MayBackUp

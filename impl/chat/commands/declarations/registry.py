@@ -15,7 +15,8 @@ SCHEMA_VERSION: Final = formats.CHAT_VERSIONS[formats.FORMAT].commands
 """The newest version that this release knows. Version 2 added accounts, sessions, private chats and messages about
 other messages, version 3 batch entries, version 4 closed registration, version 5 step limits, version 6 bans,
 pending invitations, muting and password reset codes, version 7 offered claims, clock corrections, narrow token
-scopes and the rules of ``RULES_V7``, and version 8 files, bots, notification levels, push subscriptions and join links.
+scopes and the rules of ``RULES_V7``, version 8 files, bots, notification levels, push subscriptions and join links,
+and version 9 backup tokens.
 """
 
 UNKNOWN: Final = SCHEMA_VERSION + 1

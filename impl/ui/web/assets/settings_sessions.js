@@ -3,6 +3,7 @@
 import { confirmAction, field, formDialog } from "./forms.js";
 import { copyable, showSecret } from "./credentials.js";
 import { h, isolate } from "./dom.js";
+import { isAdministrator } from "./settings_administration.js";
 import { listRow } from "./paged_list.js";
 import { currentRoute } from "./routes.js";
 
@@ -12,6 +13,7 @@ const SCOPES = {
   post: { name: "Read and post", rights: "It can read, mark as read, post, reply and react. It cannot edit, delete, join or manage anything." },
   read: { name: "Read only", rights: "It can read messages, and changes nothing." },
   write: { name: "Read, post and manage", rights: "It can also edit and delete messages, join and leave, and use your roles: invite, ban, and give a chat away." },
+  backup: { name: "Take backups", rights: "It can only download backups, which hold everyone's private chats. It ends when you stop being an administrator." },
 };
 const OWN_POSTS = "Its messages count as yours, so they never notify you. For alerts, use a webhook.";
 const LIFETIMES_S = { "In a day": DAY_S, "In 30 days": 30 * DAY_S, "In 90 days": 90 * DAY_S, "In a year": 365 * DAY_S, Never: "" };
@@ -56,7 +58,8 @@ export async function sessionsPage({ cluster, reload }) {
 }
 
 export async function tokensPage({ chats, cluster, reload }) {
-  const { items } = await cluster.request("GET", "/v1/sessions");
+  const [{ items }, mayBackUp] = await Promise.all([cluster.request("GET", "/v1/sessions"), isAdministrator(chats)]);
+  const scopes = Object.keys(SCOPES).filter((scope) => scope !== "backup" || mayBackUp);
   const chatName = (id) => isolate(chats.chats.get(id)?.name ?? "A chat that you are not in");
 
   async function revoke({ label, session_id, scope }) {
@@ -67,7 +70,8 @@ export async function tokensPage({ chats, cluster, reload }) {
   function tokenRow(token) {
     const expiry = token.ends_in_s === null ? "Never expires" : `Expires in ${formatDuration(token.ends_in_s)}`;
     const access = token.scope === "webhook" ? "Post only" : (SCOPES[token.scope]?.name ?? token.scope);
-    const details = [access, token.chat_id ? chatName(token.chat_id) : "All your chats", expiry];
+    const allChats = token.scope === "backup" ? "Everyone's chats" : "All your chats";
+    const details = [access, token.chat_id ? chatName(token.chat_id) : allChats, expiry];
     if (token.idle_s > HOUR_S) details.push(`Unused for ${formatDuration(token.idle_s)}`);
     return row(token.label, details, h("button", { className: "plain danger", onclick: () => revoke(token) }, "Revoke"));
   }
@@ -79,7 +83,7 @@ export async function tokensPage({ chats, cluster, reload }) {
     h("h3", null, "API tokens"),
     h("p", { className: "note" }, `A token lets a program use your chats in your name. It cannot change your account. ${OWN_POSTS}`),
     list(tokens, "You have no tokens."),
-    h("button", { onclick: () => createToken(cluster, chatOptions(chats), reload) }, "New token"),
+    h("button", { onclick: () => createToken(cluster, scopes, chatOptions(chats), reload) }, "New token"),
     h("h3", null, "Incoming webhooks"),
     h("p", { className: "note" }, "A webhook is a URL that posts to one of your chats under its own label, marked as a bot. It accepts Slack's format, and reads nothing. With @all or <!channel>, it notifies the members, you too."),
     list(webhooks, "You have no webhooks."),
@@ -103,16 +107,21 @@ function lifetimeChoice(chosen) {
   return choice(Object.entries(LIFETIMES_S).map(([text, seconds]) => [seconds, text]), chosen);
 }
 
-async function createToken(cluster, chats, reload) {
+async function createToken(cluster, scopes, chats, reload) {
   const label = labelInput("Build server");
   const chat = choice([["", "All your chats"], ...chats], currentRoute().name);
   const lifetime = lifetimeChoice(90 * DAY_S);
-  const scope = choice(Object.entries(SCOPES).map(([value, { name }]) => [value, name]), "post");
+  const scope = choice(scopes.map((value) => [value, SCOPES[value].name]), "post");
   const rights = h("p", { className: "note", "aria-live": "polite" }, SCOPES[scope.value].rights);
-  scope.onchange = () => rights.replaceChildren(SCOPES[scope.value].rights);
+  const chatField = field("Chat", chat);
+  scope.onchange = () => {
+    rights.replaceChildren(SCOPES[scope.value].rights);
+    chatField.hidden = scope.value === "backup";
+  };
 
-  const submit = () => requestToken(cluster, { label: label.value, scope: scope.value, chat_id: chat.value || null, lasts_s: Number(lifetime.value) || null }, showToken);
-  const fields = [field("Label", label, 100), field("Access", scope), rights, field("Chat", chat), field("Expires", lifetime)];
+  const chatId = () => (chatField.hidden ? null : chat.value || null);
+  const submit = () => requestToken(cluster, { label: label.value, scope: scope.value, chat_id: chatId(), lasts_s: Number(lifetime.value) || null }, showToken);
+  const fields = [field("Label", label, 100), field("Access", scope), rights, chatField, field("Expires", lifetime)];
   if (await formDialog("New API token", { action: "Create token", submit }, ...fields)) await reload("");
 }
 
@@ -142,6 +151,8 @@ async function revokeTwins(cluster, keptIds, label) {
 }
 
 function showToken(token, { scope, chat_id }) {
+  if (scope === "backup") return showBackupToken(token);
+
   const url = `${location.origin}/v1/chats/${chat_id ?? "CHAT_ID"}/messages`;
   const authorization = `-H 'Authorization: Bearer ${token}'`;
   const [purpose, lines] =
@@ -150,6 +161,11 @@ function showToken(token, { scope, chat_id }) {
       : ["A program can read the messages like this.", [`curl '${url}?after=0'`, authorization]];
   const hint = chat_id ? "" : " CHAT_ID is the number at the end of a chat's link.";
   showSecret("Your new token", { name: "Token", secret: token, note: "Anyone who has it can act in your name." }, example(purpose + hint, lines));
+}
+
+function showBackupToken(token) {
+  const usage = example("Take a backup like this. If this address is a proxy's, use a node's instead.", [`TELEGRAFT_TOKEN=${token}`, "telegraft backup chat.backup", `--cluster '${location.origin}'`]);
+  showSecret("Your new token", { name: "Token", secret: token, note: "Anyone who has it can copy every chat, file and password hash." }, usage);
 }
 
 function showWebhook(token) {
