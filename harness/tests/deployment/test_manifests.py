@@ -54,6 +54,16 @@ def test_the_systemd_unit_is_valid(tmp_path):
     assert "ProtectSytem" in run(*verify, edited(installed, tmp_path, "ProtectSystem", "ProtectSytem")).stdout
 
 
+@pytest.mark.deploy
+def test_the_backup_timer_and_its_service_are_valid(tmp_path):
+    verify = [program("systemd-analyze"), "verify"]
+    timer = UNIT.with_name("telegraft-backup.timer")
+    service = edited(timer.with_suffix(".service"), tmp_path, "/opt/telegraft/bin/telegraft", sys.executable)
+    done = run(*verify, service, timer)
+    assert (done.returncode, timer.stem in done.stdout) == (0, False), done.stdout
+    assert timer.name in run(*verify, service, edited(timer, tmp_path, "OnCalendar=", "OnCalendar=at ")).stdout
+
+
 def test_the_systemd_unit_runs_a_node():
     _, command, *arguments = shlex.split(re.search(r"^ExecStart=(.*)", UNIT.read_text(), re.MULTILINE)[1])
     assert typer.main.get_command(app).commands[command].make_context(command, arguments).params["bootstrap"]
