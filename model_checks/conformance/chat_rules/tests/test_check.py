@@ -256,9 +256,10 @@ def test_cached_result_that_outlives_a_change_is_found(edit, function, removed):
         (link_rules._unexpired, "ends_ms > ?", "ends_ms >= ?", boundaries.link_expiry),
         (link_rules.use, "chats.settle_succession(state, chat.chat_id)", "pass", join_links.changed_chats),
         (accounts.demote, "join_links WHERE issuer", "join_links WHERE link_id", join_links.ended_links),
+        (accounts.demote, "? AND +session_id", "? OR +session_id", grants.backup_tokens),
     ],
 )
-def test_bug_in_notifications_push_or_join_links_is_found(edit, function, old, new, scenario):
+def test_bug_in_notifications_push_or_grants_is_found(edit, function, old, new, scenario):
     assert failure_of(scenario) is None
     edit(function, old, new)
     assert failure_of(scenario) is not None
