@@ -165,6 +165,8 @@ class LogShortener:
         if self._meter.upper_bound_bytes() < MIN_FREED_BYTES:
             return True
         free_bytes = await node.run_blocking(self._quota.measure_disk)
+        if node.snapshotter.attempts.lock.locked():
+            return True  # that snapshot may free the space, and its temporary files make the disk look lower
         if free_bytes is None or self._quota.allowed_bytes(free_bytes) >= node.config.file_quota_bytes:
             return True
 

@@ -162,6 +162,17 @@ async def test_snapshot_waits_until_the_replay_of_a_sole_voter_fits(tmp_path, vi
         await freed(chat)
 
 
+async def test_disk_that_is_low_only_during_a_snapshot_causes_no_other(tmp_path, virtual_clock, disks):
+    async with chatting(tmp_path, 1) as chat:
+        await send_and_remove(chat)
+        async with chat.leader.raft.snapshotter.attempts.lock:
+            disks.free_bytes = RESERVED_BYTES
+            await trio.sleep(QUIET_S)
+            disks.free_bytes = PLENTY_BYTES
+        await trio.sleep(QUIET_S)
+        assert taken(chat) == [0]
+
+
 async def test_failing_snapshot_is_retried_ever_more_rarely(tmp_path, virtual_clock, disks, monkeypatch):
     attempts = []
 
