@@ -141,4 +141,4 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests:
-            storage: 10Gi  # files need up to six times their size; new ones are refused when the disk is low
+            storage: 24Gi  # ten times the quota for files, which includes a repair's safety copies, and 4Gi for messages

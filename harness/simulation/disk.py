@@ -220,6 +220,15 @@ class SimulatedDisk:
             return {name: bytes(file.durable) for name, file in node.durable.items() if isinstance(file, _File)}
         return {name: bytes(file.current) for name, file in node.current.items() if isinstance(file, _File)}
 
+    def tree(self, directory: Path) -> dict[str, bytes]:
+        """Return the content of each file in a directory and its subdirectories, by its relative path."""
+        files = self.files(directory)
+        node = self._find(directory)
+        if isinstance(node, _Directory):
+            for folder in node.current:
+                files |= {f"{folder}/{name}": content for name, content in self.tree(directory / folder).items()}
+        return files
+
     @property
     def is_locked(self) -> bool:
         return bool(self._locks)

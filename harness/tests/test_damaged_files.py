@@ -16,7 +16,7 @@ from harness.simulation.runtime.scheduler import VirtualClock
 from impl.cli.doctor.inspection import examine
 from impl.cli.recover import NOTHING_LOST, recover
 from impl.node.tests.chatting import Chat, chatting
-from impl.node.tests.log_damage import alarms, assert_repaired, flip_text
+from impl.node.tests.log_damage import alarms, assert_repaired, files_of, flip_text
 from impl.node.tests.scripted_cluster import ScriptedCluster
 from impl.runtime.config import NodeConfig
 from impl.runtime.limits import DEFAULT_LIMITS
@@ -68,13 +68,6 @@ class Scene(NamedTuple):
     texts: list  # the last is only in the newest segment, and the others are also in chat.db
 
 
-def files_of(machine):
-    files = {file.name: file.read_bytes() for file in machine.database_dir.iterdir()} | machine.disk.files(DATA_DIR)
-    for folder in machine.disk.list_directory(DATA_DIR):
-        files |= {f"{folder}/{name}": content for name, content in machine.disk.files(DATA_DIR / folder).items()}
-    return files
-
-
 def write_files(directory, files):
     for name, content in files.items():
         (directory / name).parent.mkdir(parents=True, exist_ok=True)
@@ -119,7 +112,7 @@ async def record_scene(folder, voters):
         directories = {node_id: files_of(machine) for node_id, machine in cluster.machines.items()}
 
     for files in directories.values():
-        for name in [name for name in files if name.startswith(("damaged-", "chat.db.set-aside"))]:
+        for name in [name for name in files if name.startswith("set-aside/")]:
             del files[name]
         files["lock"] = b""  # a simulated disk needs none
     return Scene(directories, chat.user, chat.chat, texts)

@@ -30,6 +30,7 @@ from impl.http.counters import HttpCounters
 from impl.node.disk.group_commit import SYNC_BUCKETS_S
 from impl.node.service import ComparisonResult, NodeStatus
 from impl.runtime.output import ERROR
+from impl.storage.safety_copies import ALL_CAUSES
 from impl.transport.tcp import NetworkStatistics
 
 Family = type[CounterMetricFamily | GaugeMetricFamily]
@@ -146,6 +147,12 @@ def _node(node: ChatStatistics, status: NodeStatus) -> Iterator[Metric]:
     results = {result: int(result == last_result) for result in get_args(ComparisonResult)}
     comparison = {"telegraft_server_state_comparison_result": ("1 for the result of the last comparison.", results)}
     yield from labeled(GaugeMetricFamily, "result", comparison)
+
+    copy_bytes = dict.fromkeys(ALL_CAUSES, 0)
+    for copy in status.safety_copies:
+        copy_bytes[copy.cause] += copy.size_bytes
+    copies = {"telegraft_disk_safety_copy_bytes": ("Bytes that repairs and operators have set aside.", copy_bytes)}
+    yield from labeled(GaugeMetricFamily, "cause", copies)
 
     yield _syncs(node)
     writes = SummaryMetricFamily(

@@ -9,7 +9,7 @@ is
 - ahead of the log, or at an index where the log has another term, which means that it belongs to another log. Callers
   first rule out a truncated log with ``applied_in``.
 
-The last damaged file is kept for inspection. A file of another program or a newer release, or one without read
+The last damaged file becomes a safety copy. A file of another program or a newer release, or one without read
 permission, is left alone and raises ``StateUnusable``.
 
 *Verifying.* SQLite has no page checksums, but snapshots and the log do. ``verify`` (``telegraft doctor
@@ -24,7 +24,7 @@ from __future__ import annotations
 import hashlib
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
@@ -56,14 +56,17 @@ from impl.chat.store.logical_state import (
 )
 from impl.chat.store.snapshots import (
     SCRATCH_SUFFIX,
-    SET_ASIDE_SUFFIX,
     place_database,
     prepare_state,
+    remove_database,
     remove_leftovers,
+    remove_search_index,
     set_aside,
 )
 from impl.raft.messages import Entry
 from impl.storage.disk import Disk, DiskFile, RealDisk
+from impl.storage.errors import disk_operation
+from impl.storage.safety_copies import copies_of, is_kept
 from impl.storage.spans import Position
 
 if TYPE_CHECKING:
@@ -74,6 +77,8 @@ if TYPE_CHECKING:
 
 
 M = TypeVar("M", bound=ChatStateMachine)
+
+SELECT_ORIGIN: Final = "SELECT cluster, group_number, incarnation FROM origin"
 
 
 class LogExtent(NamedTuple):
@@ -98,7 +103,7 @@ def position_of(path: str | Path, origin: Origin) -> Position:
         return Position()
     try:
         with open_read_only(Path(path)) as reader:
-            stored_origin = reader.execute("SELECT cluster, group_number, incarnation FROM origin").fetchone()
+            stored_origin = reader.execute(SELECT_ORIGIN).fetchone()
             progress = reader.execute("SELECT applied_term, applied_index FROM progress").fetchone()
     except sqlite3.Error as error:
         if is_corruption(error):
@@ -140,7 +145,9 @@ def rebuild(
                 "its state from the others"
             )
 
-        if is_damaged:
+        if is_damaged and _is_foreign(file, origin, log):
+            set_aside(disk, file, is_foreign=True)
+        elif is_damaged:
             retire(disk, file, origin, log.last_index)
         assert prepared.path is not None
         place_database(disk, prepared.path, file)
@@ -150,8 +157,24 @@ def rebuild(
 
 def retire(disk: Disk, file: Path, origin: Origin, last_index: int) -> None:
     """Set a database aside. Drop it if the one set aside before has entries that it and the log lack."""
-    aside_index = applied_in(file.with_name(file.name + SET_ASIDE_SUFFIX), origin)
-    set_aside(disk, file, keeps_earlier=aside_index > max(applied_in(file, origin), last_index))
+    replaced = [folder for folder in copies_of(disk, file.parent, "db") if not is_kept(disk, folder)]
+    aside_index = max((applied_in(folder / file.name, origin) for folder in replaced), default=0)
+    if aside_index <= max(applied_in(file, origin), last_index):
+        set_aside(disk, file)
+        return
+    with disk_operation("remove", file):
+        remove_search_index(disk, file)
+        remove_database(disk, file)
+
+
+def _is_foreign(file: Path, origin: Origin, log: LogExtent) -> bool:
+    """Return whether a database seems to hold another history than this node's, which no repair would bring back."""
+    with suppress(sqlite3.Error), open_read_only(file) as reader:
+        stored_origin = reader.execute(SELECT_ORIGIN).fetchone()
+        if stored_origin not in (None, origin):
+            return True
+    term, index = position_of(file, origin)
+    return max(log.base_index, 1) <= index <= log.last_index and log.term_at(index) != term
 
 
 def open_or_rebuild(

@@ -17,9 +17,10 @@ import trio
 
 from impl.cli.members import CAUGHT_UP_ENTRIES, ClusterAdmin, runs_as, table
 from impl.cli.options import OPEN_REGISTRATION
+from impl.cli.safety_copies import describe_copy
 from impl.client.operator import POLL_S, STATUS_TIMEOUT_S, Json, NodeApi, OperatorError
 from impl.node.alarms import FENCED, SEE_MANUAL
-from impl.node.service import MemberHealth, NodeStatus, cluster_status
+from impl.node.service import MemberHealth, NodeStatus, SafetyCopy, cluster_status
 
 EXIT_CODES = {"healthy": 0, "degraded": 1, "unavailable": 3}
 
@@ -210,11 +211,12 @@ def _health_from(statuses: Statuses, member: Json, view: Json) -> Json:
         "version": status.version or None,
         "alarms": status.alarms,
         "comparison": msgspec.to_builtins(status.comparison),
+        "safety_copies": msgspec.to_builtins(status.safety_copies),
     }
 
 
 def _detail(view: Json, statuses: Statuses, silent: list[str]) -> str:
-    """Say what is wrong, with one line for each alarm and for each node that this machine cannot reach."""
+    """Say what is wrong, with one line for each alarm, node that this machine cannot reach, and safety copy."""
     problems = [f"node {one['node_id']}: {one['state']}" for one in view["members"] if one["state"] != "healthy"]
     problems += [f"{url}: unreachable" for url in silent]
     problems += ["a membership change is in progress"] * view["changing"]
@@ -227,7 +229,12 @@ def _detail(view: Json, statuses: Statuses, silent: list[str]) -> str:
         for member in view["members"]
         for name, detail in member["alarms"].items()
     ]
-    return "\n".join([summary, *alarms, *errors])
+    copies = [
+        f"  node {member['node_id']}, {describe_copy(msgspec.convert(copy, SafetyCopy))}"
+        for member in view["members"]
+        for copy in member["safety_copies"]
+    ]
+    return "\n".join([summary, *alarms, *errors, *copies])
 
 
 def report(group: Json, *, as_json: bool) -> str:

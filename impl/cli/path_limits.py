@@ -16,7 +16,7 @@ SQLITE_PATH_MAX_BYTES = 504
 """SQLite's limit for an absolute path with its links resolved: 512 bytes, less the suffix ``-journal``."""
 
 DATA_DIR_MAX_BYTES = SQLITE_PATH_MAX_BYTES - 24
-"""Leaves room for the longest database name in a data directory, ``/restoring/chat.db.new``."""
+"""Leaves room for the longest database name in a data directory, ``/set-aside/db-99/chat.db``."""
 
 SOCKET_PATH_MAX_BYTES = 107 if sys.platform == "linux" else 103
 

@@ -28,6 +28,7 @@ class Options(TypedDict, total=False):
     snapshot_entries: int  # entries between snapshots
     snapshot_bytes: int  # bytes of entries between snapshots
     keep_entries: int  # entries before a snapshot that stay in the log
+    erase_hours: int  # a repair's safety copy is erased after three eighths of this; 720 by default, 0 for never
     keep_responses: int  # responses stored for retries, in memory and in each snapshot; 100,000 by default
     keep_response_bytes: int  # the total size of the stored results of over 64 bytes; unlimited by default
     peer_certificate: Path  # enables mutual TLS; without it, anyone who reaches the peer port can impersonate a member

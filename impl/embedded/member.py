@@ -89,13 +89,20 @@ class EmbeddedMember:
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Run the node, without its network, until it is cancelled or fails."""
-        tasks: list[Callable[[], Awaitable[None]]] = [self._confirmation.run]
+        tasks: list[Callable[[], Awaitable[None]]] = [
+            self._confirmation.run,
+            partial(self.raft.eraser.run, self._erase_copies),
+        ]
         if self.security is not None:
             environment = self.environment
             tasks.append(
                 partial(self.security.certificates.watch, environment.detached_thread, environment.wall_clock_s)
             )
         await self.raft.run(self.network, tasks, task_status=task_status)
+
+    async def _erase_copies(self) -> None:
+        if not self.replica.is_unchecked_replay():  # which may yet raise an alarm
+            await self.raft.copies.erase_expired()
 
     async def prepare_to_stop(self) -> None:
         """Try to take a snapshot, so that newer code need not replay this code's commands, and to hand over."""

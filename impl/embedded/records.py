@@ -16,9 +16,6 @@ FIRST_VERSION = 1
 UNLIMITED_BYTES = 2**63 - 1
 """The ``keep_response_bytes`` of a program that sets none. It is a number, so that formats 7 and 8 apply it too."""
 
-SET_ASIDE_FILE = "state.set-aside"
-"""Holds the result of ``snapshot`` for the last state that differed from the majority's."""
-
 Status: TypeAlias = Literal["ok", "refused", "bad-result", "id-reused", "expired"]
 
 

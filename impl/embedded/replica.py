@@ -21,7 +21,6 @@ from impl.embedded.config import EmbeddedConfig
 from impl.embedded.machine import Context, ReplayMismatch, ResultError, StateMachineError, takes_context
 from impl.embedded.records import (
     FIRST_VERSION,
-    SET_ASIDE_FILE,
     Command,
     Outcome,
     Receipt,
@@ -51,9 +50,9 @@ from impl.node import reasons
 from impl.node.service import NotDone
 from impl.node.state_machine import SnapshotAbandoned, StateDigest
 from impl.raft.messages import NORMAL, Base, Entry
-from impl.storage.checksummed_file import replace_file
 from impl.storage.disk import Disk
 from impl.storage.errors import DiskFull
+from impl.storage.safety_copies import set_state_aside
 from telegraft.state_machine import Refused
 
 MISMATCH_ADVICE = (
@@ -358,9 +357,8 @@ class Replica:
     def rebuild(self, blocks: Iterable[bytes]) -> None:
         with self._fatal(lambda: "take a snapshot"):
             user_state = bytes(self.machine.snapshot())
-        aside = self._config.data_dir / SET_ASIDE_FILE
         try:
-            replace_file(self._disk, aside, aside.with_suffix(".draft"), user_state)
+            set_state_aside(self._disk, self._config.data_dir, user_state)
         except DiskFull as error:
             raise OSError(errno.ENOSPC, str(error)) from error  # the node waits for space
         self.restore(blocks)

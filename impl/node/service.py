@@ -80,6 +80,15 @@ class ComparisonView(msgspec.Struct, frozen=True):
         return "equal" if results == {"confirmed"} else "unknown"
 
 
+class SafetyCopy(msgspec.Struct, frozen=True):
+    """Files that a repair or an operator has set aside in a data directory. They may hold deleted data."""
+
+    name: str  # the path in the data directory
+    cause: str  # "log-repair", "snapshot-repair", "state-repair", "operator" or "earlier-release"
+    size_bytes: int
+    expires: bool  # the node will erase it; otherwise it stays until an operator removes it
+
+
 class NodeStatus(msgspec.Struct, frozen=True):
     """One node's current view of itself and its cluster."""
 
@@ -111,6 +120,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
     epoch: int = 0  # changes whenever the cluster is restored from a backup; 0 if it never was
     alarms: dict[str, str] = {}  # what happened and what to do, by the name of each active alarm
     comparison: LastComparison | None = None  # None if there was none since the node started
+    safety_copies: tuple[SafetyCopy, ...] = ()  # what is set aside in its data directory
 
 
 class Leadership(NamedTuple):
@@ -135,6 +145,7 @@ class MemberHealth(msgspec.Struct, frozen=True):
     alarms: dict[str, str] = {}  # as it last reported
     comparison: LastComparison | None = None
     is_out_of_service: bool = False
+    safety_copies: tuple[SafetyCopy, ...] = ()
 
     @property
     def public_state(self) -> str:

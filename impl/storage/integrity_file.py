@@ -80,11 +80,14 @@ class IntegrityFile:
             self.was_damaged = True
             # Version 0.5.0 kept a fence here for as long as it lasted, and had no incarnation file.
             is_of_earlier_release = INCARNATION_FILE not in list_data_directory(self._disk, self._directory)
-            may_have_held_fence = is_of_earlier_release and bool(damaged_log_folders(self._disk, self._directory))
+            may_have_held_fence = is_of_earlier_release and bool(self._log_folders())
             return Integrity(INTEGRITY_FORMAT, fenced=f"{INTEGRITY_FILE} was damaged" if may_have_held_fence else "")
-        if stored.unrepaired and stored.unrepaired not in list_data_directory(self._disk, self._directory):
+        if stored.unrepaired and self._directory / stored.unrepaired not in self._log_folders():
             return msgspec.structs.replace(stored, unrepaired="")  # the operator has taken the folder away
         return stored
+
+    def _log_folders(self) -> list[Path]:
+        return damaged_log_folders(self._disk, self._directory)
 
     def fence(self, reason: str, reached: tuple[int, int]) -> None:
         """Record that the node must take a new incarnation, and the term and index that its log had reached."""

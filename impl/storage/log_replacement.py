@@ -1,10 +1,10 @@
-"""Replaces a damaged log with a new one, and keeps the old segments in a folder.
+"""Replaces a damaged log with a new one, and keeps the old segments as a safety copy.
 
 The new segments are written one at a time, under *staged* names. The name of the first one says how far the work has
 come, so that the next start can finish it:
 
 1. While it is a draft, the old log counts, and staged segments are leftovers.
-2. ``REPLACEMENT_NAME`` is the commit point. All segments with ordinary names are old, and move to the folder.
+2. ``REPLACEMENT_NAME`` is the commit point. All segments with ordinary names are old, and move to the copy.
 3. Once it is staged too, the new segments get their ordinary names, newest first. So a part of the new log lacks its
    beginning, and no reader takes it for a shorter log.
 
@@ -36,12 +36,12 @@ from impl.storage.identity import Identity, list_data_directory
 from impl.storage.initialization import FIRST_SEQUENCE
 from impl.storage.record_validation import LogEnd
 from impl.storage.recovery import segment_header
+from impl.storage.safety_copies import DAMAGED_LOG_PREFIX, copies_of, new_copy, number_of
 from impl.storage.segments import DRAFT_NAME, Segment, remove_draft, rename_draft, sync_directory, write_draft
 from impl.storage.sync_marker import remove_sync_marker
 
 REPLACEMENT_NAME = "log.replacement"
 STAGED_PREFIX = "log.staged-"
-FOLDER_PREFIX = "damaged-log-"
 
 FRAME_BYTES = 256 * 1024
 """Entries are grouped into frames of at most this size, unless one alone is larger."""
@@ -52,23 +52,19 @@ def segment_names(disk: Disk, directory: Path) -> list[str]:
 
 
 def damaged_log_folders(disk: Disk, directory: Path) -> list[Path]:
-    """Return the folders with the segments of replaced logs."""
+    """Return the folders with the segments of replaced logs, the oldest first."""
     names = list_data_directory(disk, directory)
-    return [directory / name for name in names if re.fullmatch(f"{FOLDER_PREFIX}[0-9]+", name)]
+    of_earlier_releases = [directory / name for name in names if re.fullmatch(f"{DAMAGED_LOG_PREFIX}[0-9]+", name)]
+    return [*sorted(of_earlier_releases, key=number_of), *copies_of(disk, directory, "log")]
 
 
 def folder_for_segments(disk: Disk, directory: Path) -> Path:
     """Return the folder for the old segments: that of an unfinished replacement, or else a new one."""
-    names = list_data_directory(disk, directory)
     folders = damaged_log_folders(disk, directory)
-    number = max((int(folder.name.removeprefix(FOLDER_PREFIX)) for folder in folders), default=0)
-    folder = directory / f"{FOLDER_PREFIX}{number}"
-    with disk_operation("make", folder):
-        if not number or (REPLACEMENT_NAME not in names and disk.list_directory(folder)):
-            folder = directory / f"{FOLDER_PREFIX}{number + 1}"
-            disk.make_directory(folder)
-    sync_directory(disk, directory)
-    return folder
+    if folders and REPLACEMENT_NAME in list_data_directory(disk, directory):
+        sync_directory(disk, directory)  # makes the commit point durable
+        return folders[-1]
+    return new_copy(disk, directory, "log")
 
 
 def replace_log(

@@ -42,12 +42,13 @@ from impl.storage.initialization import (
     format_directory,
     last_quarantine_number,
 )
-from impl.storage.log_replacement import FOLDER_PREFIX
+from impl.storage.safety_copies import COPIES_FOLDER, DAMAGED_LOG_PREFIX
 
 NODE_FILE_PREFIXES = (
     "log-",
     "log.",
-    FOLDER_PREFIX,
+    COPIES_FOLDER,
+    DAMAGED_LOG_PREFIX,
     IDENTITY_FILE,
     INCARNATION_FILE,
     "diverged",

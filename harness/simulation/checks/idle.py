@@ -5,15 +5,18 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Sequence
 from functools import partial
+from pathlib import Path
 from typing import NamedTuple
 
-from harness.simulation.cluster.machines import HTTP_PORT, NodeProcess, SimulatedCluster
+from harness.simulation.cluster.machines import DATA_DIR, HTTP_PORT, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.faults.file_damage import segments_of, snapshots_of
 from harness.simulation.runtime.scheduler import wait_out
 from impl.raft.messages import NORMAL, Entry
 from impl.storage.codec import decode_segment_header
+from impl.storage.disk import Disk, RealDisk
+from impl.storage.safety_copies import COPIES_FOLDER, KEEP_FILE
 
 IDLE_TIMEOUT_S = 15.0
 """The time in which an idle cluster must release everything: longer than any request that was abandoned can last."""
@@ -91,6 +94,18 @@ def _measure_log(process: NodeProcess, segments: Sequence[bytes]) -> Iterator[_M
         yield _Measurement("last index of the oldest segment", header.last_index, log.base.index + 1, math.inf)
 
 
+def _count_safety_copies(process: NodeProcess) -> int:
+    """Count the safety copies in a node's files, except those that it has marked as a possible only copy."""
+    machine = process.machine
+    count = 0
+    places: list[tuple[Disk, Path]] = [(machine.disk, DATA_DIR), (RealDisk(), machine.database_dir)]
+    for disk, directory in places:
+        if COPIES_FOLDER in disk.list_directory(directory):
+            folder = directory / COPIES_FOLDER
+            count += sum(KEEP_FILE not in disk.list_directory(folder / name) for name in disk.list_directory(folder))
+    return count
+
+
 def _last_index_in(segments: Sequence[bytes], entries: Sequence[Entry]) -> int:
     """Return the index of the last of these entries whose payload is in a segment, or 0."""
     for entry in reversed(entries):
@@ -116,6 +131,8 @@ class IdleChecker:
         yield from _measure_pending_work(process)
         yield from _measure_log(process, segments)
         yield from self._measure_snapshots(process)
+        if expired and not process.node.raft.alarms.details():
+            yield _exactly("count of safety copies", _count_safety_copies(process), 0)
         # Searching the files is slow. It comes last because the caller stops at the first wrong value.
         yield _exactly("last index of the expired entries in files", _last_index_in(segments, expired), 0)
 

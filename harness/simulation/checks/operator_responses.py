@@ -267,7 +267,7 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
 
         for member in answer.get("members", ()):
             # The Raft core does not know these fields.
-            del member["url"], member["version"], member["comparison"], member["alarms"]
+            del member["url"], member["version"], member["comparison"], member["alarms"], member["safety_copies"]
             del member["awaits_vote"]  # a replacement that gives no vote shows a wrong one
             health = member.pop("state")
             applied_index = member.pop("applied_index") or 0

@@ -336,10 +336,9 @@ class Machine:
         self.disk = self.disk.hand_over()
 
         # The dead process still has SQLite's files open and closes them as it unwinds, so its successor gets copies.
-        files = sorted(self.database_dir.iterdir())
+        old_folder = self.database_dir
         self.database_dir = self._new_folder()
-        for file in files:
-            shutil.copyfile(file, self.database_dir / file.name)
+        shutil.copytree(old_folder, self.database_dir, copy_function=shutil.copyfile, dirs_exist_ok=True)
 
         process.end()
         process.ended.set()

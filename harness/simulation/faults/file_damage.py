@@ -97,10 +97,11 @@ class DirectoryCopy:
     def __init__(self, machine: Machine, random: Random) -> None:
         self._machine = machine
         self._disk = machine.disk.crash(random)
-        self._files = {file.name: file.read_bytes() for file in self._state_files()}
+        self._files = {file.relative_to(machine.database_dir): file.read_bytes() for file in self._state_files()}
 
     def _state_files(self) -> list[Path]:
-        return [file for file in sorted(self._machine.database_dir.iterdir()) if file.suffix != ".jsonl"]
+        paths = sorted(self._machine.database_dir.rglob("*"))
+        return [path for path in paths if path.is_file() and path.suffix != ".jsonl"]
 
     def restore(self) -> None:
         """Kill the node, and replace its files with this copy."""
@@ -115,6 +116,7 @@ class DirectoryCopy:
         for file in self._state_files():
             file.unlink()
         for name, content in self._files.items():
+            (machine.database_dir / name).parent.mkdir(parents=True, exist_ok=True)
             (machine.database_dir / name).write_bytes(content)
 
 

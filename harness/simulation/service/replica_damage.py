@@ -19,10 +19,11 @@ from harness.simulation.runtime.scheduler import wait_out
 from harness.simulation.service.clients import ServiceClients
 from harness.simulation.service.coverage import REBUILT
 from harness.simulation.service.history import Call
-from impl.embedded.records import SET_ASIDE_FILE, decode_state
+from impl.embedded.records import decode_state
 from impl.embedded.replica import MISMATCH_ADVICE
 from impl.node.alarms import DIVERGED, SNAPSHOTS_DIFFER
 from impl.node.service import NotDone
+from impl.storage.safety_copies import SET_ASIDE_FILE
 from impl.storage.snapshot_file import payload
 
 RETRY_S = 0.5

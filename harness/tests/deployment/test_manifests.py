@@ -13,6 +13,7 @@ import typer
 from harness.tests.deployment import manifests
 from harness.tests.deployment.programs import DEPLOY, program
 from impl.cli.app import app
+from impl.runtime.config import NodeConfig
 
 UNIT = DEPLOY / "systemd" / "telegraft.service"
 
@@ -111,3 +112,13 @@ def test_the_pods_run_as_the_user_of_the_image():
     context = manifests.resources()["StatefulSet", "telegraft"]["spec"]["template"]["spec"]["securityContext"]
     assert manifests.image()["USER"] == [f"{context['runAsUser']}:{context['fsGroup']}"]
     assert context["runAsUser"] != 0
+
+
+def test_the_kubernetes_volume_holds_a_full_quota_and_the_copies_of_a_repair():
+    manual = (DEPLOY.parent / "docs" / "operations" / "capacity.md").read_text()
+    multiples = re.findall(
+        r"^\|[^|]+\| (?:up to )?(\d) \|", manual.partition("## Disk space for files")[2], re.MULTILINE
+    )
+    (claim,) = manifests.resources()["StatefulSet", "telegraft"]["spec"]["volumeClaimTemplates"]
+    volume_mib = 1024 * int(claim["spec"]["resources"]["requests"]["storage"].removesuffix("Gi"))
+    assert 0 < sum(map(int, multiples)) * NodeConfig.model_fields["file_quota_mib"].default < volume_mib

@@ -33,7 +33,11 @@ format_number = int(sys.argv.pop(1))
 clock_file = sys.argv.pop(1)
 true_ns = time.time_ns
 time.time_ns = lambda: true_ns() - os.path.getsize(clock_file) * 60 * 10**9
-if format_number >= 8:
+if format_number >= 10:
+    from impl.node.disk import eraser
+
+    eraser.FIRST_ERASURE_S = 0
+elif format_number >= 8:
     from impl.chat.node import maintenance
 
     maintenance.FIRST_ERASURE_S = 0

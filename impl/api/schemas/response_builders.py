@@ -375,6 +375,7 @@ def _second(unix_s: int) -> str:
 
 def status(node: NodeStatus) -> Status:
     fields = msgspec.structs.asdict(node) | {"comparison": msgspec.to_builtins(node.comparison)}
+    fields["safety_copies"] = msgspec.to_builtins(node.safety_copies)
     return Status(**fields | {"incarnation": str(node.incarnation), "epoch": str(node.epoch)})
 
 

@@ -420,6 +420,15 @@ class ChatPage(Body):
     next: NextId
 
 
+class SafetyCopy(Body):
+    """Files that a repair or an operator has set aside in a data directory. They may hold deleted data."""
+
+    name: str = Field(description="The path in the data directory.")
+    cause: str = Field(description="`log-repair`, `snapshot-repair`, `state-repair`, `operator` or `earlier-release`.")
+    size_bytes: int
+    expires: bool = Field(description="Whether the node will erase it. If not, it stays until an operator removes it.")
+
+
 class Comparison(Body):
     """The last comparison of a node's state with those of its peers."""
 
@@ -491,6 +500,7 @@ class Status(Body):
     epoch: str = Field("0", description="Changes whenever the cluster is restored from a backup; 0 if it never was.")
     alarms: dict[str, str] = Field({}, description="The node's active alarms: what happened and what to do, by name.")
     comparison: Comparison | None = Field(None, description="Null if there was none since the node started.")
+    safety_copies: tuple[SafetyCopy, ...] = Field((), description="What is set aside in the node's data directory.")
 
 
 class MemberState(Body):
@@ -519,6 +529,7 @@ class MemberState(Body):
     version: str | None = Field(description="The version of Telegraft that it last reported; null if unknown.")
     alarms: dict[str, str] = Field({}, description="The alarms that it last reported, as in its status.")
     comparison: Comparison | None = Field(None, description="The last comparison that it reported; null if unknown.")
+    safety_copies: tuple[SafetyCopy, ...] = Field((), description="The safety copies that it last reported.")
 
 
 class Cluster(Body):

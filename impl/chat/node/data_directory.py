@@ -32,7 +32,7 @@ from impl.chat.store.database import (
     open_database,
     open_read_only,
 )
-from impl.chat.store.snapshots import NEW_SUFFIX, SET_ASIDE_SUFFIX, SnapshotUnusable, remove_database
+from impl.chat.store.snapshots import NEW_SUFFIX, SnapshotUnusable, remove_database
 from impl.node.disk.copies import StateUnreadable, StoredState
 from impl.node.disk.data_directory import OpenDirectory, last_index, open_directory, set_damaged_snapshot_aside, term_at
 from impl.node.disk.state_marker import UNVERIFIED, create_marker
@@ -45,6 +45,7 @@ from impl.storage.disk import Disk, RealDisk, full_sync
 from impl.storage.errors import DiskFull, SnapshotDamaged, is_out_of_space
 from impl.storage.identity import Identity, read_identity_file
 from impl.storage.initialization import STATE_FILE
+from impl.storage.safety_copies import SET_ASIDE_SUFFIX, copies_of
 
 if TYPE_CHECKING:
     from impl.chat.out_of_process.proxy import AnyMachine, Process
@@ -69,12 +70,13 @@ def origin_of(identity: Identity) -> Origin:
 
 
 def stored_databases(database: Path, scratch: Path, identity: Identity) -> list[StoredState]:
-    """Return the states in ``chat.db`` and in the database that was set aside, if they have any.
+    """Return the states in ``chat.db`` and in the databases that were set aside, if they have any.
 
-    Reading one changes neither, and takes space for two copies beside the path ``scratch``.
+    Reading one changes none, and takes space for two copies beside the path ``scratch``.
     """
     origin = origin_of(identity)
-    files = (database, database.with_name(database.name + SET_ASIDE_SUFFIX))
+    copies = [folder / database.name for folder in copies_of(RealDisk(), database.parent, "db")]
+    files = (database, *copies, database.with_name(database.name + SET_ASIDE_SUFFIX))
     states = [
         StoredState(
             position_of(file, origin), partial(_export, file, origin, scratch), file, is_set_aside=file != database

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from itertools import chain
@@ -36,9 +36,6 @@ MAX_IDLE_MS: Final = LOG_TIME_STEP_MS - 2 * int(DEFAULT_LIMITS.log_time_check_s 
 PROPOSAL_TIMEOUT_S: Final = 5.0
 
 EPOCH_RETRY_S: Final = 0.05
-
-FIRST_ERASURE_S: Final = 600.0
-"""The latest time of the first check after a start, so that a node that restarts within every hour erases too."""
 
 SCRUB_PAUSE_S: Final = 0.25
 """The time in which the state machine serves requests between two steps of scrubbing its database."""
@@ -163,7 +160,7 @@ def _try_scrub(now_ms: int, period_ms: int, machine: AnyMachine) -> bool:
 
 
 class LogEraser:
-    """Removes deleted data from the log, the snapshots and the database within ``erase_hours``.
+    """Removes deleted data from the log, the snapshots, the database and safety copies within ``erase_hours``.
 
     A deleted text leaves the state at once, but stays in the log and the newest snapshot until enough has been written,
     which in a quiet cluster may take years. So each node checks its log hourly. Once an entry is ``age_ms`` old, the
@@ -179,7 +176,7 @@ class LogEraser:
     """
 
     def __init__(self, node: Node[AnyMachine], id_time_ms: Callable[[], int], on_check: Callable[[int], None]) -> None:
-        """Derive the schedule of erasures from the option ``erase_hours``.
+        """Follow the schedule of the node's ``Eraser``, which defines ``age_ms``.
 
         ``id_time_ms`` returns the current time on the clock that dates log entries. Each check calls ``on_check`` with
         the time before which deleted data must be erased, so that other files can be cleaned too.
@@ -187,39 +184,24 @@ class LogEraser:
         self._node = node
         self._on_check = on_check
         self._id_time_ms = id_time_ms
-        self._limit_s = min(node.config.erase_hours * HOUR_MS / 1000, node.limits.max_erase_s)  # 0: no limit
-
-        # An erasure takes at most twice the age plus four check intervals. So an age of 6/16 of the limit and an
-        # interval of 1/16 keep within the limit.
-        self._interval_s = min(self._limit_s / 16, HOUR_MS / 1000)
-        self.age_ms: Final = int(self._limit_s * 1000) * 6 // 16
-        """The age at which an entry is erased."""
+        self._eraser = node.eraser
 
     async def run(self) -> None:
         """Background task: periodically erase old entries and scrub the database. Raises ``StorageError``."""
-        if not self._limit_s:
-            return
-        self._on_check(self._expired_ms())
-        await trio.sleep(min(self._interval_s, FIRST_ERASURE_S))
-        async with trio.open_nursery() as nursery:  # either may have to wait for long
-            nursery.start_soon(self._repeat, self.scrub_database)
-            await self._repeat(self.erase_once)
-
-    async def _repeat(self, check: Callable[[], Awaitable[None]]) -> None:
-        while True:
-            await check()
-            await trio.sleep(self._interval_s)
+        if self._eraser.is_enabled:
+            self._on_check(self._expired_ms())
+            await self._eraser.run(self.erase_once, self.scrub_database)
 
     async def scrub_database(self) -> None:
         """Remove the remains of deleted rows from the database's files, if that is due."""
         while True:
-            step = partial(_try_scrub, self._id_time_ms(), self.age_ms)
+            step = partial(_try_scrub, self._id_time_ms(), self._eraser.age_ms)
             if await self._node.applier.between_batches(step):
                 return
-            await trio.sleep(min(SCRUB_PAUSE_S, self._interval_s / 4))
+            await trio.sleep(min(SCRUB_PAUSE_S, self._eraser.interval_s / 4))
 
     async def erase_once(self) -> None:
-        """Start a new log segment, delete superseded snapshots, and compact away the entries older than ``age_ms``."""
+        """Start a new log segment, and remove superseded snapshots and the entries and copies older than ``age_ms``."""
         self._on_check(self._expired_ms())
         self._node.persistence.begin_file()
         await self._node.snapshots.remove_older()
@@ -230,14 +212,16 @@ class LogEraser:
             if snapshot is not None:
                 self._node.compactor.shorten_log(snapshot, index)
 
+        await self._node.copies.erase_expired()
+
     def _expired_ms(self) -> int:
         """Return the leader timestamp before which deleted data must be erased now."""
         now_ms = self._id_time_ms()
         progress = self._node.machine.progress
         # An entry dated in the future, or before a clock correction, has an unknown age and counts as expired.
-        if progress.stamp_ms > now_ms + self._interval_s * 1000:
+        if progress.stamp_ms > now_ms + self._eraser.interval_s * 1000:
             return progress.stamp_ms + 1
-        return max(now_ms - self.age_ms, progress.correction.stamp_ms + 1)
+        return max(now_ms - self._eraser.age_ms, progress.correction.stamp_ms + 1)
 
     async def _last_expired_index(self) -> int:
         """Return the index of the last applied entry older than ``age_ms``; if none is, the index before the log."""

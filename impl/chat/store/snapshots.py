@@ -76,7 +76,8 @@ from impl.node.state_machine import SnapshotAbandoned
 from impl.runtime import formats
 from impl.runtime.checksum import crc32c, extend_crc32c
 from impl.storage.disk import Disk, DiskFile, RealDisk
-from impl.storage.errors import disk_operation
+from impl.storage.errors import DiskFull, StorageFailed, disk_operation
+from impl.storage.safety_copies import erase_earlier, keep_for_operator, new_copy
 
 # --- format -----------------------------------------------------------------------------------------------------
 
@@ -479,9 +480,6 @@ NEW_SUFFIX: Final = ".new"
 SCRATCH_SUFFIX: Final = ".verify"
 """The infix of ``chat.db.verify.new``, the copy that ``impl.chat.recovery.replayed`` builds."""
 
-SET_ASIDE_SUFFIX: Final = ".set-aside"
-"""The suffix under which the last damaged database is kept."""
-
 IMPORT_CACHE_KIB: Final = 2 * 1024
 """The size of the page cache during an import, and of the memory in which the keys of an index are sorted. More is
 slower, because it no longer fits the CPU's cache. SQLite's sorter threads would add CPU time and save none."""
@@ -608,26 +606,35 @@ def place_database(disk: Disk, new: Path, path: Path) -> None:
         disk.sync_directory(path.parent)
 
 
-def set_aside(disk: Disk, file: Path, *, keeps_earlier: bool = False) -> None:
-    """Rename a closed, damaged database for inspection, replacing any earlier copy, and remove its search index.
+def set_aside(disk: Disk, file: Path, *, is_foreign: bool = False) -> None:
+    """Make a closed, damaged database a safety copy in place of the last such copy, and remove its search index.
 
-    With ``keeps_earlier``, the database is removed instead.
+    One that ``is_foreign`` holds another history, so it replaces nothing and is never erased. Raises ``StorageFailed``,
+    even on a full disk, because the database is closed.
     """
     with disk_operation("setting aside", file):
-        for name in disk.list_directory(file.parent):
-            if name.startswith(file.name + SEARCH_SUFFIX):
-                with suppress(FileNotFoundError):
-                    disk.remove(file.with_name(name))
+        remove_search_index(disk, file)
+        try:
+            folder = new_copy(disk, file.parent, "db")
+            if is_foreign:
+                keep_for_operator(disk, folder)
+            else:
+                erase_earlier(disk, file.parent, "db")
+        except DiskFull as full:
+            raise StorageFailed("setting aside", file, full.error) from full
 
-        if keeps_earlier:
-            remove_database(disk, file)
-            return
-
-        aside = file.with_name(file.name + SET_ASIDE_SUFFIX)
-        remove_database(disk, aside)
         for suffix in ("", *AUXILIARY_SUFFIXES):
             with suppress(FileNotFoundError):
-                disk.rename(file.with_name(file.name + suffix), aside.with_name(aside.name + suffix))
+                disk.rename(file.with_name(file.name + suffix), folder / (file.name + suffix))
+        disk.sync_directory(folder)
+
+
+def remove_search_index(disk: Disk, file: Path) -> None:
+    """Remove the files of a database's search index. Raises ``OSError``."""
+    for name in disk.list_directory(file.parent):
+        if name.startswith(file.name + SEARCH_SUFFIX):
+            with suppress(FileNotFoundError):
+                disk.remove(file.with_name(name))
 
 
 def remove_database(disk: Disk, path: Path) -> None:

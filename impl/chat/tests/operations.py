@@ -13,7 +13,7 @@ from impl.chat.recovery import applied_in
 from impl.chat.rules.dispatch import OVER_BUDGET, WithinBudget
 from impl.chat.search_index import SearchQuery
 from impl.chat.state_machine import OutOfOrder, query_reader
-from impl.chat.store.snapshots import BLOCK_BYTES, NEW_SUFFIX, SCRATCH_SUFFIX, SET_ASIDE_SUFFIX
+from impl.chat.store.snapshots import BLOCK_BYTES, NEW_SUFFIX, SCRATCH_SUFFIX
 from impl.chat.tests.erased_words import (
     leave_stale_copies,
     marker,
@@ -184,6 +184,10 @@ class Export:
             replica.snapshot_blocks = self._blocks
 
 
+def safety_copies(replica):
+    return set(replica.path.parent.glob(f"set-aside/db-*/{replica.path.name}"))
+
+
 def export(replica, *, verify=False):
     replica.catch_up()
     Export(replica, verify=verify).read(replica)
@@ -204,7 +208,7 @@ def install(replica, index, chunk_bytes=1000, *, is_rebuild=False):
     replica.snapshot_index = index
     replica.snapshot_blocks = chunks
     replica.generation += 1
-    replica.file(SET_ASIDE_SUFFIX).unlink(missing_ok=True)
+    earlier_copies = safety_copies(replica)
     new.touch(0o600)
     new.write_bytes(b"what a killed import has left")
     while True:
@@ -222,7 +226,7 @@ def install(replica, index, chunk_bytes=1000, *, is_rebuild=False):
     replica.has_failed_checkpoint = False
 
     assert not replica.files.has_unsynced_names
-    assert replica.file(SET_ASIDE_SUFFIX).exists() == is_rebuild
+    assert bool(safety_copies(replica) - earlier_copies) == is_rebuild
     assert machine.applied_index == index
     for query in replica.queries:
         replica.ask(query)

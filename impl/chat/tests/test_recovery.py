@@ -19,7 +19,6 @@ from impl.chat.store.database import (
     open_read_only,
 )
 from impl.chat.store.migration import ADDITIONS
-from impl.chat.store.snapshots import SET_ASIDE_SUFFIX
 from impl.chat.tests import operations
 from impl.chat.tests.crash_points import crash_points
 from impl.chat.tests.history import ANN, BOB, ORIGIN, TEA
@@ -48,7 +47,7 @@ def test_old_wal_is_not_replayed_into_the_new_database(tmp_path: Path):
     for suffix, content in files.items():
         (tmp_path / f"chat.db{suffix}").write_bytes(content)
     rebuild(path, Origin(), snapshot_of(the_log()[:MIDDLE]), FITS)
-    assert (tmp_path / "chat.db.set-aside-wal").read_bytes() == files["-wal"]
+    assert (tmp_path / "set-aside/db-1/chat.db-wal").read_bytes() == files["-wal"]
     again = ChatStateMachine.open(path)
     assert (again.applied_index, again.digest()) == (MIDDLE, digest_after(the_log(), MIDDLE))
     again.close()
@@ -163,7 +162,7 @@ def test_a_file_that_is_damaged_obsolete_or_of_another_log_is_set_aside_and_rebu
         assert stored_index == 0
 
     assert replica.start()
-    assert replica.file(SET_ASIDE_SUFFIX).exists()
+    assert operations.safety_copies(replica)
     assert not replica.file(SEARCH_SUFFIX).exists()
 
 
@@ -176,7 +175,7 @@ def test_a_file_is_rebuilt_only_once_it_is_behind_the_log_and_is_then_not_kept(r
     replica.snapshot_index += 1
     replica.snapshot_blocks = replica.history.snapshot_at(replica.snapshot_index)
     assert replica.start()
-    assert not replica.file(SET_ASIDE_SUFFIX).exists()
+    assert not operations.safety_copies(replica)
     operations.lose_file(replica)
 
 
@@ -185,7 +184,7 @@ def test_a_file_that_was_marked_as_corrupt_is_rebuilt(replica):
     replica.machine.mark_corrupt()
     replica.stop()
     assert replica.start()
-    assert replica.file(SET_ASIDE_SUFFIX).exists()
+    assert operations.safety_copies(replica)
 
 
 @pytest.mark.parametrize("script", ["PRAGMA application_id = 1", f"PRAGMA user_version = {LATEST_VERSION + 1}"])

@@ -26,6 +26,8 @@ from impl.chat.store.database import StateUnusable, open_read_only
 from impl.node.disk.copies import Inventory
 from impl.node.disk.data_directory import FILES_WITH_COPY
 from impl.node.disk.state_marker import read_marker
+from impl.node.integrity.copy_keeper import reported
+from impl.node.service import SafetyCopy
 from impl.raft.messages import Base
 from impl.storage.codec import Record
 from impl.storage.disk import DiskLock, RealDisk
@@ -49,6 +51,7 @@ from impl.storage.integrity_file import INTEGRITY_FILE, IntegrityFile
 from impl.storage.peer_pins import Pins
 from impl.storage.quarantine import NODE_FILE_PREFIXES, read_owner
 from impl.storage.recovery import Recovery
+from impl.storage.safety_copies import list_copies
 from impl.storage.snapshot_file import intact_bytes, read_header, verify_snapshot
 from impl.storage.snapshots import PART_SUFFIX
 from impl.storage.spare_copy import needs_repair
@@ -122,6 +125,7 @@ class Report(msgspec.Struct):
     has_accounts: bool = False  # the cluster was bootstrapped by a release that has accounts
     is_reachable: bool | None = None  # from other machines; None without a configuration
     is_registration_open: bool | None = None  # None if unknown
+    safety_copies: list[SafetyCopy] = []
     # The Unix time of the last write up to each of these indexes; None if it is unknown.
     applied_time_ms: int | None = None
     recoverable_time_ms: int | None = None
@@ -173,6 +177,7 @@ def examine(directory: Path, *, compare_state: bool = False, program: Path | Non
     lock = None
     try:
         lock = _lock(disk, directory)
+        report.safety_copies = [reported(copy, erases=True) for copy in list_copies(disk, directory)]
         _examine_snapshots(disk, directory / SNAPSHOTS_FOLDER, report)
         report.applied_index, report.state_problem = _applied_index(directory / STATE_FILE)
         if report.applied_index is not None:

@@ -13,6 +13,7 @@ from impl.cli.doctor.inspection import CertificateReport, Report, Verdict, exami
 from impl.cli.options import OPEN_REGISTRATION
 from impl.cli.ownership import keeping_owner
 from impl.cli.path_limits import check_path_length
+from impl.cli.safety_copies import describe_copy
 from impl.raft.messages import Configuration
 from impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning
 from impl.runtime.config import ConfigError, NodeConfig, is_configured_by_environment, is_reachable, load_config
@@ -49,6 +50,7 @@ def format_report(report: Report) -> list[str]:
     lines = [f"{report.directory}: {report.verdict}"]
     lines += _log_lines(report)
     lines += _state_lines(report)
+    lines += [f"  {describe_copy(copy)}" for copy in report.safety_copies]
     lines += _certificate_lines(report)
     if report.advice:
         lines.append(report.advice)
@@ -199,5 +201,7 @@ def main(
     if loaded is not None:
         report.certificates = _certificates_of(loaded)
         report.is_reachable = is_reachable(loaded)
+        if not loaded.erase_hours:
+            report.safety_copies = [msgspec.structs.replace(copy, expires=False) for copy in report.safety_copies]
     words = msgspec.json.encode(report).decode() if as_json else "\n".join(format_report(report))
     return print_result(words, EXIT_STATUS[report.verdict])

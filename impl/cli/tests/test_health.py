@@ -148,6 +148,14 @@ def test_a_dead_member_is_not_listed_as_0_behind(nodes, is_old, row):
     assert json.loads(run("member list --json").stdout)["members"][2]["behind"] == 1
 
 
+def test_safety_copies_are_named_without_changing_the_verdict(nodes, monkeypatch):
+    copy = {"name": "set-aside/log-1", "cause": "log-repair", "size_bytes": 1234, "expires": True}
+    monkeypatch.setitem(HEALTH, "safety_copies", [copy])
+    result = run("cluster health")
+    assert result.exit_code == 0
+    assert "node 3, safety copy set-aside/log-1: 1,234 bytes from the repair of a damaged log" in result.stdout
+
+
 def test_members_are_listed_without_a_leader(nodes):
     nodes.faults = {1: "down", 3: "down"}
     result = run("member list --json")

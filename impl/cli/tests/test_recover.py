@@ -3,6 +3,7 @@
 import errno
 import os
 import re
+import shutil
 import sqlite3
 from contextlib import closing, suppress
 from itertools import count
@@ -13,6 +14,7 @@ from impl.chat.node.data_directory import DATABASE, open_chat_directory
 from impl.chat.snowflake import EPOCH_MS
 from impl.cli.backup import save
 from impl.cli.doctor.inspection import examine
+from impl.cli.doctor.report import format_report
 from impl.cli.init import format_node
 from impl.cli.recover import NOTHING_LOST, recover
 from impl.cli.tests.stopped_nodes import MEMBERS, config, dated, entry, stopped_follower, users_in
@@ -78,11 +80,31 @@ def test_partial_copy_fails_a_backup_and_is_reported_by_a_recovery(tmp_path, cap
     assert users_in(tmp_path, tmp_path / "saved") == 3
 
 
+@pytest.mark.parametrize("is_of_earlier_release", [False, True])
+def test_safety_copies_are_named_by_the_doctor_and_read_and_kept_by_a_recovery(tmp_path, is_of_earlier_release):
+    node = member(tmp_path, applied=4)
+    damage_and_start(node, 3)
+    names = ["set-aside/db-1", "set-aside/log-1"]
+    if is_of_earlier_release:
+        names = ["chat.db.set-aside", "damaged-log-1"]
+        (node.data_dir / "set-aside/db-1/chat.db").rename(node.data_dir / names[0])
+        (node.data_dir / "set-aside/log-1").rename(node.data_dir / names[1])
+        shutil.rmtree(node.data_dir / "set-aside")
+
+    lines = [line for line in format_report(examine(node.data_dir)) if "safety copy" in line]
+    for name, line in zip(names, lines, strict=True):
+        assert (name in line, "stays" in line) == (True, is_of_earlier_release)
+
+    recover([node], tmp_path / "saved")
+    assert users_in(tmp_path, tmp_path / "saved") == 5
+    assert [(copy.name, copy.expires) for copy in examine(node.data_dir).safety_copies] == [("damaged-1", False)]
+
+
 def test_unreadable_database_is_passed_over_for_another_nodes(tmp_path):
     nodes = [member(tmp_path, node_id, applied=4) for node_id in (1, 2)]
     for node in nodes:
         damage_and_start(node, 2)
-    database = nodes[0].data_dir / "chat.db.set-aside"
+    database = nodes[0].data_dir / "set-aside/db-1/chat.db"
     database.write_bytes(database.read_bytes().replace(b"user-", b"\xffser-"))
     recover(nodes, tmp_path / "saved")
     assert users_in(tmp_path, tmp_path / "saved") == 5

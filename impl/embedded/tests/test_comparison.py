@@ -7,6 +7,7 @@ import pytest
 import trio
 
 from impl.embedded.tests.clusters import retried
+from impl.node.disk import eraser
 from impl.transport.tests.endpoints import free_port
 from telegraft.embedded import SET_ASIDE_FILE, Refused, open_node
 
@@ -77,6 +78,14 @@ async def test_replica_with_another_state_digest_is_rebuilt(tmp_path):
     machines = [TotalWithDigest(padding=padding) for padding in (2, 1, 0)]
     machines[2].value = 1
     await assert_third_is_rebuilt(tmp_path, machines, b"16")
+
+
+async def test_state_that_was_set_aside_is_listed_and_then_erased(tmp_path, monkeypatch):
+    monkeypatch.setattr(eraser, "HOUR_S", 2 / 720)
+    async with compared(tmp_path, [Total(), Total(), Total(limit=1)]) as nodes:
+        await until(lambda: [copy.cause for copy in nodes[2].status().safety_copies] == ["state-repair"])
+        await until(lambda: not nodes[2].status().safety_copies)
+        assert not [*tmp_path.glob(f"*/{SET_ASIDE_FILE}"), *tmp_path.glob("*/set-aside/*")]
 
 
 async def test_replicas_with_differing_snapshot_bytes_raise_an_alarm_and_keep_working(tmp_path):

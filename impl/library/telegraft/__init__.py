@@ -74,7 +74,7 @@ if TYPE_CHECKING:
     from impl.client.retry_loop import Answer, ClientStatistics, SendOutcome
     from impl.client.subscriptions import Events, Link
     from impl.client.sync import SyncClient, SyncEvents
-    from impl.node.service import Consistency, LastComparison, NodeStatus
+    from impl.node.service import Consistency, LastComparison, NodeStatus, SafetyCopy
 
 __all__ = [
     "Activity",
@@ -101,6 +101,7 @@ __all__ = [
     "JoinLink",
     "JoinOffer",
     "LastComparison",
+    "SafetyCopy",
     "Link",
     "LinkedChat",
     "MarkdownNode",
@@ -168,7 +169,7 @@ _NAMES_BY_MODULE = {
     "impl.client.retry_loop": ("Answer", "ClientStatistics", "SendOutcome"),
     "impl.client.subscriptions": ("Events", "Link"),
     "impl.client.sync": ("SyncClient", "SyncEvents"),
-    "impl.node.service": ("Consistency", "LastComparison", "NodeStatus"),
+    "impl.node.service": ("Consistency", "LastComparison", "NodeStatus", "SafetyCopy"),
 }
 """Where names are imported from at their first use. All others are replies of the chat."""
 

@@ -26,7 +26,6 @@ from impl.embedded.machine import (
 )
 from impl.embedded.member import HAND_OVER_ELECTION_TIMEOUTS as HAND_OVER_ELECTION_TIMEOUTS
 from impl.embedded.node import MAX_REQUEST_ID_BYTES, Node
-from impl.embedded.records import SET_ASIDE_FILE
 from impl.embedded.values import MAX_VALUE_BYTES
 from impl.node.backups.offline_backup import Recovered
 from impl.node.backups.restore import CannotRestore
@@ -37,6 +36,7 @@ from impl.node.service import NodeStatus as NodeStatus
 from impl.runtime.config import ConfigError
 from impl.runtime.log_config import queue_default_log
 from impl.storage.errors import StorageError
+from impl.storage.safety_copies import SET_ASIDE_FILE
 from telegraft.state_machine import Refused
 
 __all__ = [

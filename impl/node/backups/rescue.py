@@ -24,9 +24,8 @@ from impl.runtime.limits import Limits
 from impl.storage.disk import Disk
 from impl.storage.errors import StorageError
 from impl.storage.identity import Identity
+from impl.storage.safety_copies import RESCUE_FOLDER
 from impl.storage.snapshots import SnapshotStore
-
-RESCUE_FOLDER = "rescue"
 
 RETRY_S = 10.0
 

@@ -17,6 +17,7 @@ from __future__ import annotations
 import math
 from bisect import bisect_right
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from random import Random
 from typing import Any, Generic, TypeAlias, TypeVar
 
@@ -36,6 +37,7 @@ from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.codec import first_sequence_of
 from impl.storage.disk import Disk
 from impl.storage.errors import (
+    DiskFull,
     EntriesLost,
     LogDamaged,
     NotFormatted,
@@ -57,6 +59,9 @@ M = TypeVar("M", bound=StateMachine)
 OpenMachine: TypeAlias = Callable[[Identity, Base, list[Entry], Callable[[], Iterable[bytes] | None]], M]
 
 FILES_WITH_COPY = (IDENTITY_FILE, INCARNATION_FILE, PINS_FILE)
+
+FETCHED = "fetched"
+"""The purpose of the snapshot store into which a rebuild downloads."""
 
 MAX_REPAIRS = 3
 """One fault can hide another: a damaged snapshot, a missing state, and lost entries."""
@@ -157,6 +162,8 @@ def _open(
         pins = Pins(disk, config.data_dir)
         repair_small_files(disk, config)
         snapshots = SnapshotStore(disk, config.data_dir / SNAPSHOTS_FOLDER, identity, limits=limits)
+        with suppress(DiskFull):
+            snapshots.sibling(FETCHED).clear()  # an interrupted download would keep deleted data
         newest = snapshots.newest()
         integrity = IntegrityFile(disk, config.data_dir)
         incarnation = IncarnationFile(disk, config.data_dir, identity)

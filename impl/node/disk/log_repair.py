@@ -25,6 +25,7 @@ from impl.storage.initialization import SNAPSHOTS_FOLDER
 from impl.storage.integrity_file import IntegrityFile
 from impl.storage.log_replacement import folder_for_segments, replace_log, segment_names
 from impl.storage.peer_pins import Pins
+from impl.storage.safety_copies import keep_for_operator
 from impl.storage.salvage import Salvage
 from impl.storage.snapshots import SnapshotStore
 from impl.storage.spans import Position
@@ -137,10 +138,12 @@ class LogRepair:
 
         if salvage.may_lack_end:
             folder = folder_for_segments(self._disk, self._config.data_dir)
+            keep_for_operator(self._disk, folder)
+            name = str(folder.relative_to(self._config.data_dir))
             lost_entries = max(salvage.lost_end.log_index - copy.end.log_index, 0)
             loss = replace(
                 self._integrity.stored,
-                unrepaired=folder.name,
+                unrepaired=name,
                 lost_entries=lost_entries,
                 kept_index=copy.end.log_index,
                 kept_time_ms=self._time_of(copy),

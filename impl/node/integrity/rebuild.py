@@ -30,6 +30,7 @@ from impl.node.alarms import DIVERGED, Alarms
 from impl.node.comparison.rounds import Comparisons, Participation
 from impl.node.comparison.suspicion import Suspicion
 from impl.node.comparison.tally import TRUSTED
+from impl.node.disk.data_directory import FETCHED
 from impl.node.disk.state_marker import DIFFERED, UNVERIFIED, create_marker, remove_marker
 from impl.node.environment import Environment
 from impl.node.replication.applier import Applier
@@ -102,7 +103,7 @@ class Rebuilder:
 
     def __post_init__(self) -> None:
         # This node may have a wrong snapshot with the same name.
-        self._incoming = self.snapshots.store.sibling("fetched")
+        self._incoming = self.snapshots.store.sibling(FETCHED)
         self._source: NodeId | None = None  # of the snapshot that is being fetched
         self._extra_wait_s = 0.0
         self._send_chunk, self._chunks = trio.open_memory_channel[_Chunk](self.environment.limits.max_queued_chunks)

@@ -23,7 +23,7 @@ import trio
 
 from impl.node import reasons
 from impl.node.replication.driver import Driver
-from impl.node.service import LastComparison, MemberHealth, NotDone
+from impl.node.service import LastComparison, MemberHealth, NotDone, SafetyCopy
 from impl.raft.leader import Leader
 from impl.raft.messages import NOBODY, NodeId
 from impl.raft.progress import Progress
@@ -58,6 +58,7 @@ class Report(msgspec.Struct, frozen=True):
     comparison: LastComparison | None = None
     is_out_of_service: bool = False
     reads_time_out: bool = False
+    safety_copies: tuple[SafetyCopy, ...] = ()
 
 
 class _Received(NamedTuple):
@@ -82,6 +83,7 @@ def _with_report(health: MemberHealth, report: Report, due_index: int, age_s: fl
         alarms=report.alarms,
         comparison=report.comparison.after(age_s) if report.comparison else None,
         is_out_of_service=report.is_out_of_service,
+        safety_copies=report.safety_copies,
     )
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import trio
 
+from harness.simulation.cluster.machines import DATA_DIR
 from harness.simulation.faults.file_damage import (
     segments_of,
 )
@@ -12,6 +13,13 @@ from harness.simulation.faults.file_damage import (
 def flip_text(disk, text=b"early3"):
     path = next(path for path in segments_of(disk) if text in disk.read_file(path))
     disk.flip_bit(path, disk.read_file(path).index(text), 0)
+
+
+def files_of(machine):
+    """Return the content of every file in a node's data directory, by its path there."""
+    folder = machine.database_dir
+    files = {str(file.relative_to(folder)): file.read_bytes() for file in folder.rglob("*") if file.is_file()}
+    return files | machine.disk.tree(DATA_DIR)
 
 
 def alarms(cluster):

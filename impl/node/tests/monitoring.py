@@ -8,7 +8,7 @@ from harness.simulation.faults.file_damage import snapshots_of
 async def readiness(machine):
     """Check the status of a node at rest. Return "ready", "disconnected", or another reason why it is not."""
     shown = (await machine.http("GET", "/v1/status")).json()
-    status = msgspec.to_builtins(machine.node.status(), str_keys=True)
+    status = msgspec.json.decode(msgspec.json.encode(machine.node.status()))
     del status["comparison"], status["write_ms"]  # they grow with time
     status |= {name: str(status[name]) for name in ("incarnation", "epoch")}
     assert {name: shown[name] for name in status} == status

@@ -114,7 +114,8 @@ async def test_a_database_of_another_log_is_set_aside_and_made_anew(tmp_path, vi
         await one.start(1)
         await one.leader()
         await one.settled()
-        assert one.machines[1].database.with_name("chat.db.set-aside").exists()
+        assert (one.machines[1].database_dir / "set-aside/db-1/chat.db").exists()
+        assert [copy.expires for copy in one.nodes[1].status().safety_copies] == [False]
         assert isinstance(await ask(one.nodes[1], CreateUser("t0", "user-0")), UserCreated)
 
 

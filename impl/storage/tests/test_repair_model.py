@@ -177,7 +177,9 @@ class History:
             assert opened.machine.getvalue() == payload_at(opened.newest.base.index)
         if log_damage:
             folders = log_replacement.damaged_log_folders(host.disk, DIRECTORY)
-            assert damaged in [host.disk.files(folder, durable=True) for folder in folders]
+            copies = [host.disk.files(folder, durable=True) for folder in folders]
+            marks = {"keep": b""} if opened.integrity.stored.unrepaired else {}
+            assert damaged | marks in copies
         return opened
 
     def start(self, applied):

@@ -20,6 +20,7 @@ from impl.runtime.limits import Limits
 from impl.storage import snapshot_file, snapshots
 from impl.storage.errors import FormatTooNew, SnapshotDamaged, SnapshotMissing, StorageFailed
 from impl.storage.identity import Identity
+from impl.storage.safety_copies import copies_of
 from impl.storage.snapshots import ReceiveProgress, Snapshot, SnapshotStore
 from impl.storage.tests.damaged_files import FILE_DAMAGE, damaged_file, places
 from impl.storage.tests.faulty_host import (
@@ -213,7 +214,7 @@ class StoreMachine(RuleBasedStateMachine):
     @rule(index=st.sampled_from((2, 1, 3, 4, 5)))
     def retain(self, index):
         newest = path(index).name
-        kept = {name for name in self.files() if index_of(name) > index or name == newest or name.endswith(".damaged")}
+        kept = {name for name in self.files() if index_of(name) > index or name == newest}
         self.promised -= set(range(index))
         if self.attempt(partial(self.store.retain, index)).succeeded:
             assert self.files().keys() == kept
@@ -321,7 +322,8 @@ class StoreMachine(RuleBasedStateMachine):
     def note_set_aside(self, index, content):
         assert index not in self.complete()
         assert self.host.disk.files(DIRECTORY, durable=True).get(path(index).name) is None
-        assert self.files()[f"{path(index).name}.damaged"] == content
+        folders = copies_of(self.host.disk, DIRECTORY.parent, "snapshot")
+        assert {path(index).name: content} in map(self.host.disk.files, folders)
         self.counts["set_aside"] += 1
 
     @rule(index=indexes)

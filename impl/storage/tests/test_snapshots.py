@@ -183,7 +183,7 @@ def test_every_flipped_byte_is_found_and_named() -> None:
             store.read(BASE, offset, 1)
         assert store.statistics().set_aside == 1
         assert store.newest() is None
-        disk.rename(path.with_name(path.name + ".damaged"), path)
+        disk.rename(DIRECTORY.parent / "set-aside/snapshot-1" / path.name, path)
         disk.flip_bit(path, offset, bit)
 
 
@@ -258,7 +258,7 @@ def test_another_file_of_the_same_name_is_checked_again(replaced: str) -> None:
         store.retain(BASE.index + 1)
         placed(disk, NAME, WHOLE)
     disk.flip_bit(DIRECTORY / NAME, len(WHOLE) - 1, 0)
-    with pytest.raises(SnapshotMissing, match=r"it was damaged at byte \d+ \(.*checksum.*\.damaged"):
+    with pytest.raises(SnapshotMissing, match=r"it was damaged at byte \d+ \(.*checksum.*set-aside"):
         store.read(BASE, 0, 10)
 
 

@@ -3,9 +3,10 @@
 import pytest
 import trio
 
-from harness.simulation.cluster.plan import Plan
+from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from impl.node.disk.group_commit import LogWriter
+from impl.node.integrity import copy_keeper
 from impl.node.replication.applier import Applier
 from impl.node.replication.driver import Driver
 from impl.node.replication.futures import Future
@@ -88,3 +89,11 @@ def test_a_future_that_is_never_closed_is_found():
 def test_entries_that_outlast_the_time_for_erasure_are_found():
     assert outcome_with(max_erase_s=4.0).failure is None
     assert "expired entries" in outcome_with(skipped(LogWriter, "begin_file"), max_erase_s=4.0).failure.detail
+
+
+def test_safety_copies_that_outlast_the_time_for_erasure_are_found():
+    faults = (Fault("damaged-log", 0.1, 0.05, 1, seed=1),)
+    plan = Plan(seed=1, duration_s=0.5, rate_per_client=2.0, limits={"max_erase_s": 4.0}, faults=faults)
+    assert run_plan(plan).failure is None
+    with injected(Bug("test", "a bug of this test", (skipped(copy_keeper, "erase_copy"),))):
+        assert "count of safety copies" in run_plan(plan).failure.detail

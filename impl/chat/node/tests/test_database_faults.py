@@ -1,5 +1,6 @@
 """Which errors of SQLite stop a node, and which databases a node rebuilds when it starts."""
 
+import shutil
 import sqlite3
 from contextlib import closing
 from dataclasses import replace
@@ -12,10 +13,10 @@ from harness.simulation.cluster.databases import CORRUPT, FAILED_SYNC, FULL
 from harness.simulation.faults.file_damage import snapshots_of
 from impl.chat.node.data_directory import DATABASE
 from impl.chat.node.tests.sole_voter import INDEXED_S, sole_voter
-from impl.chat.store.snapshots import SET_ASIDE_SUFFIX
 from impl.node.tests.replayed_log import assert_specified
 from impl.node.tests.scripted_cluster import until
 from impl.node.threads.disk_io import RETRY_S
+from impl.storage.safety_copies import COPIES_FOLDER
 from model_checks.conformance.chat_lockstep import to_impl
 from spec.chat.timeline import ReadTimeline
 
@@ -31,12 +32,12 @@ def alter(machine, statement):
 
 async def starts_with_rebuild(machine):
     """Start the node, and return whether it has set its database aside."""
-    aside = machine.database_dir / (DATABASE + SET_ASIDE_SUFFIX)
-    aside.unlink(missing_ok=True)
+    aside = machine.database_dir / COPIES_FOLDER
+    shutil.rmtree(aside, ignore_errors=True)
     node = await machine.cluster.start(1)
     assert not node.status().alarms
     await until(node.raft.comparisons.last, 2.0)
-    return aside.exists()
+    return (aside / "db-1" / DATABASE).exists()
 
 
 @pytest.mark.parametrize(

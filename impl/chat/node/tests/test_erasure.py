@@ -13,6 +13,7 @@ from impl.chat.node.maintenance import HOUR_MS
 from impl.chat.node.tests.sole_voter import INDEXED_S, sole_voter
 from impl.chat.node.tests.uploads import send_file
 from impl.chat.tests.erased_words import leave_stale_copies, marker, markers_in_index
+from impl.node.disk import eraser
 from impl.node.tests.chatting import chatting
 from impl.node.tests.scripted_cluster import (
     ask,
@@ -120,7 +121,7 @@ async def test_a_deleted_text_is_gone_in_time_with_occasional_writes_and_restart
 
 
 async def test_a_node_that_restarts_within_every_hour_erases_in_time(tmp_path, virtual_clock, monkeypatch):
-    monkeypatch.setattr(maintenance, "FIRST_ERASURE_S", 2.0)
+    monkeypatch.setattr(eraser, "FIRST_ERASURE_S", 2.0)
     async with chatting(tmp_path, 1, erase_hours=LIMIT_H) as chat:
         await deleted(chat, "a secret")
         for _ in range(LIMIT_H):

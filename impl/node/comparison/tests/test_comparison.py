@@ -66,7 +66,7 @@ async def test_periodic_comparison_repairs_state_and_search_index_under_writes(t
         await rebuilt(odd)
         assert await chat.texts(odd) == await chat.texts(chat.leader)
         assert (await odd.search(SearchQuery(chat.user, frozenset({"1000"}), 2**62, 5), timeout_s=3)).items
-        assert b"pay 9000" in (machine.database_dir / "chat.db.set-aside").read_bytes()
+        assert b"pay 9000" in (machine.database_dir / "set-aside/db-1/chat.db").read_bytes()
 
 
 @pytest.mark.long
@@ -77,7 +77,7 @@ async def test_node_that_diverges_repeatedly_keeps_one_copy(tmp_path, virtual_cl
             alter(chat.cluster, machine.node_id, "DELETE FROM open_chats")
             await chat.leader.compare()
             await rebuilt(machine.process.node, times)
-        assert len([*machine.database_dir.glob("*set-aside*")]) == 1
+        assert len([*machine.database_dir.glob("set-aside/*/*")]) == 1
         assert machine.disk.list_directory(DATA_DIR / "snapshots.fetched") == []
 
 
@@ -187,7 +187,7 @@ async def test_node_with_a_damaged_snapshot_and_database_serves_only_after_its_r
         node = await chat.cluster.start(machine.node_id)
         assert node.status().refuses_reads == "state-diverged"
         await until(lambda: not node.status().alarms)
-        assert any(b"pay 9000" in file.read_bytes() for file in machine.database_dir.glob("*set-aside"))
+        assert any(b"pay 9000" in file.read_bytes() for file in machine.database_dir.glob("set-aside/*/chat.db"))
         assert await chat.texts(node) == [TEXT]
 
 

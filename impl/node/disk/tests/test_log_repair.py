@@ -152,7 +152,7 @@ async def test_damaged_log_is_kept_aside_and_repaired(tmp_path, virtual_clock, d
         damaged = {path.name: disk.read_file(path) for path in segments_of(disk)}
         await chat.cluster.start(1)
         await assert_repaired(chat, texts)
-        assert {name: disk.read_file(DATA_DIR / "damaged-log-1" / name) for name in damaged} == damaged
+        assert {name: disk.read_file(DATA_DIR / "set-aside/log-1" / name) for name in damaged} == damaged
 
 
 async def test_sole_voter_exports_a_damaged_snapshot_again_without_a_fence(tmp_path, virtual_clock):
@@ -181,7 +181,7 @@ async def test_sole_voter_with_a_damaged_last_write_serves_with_a_lasting_alarm(
             assert (await chat.texts(node), alarms(chat.cluster)) == (texts, {1: ["log-end-lost"]})
             assert kept in node.raft.alarms.details()["log-end-lost"]
             await chat.cluster.stop(1)
-        machine.disk.rename(DATA_DIR / "damaged-log-1", DATA_DIR.parent / "inspected")
+        machine.disk.rename(DATA_DIR / "set-aside/log-1", DATA_DIR.parent / "inspected")
         await chat.cluster.start(1)
         await assert_repaired(chat, texts)
 
@@ -224,7 +224,7 @@ async def test_power_loss_at_any_step_of_a_repair_gives_the_same_fenced_log(tmp_
 
     def recovered(disk):
         with closing(open_directory(disk, machine.config(), lambda *_: BytesIO(), limits=SMALL_SEGMENTS)) as opened:
-            kept = disk.list_directory(DATA_DIR / "damaged-log-1")
+            kept = disk.list_directory(DATA_DIR / "set-aside/log-1")
             return opened.hard_state, opened.entries, kept, bool(opened.integrity.stored.fenced)
 
     expected = recovered(machine.disk.crash(Random(0)))

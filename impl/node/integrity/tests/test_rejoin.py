@@ -237,7 +237,7 @@ async def test_node_without_snapshot_and_database_keeps_its_log_and_its_vote(tmp
         await trio.sleep(5)
         await assert_repaired(chat, texts)
         assert node.status().incarnation == 1
-        assert "damaged-log-1" not in machine.disk.list_directory(DATA_DIR)
+        assert not machine.disk.exists(DATA_DIR / "set-aside/log-1")
 
 
 async def test_node_in_a_later_term_than_the_leader_is_repaired(tmp_path, virtual_clock):
