@@ -58,15 +58,11 @@ from impl.chat.store.snapshots import (
     SCRATCH_SUFFIX,
     place_database,
     prepare_state,
-    remove_database,
     remove_leftovers,
-    remove_search_index,
     set_aside,
 )
 from impl.raft.messages import Entry
 from impl.storage.disk import Disk, DiskFile, RealDisk
-from impl.storage.errors import disk_operation
-from impl.storage.safety_copies import copies_of, is_kept
 from impl.storage.spans import Position
 
 if TYPE_CHECKING:
@@ -156,15 +152,8 @@ def rebuild(
 
 
 def retire(disk: Disk, file: Path, origin: Origin, last_index: int) -> None:
-    """Set a database aside. Drop it if the one set aside before has entries that it and the log lack."""
-    replaced = [folder for folder in copies_of(disk, file.parent, "db") if not is_kept(disk, folder)]
-    aside_index = max((applied_in(folder / file.name, origin) for folder in replaced), default=0)
-    if aside_index <= max(applied_in(file, origin), last_index):
-        set_aside(disk, file)
-        return
-    with disk_operation("remove", file):
-        remove_search_index(disk, file)
-        remove_database(disk, file)
+    """Set a database aside, given the end of the log."""
+    set_aside(disk, file, is_beyond_log=applied_in(file, origin) > last_index)
 
 
 def _is_foreign(file: Path, origin: Origin, log: LogExtent) -> bool:

@@ -67,6 +67,7 @@ class IntegrityFile:
         self._disk = disk
         self._directory = directory
         self.was_damaged = False
+        self._has_acknowledged_loss = False  # which the file still names
         self.stored = self._read()
 
     def _read(self) -> Integrity:
@@ -83,11 +84,17 @@ class IntegrityFile:
             may_have_held_fence = is_of_earlier_release and bool(self._log_folders())
             return Integrity(INTEGRITY_FORMAT, fenced=f"{INTEGRITY_FILE} was damaged" if may_have_held_fence else "")
         if stored.unrepaired and self._directory / stored.unrepaired not in self._log_folders():
+            self._has_acknowledged_loss = True
             return msgspec.structs.replace(stored, unrepaired="")  # the operator has taken the folder away
         return stored
 
     def _log_folders(self) -> list[Path]:
         return damaged_log_folders(self._disk, self._directory)
+
+    def forget_acknowledged_loss(self) -> None:
+        """Call this before a repair, whose folder may take the name of one that the operator has taken away."""
+        if self._has_acknowledged_loss:
+            self.save(self.stored)
 
     def fence(self, reason: str, reached: tuple[int, int]) -> None:
         """Record that the node must take a new incarnation, and the term and index that its log had reached."""

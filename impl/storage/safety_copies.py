@@ -47,6 +47,10 @@ OPERATOR = "operator"
 EARLIER_RELEASE = "earlier-release"
 ALL_CAUSES = (*dict.fromkeys(CAUSES.values()), OPERATOR, EARLIER_RELEASE)
 
+MAX_STATE_COPIES = 2
+"""A node that keeps diverging must not fill its disk. Its first copy matters most, because each later state began as a
+verified one. Copies that are kept for the operator do not count."""
+
 MAX_DEPTH = 4
 """The levels of folders that count toward a size. A link could make them endless."""
 
@@ -94,23 +98,31 @@ def set_date(disk: Disk, folder: Path, since_ms: int) -> None:
     _mark(disk, folder / f"since-{since_ms}")
 
 
+def has_enough_copies(disk: Disk, directory: Path, kind: Literal["db", "state"]) -> bool:
+    return sum(not is_kept(disk, folder) for folder in copies_of(disk, directory, kind)) >= MAX_STATE_COPIES
+
+
 def set_state_aside(disk: Disk, directory: Path, state: bytes) -> None:
-    """Store an embedded node's state in place of its last such copy. Raises ``DiskFull`` and ``StorageFailed``."""
+    """Store an embedded node's state as ``SET_ASIDE_FILE``. Raises ``DiskFull`` and ``StorageFailed``.
+
+    The previous file moves into its folder. If there are enough copies, it is replaced, as programs expect.
+    """
     file = directory / SET_ASIDE_FILE
     earlier = copies_of(disk, directory, "state")
     names = _names(disk, directory)
-    if SET_ASIDE_FILE in names and (not earlier or is_kept(disk, earlier[-1])):
+    if has_enough_copies(disk, directory, "state") and not is_kept(disk, earlier[-1]):
+        erase_copy(disk, directory, earlier[-1])
+    elif SET_ASIDE_FILE in names:
         free_name = max(name for name in names if name.startswith(SET_ASIDE_FILE)) + ".earlier"
+        target = earlier[-1] / SET_ASIDE_FILE if earlier else directory / free_name
         with _creating(file):
-            disk.rename(file, directory / free_name)
+            disk.rename(file, target)
+        sync_directory(disk, target.parent)
         sync_directory(disk, directory)
 
     folder = new_copy(disk, directory, "state")
-    erase_earlier(disk, directory, "state")
     draft = folder / "draft"
     write_draft(disk, draft, state, len(state))
-    remove_draft(disk, file)
-    sync_directory(disk, directory)
     rename_draft(disk, draft, file)
     sync_directory(disk, directory)
 
@@ -231,9 +243,3 @@ def erase_copy(disk: Disk, directory: Path, folder: Path) -> None:
         disk.sync_directory(folder)
         disk.remove_tree(folder)
         disk.sync_directory(folder.parent)
-
-
-def erase_earlier(disk: Disk, directory: Path, kind: Literal["db", "state"]) -> None:
-    """Erase all copies of the state but the newest, so that a node that keeps diverging does not fill its disk."""
-    for folder in copies_of(disk, directory, kind)[:-1]:
-        erase_copy(disk, directory, folder)

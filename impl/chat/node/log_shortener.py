@@ -181,7 +181,9 @@ class LogShortener:
             return await self._discard_log(space.snapshot_index)
         if space.removed_bytes < min_bytes:
             return True
-        if free_bytes < self._quota.next_snapshot_bytes():  # an attempt would fill the disk, and stop messages
+        remaining_bytes = node.snapshotter.statistics().newest_bytes - space.removed_bytes  # includes the messages
+        needed_bytes = max(self._quota.next_snapshot_bytes(), remaining_bytes)
+        if free_bytes < needed_bytes:  # an attempt would fill the disk, and stop messages
             if node.machine.needs_purge:
                 return True  # the estimate may be too high until that is done
             log.warning("the disk is too low to free the space of removed files", do="enlarge the disk")

@@ -77,7 +77,7 @@ from impl.runtime import formats
 from impl.runtime.checksum import crc32c, extend_crc32c
 from impl.storage.disk import Disk, DiskFile, RealDisk
 from impl.storage.errors import DiskFull, StorageFailed, disk_operation
-from impl.storage.safety_copies import erase_earlier, keep_for_operator, new_copy
+from impl.storage.safety_copies import has_enough_copies, keep_for_operator, new_copy
 
 # --- format -----------------------------------------------------------------------------------------------------
 
@@ -606,20 +606,23 @@ def place_database(disk: Disk, new: Path, path: Path) -> None:
         disk.sync_directory(path.parent)
 
 
-def set_aside(disk: Disk, file: Path, *, is_foreign: bool = False) -> None:
-    """Make a closed, damaged database a safety copy in place of the last such copy, and remove its search index.
+def set_aside(disk: Disk, file: Path, *, is_foreign: bool = False, is_beyond_log: bool = False) -> None:
+    """Make a closed, damaged database a safety copy, and remove its search index.
 
-    One that ``is_foreign`` holds another history, so it replaces nothing and is never erased. Raises ``StorageFailed``,
-    even on a full disk, because the database is closed.
+    If there are enough copies, another is made only if it may hold what nothing else does. One that ``is_foreign``
+    holds another history, and is never erased. Raises ``StorageFailed``, even on a full disk, because the database is
+    closed.
     """
     with disk_operation("setting aside", file):
         remove_search_index(disk, file)
+        if not is_foreign and not is_beyond_log and has_enough_copies(disk, file.parent, "db"):
+            remove_database(disk, file)
+            return
+
         try:
             folder = new_copy(disk, file.parent, "db")
             if is_foreign:
                 keep_for_operator(disk, folder)
-            else:
-                erase_earlier(disk, file.parent, "db")
         except DiskFull as full:
             raise StorageFailed("setting aside", file, full.error) from full
 

@@ -80,7 +80,7 @@ class OnlineBackups:
         snapshot = self.snapshots.newest
         if fresh or snapshot is None:
             snapshot = await self._take_for_backup()
-        if snapshot is not None and not await self._verify(snapshot):
+        if snapshot is not None and not await self.snapshots.is_intact(snapshot):
             snapshot = await self._take_for_backup()  # the previous one is damaged or missing
         return snapshot
 
@@ -89,13 +89,6 @@ class OnlineBackups:
         with suppress(NotDone), self.fatal_errors.stopping_node():
             return await self.snapshotter.take(BACKUP_ATTEMPTS)
         return None
-
-    async def _verify(self, snapshot: Snapshot) -> bool:
-        """Return whether a snapshot's file exists and has valid checksums."""
-        with self.snapshots.held(snapshot), suppress(NotDone):
-            await self.snapshots.read(snapshot, 0, 1, reverify=True)
-            return True
-        return False
 
     async def _remove_unconfirmed(self) -> None:
         with trio.CancelScope(shield=True), suppress(NotDone, DiskFull), self.fatal_errors.stopping_node():

@@ -90,6 +90,7 @@ class LogRepair:
 
         Raises ``damage`` if entries are missing that no peer can send.
         """
+        self._integrity.forget_acknowledged_loss()
         (copy,) = self._copies()
         if not isinstance(damage, EntriesLost) and self._is_whole(copy):
             self._replace_log(self._base, copy, damage)

@@ -28,7 +28,7 @@ from impl.node.comparison.tally import TRUSTED
 from impl.node.disk.eraser import Eraser
 from impl.node.environment import Environment
 from impl.node.replication.applier import Applier
-from impl.node.service import NotDone, SafetyCopy
+from impl.node.service import SafetyCopy
 from impl.node.snapshots.retention import RetainedSnapshots
 from impl.node.snapshots.taker import Snapshotter
 from impl.node.threads.disk_io import RunBlocking
@@ -193,11 +193,7 @@ class CopyKeeper:
     async def _has_intact_snapshot(self, index: int) -> bool:
         """Take a snapshot that includes a log index, unless there is one, and return whether its checksums hold."""
         snapshot = await self.snapshotter.cover(index)
-        if snapshot is not None:
-            with self.snapshots.held(snapshot), suppress(NotDone):
-                await self.snapshots.read(snapshot, 0, 1, reverify=True)
-                return True
-        return False
+        return snapshot is not None and await self.snapshots.is_intact(snapshot)
 
 
 def reported(copy: StoredCopy, *, erases: bool) -> SafetyCopy:

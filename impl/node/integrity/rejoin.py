@@ -24,7 +24,7 @@ RETRY_S = 0.1
 STEP_TIMEOUT_S = 3.0
 
 NO_LEADER = "It has found no leader that can repair it"
-NOT_LISTED = "It is not a member, so waiting will not help: stop it"
+NOT_LISTED = "The leader does not list it, and repairs only members"
 IN_PROGRESS = "Its repair has begun, and goes on while it runs"
 
 

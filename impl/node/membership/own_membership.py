@@ -5,7 +5,7 @@ from __future__ import annotations
 import structlog
 
 from impl.node import reasons
-from impl.node.alarms import Alarms
+from impl.node.alarms import FENCED, Alarms
 from impl.node.membership.changes import (
     membership_status,
 )
@@ -22,6 +22,8 @@ MEMBERSHIP_LOST_MESSAGES = {
     "other one, or replace the node (telegraft member remove, init --join, member add)",
     "removed": "this node was removed from the cluster: stop it, and keep or remove its data directory",
 }
+
+NOT_LISTED = "its peers do not list it as a member: if `telegraft member list` agrees, stop it"
 
 log = structlog.get_logger()
 
@@ -64,7 +66,14 @@ class OwnMembership:
         return listed if is_same_directory(listed, core.incarnation) else core.incarnation
 
     def update_alarms(self) -> None:
-        self._alarms.advice_without_membership = MEMBERSHIP_LOST_MESSAGES.get(self.status(), "")
+        advice = MEMBERSHIP_LOST_MESSAGES.get(self.status(), "")
+
+        # A damaged log may lack the entry that added this node, which then cannot tell a removal from an outdated peer.
+        reported = self._peers.reported
+        is_unlisted = reported.configuration_index > self._core.configuration_index and not reported.incarnation
+        if not advice and is_unlisted and FENCED in self._alarms:
+            advice = NOT_LISTED
+        self._alarms.advice_without_membership = advice
 
     def note_handshake(self, hello: Hello) -> None:
         """Log once if a verified handshake has shown that this node was removed or replaced."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
 import structlog
@@ -156,6 +156,13 @@ class RetainedSnapshots:
             self.missing(snapshot.base, error)
             raise NotDone(reasons.SNAPSHOT_GONE, str(error)) from error
         return data
+
+    async def is_intact(self, snapshot: Snapshot) -> bool:
+        """Return whether a snapshot's file exists and has valid checksums."""
+        with self.held(snapshot), suppress(NotDone):
+            await self.read(snapshot, 0, 1, reverify=True)
+            return True
+        return False
 
     def missing(self, base: Base, error: SnapshotMissing) -> None:
         """Handle an unreadable snapshot: if it is the newest, schedule a replacement."""

@@ -6,7 +6,14 @@ from pathlib import Path
 from random import Random
 
 from harness.simulation.disk import PowerLost, SimulatedDisk
-from impl.storage.safety_copies import SET_ASIDE_FILE, erase_copy, list_copies, set_date, set_state_aside
+from impl.storage.safety_copies import (
+    SET_ASIDE_FILE,
+    erase_copy,
+    keep_for_operator,
+    list_copies,
+    set_date,
+    set_state_aside,
+)
 
 DIRECTORY = Path("/")
 
@@ -36,7 +43,7 @@ def test_interrupted_copies_of_states_are_erased_but_not_that_of_an_earlier_rele
         for state in (b"first", b"second"):
             set_state_aside(disk, DIRECTORY, state)
             assert disk.read_file(DIRECTORY / SET_ASIDE_FILE) == state
-            assert sorted(disk.tree(DIRECTORY).values()) == [b"earlier", state]
+            assert b"earlier" in disk.tree(DIRECTORY).values()
 
     disk = SimulatedDisk()
     disk.put(DIRECTORY / SET_ASIDE_FILE, b"earlier")
@@ -56,3 +63,15 @@ def test_what_an_interrupted_erasure_leaves_keeps_its_date():
         assert all(copy.since_ms == 7 for copy in list_copies(crashed, DIRECTORY))
         erase_all(crashed)
         assert crashed.tree(DIRECTORY) == {}
+
+
+def test_repeated_rebuilds_leave_the_kept_state_the_first_and_the_last():
+    disk = SimulatedDisk()
+    set_state_aside(disk, DIRECTORY, b"kept")
+    keep_for_operator(disk, DIRECTORY / "set-aside" / "state-1")
+    for state in (b"1", b"2", b"3", b"4"):
+        set_state_aside(disk, DIRECTORY, state)
+    assert sorted(disk.tree(DIRECTORY).values()) == [b"", b"1", b"4", b"kept"]
+
+    erase_all(disk)
+    assert sorted(disk.tree(DIRECTORY).values()) == [b"", b"kept"]

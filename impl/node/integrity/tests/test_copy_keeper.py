@@ -258,3 +258,26 @@ async def test_start_removes_the_download_of_an_interrupted_rebuild(tmp_path, vi
             machine.disk.make_directory(DATA_DIR / "snapshots.fetched")
             machine.disk.put(DATA_DIR / "snapshots.fetched" / "snapshot.part", SECRET)
         assert files_with_secret(chat.cluster) == []
+
+
+async def test_further_repairs_erase_no_copy_and_do_not_fill_the_disk(tmp_path, virtual_clock):
+    async with repaired(tmp_path, fault=wrong_database, erase_hours=0) as machine:
+        for _ in range(3):
+            await unreadable_database(machine)
+        assert [copy.name for copy in machine.node.status().safety_copies] == ["set-aside/db-1", "set-aside/db-2"]
+        assert not files_of(machine)["set-aside/db-1/chat.db"].startswith(b"rubbish")
+
+
+async def test_a_loss_that_the_operator_has_cleared_does_not_return_with_the_next_repair(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1, limits=LIMITS) as chat:
+        machine = chat.cluster.machines[1]
+        await chat.send_many(chat.leader, "first", 2)
+        async with stopped(machine):
+            flip_last_write(machine.disk, Random(1))
+        assert alarms(chat.cluster) == {1: ["log-end-lost"]}
+
+        async with stopped(machine):
+            machine.disk.remove_tree(DATA_DIR / "set-aside" / "log-1")
+        await chat.send_many(machine.node, "early", 6)
+        await damaged_log(machine)
+        assert alarms(chat.cluster) == {}

@@ -295,19 +295,21 @@ async def test_damaged_integrity_file_after_a_harmless_repair_costs_no_vote(tmp_
             await assert_repaired(chat, [])
 
 
-@pytest.mark.parametrize("has_state", [True, False])
-async def test_a_removed_node_advises_only_stopping_itself(tmp_path, virtual_clock, has_state):
+@pytest.mark.parametrize("has_log", [True, False])
+async def test_a_removed_node_advises_only_stopping_itself(tmp_path, virtual_clock, has_log):
     async with chatting(tmp_path) as chat:
         cluster = chat.cluster
         await chat.send_many(chat.leader, "early", 6)
         await cluster.stop(1)
         flip_text(cluster.machines[1].disk)
-        if not has_state:
+        if not has_log:
+            for segment in segments_of(cluster.machines[1].disk):
+                cluster.machines[1].disk.remove(segment)
             cluster.machines[1].remove_database()
         await cluster.change(remove=[1])
 
         node = await cluster.start(1)
         await trio.sleep(2)
         advice = " ".join(node.status().alarms.values())
-        assert "was removed from the cluster: stop it" in advice
+        assert advice.endswith("its data directory" if has_log else "stop it")
         assert "recover" not in advice
