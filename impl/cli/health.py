@@ -19,7 +19,7 @@ from impl.cli.members import CAUGHT_UP_ENTRIES, ClusterAdmin, runs_as, table
 from impl.cli.options import OPEN_REGISTRATION
 from impl.cli.safety_copies import describe_copy
 from impl.client.operator import POLL_S, STATUS_TIMEOUT_S, Json, NodeApi, OperatorError
-from impl.node.alarms import FENCED, SEE_MANUAL
+from impl.node.alarms import FENCED, SEE_MANUAL, Action
 from impl.node.service import MemberHealth, NodeStatus, SafetyCopy, cluster_status
 
 EXIT_CODES = {"healthy": 0, "degraded": 1, "unavailable": 3}
@@ -28,6 +28,8 @@ NO_LEADER = (
     "no leader was found: a majority of the voters may be down or cut off. Start them. If half or more are fenced or "
     f"gone for good, recover {SEE_MANUAL}"
 )
+
+TWO_VOTERS = "the cluster has two voters, so it stops if either fails: add a third with `telegraft member add`"
 
 UNKNOWN_HEALTH = msgspec.structs.asdict(MemberHealth()) | {"awaits_vote": False}
 del UNKNOWN_HEALTH["is_out_of_service"]  # the API shows it in the state
@@ -65,6 +67,8 @@ async def check(api: NodeApi, timeout_s: float, wait_s: float = 0.0) -> Json:
 
     left_s = max(deadline_s - trio.current_time(), 0)
     warnings = await access_warnings(api, left_s) if group["leader_id"] else []
+    if group["status"] == "healthy" and sum(member["role"] == "voter" for member in group["members"]) == 2:
+        warnings.append(TWO_VOTERS)
     return group | {"warnings": warnings}
 
 
@@ -215,6 +219,22 @@ def _health_from(statuses: Statuses, member: Json, view: Json) -> Json:
     }
 
 
+def _why_no_leader(members: list[Json]) -> str:
+    if not members:
+        return "no member of a cluster responds"
+    voters = [member for member in members if member["role"] != "learner"]
+    fenced = sum(FENCED.name in member["alarms"] for member in voters)
+    if not fenced or 2 * fenced < len(voters):
+        return NO_LEADER
+
+    # Without a leader, the list may lack members, and a fenced one does not know whether it votes.
+    ids = ", ".join(str(member["node_id"]) for member in voters)
+    return (
+        f"no leader was found, and {fenced} of {len(voters)} nodes are fenced. If the voters are nodes {ids}, waiting "
+        f"will not help. Action: {Action.RECOVER} {SEE_MANUAL}"
+    )
+
+
 def _detail(view: Json, statuses: Statuses, silent: list[str]) -> str:
     """Say what is wrong, with one line for each alarm, node that this machine cannot reach, and safety copy."""
     problems = [f"node {one['node_id']}: {one['state']}" for one in view["members"] if one["state"] != "healthy"]
@@ -222,7 +242,7 @@ def _detail(view: Json, statuses: Statuses, silent: list[str]) -> str:
     problems += ["a membership change is in progress"] * view["changing"]
     summary = ", ".join(problems) or f"node {view['leader_id']} leads, and every member is up to date"
     if not view["leader_id"]:
-        summary = NO_LEADER if view["members"] else "no member of a cluster responds"
+        summary = _why_no_leader(view["members"])
     errors = sorted(f"  {error}" for error in statuses.values() if isinstance(error, OperatorError))
     alarms = [
         f"  node {member['node_id']}, {name}: {detail}"

@@ -16,8 +16,10 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
+import httpx2
 import trio
 
+from impl.client.connections import describe_tls_failure
 from impl.client.operator import LEADER_TIMEOUT_S, POLL_S, Json, NodeApi, OperatorError
 from impl.node.alarms import FENCED
 from impl.node.service import NodeStatus
@@ -26,6 +28,9 @@ from impl.storage.incarnation_file import is_same_directory
 
 CATCH_UP_TIMEOUT_S = 600.0
 """How long a new node may neither reduce its lag nor advance with a snapshot."""
+
+START_TIMEOUT_S = 10.0
+"""How long a node that was just started may take to open its port."""
 
 REPORT_S = 2.0
 
@@ -60,7 +65,7 @@ class ClusterAdmin:
         """Add the node at ``url``, promote it unless ``learner`` is set, and return its id. An existing member keeps
         its role and has its address updated."""
         group = await self.look()
-        status = await self.api.at(url).status()
+        status = await self._status_once_started(url)
         new = new_member(status, group["cluster"], url)
         node_id = int(new["node_id"])
 
@@ -102,6 +107,18 @@ class ClusterAdmin:
             await self.promote(node_id)
         return node_id
 
+    async def _status_once_started(self, url: str) -> NodeStatus:
+        deadline = trio.current_time() + START_TIMEOUT_S
+        while True:
+            try:
+                return await self.api.at(url).status()
+            except OperatorError as error:
+                cause = error.__cause__
+                may_be_starting = isinstance(cause, httpx2.ConnectError) and not describe_tls_failure(cause)
+                if not may_be_starting or trio.current_time() >= deadline:
+                    raise
+            await trio.sleep(POLL_S)
+
     async def _add_learner(self, group: Json, new: Json) -> None:
         """Add a learner, retrying after concurrent changes."""
         for _ in range(MAX_CONFLICTS):
@@ -141,7 +158,7 @@ class ClusterAdmin:
         group = await self.look()
         require_member(group, old)
         voted = has_or_awaits_vote(group, old)
-        new = int(new_member(await self.api.at(url).status(), group["cluster"], url)["node_id"])
+        new = int(new_member(await self._status_once_started(url), group["cluster"], url)["node_id"])
         if new == old:
             raise OperatorError(f"{url} is node {old} itself: give the URL of the replacement node")
         if has_or_awaits_vote(group, new):

@@ -93,6 +93,10 @@ def is_url_of_a_node(text: str) -> bool:
     return url.scheme in ("http", "https") and bool(url.host) and plain and has_valid_port
 
 
+def _follows_leader(status: NodeStatus | OperatorError) -> bool:
+    return isinstance(status, NodeStatus) and bool(status.leader_id) and status.membership in ("voter", "learner")
+
+
 class NodeApi:
     """A client for the administrative endpoints of one node, or of any of several. ``url`` is the one in use. Its
     methods raise ``OperatorError`` on failure."""
@@ -137,7 +141,7 @@ class NodeApi:
         return OperatorError(f"{url} does not respond within {timeout_s:.2g} s")
 
     async def _choose(self) -> None:
-        """Set ``url`` to the first node that knows a leader, or else to the first that responds."""
+        """Set ``url`` to the first node that is ready, or else that knows a leader, or else that responds."""
         found: dict[str, NodeStatus | OperatorError] = {}
         last_asked_s = trio.current_time() + (len(self.urls) - 1) * STAGGER_S
 
@@ -149,7 +153,7 @@ class NodeApi:
 
             # Only a response shows that the others' silence is not due to the link.
             nursery.cancel_scope.deadline = last_asked_s + self.status_timeout_s
-            if status.leader_id and status.membership in ("voter", "learner"):
+            if _follows_leader(status) and not status.refuses_reads:
                 self.url = url
                 self._is_chosen = True
                 nursery.cancel_scope.cancel()
@@ -161,7 +165,7 @@ class NodeApi:
             responding = [url for url in self.urls if isinstance(found.get(url), NodeStatus)]
             if not responding:
                 raise OperatorError("no node responds:" + "".join(f"\n  {found[url]}" for url in self.urls))
-            self.url = responding[0]
+            self.url = max(responding, key=lambda url: _follows_leader(found[url]))
             self._is_chosen = True
 
     async def cluster(self) -> Json:

@@ -30,6 +30,7 @@ class Nodes:
         self.on_change = lambda node_id: httpx2.Response(200, json={})
         self.changes = []  # the nodes that received one
         self.now_s = 0.0
+        self.fenced = ()
 
     async def answer(self, request):
         node_id, path = int(request.url.host.removeprefix("node-")), request.url.path
@@ -44,7 +45,9 @@ class Nodes:
         leader = min(URLS.keys() - self.faults.keys()) if len(self.faults) < 2 and node_id not in self.faults else 0
         if path == "/v1/status":
             own = {"node_id": node_id, "incarnation": "1", "role": "leader" if leader == node_id else "follower"}
-            own |= {"url": URLS[node_id], "peers": self.urls | {node_id: URLS[node_id]}}
+            own |= {"cluster": "tea", "url": URLS[node_id], "peers": self.urls | {node_id: URLS[node_id]}}
+            if node_id in self.fenced:
+                own |= {"alarms": {"fenced": ""}, "refuses_reads": "fenced"}
             shared = {"leader_id": leader, "membership": "voter", "applied_index": 9, "commit_index": 9}
             return httpx2.Response(200, json=msgspec.to_builtins(STATUS) | own | shared)
         if path == "/v1/cluster/health" and self.is_old:
@@ -196,3 +199,29 @@ def test_if_no_url_works_each_is_named_with_its_cause(nodes, command, tmp_path, 
     assert result.exit_code == 1
     assert f"{URLS[1]} does not respond: the connection was refused" in result.stderr
     assert f"{URLS[2]} does not respond within 15 s" in result.stderr
+
+
+@pytest.mark.parametrize("fenced", [(), (1,), (1, 3)])
+def test_a_recovery_is_the_action_only_without_an_intact_majority(nodes, fenced):
+    nodes.faults, nodes.fenced = {1: "cut off", 3: "cut off"}, fenced
+    assert ("Action: recover" in run("cluster health").stdout) == (len(fenced) == 2)
+
+
+def test_commands_prefer_a_node_that_is_in_service(nodes):
+    nodes.fenced = (2,)
+    assert run(f"member remove 1 --cluster {URLS[2]},{URLS[3]}").exit_code == 0
+    assert nodes.changes == [3]
+
+
+@pytest.mark.parametrize(("start_s", "code"), [(5, 0), (60, 1)])
+def test_adding_a_node_waits_briefly_for_its_start(nodes, start_s, code):
+    nodes.faults, nodes.heal_at_s = {3: "down"}, start_s
+    result = run(f"member add {URLS[3]}")
+    assert result.exit_code == code, result.output
+
+
+def test_two_healthy_voters_get_a_warning(nodes, monkeypatch):
+    assert "two voters" not in run("cluster health").stderr
+    monkeypatch.delitem(URLS, 3)
+    result = run("cluster health")
+    assert (result.exit_code, "two voters" in result.stderr) == (0, True)
