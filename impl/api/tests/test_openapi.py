@@ -73,9 +73,9 @@ def test_bounds_are_in_the_schemas():
     assert set(schemas["Status"]["properties"]) == set(STATUS.__struct_fields__)
 
 
-SHORT = {"join_links", "join_offer", "users", "cluster", "cluster_health", "send_many", "parse_markdown"}
+SHORT = {"join_links", "join_offer", "users", "cluster", "cluster_health", "status", "send_many", "parse_markdown"}
 """Lists without pages: a look-up of 250 users at most, 100 join links and the 20 chats of one, the members of the
-cluster, and one result for each message or text that was sent."""
+cluster, the safety copies of a node, and one result for each message or text that was sent."""
 
 
 def fields_of(model):

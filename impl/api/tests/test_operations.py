@@ -164,7 +164,7 @@ async def test_status_reports_all_that_the_node_knows():
     answer = await call(create_app(FakeService()), "GET", "/v1/status", user=None)
     fields = {field: getattr(STATUS, field) for field in STATUS.__struct_fields__}
     as_text = {"peers": {str(node): url for node, url in STATUS.peers.items()}, "incarnation": str(STATUS.incarnation)}
-    assert answer.json == fields | as_text | {"epoch": "0"}
+    assert answer.json == fields | as_text | {"epoch": "0", "safety_copies": []}
 
 
 async def test_health_checks_succeed_on_a_ready_node():

@@ -49,7 +49,7 @@ class FileQuota:
 
         self._kind: RequestKind[None, FileQuotas] = RequestKind(
             kind,
-            self._answer,
+            self.report_quotas,
             encode=lambda _: b"",
             decode=lambda _: None,
             encode_response=msgpack.encode,
@@ -81,7 +81,7 @@ class FileQuota:
                 return await self._node.requests.ask(self._kind, None, trio.current_time() + ASK_TIMEOUT_S)
         return self.own()
 
-    async def _answer(self, _request: None, _deadline: float) -> FileQuotas:
+    async def report_quotas(self, _request: None, _deadline: float) -> FileQuotas:
         return self.own()
 
     def own(self) -> FileQuotas:

@@ -207,6 +207,7 @@ async def test_requests_between_nodes_have_the_same_numbers_in_every_release(tmp
             3: ("transfer", False),
             4: ("write_batch", True),
             5: ("write_chunk", True),
+            6: ("report_quotas", False),
         }
 
 
