@@ -226,7 +226,9 @@ def install(replica, index, chunk_bytes=1000, *, is_rebuild=False):
     replica.has_failed_checkpoint = False
 
     assert not replica.files.has_unsynced_names
-    assert bool(safety_copies(replica) - earlier_copies) == is_rebuild
+    expiring = [copy for copy in earlier_copies if not copy.with_name("keep").exists()]
+    assert safety_copies(replica) >= earlier_copies
+    assert bool(safety_copies(replica) - earlier_copies) == (is_rebuild and len(expiring) < 2)
     assert machine.applied_index == index
     for query in replica.queries:
         replica.ask(query)

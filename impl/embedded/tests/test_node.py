@@ -299,7 +299,7 @@ async def test_node_with_a_damaged_file_is_repaired_by_its_peers(tmp_path, files
         items = await retried((await cluster.start(1)).query)
         assert items == await retried(cluster.nodes[2].query)
         assert set(items) == {"quince"}
-        assert any((tmp_path / "1").rglob("*damaged*"))
+        assert any((tmp_path / "1").glob("set-aside/*/*"))
 
 
 @pytest.mark.parametrize("error", [NotDone("no-leader", "try again"), OutcomeUnknown("timed out"), Refused("no")])

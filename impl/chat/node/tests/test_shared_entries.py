@@ -241,7 +241,7 @@ async def test_readiness_of_a_lagging_member_depends_on_the_writes_that_it_lacks
         backlogs = []
         driver.on_step.append(lambda *_: backlogs.append(driver.catch_up.backlog))
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(driver, "accepts", lambda message: False)
+            patch.setattr(driver, "take", lambda event: None)
             for _ in range(6):
                 await chat.leader.execute_many([send(chat, "a")] * writes_per_entry, timeout_s=1.0)
 

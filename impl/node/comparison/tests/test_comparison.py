@@ -70,14 +70,14 @@ async def test_periodic_comparison_repairs_state_and_search_index_under_writes(t
 
 
 @pytest.mark.long
-async def test_node_that_diverges_repeatedly_keeps_one_copy(tmp_path, virtual_clock):
+async def test_node_that_diverges_repeatedly_keeps_two_copies(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         machine = chat.cluster.machines[chat.followers[0]]
-        for times in (1, 2):
+        for times in (1, 2, 3):
             alter(chat.cluster, machine.node_id, "DELETE FROM open_chats")
             await chat.leader.compare()
             await rebuilt(machine.process.node, times)
-        assert len([*machine.database_dir.glob("set-aside/*/*")]) == 1
+        assert len([*machine.database_dir.glob("set-aside/*/*")]) == 2
         assert machine.disk.list_directory(DATA_DIR / "snapshots.fetched") == []
 
 

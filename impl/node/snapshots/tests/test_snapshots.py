@@ -198,9 +198,9 @@ async def test_a_snapshot_holds_what_was_applied_up_to_the_index_that_it_names(t
             for number in range(300):
                 nursery.start_soon(chat.send, chat.leader, f"{number}", 30.0)
                 await trio.sleep(0.003)
-        snapshots = chat.leader.raft.snapshotter
+        snapshots = chat.leader.raft.snapshots
         base = snapshots.newest.base
-        header = decode_header(next(iter(read_blocks(snapshots._store.open(base)))))
+        header = decode_header(next(iter(read_blocks(snapshots.store.open(base)))))
         assert (header.applied_index, header.applied_term) == (base.index, base.term)
 
 
