@@ -42,6 +42,7 @@ class Window:
         self.size_bytes = 0
         self.max_link_ticks: int | None = None
         """A bound on the link's current delay, if one is known. Any further delay is that of the peer's disk."""
+        self.link_error_ticks = 0  # by how much that bound may exceed the delay
         self._now = 0
         self._shortest_delays: deque[int] = deque(maxlen=BASE_PERIODS)
         self._idle_ticks = 0
@@ -93,14 +94,17 @@ class Window:
             self._idle_ticks = 0
 
             delay = self._now - sent_at
+            error_ticks = 0
             if self.max_link_ticks is not None and delay > self.max_link_ticks:
                 delay = self.max_link_ticks
+                error_ticks = self.link_error_ticks
             if ahead_bytes < MIN_WINDOW_BYTES:
                 self._shortest_delays.append(delay)
             elif delay < self._shortest_delays[-1]:
                 self._shortest_delays[-1] = delay
 
-            spare_ticks = min(self._shortest_delays) + self._target_ticks - delay
+            queue_ticks = max(delay - error_ticks - min(self._shortest_delays), 0)
+            spare_ticks = self._target_ticks - queue_ticks
             self._late_bytes = self._late_bytes + size_bytes if spare_ticks < 0 else 0
             has_standing_queue = self._late_bytes > ahead_bytes + size_bytes  # one stall delays only what is in flight
             self._has_filled_link |= has_standing_queue
