@@ -221,13 +221,16 @@ class FileSession:
         ann.page.unroute(CHUNKS)
 
         reply = bob.page.locator("article:has(.quote):has-text('two more')")
-        height = reply.evaluate("(reply) => reply.offsetHeight")
+        reply.wait_for()
+        # A row that is redrawn has no height, so it must be found and measured in one step.
+        measure = "[...document.querySelectorAll('article:has(.quote)')].at(-1).offsetHeight"
+        height = bob.page.evaluate(measure)
         bob.page.unroute("**/files/*")
         for name, content in files.items():
             bob.check_preview(name)
             bob.check_download(name, content)
             self._check_sent_once(name)
-        require(reply.evaluate("(reply) => reply.offsetHeight") == height, "a preview changed its message's height")
+        require(bob.page.evaluate(measure) == height > 0, "a preview changed its message's height")
 
     def check_long_text(self) -> None:
         """Copied cells are pasted as text, and an overlong text arrives as a file even if its upload expires."""
