@@ -397,3 +397,14 @@ async def test_a_node_that_waits_to_be_added_refuses_requests_quickly(tmp_path, 
         with pytest.raises(NotDone, match="node 4 is not a member"):
             await chat.texts(outsider)
         assert trio.current_time() - started <= 0.2 + 1e-6
+
+
+async def test_a_node_names_its_leader_even_before_the_turn_has_ended(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        raft = chat.cluster.nodes[chat.followers[0]].raft
+        seen = set()
+        raft.driver.on_step.append(lambda core, *_: seen.add((raft.leadership().leader_id, core.leader_id)))
+        await chat.leader.transfer(raft.config.node_id, timeout_s=2.0)
+        await trio.sleep(0.2)
+        assert len(seen) > 1
+        assert all(named == true for named, true in seen)
