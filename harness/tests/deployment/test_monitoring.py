@@ -42,7 +42,7 @@ async def served_text(folder, certificate_days):
     async with chatting(folder) as chat:
         chat.leader.certificate_days = lambda: certificate_days
         chat.leader.raft.alarms.activate(
-            AlarmKind("test", Action.FIX, "Mend it", stops_service=False), "gives the metric a sample"
+            AlarmKind("test", Action.FIX, "Check it", stops_service=False), "gives the metric a sample"
         )
         return metrics_of(chat.leader.statistics, lambda: network, chat.leader.status, HttpCounters)().decode()
 

@@ -10,8 +10,8 @@ from impl.node.alarms import Action, AlarmKind
 from impl.node.service import NotDone
 from impl.node.tests.chatting import chatting
 
-BLOCKING = AlarmKind("broken", Action.FIX, "Mend it", stops_service=True)
-ADVISORY = AlarmKind("worn", Action.FIX, "Mend it", stops_service=False)
+BLOCKING = AlarmKind("broken", Action.FIX, "Check it", stops_service=True)
+ADVISORY = AlarmKind("worn", Action.FIX, "Check it", stops_service=False)
 
 
 @pytest.mark.long
@@ -46,7 +46,7 @@ async def test_a_cluster_is_unavailable_if_all_nodes_are_out_of_service(kind, st
         await trio.sleep(2)
         health = cluster_health(await chat.leader.cluster(timeout_s=4.0))
         assert health.status == status
-        detail = f"replace it. Action: fix the machine. Mend it {alarms.SEE_MANUAL}"
+        detail = f"replace it. Action: fix the machine. Check it {alarms.SEE_MANUAL}"
         assert [member.alarms for member in health.members] == [{kind.name: detail}] * 3
 
 

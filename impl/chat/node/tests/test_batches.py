@@ -33,5 +33,5 @@ async def test_each_write_of_a_refused_batch_gets_the_reason(tmp_path, virtual_c
 
         huge = chat.new_message("." * (MAX_ENTRY_BYTES // 2))
         assert await refusals(huge, huge) == [reasons.TOO_LARGE] * 2
-        chat.leader.raft.alarms.activate(AlarmKind("broken", Action.FIX, "Mend it", stops_service=True), "")
+        chat.leader.raft.alarms.activate(AlarmKind("broken", Action.FIX, "Check it", stops_service=True), "")
         assert await refusals(chat.new_message(), Decline(chat.user, chat.chat, "d")) == ["broken"] * 2

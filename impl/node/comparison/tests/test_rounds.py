@@ -121,7 +121,7 @@ async def test_member_that_cannot_take_part_is_neither_awaited_nor_accused(tmp_p
         for absent.exports in (Exports(busy_at="open"), Exports(method="another release's")):
             await assert_unconfirmed()
         absent.exports = Exports()
-        absent.raft.alarms.activate(AlarmKind("broken", Action.FIX, "Mend it", stops_service=True), "")
+        absent.raft.alarms.activate(AlarmKind("broken", Action.FIX, "Check it", stops_service=True), "")
         await assert_unconfirmed()
         assert (await absent.compare()).reason == "broken"
         absent.kill()

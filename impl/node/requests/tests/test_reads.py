@@ -11,7 +11,7 @@ from impl.node.requests.reads import POLL_PAUSES_S, Reads, ReadsStatistics
 from impl.node.tests.steps import outcome_of, settle, summary
 from impl.raft.events import ReadReady, Refused
 
-BROKEN = AlarmKind("broken", Action.FIX, "Mend it", stops_service=True)
+BROKEN = AlarmKind("broken", Action.FIX, "Check it", stops_service=True)
 DEADLINE = 2.0
 
 

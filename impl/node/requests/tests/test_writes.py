@@ -26,7 +26,7 @@ from impl.runtime.limits import Limits
 from impl.tests.budget import examples
 
 NODE, PEER = 1, 2
-BROKEN = AlarmKind("broken", Action.FIX, "Mend it", stops_service=True)
+BROKEN = AlarmKind("broken", Action.FIX, "Check it", stops_service=True)
 WRITE_BYTES = 10
 NEVER_MS = 10**9
 
