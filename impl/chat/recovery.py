@@ -9,7 +9,7 @@ is
 - ahead of the log, or at an index where the log has another term, which means that it belongs to another log. Callers
   first rule out a truncated log with ``applied_in``.
 
-The last damaged file becomes a safety copy. A file of another program or a newer release, or one without read
+A damaged file becomes a safety copy. A file of another program or a newer release, or one without read
 permission, is left alone and raises ``StateUnusable``.
 
 *Verifying.* SQLite has no page checksums, but snapshots and the log do. ``verify`` (``telegraft doctor
