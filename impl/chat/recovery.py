@@ -153,7 +153,8 @@ def rebuild(
 
 def retire(disk: Disk, file: Path, origin: Origin, last_index: int) -> None:
     """Set a database aside, given the end of the log."""
-    set_aside(disk, file, is_beyond_log=applied_in(file, origin) > last_index)
+    is_covered = 0 < applied_in(file, origin) <= last_index  # an unreadable one may reach any index
+    set_aside(disk, file, may_exceed_log=not is_covered)
 
 
 def _is_foreign(file: Path, origin: Origin, log: LogExtent) -> bool:

@@ -606,7 +606,7 @@ def place_database(disk: Disk, new: Path, path: Path) -> None:
         disk.sync_directory(path.parent)
 
 
-def set_aside(disk: Disk, file: Path, *, is_foreign: bool = False, is_beyond_log: bool = False) -> None:
+def set_aside(disk: Disk, file: Path, *, is_foreign: bool = False, may_exceed_log: bool = False) -> None:
     """Make a closed, damaged database a safety copy, and remove its search index.
 
     If there are enough copies, another is made only if it may hold what nothing else does. One that ``is_foreign``
@@ -615,7 +615,7 @@ def set_aside(disk: Disk, file: Path, *, is_foreign: bool = False, is_beyond_log
     """
     with disk_operation("setting aside", file):
         remove_search_index(disk, file)
-        if not is_foreign and not is_beyond_log and has_enough_copies(disk, file.parent, "db"):
+        if not is_foreign and not may_exceed_log and has_enough_copies(disk, file.parent, "db"):
             remove_database(disk, file)
             return
 

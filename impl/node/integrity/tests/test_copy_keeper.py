@@ -263,8 +263,11 @@ async def test_start_removes_the_download_of_an_interrupted_rebuild(tmp_path, vi
 async def test_further_repairs_erase_no_copy_and_do_not_fill_the_disk(tmp_path, virtual_clock):
     async with repaired(tmp_path, fault=wrong_database, erase_hours=0) as machine:
         for _ in range(3):
-            await unreadable_database(machine)
+            await wrong_database(machine)
         assert [copy.name for copy in machine.node.status().safety_copies] == ["set-aside/db-1", "set-aside/db-2"]
+
+        await unreadable_database(machine)
+        assert files_of(machine)["set-aside/db-3/chat.db"].startswith(b"rubbish")
         assert not files_of(machine)["set-aside/db-1/chat.db"].startswith(b"rubbish")
 
 
