@@ -47,7 +47,7 @@ MAX_IDLE_S = 10.0
 LIMITS = httpx2.Limits(max_keepalive_connections=MAX_IDLE_CONNECTIONS, keepalive_expiry=MAX_IDLE_S)
 
 SOCKET_EXTENSION = "telegraft.on_socket"
-"""Names a function among a request's extensions, which ``Transport`` calls with each socket that it may use."""
+"""Names a function among a request's extensions, which a transport calls with each socket that it may use."""
 
 E = TypeVar("E", bound=BaseException)
 
@@ -166,9 +166,10 @@ class Transport(httpx2.AsyncBaseTransport):
     which reconnects when necessary.
     """
 
-    def __init__(self, tls: ssl.SSLContext | None = None) -> None:
+    def __init__(self, tls: ssl.SSLContext | None = None, *, max_idle_s: float = MAX_IDLE_S) -> None:
         """Use ``tls`` for HTTPS, or by default the context from the environment variables."""
         self._tls = tls
+        self._max_idle_s = max_idle_s
         self._connections: dict[httpx2.AsyncHTTPTransport, AsyncNetworkStream | None] = {}  # with the last stream
         self._idle: deque[_Idle] = deque()  # the most recently used first
 
@@ -203,14 +204,15 @@ class Transport(httpx2.AsyncBaseTransport):
     def _create(self, scheme: str) -> httpx2.AsyncHTTPTransport:
         if scheme == "https" and self._tls is None:
             self._tls = https_context()
-        return httpx2.AsyncHTTPTransport(verify=self._tls or _WITHOUT_CERTIFICATES, limits=LIMITS, trust_env=False)
+        limits = httpx2.Limits(keepalive_expiry=self._max_idle_s)
+        return httpx2.AsyncHTTPTransport(verify=self._tls or _WITHOUT_CERTIFICATES, limits=limits, trust_env=False)
 
     def _release(self, origin: _Origin, connection: httpx2.AsyncHTTPTransport) -> None:
         self._idle.appendleft(_Idle(origin, connection, time.monotonic()))
 
     async def _close_surplus(self) -> None:
         idle = self._idle
-        while idle and (len(idle) > MAX_IDLE_CONNECTIONS or time.monotonic() - idle[-1].since_s > MAX_IDLE_S):
+        while idle and (len(idle) > MAX_IDLE_CONNECTIONS or time.monotonic() - idle[-1].since_s > self._max_idle_s):
             connection = idle.pop().connection
             self._connections.pop(connection, None)
             await connection.aclose()

@@ -139,7 +139,7 @@ class AsyncHttp:
     async def send(self, request: HttpRequest) -> HttpResponse:
         with anyio.move_on_after(request.timer.left_s()) as scope:
             try:
-                if request.timer.may_be_slow and self._given is None:
+                if request.timer.may_be_slow:
                     return await self._watched_exchange(request, scope)
                 return await self._exchange(request, scope)
             except ssl.SSLError as error:  # under asyncio, httpx2 translates it only during the handshake

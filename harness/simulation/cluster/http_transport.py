@@ -1,7 +1,7 @@
 """Provides the HTTP transport of simulated clients.
 
-The transport of httpx2 takes a fifth of a run's CPU time, and reads the real clock to expire idle connections. Most
-runs therefore use a small HTTP/1.1 client that raises the same exceptions; the others use httpx2's without expiry.
+The client's transport takes a fifth of a run's CPU time, and reads the real clock to expire idle connections. Most
+runs therefore use a small HTTP/1.1 client that raises the same exceptions; the others use the client's without expiry.
 
 Some batches travel on a WebSocket instead, one message per frame, so that the checks of HTTP attempts cover that too.
 
@@ -30,12 +30,12 @@ from harness.simulation.cluster.plan import Plan
 from harness.simulation.runtime.scheduler import Process
 from impl.api.openapi import template
 from impl.api.routing import Operation
-from impl.client.connections import LIMITS
+from impl.client.connections import MAX_IDLE_S, SOCKET_EXTENSION, Transport
 from impl.http.header_formats import USER_HEADER
 from impl.http.parser import Body, ChunkedBody, Malformed
 
 HTTPX_SEED_PERIOD = 7
-"""One seed in this many uses the transport of httpx2. It is coprime with the number of themes, so each gets both."""
+"""One seed in this many uses the client's transport. It is coprime with the number of themes, so each gets both."""
 
 SOCKET_PERIOD = 3
 """One batch in this many travels on a WebSocket."""
@@ -69,12 +69,7 @@ def new_transport(
     if not uses_httpx:
         return ObservedTransport(SmallTransport(tls), journal, process, tls)
 
-    limits = httpx2.Limits(
-        max_connections=LIMITS.max_connections,
-        max_keepalive_connections=LIMITS.max_keepalive_connections,
-        keepalive_expiry=None,  # expiry would read the real clock
-    )
-    inner = httpx2.AsyncHTTPTransport(verify=tls or _NO_TLS, limits=limits, trust_env=False)
+    inner = Transport(tls or _NO_TLS, max_idle_s=math.inf)  # expiry would read the real clock
     return ObservedTransport(inner, journal, process, tls)
 
 
@@ -116,6 +111,7 @@ class ObservedTransport(httpx2.AsyncBaseTransport):
     async def _send_on_socket(self, request: httpx2.Request) -> httpx2.Response:
         """Send a batch as one frame per message on a new WebSocket, and join the responses into one."""
         connection = _Connection(pool=[])
+        connection.report_socket(request)
         messages = json.loads(request.content)["messages"]
         token = request.headers.get("Authorization", "").removeprefix("Bearer ")
 
@@ -166,6 +162,11 @@ class _Connection(httpx2.AsyncByteStream):
         self._pool = pool
         self._body: Body | None = None  # None if the body ends when the connection closes
         self._is_reusable = False
+
+    def report_socket(self, request: httpx2.Request) -> None:
+        """Let the client watch the progress of its request."""
+        if on_socket := request.extensions.get(SOCKET_EXTENSION):
+            on_socket(self.socket)
 
     async def connect(self, url: httpx2.URL, tls: ssl.SSLContext | None, timeout_s: float | None) -> None:
         """As in httpx2, connecting and the TLS handshake each get the whole timeout."""
@@ -264,7 +265,7 @@ class _Connection(httpx2.AsyncByteStream):
 
 def _close_stale(pool: list[_Connection]) -> None:
     """Drop the idle connections that have expired, or that are readable because the server has closed them."""
-    oldest_s = trio.current_time() - (LIMITS.keepalive_expiry or math.inf)
+    oldest_s = trio.current_time() - MAX_IDLE_S
     for connection in list(pool):
         if connection.idle_since_s < oldest_s or connection.socket.is_readable():
             pool.remove(connection)
@@ -286,6 +287,7 @@ class SmallTransport(httpx2.AsyncBaseTransport):
 
         is_new = not pool
         connection = _Connection(pool) if is_new else pool.pop()
+        connection.report_socket(request)
         try:
             if is_new:
                 await connection.connect(request.url, self._tls, timeouts.get("connect"))
