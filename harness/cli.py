@@ -53,7 +53,7 @@ from impl.cli.help import Application, PlainCommand, PlainGroup
 from impl.cli.options import JsonOption
 from impl.runtime.extras import missing_for_certificates
 from impl.runtime.output import EXIT_INTERRUPTED, EXIT_USAGE
-from linearizability.ci_report import CheckResult, write_ci_reports
+from linearizability.display.ci_report import CheckResult, write_ci_reports
 from linearizability.verdict import Verdict
 from model_checks.ci_options import Junit, Markdown
 from model_checks.mutants.demo_bug_names import DEMONSTRATED, FALSE_FAILURE, IN_SESSIONS
@@ -750,7 +750,7 @@ def execute_run(
     from harness.run.summary import headline_text, show
     from harness.systems.registry import SystemUnusable
     from harness.systems.run_setup import run_class
-    from linearizability.output import OutputLost, writing_to
+    from linearizability.display.output import OutputLost, writing_to
 
     started = time.monotonic()
     console = Console(stderr=True)

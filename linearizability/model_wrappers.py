@@ -7,12 +7,7 @@ from copy import deepcopy
 from dataclasses import replace
 from typing import Any
 
-from linearizability.fast_check import FastCheck, FastResult, Monitor, decided
-from linearizability.history import Operation, Order
-from linearizability.model import Accessed, Model, name_of
-from linearizability.search.step_cache import reject_ok_state_pairs, validate_step_result
-from linearizability.search.witness import replay_error
-from linearizability.subclass_overrides import (
+from linearizability.contracts.subclass_overrides import (
     about_of,
     accesses_of,
     built_in_wrapper,
@@ -22,6 +17,11 @@ from linearizability.subclass_overrides import (
     monitor_of,
     online_of,
 )
+from linearizability.fast_check import FastCheck, FastResult, Monitor, decided
+from linearizability.history import Operation, Order
+from linearizability.model import Accessed, Model, name_of
+from linearizability.search.step_cache import reject_ok_state_pairs, validate_step_result
+from linearizability.search.witness import replay_error
 from linearizability.values import ByContent
 from linearizability.verdict import Decision, Verdict
 

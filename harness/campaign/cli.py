@@ -21,8 +21,8 @@ from harness.campaign.processes import Jobs, P, R, Results, Runner
 from harness.campaign.seeds import BaseSummary, seed_name
 from impl.runtime.extras import missing_extra
 from impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error, print_result
-from linearizability.ci_report import CheckResult, write_ci_reports
-from linearizability.closing_lines import closing_lines
+from linearizability.display.ci_report import CheckResult, write_ci_reports
+from linearizability.display.closing_lines import closing_lines
 from linearizability.report.formatting import plural
 from linearizability.verdict import EXIT_CODES
 from model_checks.cli.common import status_line

@@ -30,7 +30,7 @@ from harness.systems.harness_process import run_harness
 from harness.systems.track_record import TrackRecord
 from impl.runtime.config import ConfigError
 from impl.runtime.output import crash_guard
-from linearizability.explanation import MAX_CORE_SIZE
+from linearizability.explaining.explanation import MAX_CORE_SIZE
 from linearizability.verdict import ExitCode
 
 ROUNDS = 5

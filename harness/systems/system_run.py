@@ -49,7 +49,7 @@ from harness.systems.damaged_leader import needs_promotion, promote_damaged_node
 from harness.systems.shared_proxies import SharedProxies
 from harness.systems.system import Site, System
 from harness.systems.violation_text import can_lose_writes, contradiction_lines, lost_writes
-from linearizability.explanation import MAX_CORE_SIZE
+from linearizability.explaining.explanation import MAX_CORE_SIZE
 from linearizability.report.contradiction import MAX_ROWS
 
 HEALTH_CHECK_TIMEOUTS = 2

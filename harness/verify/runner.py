@@ -30,7 +30,7 @@ from harness.run.run_folder import make_unique
 from impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_result
 from impl.runtime.shutdown import sigterm_as_interrupt
 from impl.runtime.supervisor import describe_exit
-from linearizability.ci_report import CheckResult, overall_verdict, write_ci_reports
+from linearizability.display.ci_report import CheckResult, overall_verdict, write_ci_reports
 from linearizability.report.formatting import plural
 from linearizability.verdict import EXIT_CODES, Verdict
 

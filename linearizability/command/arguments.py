@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Literal, NamedTuple
 
 from linearizability import formats, models
-from linearizability.ci_report import JUNIT_HELP, MARKDOWN_HELP
+from linearizability.display.ci_report import JUNIT_HELP, MARKDOWN_HELP
 
 DEADLINE_S = 60.0
 """The default deadline: enough for any history that can be decided in practice."""

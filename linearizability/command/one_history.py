@@ -11,24 +11,24 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from linearizability import formats, models
 from linearizability.checker import check
-from linearizability.closing_lines import closing_lines
 from linearizability.command.arguments import Arguments, format_options
 from linearizability.command.heap import Heap
 from linearizability.command.inputs import Input, NothingRecorded, resolve_input
 from linearizability.command.outcome import Outcome, input_error, no_verdict
 from linearizability.command.printing import print_stderr
+from linearizability.command.summary import brief_summary, isolation_level, json_summary, text_summary, verdict_line
+from linearizability.display.closing_lines import closing_lines
+from linearizability.display.progress import report_phase
 from linearizability.history import CheckError, History, HistoryError, Operation
-from linearizability.key_shapes import with_keys_moved
+from linearizability.misreading.key_shapes import with_keys_moved
+from linearizability.misreading.recorded_keys import with_recorded_keys
 from linearizability.model import Model, initial_operations, name_of
 from linearizability.models.keyed import Keyed
-from linearizability.progress import report_phase
-from linearizability.recorded_keys import with_recorded_keys
 from linearizability.report import write_report
 from linearizability.saved_runs.availability import required_share
 from linearizability.saved_runs.candidates import Candidate, compare
 from linearizability.saved_runs.conclusion import conclude
 from linearizability.saved_runs.evident_model import NO_MODEL
-from linearizability.summary import brief_summary, isolation_level, json_summary, text_summary, verdict_line
 from linearizability.verdict import EXIT_CODES, NO_VERDICT, Result, Verdict
 
 if TYPE_CHECKING:
@@ -125,7 +125,7 @@ def _check_input(given: Input, heap: Heap, started_s: float, *, is_brief: bool) 
             model = keyed
             given = given._replace(arguments=replace(arguments, partition="key"))
         if initial is None and result.verdict is Verdict.INVALID and not is_brief:
-            from linearizability.initial_hint import suggest_initial
+            from linearizability.command.initial_hint import suggest_initial
 
             result = suggest_initial(model, recorded, result, arguments.deadline_s)
         result = conclude(result, recorded, given.run, share)

@@ -11,8 +11,8 @@ from typing import Any
 
 from linearizability.command.arguments import Arguments
 from linearizability.command.outcome import Outcome
-from linearizability.output import OutputLost, writing_to
-from linearizability.summary import warning_lines
+from linearizability.command.summary import warning_lines
+from linearizability.display.output import OutputLost, writing_to
 from linearizability.verdict import ExitCode
 
 LABELS = {ExitCode.VALID: "valid", ExitCode.INVALID: "invalid", ExitCode.UNKNOWN: "unknown", ExitCode.USAGE: "unusable"}

@@ -10,8 +10,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import replace
 from pathlib import Path
 
-from linearizability import models, progress
-from linearizability.ci_report import CheckResult, write_ci_reports
+from linearizability import models
 from linearizability.command.arguments import STANDARD_INPUT, Arguments
 from linearizability.command.heap import Heap, OwnedHeap
 from linearizability.command.inputs import Input
@@ -19,9 +18,11 @@ from linearizability.command.one_history import check_history
 from linearizability.command.outcome import INTERRUPTED, Outcome, crash_reason, input_error, no_verdict
 from linearizability.command.printing import print_count, print_in_full, print_line, print_stderr
 from linearizability.command.usage import require_consistent
+from linearizability.display import progress
+from linearizability.display.ci_report import CheckResult, write_ci_reports
+from linearizability.display.output import OutputLost
 from linearizability.history import CheckError
-from linearizability.output import OutputLost
-from linearizability.packed_sets import packing_sets
+from linearizability.values.packed_sets import packing_sets
 from linearizability.verdict import ExitCode
 
 WORST_FIRST = (ExitCode.INVALID, ExitCode.USAGE, ExitCode.UNKNOWN, ExitCode.VALID)

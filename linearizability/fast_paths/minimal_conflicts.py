@@ -84,7 +84,7 @@ def cite_puts(found: Contradiction, history: Sequence[Operation], names: Vocabul
 
 
 def is_short(history: Sequence[Operation]) -> bool:
-    """Return whether the history is short enough for ``linearizability.explanation`` to explain it instead."""
+    """Return whether the history is short enough for ``explaining.explanation`` to explain it instead."""
     return len(history) <= MAX_SHORT_HISTORY
 
 

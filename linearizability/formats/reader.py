@@ -29,6 +29,7 @@ from pathlib import Path
 from sys import intern
 from typing import IO, Any, NamedTuple
 
+from linearizability.display.progress import report_phase, share_read
 from linearizability.formats.fields import (
     FINAL,
     NEEDS_VALUE,
@@ -59,7 +60,6 @@ from linearizability.history import (
     rewrite,
 )
 from linearizability.limits import gc_paused
-from linearizability.progress import report_phase, share_read
 from linearizability.values import Keyword, equal
 
 # The processes that are not clients: one injects faults, the other observes the system.

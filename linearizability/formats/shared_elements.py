@@ -10,8 +10,8 @@ import marshal
 from collections.abc import Hashable, Mapping
 from typing import Any
 
-from linearizability.packed_sets import MIN_ELEMENTS, PACKING, ElementCache, ElementTable, Packing
 from linearizability.values import PLAIN, ByContent, Keyword, Tagged, as_value
+from linearizability.values.packed_sets import MIN_ELEMENTS, PACKING, ElementCache, ElementTable, Packing
 
 SAMPLE_BYTES = 256
 SAMPLE_EVERY_BYTES = 4096

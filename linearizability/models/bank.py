@@ -12,13 +12,13 @@ import math
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
+from linearizability.contracts.subclass_overrides import built_in
 from linearizability.fast_check import Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome, rewrite
 from linearizability.model import WHOLE, Model, outcome_suffix, project_by_partition
 from linearizability.models.initial_value_matching import require_initial
 from linearizability.models.operation_parsing import invalid_value, parse_request, require_acknowledgment
 from linearizability.monitors.totals import Effect, Totals
-from linearizability.subclass_overrides import built_in
 from linearizability.values import as_integer, field_name, literal
 
 OPERATIONS = ("transfer", "deposit", "withdraw", "read")

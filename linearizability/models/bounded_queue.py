@@ -11,6 +11,7 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
+from linearizability.contracts.subclass_overrides import built_in, overrides_rules
 from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.fast_paths import bounded_queue, unique_queue
 from linearizability.history import OK, UNKNOWN, HistoryError, Operation, Outcome, by_call
@@ -22,7 +23,6 @@ from linearizability.models.queue import DRAIN_IS_NO_STEP, Collection, Queue
 from linearizability.monitors import run_monitor
 from linearizability.monitors.recent_values import RecentValues
 from linearizability.monitors.totals import Effect, Totals
-from linearizability.subclass_overrides import built_in, overrides_rules
 from linearizability.values import as_integer, literal, name_operation
 
 

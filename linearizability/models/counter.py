@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any
 
+from linearizability.contracts.subclass_overrides import built_in
 from linearizability.fast_check import FastResult, Monitor
 from linearizability.fast_paths import unit_counter
 from linearizability.history import UNKNOWN, HistoryError, Operation, rewrite
@@ -16,7 +17,6 @@ from linearizability.model import WHOLE, Model, outcome_suffix, project_by_parti
 from linearizability.models.initial_value_matching import require_initial
 from linearizability.models.operation_parsing import FINAL_READ, parse_request, require_acknowledgment
 from linearizability.monitors.totals import Effect, Totals
-from linearizability.subclass_overrides import built_in
 from linearizability.values import as_integer, literal
 
 OPERATIONS = ("add", "read", FINAL_READ)

@@ -19,9 +19,9 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
-from linearizability.explanation import explain_violation
+from linearizability.explaining.explanation import explain_violation
+from linearizability.explaining.finding import Violation
 from linearizability.fast_check import Contradiction, FastResult, decided
-from linearizability.finding import Violation
 from linearizability.history import OK, UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Exhausted, Limits, ticking
 from linearizability.model import Model

@@ -19,6 +19,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from linearizability.contracts.subclass_overrides import built_in
 from linearizability.fast_check import FastResult, Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.log.claims import NO_BOUND, Append, Claims, Observation, Predicate, Range
@@ -26,7 +27,6 @@ from linearizability.log.solver import Change, Solution, order_of, ranges_where,
 from linearizability.model import NO_REPLY, WHOLE, Model
 from linearizability.models.initial_value_matching import require_initial
 from linearizability.monitors.log_lengths import LengthBounds, LogLengths
-from linearizability.subclass_overrides import built_in
 from linearizability.values import literal
 from linearizability.verdict import Verdict
 

@@ -11,6 +11,7 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, TypeAlias
 
+from linearizability.contracts.subclass_overrides import built_in
 from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, by_call
 from linearizability.log.check import check_log
@@ -21,7 +22,6 @@ from linearizability.log.solver import Solution, solve
 from linearizability.model import Model
 from linearizability.models.log import EMPTY, Entries, Log, Logs
 from linearizability.monitors.log_lengths import LengthBounds, LogLengths
-from linearizability.subclass_overrides import built_in
 from linearizability.values import literal, sorted_for_display
 from linearizability.verdict import Verdict
 

@@ -19,6 +19,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
+from linearizability.contracts.subclass_overrides import built_in, overrides_rules
 from linearizability.fast_check import Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, rewrite
 from linearizability.model import (
@@ -40,7 +41,6 @@ from linearizability.models.operation_parsing import (
 )
 from linearizability.models.register import CasRegister, is_mismatch, parse_cas, require_cas_reply
 from linearizability.monitors.access import Access
-from linearizability.subclass_overrides import built_in, overrides_rules
 from linearizability.values import NIL_STRING, as_key, literal
 
 KV_OPERATIONS = ("get", "put", "append", "cas")

@@ -17,13 +17,13 @@ import math
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from linearizability.contracts.subclass_overrides import built_in
 from linearizability.fast_check import FastResult
 from linearizability.fast_paths import owned_mutex
 from linearizability.history import UNKNOWN, Operation, Outcome, rewrite
 from linearizability.model import OUTCOME_UNKNOWN, WHOLE, Model, outcome_suffix, project_by_partition
 from linearizability.models.initial_value_matching import require_initial
 from linearizability.models.operation_parsing import invalid_value, parse_request, reject_reply, require_acknowledgment
-from linearizability.subclass_overrides import built_in
 from linearizability.values import as_integer
 
 MUTEX_OPERATIONS = ("acquire", "release")

@@ -11,6 +11,7 @@ from dataclasses import replace
 from itertools import islice
 from typing import Any
 
+from linearizability.contracts.subclass_overrides import built_in
 from linearizability.fast_check import FastResult, Monitor
 from linearizability.history import UNKNOWN, Operation
 from linearizability.log.check import check_log
@@ -20,7 +21,6 @@ from linearizability.log.operations import claims_of, is_read_only, messages_rea
 from linearizability.model import WHOLE, Model, outcome_suffix
 from linearizability.models.initial_value_matching import match_keys, match_values, require_initial
 from linearizability.models.operation_parsing import invalid_value
-from linearizability.subclass_overrides import built_in
 from linearizability.values import as_key, literal
 
 MAX_SHOWN_MESSAGES = 6

@@ -14,6 +14,7 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, TypeAlias
 
+from linearizability.contracts.subclass_overrides import built_in
 from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.history import OK, UNKNOWN, Operation, Order, Process, rewrite
 from linearizability.model import INITIAL, WHOLE, Accessed, Model, TrustedPartitions, outcome_suffix
@@ -21,7 +22,6 @@ from linearizability.models.initial_value_matching import match_keys, match_valu
 from linearizability.models.register_steps import normalize, parse_steps
 from linearizability.monitors.access import Access
 from linearizability.monitors.last_writes import LastWrites
-from linearizability.subclass_overrides import built_in
 from linearizability.transactions.findings import analyze
 from linearizability.transactions.isolation import decide, level_advice, violation_headline
 from linearizability.transactions.levels import DEFAULT_LEVEL, LEVELS, SERIALIZABLE, STRONG

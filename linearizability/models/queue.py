@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
+from linearizability.contracts.subclass_overrides import built_in, overrides_rules
 from linearizability.fast_check import FastResult, Monitor
 from linearizability.fast_paths import history_splitting, unique_priority_queue, unique_queue, unique_stack
 from linearizability.history import OK, UNKNOWN, HistoryError, Operation, rewrite
@@ -27,7 +28,6 @@ from linearizability.models.drains import DRAIN
 from linearizability.models.initial_value_matching import match_values, require_initial
 from linearizability.models.operation_parsing import parse_request, require_acknowledgment
 from linearizability.monitors.recent_values import RecentValues
-from linearizability.subclass_overrides import built_in, overrides_rules
 from linearizability.values import PLAIN, ByContent, as_value, literal, shorten, sorted_for_display
 
 EMPTY = "empty"

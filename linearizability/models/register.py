@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any
 
+from linearizability.contracts.subclass_overrides import built_in, valid_for_any_init
 from linearizability.fast_check import FastResult, Monitor
 from linearizability.fast_paths import unique_register
 from linearizability.history import UNKNOWN, HistoryError, Operation
@@ -17,7 +18,6 @@ from linearizability.model import OUTCOME_UNKNOWN, WHOLE, Model, outcome_suffix,
 from linearizability.models.initial_value_matching import match_values
 from linearizability.models.operation_parsing import is_word, parse_request, reject_reply, require_acknowledgment
 from linearizability.monitors.access import Access
-from linearizability.subclass_overrides import built_in, valid_for_any_init
 from linearizability.values import MISMATCH, as_value, equal, literal
 
 NOT_WORDS = frozenset((type(None), bool, list, tuple))

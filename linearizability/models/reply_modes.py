@@ -11,6 +11,7 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Literal, NamedTuple, TypeAlias
 
+from linearizability.contracts.subclass_overrides import built_in
 from linearizability.fast_check import FastResult
 from linearizability.history import OK, UNKNOWN, Operation
 from linearizability.model import Model, ModelError, project_by_partition
@@ -19,7 +20,6 @@ from linearizability.models.kv import value_of
 from linearizability.models.operation_parsing import is_word
 from linearizability.models.register import is_mismatch
 from linearizability.search.witness import replay_error
-from linearizability.subclass_overrides import built_in
 from linearizability.values import as_integer, as_value, equal, literal
 from linearizability.verdict import Verdict
 

@@ -15,6 +15,7 @@ from dataclasses import replace
 from itertools import takewhile
 from typing import Any, TypeAlias
 
+from linearizability.contracts.subclass_overrides import built_in
 from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome, by_call, rewrite
 from linearizability.log.claims import NO_POSITION, Append, Claims, Flaw, key_of
@@ -27,7 +28,6 @@ from linearizability.model import WHOLE, Model
 from linearizability.models.initial_value_matching import match_values, require_initial
 from linearizability.models.log import EMPTY, Entries
 from linearizability.monitors.log_lengths import LengthBounds, LogLengths
-from linearizability.subclass_overrides import built_in
 from linearizability.values import literal
 from linearizability.verdict import Verdict
 

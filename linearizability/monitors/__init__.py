@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from linearizability.contracts.subclass_overrides import monitor_of
 from linearizability.fast_check import Contradiction, poll
 from linearizability.history import Operation
 from linearizability.limits import ticking
 from linearizability.model import Model
-from linearizability.subclass_overrides import monitor_of
 
 METHOD = "monitor"
 

@@ -13,13 +13,13 @@ from collections.abc import Callable, Hashable
 from dataclasses import replace
 from typing import Any
 
-from linearizability.explanation import explain_violation
+from linearizability.contracts.subclass_overrides import about_of
+from linearizability.explaining.explanation import explain_violation
+from linearizability.explaining.finding import Violation
 from linearizability.fast_check import Contradiction, decided
-from linearizability.finding import Violation
 from linearizability.history import OK, UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Limits
 from linearizability.model import Model
-from linearizability.subclass_overrides import about_of
 from linearizability.verdict import Verdict
 
 RECENT_EVENTS = 600

@@ -25,9 +25,9 @@ from dataclasses import replace
 from typing import Any
 
 from linearizability.checker import check
-from linearizability.explanation import NO_ORDER
+from linearizability.explaining.explanation import NO_ORDER
+from linearizability.explaining.finding import Finding, partition_suffix, prefix_partition
 from linearizability.fast_check import Contradiction
-from linearizability.finding import Finding, partition_suffix, prefix_partition
 from linearizability.history import UNKNOWN, History, Operation, Outcome
 from linearizability.model import WHOLE, Model
 from linearizability.monitors import METHOD

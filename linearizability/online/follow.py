@@ -17,20 +17,20 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from linearizability import formats
+from linearizability.causes.failed_writes import name_failed_writes
+from linearizability.causes.value_sources import name_sources
 from linearizability.checker import check, run_trial
-from linearizability.failed_writes import name_failed_writes
 from linearizability.formats import FORMATS, HEAD_BYTES, FormatName, recognised, unknown_format
 from linearizability.formats.fields import key_as_detail
 from linearizability.formats.files import GZIP_MAGIC, UTF_8_BOM, UTF_16_BOMS
 from linearizability.formats.reader import RecordReader
 from linearizability.history import History, HistoryError, Operation
 from linearizability.limits import Limits
-from linearizability.misread_warnings import add_warnings
+from linearizability.misreading.misread_warnings import add_warnings
+from linearizability.misreading.recorded_keys import is_one_object
 from linearizability.model import Model, initial_operations
 from linearizability.models.keyed import Keyed
 from linearizability.online.check_scheduler import Watcher
-from linearizability.recorded_keys import is_one_object
-from linearizability.value_sources import name_sources
 from linearizability.values import equal
 from linearizability.verdict import Result, Verdict
 

@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import Any
 
 from linearizability.history import History
+from linearizability.misreading.recorded_keys import with_recorded_keys
 from linearizability.model import Model
-from linearizability.recorded_keys import with_recorded_keys
 from linearizability.verdict import Result
 
 __all__ = ["contradiction_text", "write_report"]

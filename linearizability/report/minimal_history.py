@@ -27,9 +27,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from linearizability.causes.failing_part import failing_part
 from linearizability.checker import check
-from linearizability.explanation import MAX_CORE_SIZE
-from linearizability.failing_part import failing_part
+from linearizability.explaining.explanation import MAX_CORE_SIZE
 from linearizability.formats import jsonl
 from linearizability.history import UNKNOWN, CheckError, History, Operation, Order, Outcome, Process, by_call
 from linearizability.model import INITIAL, Model

@@ -9,8 +9,8 @@ from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from linearizability.explanation import format_state
-from linearizability.failed_writes import MAX_NAMED_WRITES, describe_request
+from linearizability.causes.failed_writes import MAX_NAMED_WRITES, describe_request
+from linearizability.explaining.explanation import format_state
 from linearizability.history import CheckError, History, Operation, Order, Outcome, validated
 from linearizability.limits import Exhausted
 from linearizability.log.claims import Claims

@@ -17,7 +17,8 @@ from math import inf
 from time import monotonic
 from typing import Any, Protocol, TypeAlias, runtime_checkable
 
-from linearizability.failed_writes import describe_request
+from linearizability.causes.failed_writes import describe_request
+from linearizability.contracts.subclass_overrides import built_in_name
 from linearizability.history import OK, UNKNOWN, Operation, by_call, validated
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
@@ -25,7 +26,6 @@ from linearizability.models.keyed import Keyed
 from linearizability.models.register import is_mismatch
 from linearizability.models.reply_modes import WithReplies
 from linearizability.report.headline import UNCLASSIFIED
-from linearizability.subclass_overrides import built_in_name
 from linearizability.values import as_value, name_operation
 from linearizability.verdict import AnomalyExample, Result
 

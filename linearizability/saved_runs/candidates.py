@@ -12,8 +12,8 @@ from functools import cache
 from typing import NamedTuple
 
 from linearizability.history import CheckError
-from linearizability.key_shapes import Evidence, Keys
-from linearizability.recorded_keys import DoubtfulKeys
+from linearizability.misreading.key_shapes import Evidence, Keys
+from linearizability.misreading.recorded_keys import DoubtfulKeys
 from linearizability.verdict import Result, Verdict
 
 WEAKER = {

@@ -10,10 +10,10 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from linearizability.history import OK, CheckError, History, Operation
-from linearizability.key_shapes import Evidence, Keys, find_keys
-from linearizability.misread_warnings import KEYED_MODELS, REGISTERS
+from linearizability.misreading.key_shapes import Evidence, Keys, find_keys
+from linearizability.misreading.misread_warnings import KEYED_MODELS, REGISTERS
+from linearizability.misreading.recorded_keys import keys_name_objects
 from linearizability.models import BUILT_IN, OTHER_GUARANTEES, WITH_LEVELS
-from linearizability.recorded_keys import keys_name_objects
 from linearizability.saved_runs.availability import SOME, TOTAL
 from linearizability.saved_runs.candidates import Candidate
 from linearizability.saved_runs.evident_model import NO_MODEL, listed, plausible_models, require_register, steps_in

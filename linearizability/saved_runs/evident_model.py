@@ -8,7 +8,7 @@ from typing import Any
 
 from linearizability import models
 from linearizability.history import OK, CheckError, HistoryError, Operation
-from linearizability.key_shapes import SAMPLE_OPERATIONS, sample_of
+from linearizability.misreading.key_shapes import SAMPLE_OPERATIONS, sample_of
 from linearizability.models import kafka_operations
 from linearizability.models.keyed import Keyed
 from linearizability.models.operation_parsing import FINAL_READ

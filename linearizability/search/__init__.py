@@ -11,13 +11,13 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Literal, Protocol, TypeAlias
 
+from linearizability.contracts.subclass_overrides import has_built_in_step
 from linearizability.history import Operation
 from linearizability.limits import Limits
 from linearizability.model import Model, ModelError
 from linearizability.search.guided_search import GuidedSearch
 from linearizability.search.step_cache import Steps
 from linearizability.search.wing_gong import WingGong
-from linearizability.subclass_overrides import has_built_in_step
 from linearizability.verdict import Verdict
 
 

@@ -22,12 +22,12 @@ from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, TypeAlias, cast
 
+from linearizability.contracts.subclass_overrides import accesses_of
 from linearizability.history import OK, Operation, Outcome
 from linearizability.limits import Limits
 from linearizability.model import Model
 from linearizability.search.just_in_time import Move, Search, Trail
 from linearizability.search.read_sources import Transaction, Version, predecessors, with_sources
-from linearizability.subclass_overrides import accesses_of
 from linearizability.verdict import Verdict
 
 # The configurations that the plain search may visit, at first and per explained return, before it counts as slow.

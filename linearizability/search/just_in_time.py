@@ -33,11 +33,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
+from linearizability.contracts.subclass_overrides import looks_ahead
 from linearizability.history import OK, Operation, by_call
 from linearizability.limits import Limits
 from linearizability.model import Model
 from linearizability.search.step_cache import Steps
-from linearizability.subclass_overrides import looks_ahead
 from linearizability.verdict import Verdict
 
 Trail: TypeAlias = "tuple[Trail | None, int]"

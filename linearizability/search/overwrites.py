@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
+from linearizability.contracts.subclass_overrides import built_in_name
 from linearizability.history import OK, UNKNOWN, Operation, Outcome
 from linearizability.model import Model
-from linearizability.subclass_overrides import built_in_name
 
 REGISTERS = ("register", "cas-register", "kv", "map")
 """The models in which each partition is one register."""

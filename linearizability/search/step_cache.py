@@ -21,9 +21,9 @@ import warnings
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Any, TypeGuard
 
+from linearizability.contracts.subclass_overrides import is_valid_for_step
 from linearizability.history import UNKNOWN, Operation
 from linearizability.model import Model, ModelError, name_of
-from linearizability.subclass_overrides import is_valid_for_step
 from linearizability.values import PLAIN, class_key
 
 

@@ -10,10 +10,10 @@ import math
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from linearizability.contracts.subclass_overrides import has_built_in_step
 from linearizability.history import OK, Operation
 from linearizability.model import Model
 from linearizability.search.step_cache import note_boolean_state
-from linearizability.subclass_overrides import has_built_in_step
 
 BUILT_IN_STEPS_PER_TICK = 32
 """Most built-in steps take less time than reading the clock. A user's step may take any time."""

@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from impl.cli.options import JsonOption
-from linearizability.closing_lines import with_closing_lines
+from linearizability.display.closing_lines import with_closing_lines
 from linearizability.verdict import EXIT_CODES
 from model_checks.cli.common import CommandError, parse_size, status_line
 from model_checks.mutants import injected

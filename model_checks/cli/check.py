@@ -20,7 +20,7 @@ import typer
 
 from impl.cli.help import PlainCommand
 from impl.cli.options import JsonOption
-from linearizability.closing_lines import with_closing_lines
+from linearizability.display.closing_lines import with_closing_lines
 from linearizability.verdict import ExitCode
 from model_checks import profiles
 from model_checks.ci_options import Junit, Markdown

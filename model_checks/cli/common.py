@@ -22,8 +22,8 @@ from typing import Literal
 import typer
 
 from impl.cli.arguments import given_arguments
-from linearizability.ci_report import CheckResult, write_ci_reports
-from linearizability.output import OutputLost, writing_to
+from linearizability.display.ci_report import CheckResult, write_ci_reports
+from linearizability.display.output import OutputLost, writing_to
 from linearizability.verdict import EXIT_CODES, ExitCode, Verdict
 
 ERASE_LINE = "\r\x1b[K"

@@ -13,7 +13,7 @@ import typer
 
 from impl.cli.options import JsonOption
 from impl.runtime.extras import missing_extra
-from linearizability.closing_lines import with_closing_lines
+from linearizability.display.closing_lines import with_closing_lines
 from model_checks.ci_options import Junit, Markdown
 from model_checks.cli.common import CiReports, CommandError, parse_size, print_list, status_line
 from model_checks.contracts.contract import NoSuchContract, all_contracts, find_contract

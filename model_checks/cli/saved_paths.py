@@ -14,7 +14,7 @@ import typer
 
 from impl.cli.options import JsonOption
 from impl.cli.portable_paths import portable
-from linearizability.closing_lines import with_closing_lines
+from linearizability.display.closing_lines import with_closing_lines
 from linearizability.verdict import ExitCode
 from model_checks import profiles
 from model_checks.cli.common import CommandError, write_file

@@ -24,7 +24,7 @@ from harness.bench.framework import BenchmarkError, Figure, Log, launch, medians
 from harness.bench.histories.concurrent_clients import Shape, json_lines
 from harness.bench.histories.violations import LOG_MODELS, MODELS, QUICK_MODELS, with_violation
 from linearizability import Operation, Verdict, check
-from linearizability.explanation import MAX_CORE_SIZE
+from linearizability.explaining.explanation import MAX_CORE_SIZE
 from linearizability.models import find
 
 EXPLANATION_SHAPES = (Shape(300, clients=3, unknown=0.0), Shape(3_000, clients=5, unknown=0.01))

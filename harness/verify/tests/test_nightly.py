@@ -10,7 +10,7 @@ from harness.tests.command_lines import mistake_in
 from harness.verify import nightly, runner
 from harness.verify.nightly import Group
 from harness.verify.runner import Check
-from linearizability.ci_report import CheckResult
+from linearizability.display.ci_report import CheckResult
 from linearizability.tests import corpora
 from linearizability.verdict import Verdict
 from model_checks.profiles import PROFILES

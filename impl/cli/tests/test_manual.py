@@ -25,7 +25,7 @@ def manual(*arguments):
         (["docs/examples/kv.py"], "examples/kv.py"),
         (["../README.md"], "../README.md"),
         (["CONTRIBUTING.md"], "../CONTRIBUTING.md"),
-        (["../../linearizability/trials.py"], "../linearizability/trials.py"),
+        (["../../linearizability/causes/trials.py"], "../linearizability/causes/trials.py"),
         (["deploy/nginx/telegraft.conf"], "../deploy/nginx/telegraft.conf"),
     ],
 )

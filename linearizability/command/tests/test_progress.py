@@ -9,8 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from linearizability import checker, explanation, progress
+from linearizability import checker
 from linearizability.__main__ import main
+from linearizability.display import progress
+from linearizability.explaining import explanation
 from linearizability.formats.reader import RecordReader
 
 

@@ -7,9 +7,9 @@ from collections import Counter
 from dataclasses import replace
 
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
+from linearizability.contracts.subclass_overrides import monitor_of
 from linearizability.monitors import run_monitor
 from linearizability.online.tests.recordings import ended, events
-from linearizability.subclass_overrides import monitor_of
 from linearizability.tests.histories import SUBJECTS, draw
 from linearizability.tests.support import no_tick
 

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check, checker
+from linearizability.contracts.subclass_overrides import monitor_of
 from linearizability.models import find
 from linearizability.models.counter import Counter as CounterModel
 from linearizability.models.keyed import Keyed
@@ -16,7 +17,6 @@ from linearizability.monitors.tests.support import (
     on_complete_history,
     sequential,
 )
-from linearizability.subclass_overrides import monitor_of
 from linearizability.tests.histories import SUBJECTS
 from linearizability.tests.support import no_tick
 

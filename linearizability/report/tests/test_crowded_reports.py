@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from linearizability import UNKNOWN, History, Operation, Outcome, Record, check
+from linearizability.command.summary import json_summary, text_summary
 from linearizability.history import Order
 from linearizability.models import find
 from linearizability.report import contradiction_text, page
@@ -15,7 +16,6 @@ from linearizability.report.contradiction import Row, contradiction_lines
 from linearizability.report.history_view import HistoryView
 from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.report.strips import MAX_STRIP_ROWS
-from linearizability.summary import json_summary, text_summary
 from linearizability.tests.support import sequential
 
 STALE_READ = (

@@ -3,11 +3,11 @@
 import pytest
 
 from linearizability import check
+from linearizability.command.summary import text_summary
 from linearizability.history import History, Operation, Outcome
 from linearizability.models import find
 from linearizability.models.keyed import Keyed
 from linearizability.report import page
-from linearizability.summary import text_summary
 from linearizability.transactions.tests.notation import history
 from linearizability.transactions.tests.stores import as_registers
 

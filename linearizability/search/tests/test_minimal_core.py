@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from linearizability import Model, Operation, Outcome, Verdict, check
-from linearizability.explanation import MAX_CORE_SIZE
+from linearizability.explaining.explanation import MAX_CORE_SIZE
 from linearizability.history import UNKNOWN
 from linearizability.limits import Limits
 from linearizability.models import find

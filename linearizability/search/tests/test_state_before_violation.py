@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from linearizability import UNKNOWN, Model, Operation, Outcome, Verdict, check
-from linearizability.explanation import MAX_CORE_SIZE
+from linearizability.explaining.explanation import MAX_CORE_SIZE
 from linearizability.models import find
 from linearizability.search.witness import replay_error
 from linearizability.tests.collection_histories import KINDS, played
@@ -238,12 +238,12 @@ def test_of_returns_at_one_instant_a_fast_check_names_the_one_that_offends() -> 
 
 def test_a_reason_names_the_offending_reply_or_none_but_never_just_the_last(monkeypatch) -> None:
     monkeypatch.setattr("linearizability.search.frontier.MAX_WIDTH", 0)
-    monkeypatch.setattr("linearizability.explanation.CORE_TRIALS", 0)
+    monkeypatch.setattr("linearizability.explaining.explanation.CORE_TRIALS", 0)
     calls = [("add", 1, None), ("remove", 1, None), ("add", 1, None), ("read", None, [])]
     calls += [("add", n, None) for n in range(2, 8)]
     operations = [Operation(n, 0, 2 * n, 2 * n + 1, (f, value), reply) for n, (f, value, reply) in enumerate(calls)]
     assert check(find("set"), operations).core[-1].index == 3
-    monkeypatch.setattr("linearizability.explanation.MAX_LOCATING_CHECKS", 0)
+    monkeypatch.setattr("linearizability.explaining.explanation.MAX_LOCATING_CHECKS", 0)
     result = check(find("set"), operations)
     assert (result.verdict, result.core) == (Verdict.INVALID, ())
 

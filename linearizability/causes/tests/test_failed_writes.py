@@ -9,7 +9,8 @@ from itertools import count
 
 import pytest
 
-from linearizability import UNKNOWN, Model, Operation, Outcome, Verdict, check, checker, trials
+from linearizability import UNKNOWN, Model, Operation, Outcome, Verdict, check, checker
+from linearizability.causes import trials
 from linearizability.models import find
 from linearizability.models.keyed import Keyed
 

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from linearizability.closing_lines import with_closing_lines
 from linearizability.command import Arguments, run
-from linearizability.tests.test_unread_fields import calls
+from linearizability.display.closing_lines import with_closing_lines
+from linearizability.misreading.tests.test_unread_fields import calls
 
 
 def test_text_that_fits_the_screen_is_unchanged():

@@ -5,7 +5,13 @@ from xml.etree import ElementTree
 import pytest
 from markdown_it import MarkdownIt
 
-from linearizability.ci_report import CheckResult, junit_report, markdown_report, overall_verdict, write_ci_reports
+from linearizability.display.ci_report import (
+    CheckResult,
+    junit_report,
+    markdown_report,
+    overall_verdict,
+    write_ci_reports,
+)
 from linearizability.verdict import Verdict
 
 VALID = CheckResult("first", Verdict.VALID, 1.0, "run first", "all explained")

@@ -10,17 +10,17 @@ from collections.abc import Container, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, cast
 
-from linearizability.failing_part import COLLECTIONS
+from linearizability.causes.failing_part import COLLECTIONS
 from linearizability.formats.fields import NODE
 from linearizability.history import FAIL, OK, UNKNOWN, HistoryError, Operation
-from linearizability.key_shapes import WITHOUT_ARGUMENT, Evidence, find_keys, sample_of
+from linearizability.misreading.key_shapes import WITHOUT_ARGUMENT, Evidence, find_keys, sample_of
+from linearizability.misreading.recorded_keys import KeyedUnasked
+from linearizability.misreading.unread_fields import field_warnings
 from linearizability.model import Model
 from linearizability.models import BUILT_IN, OTHER_GUARANTEES, kv
 from linearizability.models.keyed import Keyed
 from linearizability.models.operation_parsing import SUCCESS_WORDS, is_word, key_and_value, reject_misread_keys
 from linearizability.models.reply_modes import ACK, UPDATES, WithReplies
-from linearizability.recorded_keys import KeyedUnasked
-from linearizability.unread_fields import field_warnings
 from linearizability.values import Keyword, equal, literal, value_key
 from linearizability.verdict import Result, Verdict
 

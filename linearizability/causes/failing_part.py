@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from typing import Any
 
+from linearizability.contracts.subclass_overrides import built_in_name
 from linearizability.history import FAIL, HistoryError, Operation
 from linearizability.model import Model
 from linearizability.models.keyed import ABSENT, Keyed
 from linearizability.models.operation_parsing import key_and_value
-from linearizability.subclass_overrides import built_in_name
 from linearizability.values import as_key
 from linearizability.verdict import Result
 

@@ -17,8 +17,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
+from linearizability.explaining.finding import Finding, Violation, prefix_partition
 from linearizability.fast_check import Contradiction
-from linearizability.finding import Finding, Violation, prefix_partition
 from linearizability.history import Operation, Outcome, by_call
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model

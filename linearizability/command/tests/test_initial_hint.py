@@ -8,8 +8,9 @@ from dataclasses import replace
 
 import pytest
 
-from linearizability import UNKNOWN, History, Model, Operation, Outcome, Verdict, check, initial_hint
-from linearizability.initial_hint import suggest_initial
+from linearizability import UNKNOWN, History, Model, Operation, Outcome, Verdict, check
+from linearizability.command import initial_hint
+from linearizability.command.initial_hint import suggest_initial
 from linearizability.models import find
 from linearizability.models.keyed import Keyed
 from linearizability.tests.support import sequential

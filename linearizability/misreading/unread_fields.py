@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from linearizability.failing_part import key_function
+from linearizability.causes.failing_part import key_function
 from linearizability.formats.fields import MAX_NAMED_FIELDS
 from linearizability.history import OK, Operation
+from linearizability.misreading.recorded_keys import have_several_keys
 from linearizability.model import Model
-from linearizability.recorded_keys import have_several_keys
 from linearizability.values import as_key, literal, shorten
 
 DEFAULTS = {

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from linearizability import ModelError, Verdict, check
+from linearizability.contracts.subclass_overrides import about_of, has_built_in_partition, online_of, overrides_rules
 from linearizability.model_wrappers import CopyingModel
 from linearizability.models import BUILT_IN
 from linearizability.models.counter import Counter
@@ -15,7 +16,6 @@ from linearizability.models.queue import Queue
 from linearizability.models.register import Register
 from linearizability.models.set import Set
 from linearizability.models.unique_ids import UniqueIds
-from linearizability.subclass_overrides import about_of, has_built_in_partition, online_of, overrides_rules
 from linearizability.tests.support import sequential
 
 

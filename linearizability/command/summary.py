@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from linearizability.explanation import format_state
+from linearizability.explaining.explanation import format_state
 from linearizability.history import History, Operation
 from linearizability.model import Model
 from linearizability.report import contradiction_text

@@ -16,15 +16,15 @@ from decimal import Decimal
 from functools import partial
 from typing import Any
 
+from linearizability.causes.failing_part import STORES, conflict_of, failing_part, key_function
+from linearizability.causes.trials import Trials, up_to_conflict, without_reply
 from linearizability.checker import run_trial
-from linearizability.failing_part import STORES, conflict_of, failing_part, key_function
 from linearizability.history import FAIL, OK, UNKNOWN, History, Operation
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model, initial_operations
 from linearizability.models.keyed import Keyed
 from linearizability.models.operation_parsing import key_and_value
 from linearizability.models.register_steps import parse_steps
-from linearizability.trials import Trials, up_to_conflict, without_reply
 from linearizability.vacuity import is_update
 from linearizability.values import ByContent, Keyword, Tagged, field_name, sorted_for_display
 from linearizability.verdict import Result, Verdict

@@ -9,13 +9,13 @@ import tracemalloc
 
 import pytest
 
-from linearizability import Operation, check, formats, packed_sets
+from linearizability import Operation, check, formats
 from linearizability.__main__ import main
 from linearizability.limits import ITEMS_PER_TICK
 from linearizability.models import find
 from linearizability.models.set import Set
-from linearizability.packed_sets import MIN_ELEMENTS, ElementTable, packing_sets, with_element, without_element
-from linearizability.values import class_key, literal, value_key
+from linearizability.values import class_key, literal, packed_sets, value_key
+from linearizability.values.packed_sets import MIN_ELEMENTS, ElementTable, packing_sets, with_element, without_element
 
 RECORDS = {
     "json": '{{"process": 0, "type": "{}", "f": "{}", "value": {}}}\n',

@@ -20,15 +20,15 @@ from functools import partial
 from itertools import islice, takewhile
 from typing import Any, NamedTuple
 
-from linearizability.failing_part import COLLECTIONS, conflict_of, failing_part
+from linearizability.causes.failing_part import COLLECTIONS, conflict_of, failing_part
+from linearizability.causes.trials import Trial, Trials, up_to_conflict, without_reply
+from linearizability.causes.value_sources import shows_old_value, supplier_test
+from linearizability.contracts.subclass_overrides import built_in_name
 from linearizability.history import FAIL, OK, UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import INITIAL, Model
 from linearizability.search.overwrites import recent_past
-from linearizability.subclass_overrides import built_in_name
-from linearizability.trials import Trial, Trials, up_to_conflict, without_reply
 from linearizability.vacuity import is_update
-from linearizability.value_sources import shows_old_value, supplier_test
 from linearizability.values import ByContent, literal, name_operation, scalars
 from linearizability.verdict import Result, Verdict
 

@@ -6,8 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from linearizability import UNKNOWN, History, Outcome, check, failed_writes
-from linearizability.initial_hint import suggest_initial
+from linearizability import UNKNOWN, History, Outcome, check
+from linearizability.causes import failed_writes
+from linearizability.command.initial_hint import suggest_initial
 from linearizability.models import find
 from linearizability.models.keyed import Keyed
 from linearizability.report import contradiction_text

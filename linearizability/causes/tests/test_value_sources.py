@@ -7,7 +7,8 @@ from dataclasses import replace
 
 import pytest
 
-from linearizability import UNKNOWN, History, Outcome, check, explanation
+from linearizability import UNKNOWN, History, Outcome, check
+from linearizability.explaining import explanation
 from linearizability.models import find
 from linearizability.models.keyed import Keyed
 from linearizability.online import check_scheduler

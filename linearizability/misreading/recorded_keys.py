@@ -11,7 +11,7 @@ from collections.abc import Hashable, Iterable, Sequence
 from typing import Any
 
 from linearizability.history import OK, HistoryError, Operation
-from linearizability.key_shapes import Evidence, find_keys
+from linearizability.misreading.key_shapes import Evidence, find_keys
 from linearizability.model import INITIAL, Model
 from linearizability.model_wrappers import ModelWrapper
 from linearizability.models.keyed import Keyed

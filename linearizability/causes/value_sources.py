@@ -16,11 +16,11 @@ from dataclasses import replace
 from itertools import takewhile
 from typing import Any, TypeAlias
 
-from linearizability.failing_part import COLLECTIONS, STORES, failing_part
+from linearizability.causes.failing_part import COLLECTIONS, STORES, failing_part
+from linearizability.contracts.subclass_overrides import built_in_name
 from linearizability.history import OK, UNKNOWN, Operation, by_call, validated
 from linearizability.model import INITIAL, Model
 from linearizability.models.register import is_mismatch
-from linearizability.subclass_overrides import built_in_name
 from linearizability.values import equal, name_operation
 from linearizability.verdict import Result
 

@@ -1,0 +1,1 @@
+"""Finds the writes that are the likely cause of a violation."""

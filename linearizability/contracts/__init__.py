@@ -1,0 +1,1 @@
+"""Decides how far the checker may rely on a model's methods."""

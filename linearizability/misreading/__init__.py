@@ -1,0 +1,1 @@
+"""Notices when a model may have misread a history, for example by ignoring its keys."""
