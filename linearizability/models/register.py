@@ -136,9 +136,9 @@ class CasRegister(Register):
     def step(self, state: Hashable, input: Any, output: Any) -> Iterable[Hashable]:
         f, value = input
         if f == "read":
-            return (state,) if output is UNKNOWN or as_value(output) == state else ()
+            return (state,) if output is state or output is UNKNOWN or as_value(output) == state else ()
         if f == "write":
-            return (as_value(value),)
+            return (value if type(value) is int else as_value(value),)
         old, new = value
         matches = as_value(old) == state
         if is_mismatch(output):

@@ -46,6 +46,9 @@ class Engine(Protocol):
     def order(self) -> list[Operation]:
         """Return the linearization. Requires the verdict ``valid``."""
 
+    def release(self) -> None:
+        """Free what only searching and ``order`` need, so that the next partition reuses the memory."""
+
     def locate(self) -> None:
         """Set ``offending`` to the operation at whose return the history becomes invalid. Requires ``invalid``.
 

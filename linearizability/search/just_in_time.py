@@ -118,9 +118,10 @@ class Timeline:
         self._ends = ends
         # The state of the sweep:
         self._next = 0  # the place of the next call
-        self._free = -1  # the free slots, as a mask: at first all
-        self._branching: dict[int, Move] = {}  # the open operations by place, in the order of their calls
-        self._eager: dict[int, Move] = {}
+        self._taken = 0  # the slots in use, as a mask
+        self._open: dict[int, Move] = {}  # the open operations by place
+        self._branching: list[Move] = []  # each of them is in one of these lists, in call order
+        self._eager: list[Move] = []
         self._open_by_class: dict[int, list[int]] = {}  # the places in ``_branching``
 
     def prepare(self, count: int) -> None:
@@ -137,7 +138,8 @@ class Timeline:
         branching = self._branching
         eager = self._eager
         place = self._next
-        free = self._free
+        taken = self._taken
+        opened = self._open
         open_by_class = self._open_by_class
         returns = self.returns
         read_only = steps.read_only
@@ -153,12 +155,13 @@ class Timeline:
             while calls[place] <= end:
                 if ends[place] is not None:
                     class_number = steps.class_of(operations[place])
-                    slot_bit = free & -free
-                    free ^= slot_bit
+                    slot_bit = (taken | (taken + 1)) - taken
+                    taken += slot_bit
+                    move = opened[place] = (slot_bit, class_number, place, 0)
                     if read_only[class_number]:
-                        eager[place] = (slot_bit, class_number, place, 0)
+                        eager.append(move)
                     else:
-                        branching[place] = (slot_bit, class_number, place, 0)
+                        branching.append(move)
                         moves = None
                         if class_number in open_by_class:
                             open_by_class[class_number].append(place)
@@ -174,24 +177,24 @@ class Timeline:
                 place += 1
 
             if moves is None:
-                moves = tuple(branching.values())
-            reads = tuple(eager.values()) if eager else ()
-            if returning in eager:
-                slot_bit = eager.pop(returning)[0]
-                returns.append((slot_bit, moves, reads, called))
+                moves = tuple(branching)
+            move = opened.pop(returning)
+            slot_bit, class_number, _, _ = move
+            returns.append((slot_bit, moves, tuple(eager), called))
+            if read_only[class_number]:
+                eager.remove(move)
             else:
-                slot_bit, class_number, _, _ = branching.pop(returning)
-                returns.append((slot_bit, moves, reads, called))
+                branching.remove(move)
                 moves = None
                 equal = open_by_class.pop(class_number)
                 if len(equal) > 1:
                     equal.remove(returning)
                     open_by_class[class_number] = equal
                     self._order_equal_moves(equal)
-            free |= slot_bit
+            taken -= slot_bit
 
         self._next = place
-        self._free = free
+        self._taken = taken
 
     def _order_equal_moves(self, places: list[int]) -> None:
         """Make identical ok operations take effect in return order. They are interchangeable, so this is safe."""
@@ -199,8 +202,11 @@ class Timeline:
         before = 0
         for place in places:
             if place not in self.expiring:
-                slot_bit, class_number, _, _ = self._branching[place]
-                self._branching[place] = (slot_bit, class_number, place, before)
+                move = self._open[place]
+                slot_bit, class_number, _, earlier = move
+                if earlier != before:
+                    changed = self._open[place] = (slot_bit, class_number, place, before)
+                    self._branching[self._branching.index(move)] = changed
                 before |= slot_bit
 
 
@@ -256,13 +262,20 @@ class Search:
 
     def order(self) -> list[Operation]:
         """Return the linearization. Requires the verdict ``valid``."""
-        backwards: list[int] = []
+        operations = self.timeline.operations
+        order = []
         trail = self._last
         while trail is not None:
             trail, place = trail
-            backwards.append(place)
-        operations = self.timeline.operations
-        return [operations[place] for place in reversed(backwards)]
+            order.append(operations[place])
+        order.reverse()
+        return order
+
+    def release(self) -> None:
+        """Free what only searching and ``order`` need, so that the next partition reuses the memory."""
+        self.timeline.returns.clear()
+        self._last = None
+        self._lookahead = None
 
     def locate(self) -> None:
         """Find the return at which the history becomes invalid. Requires ``invalid``; may raise ``Exhausted``.
@@ -307,7 +320,7 @@ class Search:
                 return False
             untried, position, mask, state, used, trail = stack[-1]
             for slot_bit, class_number, place, before in untried:
-                if mask & slot_bit or before & ~mask:
+                if mask & slot_bit or (before and before & ~mask):
                     continue
                 moves -= 1
                 successors = table[class_number].get(state)
@@ -349,11 +362,13 @@ class Search:
         while True:
             if position == self._until:
                 return self._on_complete(mask, state, used, trail)
-            if position == len(returns):
+            try:
+                return_bit, moves, eager, _ = returns[position]
+            except IndexError:
                 self.timeline.advance()
+                return_bit, moves, eager, _ = returns[position]
             if lookahead is not None and lookahead.is_dead(position, mask, state, used):
                 return False
-            return_bit, moves, eager, _ = returns[position]
             for slot_bit, class_number, place, _ in eager:
                 if not mask & slot_bit:
                     successors = table[class_number].get(state)
@@ -364,7 +379,7 @@ class Search:
                         trail = (trail, place)
             if not mask & return_bit:
                 break
-            mask ^= return_bit
+            mask -= return_bit
             position += 1
 
         if position > self.explained:

@@ -75,14 +75,23 @@ class Steps:
         """Return the id shared by all operations with this input and output, assigning a new one if needed."""
         input = op.input
         output = op.output
-        request = class_key(input)
-        key = (request, output if type(output) in PLAIN else class_key(output))
+        reply = output if type(output) in PLAIN else class_key(output)
+        key: tuple[Hashable, ...]
+        if type(input) is tuple and len(input) == 2 and type(input[0]) is str:  # a flat key is faster
+            f, value = input
+            if value is output:
+                key = (f, reply, reply)
+            else:
+                key = (f, value if type(value) in PLAIN else class_key(value), reply)
+        else:
+            key = (class_key(input), reply)
+
         number = self._number_of_class.get(key)
         if number is None:
             number = self._number_of_class[key] = len(self.table)
             self.table.append({})
             self.read_only.append(self.model.only_reads(input, output))
-            self._requests.append(request)
+            self._requests.append(key[:-1])
             self._examples.append(op)
         return number
 

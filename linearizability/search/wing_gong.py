@@ -98,6 +98,9 @@ class WingGong:
     def order(self) -> list[Operation]:
         return [self._operations[self._operation_at[entry]] for entry, _ in self._stack if self._kind[entry] == CALL]
 
+    def release(self) -> None:
+        """Do nothing: this engine is not tuned."""
+
     def locate(self) -> None:
         """Do nothing, because this search always finds the return at which the history becomes invalid."""
 
