@@ -182,11 +182,7 @@ def rewrite(op: Operation, input: Any, output: Any) -> Operation:
 class Details(dict[Any, Any]):
     """The ``Operation.details`` from a file. ``missing`` has the standard fields that its records should have had."""
 
-    __slots__ = ("missing",)
-
-    def __init__(self, *fields: Any) -> None:
-        super().__init__(*fields)
-        self.missing: tuple[str, ...] = ()
+    missing: tuple[str, ...] = ()
 
     def add_missing(self, name: str) -> None:
         if name not in self.missing:
@@ -232,15 +228,14 @@ def validated(operations: Iterable[Operation]) -> list[Operation]:
     latest = -math.inf
     indices: list[int] = []  # checked for duplicates at the end, which is three times faster
     for op in operations:
-        index = op.index
         call = op.call
         ret = op.ret
-        indices.append(index)
+        indices.append(op.index)
         if op.outcome is not OK or ret is None or ret < call:
             if op.outcome is FAIL:
                 continue
             _reject_inconsistent(op)
-        if call <= latest and (call, index) < (latest, kept[-1].index):
+        if call <= latest and (call, op.index) < (latest, kept[-1].index):
             is_sorted = False
         latest = call
         kept.append(op)

@@ -9,7 +9,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from linearizability import formats
 from linearizability.command.arguments import DEADLINE_S, Arguments, format_options
-from linearizability.history import CheckError, History, HistoryError
+from linearizability.formats import key_pairs
+from linearizability.history import CheckError, History, HistoryError, rewrite
+from linearizability.misreading.key_shapes import Evidence, find_keys, sample_of
+from linearizability.misreading.misread_warnings import REGISTERS
 from linearizability.saved_runs.choices import CHOOSABLE, Choices, choose_options
 from linearizability.saved_runs.evident_model import NO_MODEL
 from linearizability.saved_runs.folders import history_files, locate, run_of
@@ -69,6 +72,25 @@ class NothingRecorded(CheckError):
     """A run has no operations, and so no evident model."""
 
 
+def read_history(arguments: Arguments) -> History:
+    """Read the file. If it will be checked as built-in registers with keys in pairs, move those while reading."""
+    if arguments.model:
+        may_have_pairs = arguments.model in REGISTERS and arguments.partition == key_pairs.PARTITION
+    else:
+        may_have_pairs = arguments.partition in ("", key_pairs.PARTITION)
+
+    if may_have_pairs and arguments.out is None:  # a report quotes the records
+        return formats.read_moving_keys(arguments.history, arguments.format or None, _shows_keys)
+    return formats.read(arguments.history, arguments.format or None)
+
+
+def _shows_keys(moved: History) -> bool:
+    """Return whether the pairs certainly had keys. They may also have been the values of one register."""
+    sample = sample_of(moved.operations + moved.failed)
+    keys = find_keys([rewrite(op, (op.input[0], (op.key, op.input[1])), op.output) for op in sample])
+    return keys is not None and keys.evidence is Evidence.CERTAIN
+
+
 def resolve_input(arguments: Arguments) -> Input:
     """Find the history and complete the options. A file with a model is checked exactly as given."""
     file = None
@@ -89,7 +111,7 @@ def resolve_input(arguments: Arguments) -> Input:
     has_model = bool(arguments.model or (run and (run.workload or run.options)))
     if arguments.follow and not has_model:
         raise CheckError(f"{NO_MODEL}, and --follow needs one before the first record. Select one with --model")
-    recorded = run.history if run else formats.read(arguments.history, arguments.format or None)
+    recorded = run.history if run else read_history(arguments)
     if run and not has_model and not recorded.operations and not recorded.failed:
         raise NothingRecorded(f"{run.folder} has no operations" + (f": {run.doubt}" if run.doubt else ""))
 

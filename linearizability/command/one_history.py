@@ -13,17 +13,18 @@ from linearizability import formats, models
 from linearizability.checker import check
 from linearizability.command.arguments import Arguments, format_options
 from linearizability.command.heap import Heap
-from linearizability.command.inputs import Input, NothingRecorded, resolve_input
+from linearizability.command.inputs import Input, NothingRecorded, read_history, resolve_input
 from linearizability.command.outcome import Outcome, input_error, no_verdict
 from linearizability.command.printing import print_stderr
 from linearizability.command.summary import brief_summary, isolation_level, json_summary, text_summary, verdict_line
 from linearizability.display.closing_lines import closing_lines
 from linearizability.display.progress import report_phase
+from linearizability.formats.key_pairs import MovedHistory
 from linearizability.history import CheckError, History, HistoryError, Operation
 from linearizability.misreading.key_shapes import with_keys_moved
 from linearizability.misreading.recorded_keys import with_recorded_keys
 from linearizability.model import Model, initial_operations, name_of
-from linearizability.models.keyed import Keyed
+from linearizability.models.keyed import Keyed, KeyedMoved
 from linearizability.report import write_report
 from linearizability.saved_runs.availability import required_share
 from linearizability.saved_runs.candidates import Candidate, compare
@@ -107,7 +108,9 @@ def _check_input(given: Input, heap: Heap, started_s: float, *, is_brief: bool) 
         share = required_share(arguments.availability)
         if recorded is None and not arguments.follow:
             with heap.reading():
-                recorded = formats.read(file, arguments.format or None)
+                recorded = read_history(arguments)
+        if isinstance(recorded, MovedHistory) and isinstance(model, Keyed):
+            model = KeyedMoved(model.model)
     except (CheckError, OSError) as error:
         return input_error(error, file, given.notes)
 

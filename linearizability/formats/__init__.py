@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Literal, NamedTuple, TypeAlias
@@ -11,6 +11,7 @@ from typing import IO, TYPE_CHECKING, Literal, NamedTuple, TypeAlias
 from linearizability.formats import jsonl as jsonl
 from linearizability.formats.files import HEAD_BYTES as HEAD_BYTES
 from linearizability.formats.files import numbered_lines, open_history
+from linearizability.formats.key_pairs import MovedHistory, NotPairs
 from linearizability.formats.reader import RecordReader, read_stream
 from linearizability.history import History, HistoryError, Operation
 from linearizability.lazy_imports import load, submodule
@@ -49,6 +50,20 @@ def read(path: str | Path, format: FormatName | None = None) -> History:
     Raise ``HistoryError`` for an empty or malformed file or an unknown format, and ``OSError`` if it cannot be read.
     """
     with _opened_as(Path(path), format) as (file, name):
+        return read_stream(FORMATS[name].reader, file, str(path))
+
+
+def read_moving_keys(path: Path, format: FormatName | None, is_evident: Callable[[History], bool]) -> History:
+    """Like ``read``, but return a ``MovedHistory`` if all keys can be moved, and ``is_evident`` accepts the result."""
+    with _opened_as(path, format) as (file, name):
+        beginning = file.tell()
+        with suppress(NotPairs, HistoryError):  # an error must be about the values as recorded
+            history = read_stream(FORMATS[name].reader, file, str(path), moves_keys=True)
+            if is_evident(history):
+                return MovedHistory.of(history)
+            del history
+
+        file.seek(beginning)
         return read_stream(FORMATS[name].reader, file, str(path))
 
 

@@ -48,6 +48,9 @@ NEEDS_VALUE: Mapping[str, frozenset[str]] = {
 
 MAX_NAMED_FIELDS = 20
 
+ABSENT: Any = object()
+"""In a typed record, the value of a field that its line does not have."""
+
 
 def details_of(draft: Any) -> Details:
     """Return the details of an operation that is being read, for adding to them."""
@@ -90,6 +93,26 @@ class OtherFields:
 
         if not has_times and draft.details:
             draft.details.add_missing("time")
+
+    def collect_typed(
+        self, line: int, record: Any, draft: Any, fields: Sequence[tuple[str, str]], has_times: bool
+    ) -> None:
+        """Like ``collect``, for the ``fields`` of a typed record, each given by its name and its attribute."""
+        for name, attribute in fields:
+            content = getattr(record, attribute)
+            if content is ABSENT:
+                continue
+
+            if name in self._beside_value and (content or (content is not None and name not in CAUSES)):
+                if draft.details is None:
+                    draft.details = Details()
+                draft.details[name] = content
+                if not has_times:
+                    draft.details.add_missing("time")
+            else:
+                value = None if record.value is ABSENT else record.value
+                part = {"process": record.process, "value": value, name: content}
+                self.collect(line, part, record.type, draft, has_times=has_times)
 
     def reject_replacements(self, operations: Sequence[Operation]) -> None:
         """Raise ``HistoryError`` if a field evidently has the values of the operations."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import codecs
+import os
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from io import BytesIO
@@ -70,6 +71,14 @@ def numbered_lines(
             if decode_damaged is None:
                 raise encoding_error(source, number, error.start) from None
             yield number, decode_damaged(number, raw, error.start)
+
+
+def stored_bytes(file: IO[bytes]) -> int:
+    """Return the size of an open file on the disk, or 0 if it has none."""
+    try:
+        return os.fstat(file.fileno()).st_size
+    except OSError:
+        return 0
 
 
 def encoding_error(source: str, line: int, position: int) -> HistoryError:

@@ -21,8 +21,7 @@ from __future__ import annotations
 
 import gc
 from abc import ABC, abstractmethod
-from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from io import BytesIO, StringIO
 from operator import attrgetter
 from pathlib import Path
@@ -31,6 +30,7 @@ from typing import IO, Any, NamedTuple
 
 from linearizability.display.progress import report_phase, share_read
 from linearizability.formats.fields import (
+    ABSENT,
     FINAL,
     NEEDS_VALUE,
     USUAL_KEYS,
@@ -43,10 +43,13 @@ from linearizability.formats.fields import (
     values_have_keys,
 )
 from linearizability.formats.fields import KEYS as KEYS
-from linearizability.formats.files import encoding_error, numbered_lines, open_history
+from linearizability.formats.files import encoding_error, numbered_lines, open_history, stored_bytes
+from linearizability.formats.key_pairs import REGISTER_OPERATIONS, NotPairs, split_pair
 from linearizability.formats.shared_elements import SharedElements, may_have_long_lists
+from linearizability.formats.typed_records import RecordType
 from linearizability.history import (
     FAIL,
+    OK,
     PENDING,
     UNKNOWN,
     Draft,
@@ -137,11 +140,13 @@ class RecordReader(ABC):
         self.next_instant = 0
         self.first_uninvoked: HistoryError | None = None
         self.expects_long_lists = False  # whether the next records are searched for elements to share
+        self.expected_bytes = 0  # the size of the file, if it is known
+        self.moves_keys = False  # see ``key_pairs``
         self._shared = SharedElements()
         self._format = format
         self._notation = notation
         self._operations: list[Any] = []  # in the order of their first records; a ``Draft`` while the call is open
-        self._clients: dict[Process, _Client] = defaultdict(_Client)
+        self._clients: dict[Process, _Client] = {}
         self._other_fields = OtherFields(source, notation.key)
         self._has_keys = False
         self._plain_size = len((*REQUIRED_KEYS, "value"))  # of a record with these fields, and index and time if used
@@ -165,6 +170,16 @@ class RecordReader(ABC):
         Raise ``HistoryError`` if it is malformed.
         """
 
+    def take_batch(self, first_line: int, batch: bytes, newlines: int) -> None:
+        """Parse many lines that are not yet decoded."""
+        try:
+            text = batch.decode("utf-8")
+        except UnicodeDecodeError:
+            for line, text in numbered_lines(BytesIO(batch), self.source, self.decode_damaged, first_line):
+                self.take(line, text)
+        else:
+            self.take_lines(first_line, text)
+
     def take_lines(self, first_line: int, text: str) -> None:
         """Parse many lines, each as ``take`` does. A format overrides this to pass them to ``add_all`` at once."""
         for line, part in enumerate(StringIO(text), first_line):
@@ -179,7 +194,9 @@ class RecordReader(ABC):
 
     def history(self) -> History:
         """Return the history so far. Open calls are pending."""
-        operations = [op if type(op) is Operation else _pending(op) for op in self._operations]
+        operations = self._operations[:]
+        if any(client.is_calling for client in self._clients.values()):
+            operations = [op if type(op) is Operation else _pending(op) for op in operations]
         operations.sort(key=attrgetter("call"))  # stable, and the indices increase
         if self._has_keys and values_have_keys(operations):
             operations = list(map(key_as_detail, operations))
@@ -211,7 +228,7 @@ class RecordReader(ABC):
     def add_all(self, records: Iterable[tuple[int, Mapping[Any, Any]]]) -> None:
         """Process records, each with its line. May raise ``HistoryError``.
 
-        Reading is mostly this loop. It handles the records that continue as the file began, and delegates all else.
+        This loop handles the records that continue as the file began, and delegates all else.
         """
         if self.expects_long_lists:
             records = ((line, self._shared.in_record(record)) for line, record in records)
@@ -262,12 +279,159 @@ class RecordReader(ABC):
             if self._clients:
                 self.next_instant = times.previous if times.is_given else self._count
 
+    @property
+    def accepts_typed(self) -> bool:
+        """Return whether the file has begun with ordinary calls, so that ``add_typed`` can continue it."""
+        is_unusual = self.first_uninvoked is not None or self._has_transactions or self.expects_long_lists
+        return bool(self._operations) and not is_unusual
+
+    def add_typed(self, first_line: int, records: Sequence[Any], record_type: RecordType) -> int:
+        """Process the records of consecutive lines with the same result as ``add_all``. Requires ``accepts_typed``.
+
+        Return the number of records that had to be passed on to ``add_all``.
+        """
+        usual = USUAL_TIMED_KEYS if self._time.is_given else USUAL_KEYS
+        fields = record_type.others.items()
+        others = {kind: [(name, attribute) for name, attribute in fields if name not in usual[kind]] for kind in TYPES}
+
+        passed_on = 0
+        line = first_line
+        remaining = iter(records[:-1])  # ``add_all`` gets the last one, and so notes how far the file was read
+        while line < first_line + len(records):
+            if not self.is_over:
+                line = self._add_ordinary(line, remaining, others if any(others.values()) else None)
+            self.add_all([(line, record_type.as_mapping(records[line - first_line]))])
+            passed_on += 1
+            line += 1
+        return passed_on
+
+    def _add_ordinary(
+        self, line: int, records: Iterator[Any], others: Mapping[str, Sequence[tuple[str, str]]] | None
+    ) -> int:
+        """Process typed records while they are faultless records of clients. Return the first line not processed.
+
+        ``others`` has the name and attribute of each further field, by type of record. Reading a long file is mostly
+        this loop, so it calls no function for a plain record.
+        """
+        clients = self._clients
+        operations = self._operations
+        moves_keys = self.moves_keys
+        has_indices = self._index.is_given
+        has_times = bool(self._time.is_given)
+        last_index = self._index.previous
+        last_time = self._time.previous
+        line_to_number = self._count - line
+
+        for record in records:
+            if has_indices:
+                index = record.index
+                if index <= last_index:
+                    break
+            elif record.index == -1:
+                index = line + line_to_number
+            else:
+                break
+
+            if has_times:
+                time = record.time
+            elif record.time == -1:
+                time = line + line_to_number
+            else:
+                break
+
+            try:
+                client = clients[record.process]
+            except KeyError:
+                if type(record.process) is not int:
+                    break
+                client = clients[record.process] = _Client()
+            if time < client.time:
+                break
+
+            kind = record.type
+            value = record.value
+            if type(value) is tuple:  # only the pairs whose keys are to be moved are decoded as tuples
+                key, value = value
+            else:
+                key = record.key
+                if value is ABSENT:
+                    if record.f in NEEDS_VALUE[kind]:
+                        break
+                    value = None
+                if moves_keys and (kind == "invoke" or (value is not None and type(value) is not bool)):
+                    break
+
+            if kind == "invoke":
+                if client.is_calling:
+                    break
+                if moves_keys:
+                    if record.f not in REGISTER_OPERATIONS:
+                        break
+                elif key is not None:
+                    self._has_keys = True
+
+                op = client.operation = Draft()
+                op.index = index
+                op.process = record.process
+                op.call = time
+                op.ret = None
+                op.input = (record.f, value)
+                op.output = UNKNOWN
+                op.outcome = PENDING
+                op.is_final = False
+                op.known_order = REAL_TIME
+                op.key = key
+                op.details = None
+                if others is not None:
+                    self._other_fields.collect_typed(line, record, op, others[kind], has_times)
+                operations.append(op)
+                client.is_calling = True
+            else:
+                op = client.operation
+                if not client.is_calling or op.input[0] != record.f or (key != op.key and key is not None):
+                    break
+                if others is not None:
+                    self._other_fields.collect_typed(line, record, op, others[kind], has_times)
+
+                if kind == "ok":
+                    op.output = self._reply(line, op, value) if type(value) is dict else value
+                    op.ret = time
+                    op.outcome = OK
+                else:
+                    if value is not None and value != op.input[1]:
+                        details_of(op)["value"] = value
+                    op.ret = None if kind == "info" else time
+                    op.outcome = OUTCOMES[kind]
+                op.__class__ = Operation
+                client.is_calling = False
+
+            client.line = line
+            client.time = last_time = time
+            last_index = index
+            line += 1
+
+        self._count = line + line_to_number
+        if has_indices:
+            self._index.previous = last_index
+        if has_times:
+            self._time.previous = last_time
+        return line
+
     def _add_of_client(
         self, line: int, found: Mapping[Any, Any], index: int, time: int, process: int, kind: str, f: str
     ) -> None:
         """Begin or complete an operation. Raise ``HistoryError`` if that does not fit the process's last record."""
-        client = self._clients[process]
+        client = self._clients.get(process)
+        if client is None:
+            client = self._clients[process] = _Client()
+
+        key = None
         value = found.get("value")
+        if self.moves_keys:
+            key, value = split_pair(found, kind, f)
+            if kind != "invoke" and (not client.is_calling or key not in (None, client.operation.key)):
+                raise NotPairs
+
         if client.is_calling:
             op = client.operation
             if kind == "invoke" or op.input[0] != f or time < client.time:
@@ -283,7 +447,7 @@ class RecordReader(ABC):
             op.outcome = PENDING
             op.is_final = False
             op.known_order = REAL_TIME
-            op.key = None
+            op.key = key
             op.details = None
             if kind != "invoke":
                 self._begin_uninvoked(line, client, op, kind, has_process="process" in found)
@@ -351,6 +515,8 @@ class RecordReader(ABC):
         """Return the reply in the value of an ok record. Raise ``HistoryError`` if it repeats another request."""
         if "request" not in value or "reply" not in value:
             return value
+        if self.moves_keys:  # inside a pair, it is an ordinary value
+            return value
         if value["request"] != op.input[1] and not equal(value["request"], op.input[1]):  # == is faster
             fault = f"the reply is to a different request than process {op.process} made (record {op.index})"
             raise self.error(line, fault, MIXED_UP)
@@ -378,7 +544,7 @@ class RecordReader(ABC):
     def _missing(self, record: Mapping[Any, Any], keys: Iterable[str]) -> str:
         """Say that a record lacks ``keys``, and which unknown fields may be meant for them."""
         name = self._notation.key
-        unknown = [key for key in record if key not in KEYS]
+        unknown = sorted([key for key in record if key not in KEYS], key=str)  # a typed record has lost their order
         return f"the record has no {', '.join(map(name, keys))}{unknown_suffix(unknown, name)}"
 
     def _parse_final(self, line: int, record: Mapping[Any, Any]) -> bool:
@@ -496,21 +662,20 @@ def read_with(new_reader: Callable[[str], RecordReader], path: str | Path) -> Hi
 
 
 @gc_paused()
-def read_stream(new_reader: Callable[[str], RecordReader], file: IO[bytes], source: str) -> History:
+def read_stream(
+    new_reader: Callable[[str], RecordReader], file: IO[bytes], source: str, *, moves_keys: bool = False
+) -> History:
     """Read the rest of an open file as a history. Raise ``HistoryError`` if it is malformed, or ``OSError``."""
     report_phase("reading", lambda: share_read(file))
     reader = new_reader(source)
+    reader.moves_keys = moves_keys
+    reader.expected_bytes = stored_bytes(file)
     first_line = 1
     while batch := file.read(BATCH_BYTES) + file.readline():
         reader.expects_long_lists = may_have_long_lists(batch)
-        try:
-            text = batch.decode("utf-8")
-        except UnicodeDecodeError:
-            for line, text in numbered_lines(BytesIO(batch), source, reader.decode_damaged, first_line):
-                reader.take(line, text)
-        else:
-            reader.take_lines(first_line, text)
-        first_line += batch.count(b"\n")
+        newlines = len(batch) - len(batch.replace(b"\n", b""))  # twice as fast as ``count``
+        reader.take_batch(first_line, batch, newlines)
+        first_line += newlines
 
     reader.finish()
     reader.reject_renamed_fields()

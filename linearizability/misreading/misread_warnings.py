@@ -18,7 +18,7 @@ from linearizability.misreading.recorded_keys import KeyedUnasked
 from linearizability.misreading.unread_fields import field_warnings
 from linearizability.model import Model
 from linearizability.models import BUILT_IN, OTHER_GUARANTEES, kv
-from linearizability.models.keyed import Keyed
+from linearizability.models.keyed import Keyed, KeyedMoved
 from linearizability.models.operation_parsing import SUCCESS_WORDS, is_word, key_and_value, reject_misread_keys
 from linearizability.models.reply_modes import ACK, UPDATES, WithReplies
 from linearizability.values import Keyword, equal, literal, value_key
@@ -48,7 +48,7 @@ def add_warnings(model: Model[Any], operations: Sequence[Operation], result: Res
     if result.verdict is Verdict.INVALID and isinstance(model, Keyed):
         warnings += _replies_without_key(model, operations)
     if result.verdict is not Verdict.UNKNOWN and not model.guarantee:
-        warnings += _warnings(model, [op for op in operations if op.outcome is not FAIL], result.verdict)
+        warnings += _warnings(model, operations, result.verdict)
     return replace(result, warnings=tuple(dict.fromkeys(warnings))) if warnings else result
 
 
@@ -61,6 +61,8 @@ def _warnings(model: Model[Any], operations: Sequence[Operation], verdict: Verdi
     warnings = _ignored_replies(inner, keyed, operations)
     if keyed is not None:
         return warnings
+
+    operations = [op for op in operations if op.outcome is not FAIL]
     if base.name in KEY_VALUE_MODELS:
         reject_misread_keys(operations, KEY_VALUE_MODELS[base.name])
         warnings += _ignored_in_requests(operations)
@@ -95,7 +97,7 @@ def missing_partition(model: Model[Any], operations: Sequence[Operation]) -> His
 
 def _replies_without_key(model: Keyed, operations: Sequence[Operation]) -> list[str]:
     """Warn if a request is a pair of a key and null, but its reply is a longer list, which may lack the key."""
-    for op in sample_of(operations) if model.key == 0 else ():
+    for op in sample_of(operations) if model.key == 0 and not isinstance(model, KeyedMoved) else ():
         is_longer = op.outcome is OK and isinstance(op.output, list | tuple) and len(op.output) > 2
         if is_longer and isinstance(op.input[1], list | tuple) and equal(op.input[1][1:], [None]):
             return [f"{_request(op)}, so the first element of its reply was taken for the key. Record [key, reply]"]
@@ -104,8 +106,8 @@ def _replies_without_key(model: Keyed, operations: Sequence[Operation]) -> list[
 
 def _answered_updates(operations: Sequence[Operation], names: Container[str]) -> list[Operation]:
     """Return the successful updates whose reply is more than an echo of the request."""
-    updates = (op for op in operations if op.input[0] in names and op.outcome is OK)
-    answered = (op for op in updates if op.output is not None and op.output is not UNKNOWN)
+    updates = [op for op in operations if op.outcome is OK and op.input[0] in names and op.output is not op.input[1]]
+    answered = [op for op in updates if op.output is not None and op.output is not UNKNOWN]
     return [op for op in answered if not equal(op.output, op.input[1])]
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from operator import attrgetter
 from typing import Any
 
 from linearizability.causes.failing_part import key_function
@@ -24,11 +25,12 @@ def field_warnings(model: Model[Any], operations: Sequence[Operation]) -> tuple[
     """Return the warnings about fields that the model does not read, or that are in the wrong record."""
     detailed = [op for op in operations if op.details is not None]
     examples = _unread(model, operations, detailed)
+    incomplete = [op for op in detailed if getattr(op.details, "missing", ())]
 
     warnings = []
     if examples:
-        warnings.append(_unread_sentence(examples, detailed))
-    if misplaced := next(filter(_has_misplaced_value, detailed), None):
+        warnings.append(_unread_sentence(examples, incomplete))
+    if misplaced := next(filter(_has_misplaced_value, incomplete), None):
         warnings.append(
             f"operation {misplaced.index} ({misplaced.input[0]}) has its 'value' only in the wrong record, so it "
             "counts as null. Record an argument in the invoke record, and a reply in the ok record"
@@ -40,13 +42,17 @@ def _unread(model: Model[Any], operations: Sequence[Operation], detailed: Sequen
     """Map each field that the model does not read to the first operation that has it."""
     examples: dict[Any, Operation] = {}
     known = {"value", "key", *model.reads_fields}  # the value of a fail or info record is no reply
+    names: set[Any] = set().union(*map(attrgetter("details"), detailed))
+    unread = names - known
     for op in detailed:
+        if len(examples) == len(unread):
+            break
         for name in op.details or ():
-            if name not in known:
+            if name in unread:
                 examples.setdefault(name, op)
 
     # A key does not matter if all operations have the same, or if the model finds it in the value.
-    keys = [(op, op.details["key"]) for op in detailed if op.details and "key" in op.details]
+    keys = [(op, op.details["key"]) for op in detailed if op.details and "key" in op.details] if "key" in names else []
     if "key" not in model.reads_fields:
         keyed = [(op, op.key) for op in operations if op.key is not None]
         keys += keyed if keyed and have_several_keys(operations) else []
@@ -59,7 +65,7 @@ def _unread(model: Model[Any], operations: Sequence[Operation], detailed: Sequen
     return examples
 
 
-def _unread_sentence(examples: dict[Any, Operation], detailed: Sequence[Operation]) -> str:
+def _unread_sentence(examples: dict[Any, Operation], incomplete: Sequence[Operation]) -> str:
     names = [shorten(literal(name)) for name in list(examples)[:MAX_NAMED_FIELDS]]
     if len(examples) > MAX_NAMED_FIELDS:
         names.append(f"and {len(examples) - MAX_NAMED_FIELDS:,} more")
@@ -67,7 +73,7 @@ def _unread_sentence(examples: dict[Any, Operation], detailed: Sequence[Operatio
     first = next(iter(examples.values()))
     sentences = [f"{subject} not read, first in operation {first.index}"]
 
-    missing = {name for op in detailed if op.details for name in getattr(op.details, "missing", ())}
+    missing = {name for op in incomplete if op.details for name in getattr(op.details, "missing", ())}
     sentences += [f"Records have no {name!r}, {effect}" for name, effect in DEFAULTS.items() if name in missing]
     if "time" in missing:
         sentences.append("If a field is a clock that all clients share, record it as 'time', in whole nanoseconds")

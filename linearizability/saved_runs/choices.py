@@ -9,6 +9,7 @@ from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from linearizability.formats.key_pairs import PARTITION, MovedHistory
 from linearizability.history import OK, CheckError, History, Operation
 from linearizability.misreading.key_shapes import Evidence, Keys, find_keys
 from linearizability.misreading.misread_warnings import KEYED_MODELS, REGISTERS
@@ -89,7 +90,7 @@ def choose_options(given: Mapping[str, str], history: History, run: SavedRun | N
             options = {"model": workload.model, "partition": workload.partition}
             basis = "" if run.settings.workload == run.workload else ", judging by its folder and its operations"
             choices.choose(options, f"this is Maelstrom's workload {run.workload}{basis}")
-    _choose_by_shape(choices, operations)
+    _choose_by_shape(choices, operations, has_moved_keys=isinstance(history, MovedHistory))
     if choices.value("model") in WITH_LEVELS and not choices.value("level"):
         _choose_level(choices, run.settings.levels if run else (), operations)
     if run is not None and (run.workload or run.settings.is_maelstrom):
@@ -110,7 +111,7 @@ def _choose_as_recorded(choices: Choices, options: Mapping[str, str]) -> None:
         choices.choose(recorded, f"the run was checked this way, according to {REPLAY}")
 
 
-def _choose_by_shape(choices: Choices, operations: Sequence[Operation]) -> None:
+def _choose_by_shape(choices: Choices, operations: Sequence[Operation], *, has_moved_keys: bool) -> None:
     model = choices.value("model")
     if model and (choices.value("partition") or not _is_single_object(model)):
         return
@@ -118,13 +119,15 @@ def _choose_by_shape(choices: Choices, operations: Sequence[Operation]) -> None:
     used = {op.input[0] for op in operations}
     partition = choices.value("partition")
     doubtful = None
-    if not partition:
+    if has_moved_keys:
+        partition = PARTITION
+    elif not partition:
         partition, doubtful = _find_partition(operations)
 
     plausible = {model: ""} if model else plausible_models(operations, used, partition)
     first = next(iter(plausible))
     if not model and first in REGISTERS and (doubtful is None or doubtful.evidence is Evidence.REPLIES):
-        require_register(first, operations, partition)
+        require_register(first, operations, "" if has_moved_keys else partition)
 
     if model or (len(plausible) == 1 and doubtful is None):
         choices.choose({"model": first}, f"it fits the operations ({listed(used)})")

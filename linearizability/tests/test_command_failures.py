@@ -34,7 +34,7 @@ def junit_tag(path):
 )
 @pytest.mark.parametrize(
     ("owner", "name"),
-    [(formats, "read"), (Register, "partition"), (one_history, "text_summary"), (one_history, "write_report")],
+    [(formats, "read_stream"), (Register, "partition"), (one_history, "text_summary"), (one_history, "write_report")],
 )
 def test_a_crash_gives_no_verdict(owner, name, error, cause, tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(owner, name, failing(error))

@@ -89,12 +89,12 @@ def test_a_name_with_control_characters_stays_on_its_line(capsys):
 
 @pytest.mark.parametrize("error", [MemoryError(), SystemExit(0), RecursionError()])
 def test_a_crash_on_one_history_does_not_stop_the_others(error, monkeypatch):
-    fail_second_call(monkeypatch, formats, "read", error)
+    fail_second_call(monkeypatch, formats, "read_stream", error)
     assert main([*["valid"] * 3, *REGISTER, "--junit", "r.xml"]) == 3
     assert [tag for _, tag in junit_cases()] == ["system-out", "error", "system-out"]
 
 
-@pytest.mark.parametrize(("owner", "name"), [(formats, "read"), (runner, "print_line")])
+@pytest.mark.parametrize(("owner", "name"), [(formats, "read_stream"), (runner, "print_line")])
 def test_an_interrupt_leaves_the_remaining_histories_unknown(owner, name, monkeypatch, capsys):
     fail_second_call(monkeypatch, owner, name, KeyboardInterrupt())
     assert main([*["valid"] * 3, *REGISTER, "--junit", "r.xml"]) == 3

@@ -5,7 +5,7 @@ import sys
 import pytest
 
 from linearizability import HistoryError
-from linearizability.formats import jsonl, reader
+from linearizability.formats import jsonl, reader, typed_records
 
 RECORD = '{"process": %d, "type": "invoke", "f": "write", "value": %s}'
 
@@ -16,13 +16,13 @@ LINES = [*(RECORD % (99, value) for value in VALUES), "", "7", RECORD % (98, 1) 
 @pytest.fixture(params=["msgspec", "standard library"])
 def decoder(request, monkeypatch):
     monkeypatch.setattr(reader, "BATCH_BYTES", 300)
-    monkeypatch.setattr(jsonl, "LONG_FILE_CHARACTERS", 0)
+    monkeypatch.setattr(jsonl, "LONG_FILE_BYTES", 0)
     if request.param != "msgspec":
         monkeypatch.setitem(sys.modules, "msgspec.json", None)
-    jsonl._faster_decoder.cache_clear()
-    assert (jsonl._faster_decoder() is not None) == (request.param == "msgspec")
+    typed_records.untyped_decoder.cache_clear()
+    assert (typed_records.untyped_decoder() is not None) == (request.param == "msgspec")
     yield
-    jsonl._faster_decoder.cache_clear()
+    typed_records.untyped_decoder.cache_clear()
 
 
 def outcome(path):
