@@ -236,10 +236,9 @@ def _write_report(model: Model[Any], recorded: History, result: Result, given: I
     out = arguments.out
     if out is None:
         return ""
-    command = arguments.program + format_options(arguments, "level", "partition", "replies")
     report_phase("writing the report")
     try:
-        write_report(out, model, recorded, result, command, notes=given.notes)
+        write_report(out, model, recorded, result, arguments.program, notes=given.notes)
     except OSError as error:
         why = error.strerror or str(error)
         return f"the report cannot be written to {out}: {why}. Choose a file in an existing folder with free space"

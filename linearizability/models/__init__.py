@@ -21,6 +21,9 @@ if TYPE_CHECKING:
 
 GROUP = "linearizability.models"
 
+FOUND_AS = "_found_as"
+"""The attribute in which ``find`` notes the name that selected a user's model, for the command in a report."""
+
 BUILT_IN: LazyTable[Callable[[], Model[Any]]] = LazyTable(
     {
         "register": "models.register:Register",
@@ -110,6 +113,7 @@ def find(name: str, *, replies: ReplyMeaning | Literal[""] = "", level: LevelNam
         ) from error
     if not isinstance(model, Model):
         raise ModelError(f"model {name!r}: {source} returned {type(model).__name__}, which is not a Model")
+    vars(model)[FOUND_AS] = name
     return model
 
 

@@ -35,8 +35,8 @@ def write_report(
 ) -> None:
     """Atomically write the report of ``result``, the verdict on ``history``. Raises ``OSError``.
 
-    ``command`` is the check command, without the file and ``--model``, that the report shows for reproducing it.
-    ``notes`` are sentences to show beside the verdict.
+    ``command`` is the check command, without the file and ``--model``, that the report shows for reproducing it. The
+    options that select ``model`` are added. ``notes`` are sentences to show beside the verdict.
     """
     from linearizability.report import page
     from linearizability.report.html_document import write_atomically

@@ -18,6 +18,7 @@ from linearizability.model import Model
 from linearizability.model_wrappers import CopyingModel
 from linearizability.report import html_document, log_length_plot, sections
 from linearizability.report.chart_data import pack
+from linearizability.report.check_command import check_command
 from linearizability.report.contradiction import MAX_ROWS, Row, labeled
 from linearizability.report.formatting import count, escaped, plural
 from linearizability.report.headline import (
@@ -217,7 +218,7 @@ def contradiction(model: Model[Any], view: HistoryView, result: Result, command:
     )
     if result.guarantee and minimal is not None and not minimal.is_same:
         minimal = None  # it shows only that the operations lack the writes that they read
-    return drawn + (_reproduction(minimal, result, command) if minimal is not None else NO_REPRODUCTION)
+    return drawn + (_reproduction(model, minimal, result, command) if minimal is not None else NO_REPRODUCTION)
 
 
 def examples(
@@ -232,7 +233,7 @@ def examples(
     return sections.examples(view, drawn, heading)
 
 
-def _reproduction(minimal: Reproduction, result: Result, command: str) -> str:
+def _reproduction(model: Model[Any], minimal: Reproduction, result: Result, command: str) -> str:
     size = plural(minimal.operations, "operation")
     text = f"A history of {size} with this contradiction."
     if minimal.anomaly is result.anomaly is None and not minimal.is_same:
@@ -248,13 +249,13 @@ def _reproduction(minimal: Reproduction, result: Result, command: str) -> str:
         text += f" Alone it is reported {anomaly}, because it lacks operations that these depend on."
     if minimal.is_renumbered:
         text += " Records are renumbered; “was” is the original index."
-    run = f"{command} {REPRODUCTION_FILE} --model {result.model} --explain"
+    run, advice = check_command(command, REPRODUCTION_FILE, model)
     return section(
         "reproduction",
         "Reproduction",
         f'<p class="note">{escaped(text)} Save it as {REPRODUCTION_FILE}:</p>'
         f'<div class="copyable"><pre id="history">{html_document.block(minimal.lines.rstrip())}\n</pre>'
-        f"{sections.copy_button('history')}</div>{copyable('then', 'command', run)}",
+        f"{sections.copy_button('history')}</div>{copyable('then', 'command', run)}{note(advice) if advice else ''}",
     )
 
 

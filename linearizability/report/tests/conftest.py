@@ -1,0 +1,1 @@
+from linearizability.tests.conftest import run as run
