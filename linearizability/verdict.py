@@ -150,7 +150,7 @@ class Result:
     states: tuple[Any, ...] = ()
     """The distinct states that such orders lead to (see ``Model.describe_state``). Empty if there are too many."""
     core_is_of_state: bool = False
-    """Whether ``core`` is instead the offending operation and the calls that produced the state before it."""
+    """Whether ``core`` is instead the offending operation and the calls that led to the state before it."""
     warnings: tuple[str, ...] = ()
     """What the model ignored or may have misread."""
     guarantee: str = ""

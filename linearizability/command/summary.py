@@ -177,7 +177,7 @@ def text_summary(
 
     if explain and result.core:
         heading = "conflicting operations" + ("" if result.core_is_minimal else " (may not be minimal)")
-        text.append("the reply, and the calls that produced the state:" if result.core_is_of_state else f"{heading}:")
+        text.append("the reply, and the calls that led to the state:" if result.core_is_of_state else f"{heading}:")
         text += ["", *contradiction_text(model, recorded, result)]
     for example in distinct_examples(result):
         text += ["", *_example_lines(model, recorded, example, explain=explain)]

@@ -5,7 +5,7 @@ There are two kinds of explanation. The first that needs at most ``MAX_CORE_SIZE
 - A *core*: operations that contradict each other whatever else happened. It comes from the model's fast check or
   from ``search.minimal_core``.
 - The *state before*: every order that explains the earlier replies leads to states in which the next reply is
-  impossible (``search.state_before_violation``). The operations are that reply and the calls that produced the state.
+  impossible (``search.state_before_violation``). The operations are that reply and the calls that led to the state.
   They contradict each other only given all other replies, like two holders of a lock, which any release would excuse.
 
 If the states are too hard to find, the model's monitor may supply the reason. The work is bounded by that of the check.
@@ -13,7 +13,7 @@ If the states are too hard to find, the model's monitor may supply the reason. T
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -153,9 +153,11 @@ def _recent_state_before(model: Model[Any], violation: Violation, limits: Limits
     before = state_before(model, fast_check_of(model), recent, offending, limits, RECENT_STATE_BUDGET)
     if before is None or before.offending in before.order:  # only older replies rule it out
         return None
-    causes = {op.index for op in before.causes}
-    recorded = {op.index: op for op in violation.operations if op.index in causes}
-    return before._replace(order=(), causes=tuple(recorded[op.index] for op in before.causes), source=None)
+    named = {op.index for op in (*before.causes, *before.producers)}
+    recorded = {op.index: op for op in violation.operations if op.index in named}
+    causes = tuple(recorded[op.index] for op in before.causes)
+    producers = tuple(recorded[op.index] for op in before.producers)
+    return before._replace(order=(), causes=causes, producers=producers, source=None)
 
 
 def _explain_by_reply(model: Model[Any], violation: Violation, offending: Operation | None) -> Finding:
@@ -259,8 +261,7 @@ def _describe_state_before(model: Model[Any], before: StateBefore, violation: Vi
             f"An order that explains the replies before it leads to this state: {format_state(model, before.reached)}; "
             "and no other order allows this reply"
         )
-    if before.causes:
-        text.append("The state was produced by " + "; ".join(_name_operation(model, op) for op in before.causes))
+    text += _describe_causes(model, before)
     concurrent = _concurrent_updates(model, before, violation.operations)
     if concurrent:
         numbers = ", ".join(str(op.index) for op in concurrent[:MAX_NAMED_CONCURRENT])
@@ -271,10 +272,24 @@ def _describe_state_before(model: Model[Any], before: StateBefore, violation: Vi
     return ". ".join(text)
 
 
+def _describe_causes(model: Model[Any], before: StateBefore) -> Iterator[str]:
+    """Yield a sentence about the calls that produced the state, and one about the other calls in the core."""
+    if before.producers:
+        state = f"The state {format_state(model, before.reached)}" if len(before.states) > 1 else "The state"
+        yield f"{state} was produced by " + "; ".join(_name_operation(model, op) for op in before.producers)
+
+    others = [op for op in before.causes if op not in before.producers]
+    named = "; ".join(_name_operation(model, op) for op in others)
+    if others == [before.since]:
+        yield f"The reply was last possible before {named}"
+    elif others:
+        yield f"The calls that led to it include {named}"
+
+
 def _concurrent_updates(model: Model[Any], before: StateBefore, operations: Sequence[Operation]) -> list[Operation]:
     """Return the state-changing operations that were in progress when the first impossible reply arrived."""
     end = before.offending.ret or 0
-    reported = {before.offending.index, *(op.index for op in before.causes)}
+    reported = {before.offending.index, *(op.index for op in (*before.causes, *before.producers))}
     updates = []
     for op in operations:
         if op.call > end or op.index in reported:

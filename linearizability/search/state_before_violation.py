@@ -1,4 +1,4 @@
-"""Finds the object's state just before the first impossible reply, and the few calls that produced that state.
+"""Finds the object's state just before the first impossible reply, and the few calls that led to that state.
 
 Theory of operation
 -------------------
@@ -63,6 +63,7 @@ class StateBefore(NamedTuple):
     since: Operation | None  # the call after which the reply stays impossible; None if it was never possible
     steps: Steps | None = None  # for reuse by further searches
     source: Operation | None = None  # if the reply is a read, the last update that led to the state which it shows
+    producers: tuple[Operation, ...] = ()  # the last call that changed the state, or ``causes`` if they rebuild it
 
 
 def state_before(
@@ -148,6 +149,12 @@ def explain_order(
     since = _last_blocking_call(replay, order, path, offending)
     causes = _causes(replay, order, path, offending, since)
     is_short = replay.apply(causes)[0] == path[-1]
+
+    # Calls that give the same state did not produce it if it has changed since.
+    changed = _last_change(replay, order, path)
+    producers = [] if changed is None else [order[changed]]
+    if is_short and causes and causes[-1] in order[changed:]:
+        producers = causes
     return StateBefore(
         offending,
         tuple(order),
@@ -158,6 +165,7 @@ def explain_order(
         since=since,
         steps=replay.steps,
         source=_source(replay, order, path, offending),
+        producers=tuple(producers),
     )
 
 
@@ -299,6 +307,18 @@ def _causes(
     if since is not None:
         return [since]
     return [next(order[place] for place in reversed(range(len(order))) if path[place] != path[place + 1])]
+
+
+def _last_change(replay: _Replay, order: Sequence[Operation], path: Sequence[States]) -> int | None:
+    """Return the place in ``order`` of the call that left the first of the final states; None if none changed it."""
+    state = path[-1][0]
+    for place in reversed(range(len(order))):
+        if path[place] == (state,):
+            continue
+        # A reply that only rules out other states of a nondeterministic model changes nothing.
+        if state not in path[place] or state not in replay.after((state,), order[place]):
+            return place
+    return None
 
 
 def _suffix(replay: _Replay, updates: Sequence[Operation], wanted: States) -> list[Operation] | None:
