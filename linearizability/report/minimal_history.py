@@ -31,7 +31,7 @@ from linearizability.causes.failing_part import failing_part
 from linearizability.checker import check
 from linearizability.explaining.explanation import MAX_CORE_SIZE
 from linearizability.formats import jsonl
-from linearizability.history import UNKNOWN, CheckError, History, Operation, Order, Outcome, Process, by_call
+from linearizability.history import UNKNOWN, History, Operation, Order, Outcome, Process, by_call
 from linearizability.model import INITIAL, Model
 from linearizability.report.history_view import name_of
 from linearizability.values import scalars
@@ -202,7 +202,7 @@ class _Trials:
             try:
                 parsed = _relevant(self.model, jsonl.read(path))
                 result = self._run(parsed, explain=True)
-            except CheckError:
+            except Exception:  # also if the model takes objects that a file cannot hold
                 self.left -= len(operations)
                 return None
         if result.verdict is not Verdict.INVALID:
