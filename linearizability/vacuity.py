@@ -24,6 +24,7 @@ from linearizability.history import OK, UNKNOWN, Operation
 from linearizability.limits import ticking
 from linearizability.model import INITIAL, Model
 from linearizability.model_wrappers import CopyingModel
+from linearizability.models.operation_parsing import is_transaction
 from linearizability.verdict import Decision, Verdict
 
 MANY_CALLS = 10
@@ -189,7 +190,7 @@ def _requests(model: Model[Any], op: Operation) -> list[Operation]:
 def _count_lost_updates(model: Model[Any], recorded: Sequence[Operation], tick: Callable[[], None]) -> int:
     """Count the updates of a history in which every successful call has only read."""
     reads = {_name(op) for op in recorded if op.outcome is OK and op.process is not INITIAL}.difference(CONDITIONAL)
-    lost = [op for op in recorded if op.outcome is not OK and _name(op) not in reads]
+    lost = [op for op in recorded if op.outcome is not OK and (_name(op) not in reads or is_transaction(op.input))]
     return sum(is_update(model, op) for op in ticking(lost, tick))
 
 

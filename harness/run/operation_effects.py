@@ -11,6 +11,7 @@ from typing import Any
 
 from harness.faults.ledger import Effect
 from harness.run.workload import FINAL_READ, Request, Workload
+from linearizability.models.operation_parsing import is_transaction
 from linearizability.models.register import is_mismatch
 
 OVERWRITES = ("write", "put", "w")
@@ -32,7 +33,7 @@ class OperationEffects:
 
     def __call__(self, f: str, recorded: Any, reply: Any) -> list[Effect]:
         request = Request.from_record(f, recorded)
-        if f == "txn" and _are_steps(request.value):
+        if is_transaction((f, request.value)) and _are_steps(request.value):
             return [_step_effect(name, repr((request.key, key))) for name, key, _ in request.value]
 
         key = self._key(request)

@@ -15,6 +15,7 @@ from linearizability.misreading.key_shapes import Evidence, find_keys
 from linearizability.model import INITIAL, Model
 from linearizability.model_wrappers import ModelWrapper
 from linearizability.models.keyed import Keyed
+from linearizability.models.operation_parsing import is_transaction
 from linearizability.values import as_key
 from linearizability.verdict import Verdict
 
@@ -82,6 +83,8 @@ def _keyed(operations: Sequence[Operation]) -> list[Operation]:
     """Return the operations that have a key, or none if splitting by these keys is out of the question."""
     keyed = [op for op in operations if op.key is not None]
     if not keyed or not have_several_keys(operations) or not SPANNING_KEYS.isdisjoint([op.input[0] for op in keyed]):
+        return []
+    if all(is_transaction(op.input) for op in keyed):
         return []
     in_values = find_keys(operations)
     return [] if in_values is not None and in_values.evidence is Evidence.CERTAIN else keyed

@@ -1,8 +1,8 @@
 """Models registers that are read and written in atomic transactions. All start as null.
 
-The input is ``("txn", steps)``. The steps ``["r", key, null]`` and ``["w", key, value]`` run in order; ``"read"`` and
-``"write"`` are synonyms. The output repeats the steps with the values read, or is null if those are unknown. An aborted
-transaction is a ``fail``. Each group of registers that transactions connect is a partition.
+The input is ``("txn", steps)``, or has any other name. The steps ``["r", key, null]`` and ``["w", key, value]`` run in
+order; ``"read"`` and ``"write"`` are synonyms. The output repeats the steps with the values read, or is null if those
+are unknown. An aborted transaction is a ``fail``. Each group of registers that transactions connect is a partition.
 
 If every value that was read names its writer, the checker of isolation levels decides a partition. Otherwise the search
 does. For other levels than strict serializability, see ``register_transactions``.

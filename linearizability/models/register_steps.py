@@ -6,7 +6,7 @@ from collections.abc import Hashable, Sequence
 from typing import Any, TypeAlias
 
 from linearizability.history import UNKNOWN, Operation, rewrite
-from linearizability.models.operation_parsing import invalid_value, parse_request, reject_reply
+from linearizability.models.operation_parsing import invalid_value, is_transaction, parse_request, reject_reply
 from linearizability.values import PLAIN, Keyword, as_key, as_value
 
 Step: TypeAlias = tuple[str, Hashable, Any]
@@ -55,9 +55,12 @@ def _function(name: Any) -> str | None:
 
 def normalize(op: Operation) -> Operation:
     """Rewrite the output to the tuple of values read. Raise ``HistoryError`` for an invalid operation."""
-    f, value = parse_request(op.input, ("txn",), op.index)
-    steps = parse_steps(value, is_request=True)
+    request = op.input
+    is_pair = isinstance(request, tuple) and len(request) == 2
+    steps = parse_steps(request[1], is_request=True) if is_pair else None
     if steps is None:
+        if not is_transaction(request) or not is_pair:
+            parse_request(request, ("txn",), op.index)  # raises the error that suggests another model
         raise invalid_value(op, ADVICE)
 
     output: Any = UNKNOWN
@@ -66,7 +69,7 @@ def normalize(op: Operation) -> Operation:
         if output is UNKNOWN:
             reject_reply(op, 'null, and the same steps with the values that were read, as in ["r", key, value]')
 
-    return rewrite(op, (f, tuple(steps)), output)
+    return rewrite(op, (request[0], tuple(steps)), output)
 
 
 def _values_read(reply: Any, request: Sequence[Step]) -> Any:

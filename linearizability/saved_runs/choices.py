@@ -182,7 +182,7 @@ def _repeats_write(operations: Sequence[Operation]) -> bool:
         if len(step) != 3:
             continue
         function, key, value = step
-        if function == "r" or (function != "w" and field_name(function) != "w"):
+        if function == "r" or (function != "w" and field_name(function) not in ("w", "write")):
             continue
 
         values = written[key if type(key) is int else as_value(key)]

@@ -11,7 +11,7 @@ from linearizability.history import OK, CheckError, HistoryError, Operation
 from linearizability.misreading.key_shapes import SAMPLE_OPERATIONS, sample_of
 from linearizability.models import kafka_operations
 from linearizability.models.keyed import Keyed
-from linearizability.models.operation_parsing import FINAL_READ
+from linearizability.models.operation_parsing import FINAL_READ, is_transaction
 from linearizability.values import field_name, literal, shorten, value_key
 
 NO_MODEL = "no model was given"
@@ -55,20 +55,23 @@ BY_OPERATIONS: Sequence[tuple[Collection[str], Collection[str], Mapping[str, str
 """Operations of which a history must have one, the others that it may have, and the models for it, each with what
 distinguishes it. The first row that fits applies."""
 
-BY_STEP = {"append": "list-append", "w": "multi-register", "send": "kafka", "poll": "kafka"}
+BY_STEP = {"append": "list-append", "w": "multi-register", "write": "multi-register", "send": "kafka", "poll": "kafka"}
 """The model for transactions that have a step of this name."""
 
 
 def plausible_models(operations: Sequence[Operation], used: set[str], partition: str) -> Mapping[str, str]:
     """Return the models for operations with the ``used`` names. Raise ``CheckError`` if there is none."""
+    # Transactions may be named read and write. Those of Kafka are among its other operations.
+    is_kafka = used <= set(kafka_operations.OPERATIONS) and not used.isdisjoint(("send", "poll"))
+    if not is_kafka and ("txn" in used or all(is_transaction(op.input) for op in operations)):
+        names = (field_name(step[0]) for step in steps_in(operations))
+        if steps := set(islice(filter(BY_STEP.__contains__, names), SAMPLE_OPERATIONS)):
+            return {model: f"for the step {step}" for step, model in BY_STEP.items() if step in steps}
+
     for required, optional, candidates in BY_OPERATIONS:
         if used.intersection(required) and used <= {*required, *optional}:
             return candidates
 
-    if "txn" in used:
-        names = (field_name(step[0]) for step in steps_in(operations))
-        if steps := set(islice(filter(BY_STEP.__contains__, names), SAMPLE_OPERATIONS)):
-            return {model: f"for the step {step}" for step, model in BY_STEP.items() if step in steps}
     if "add" in used and used <= {"add", "read", FINAL_READ}:
         return _sets_or_counters(operations, partition)
 
@@ -127,8 +130,8 @@ def _without_keys(operations: Sequence[Operation], partition: str) -> Sequence[O
 def steps_in(operations: Sequence[Operation]) -> Iterator[Sequence[Any]]:
     """Yield the steps of the transactions. Malformed ones are left for the model to reject."""
     for op in operations:
-        f, steps = op.input
-        if f == "txn" and isinstance(steps, SEQUENCES):
+        steps = op.input[1]
+        if isinstance(steps, SEQUENCES):
             for step in steps:
                 if isinstance(step, SEQUENCES) and step:
                     yield step
