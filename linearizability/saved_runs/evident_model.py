@@ -91,7 +91,7 @@ def listed(names: set[str]) -> str:
 def require_register(model: str, operations: Sequence[Operation], partition: str) -> None:
     """Raise ``CheckError`` if reads return collections, but never one that was written.
 
-    Jepsen's tests for long forks, causal order and versioned values also name their operations read and write.
+    Jepsen's tests for causal order and versioned values also name their operations read and write.
     """
     if _read_of_unwritten(_without_keys(sample_of(operations), partition)) is None:
         return

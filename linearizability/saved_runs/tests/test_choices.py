@@ -107,6 +107,11 @@ def test_unknown_operations_show_no_model(tmp_path):
     assert all(part in error for part in (str(folder), "(launch)", "FILE.py:CLASS"))
 
 
+def test_reads_and_writes_that_list_steps_are_transactions(tmp_path):
+    calls = [call("write", "[[:w 1 1]]"), call("read", "[[:r 1 nil] [:r 2 nil]]", "[[:r 1 1] [:r 2 nil]]")]
+    assert checked(bare(tmp_path, calls))["model"] == "multi-register"
+
+
 def test_a_reply_without_its_key_is_blamed_on_the_client(tmp_path):
     error = checked(bare(tmp_path, keyed_register(3)))["error"]
     assert "operation 6: read has the reply 3" in error
@@ -116,7 +121,6 @@ def test_a_reply_without_its_key_is_blamed_on_the_client(tmp_path):
 @pytest.mark.parametrize(
     "calls",
     [
-        [call("write", "[[:w 1 1]]"), call("read", "[[:r 1 nil] [:r 2 nil]]", "[[:r 1 1] [:r 2 nil]]")],
         [call("write", "[:k 1]"), call("write", "[:k 2]"), call("read", "[:k nil]", "[:k #{1 2}]")],
         [call("write", "[:k [nil 3]]", "[:k [1 3]]"), call("read", "[:k nil]", "[:k [1 3]]")],
         [call("write", '"a"'), read('{:id 0, :name "a"}')],
