@@ -4,24 +4,30 @@ A stale read contradicts the write that it missed, so a minimal core has only th
 a value that nobody wrote. The write that the read saw completes the picture. It is reported as ``Result.sources``, so
 that the core stays minimal.
 
-Where a reply names a written value, its source is found by that value. In other models, such as a counter, it is the
-update that led to the state which the read shows (``StateBefore.source``).
+Where a reply names a written value, the place of that value is viewed as a register, and ``monitors.last_writes`` tells
+which write the reply saw. In other models, such as a counter, the source is the update that led to the state which the
+read shows (``StateBefore.source``).
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from bisect import bisect_right
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from itertools import takewhile
+from functools import partial
+from itertools import islice, takewhile
+from operator import attrgetter
 from typing import Any, TypeAlias
 
 from linearizability.causes.failing_part import COLLECTIONS, STORES, failing_part
 from linearizability.contracts.subclass_overrides import built_in_name
 from linearizability.history import OK, UNKNOWN, Operation, by_call, validated
 from linearizability.model import INITIAL, Model
-from linearizability.models.register import is_mismatch
-from linearizability.values import equal, name_operation
+from linearizability.models.register import register_access
+from linearizability.monitors.access import Access
+from linearizability.monitors.last_writes import observations
+from linearizability.values import name_operation
 from linearizability.verdict import Result
 
 MAX_REPLIES = 4
@@ -30,8 +36,13 @@ MAX_REPLIES = 4
 MAX_CANDIDATES = 20
 """The source of a value is chosen among this many of its latest writes."""
 
-IsSource: TypeAlias = Callable[[Operation], bool]
-"""Tells whether a partitioned operation wrote a certain value."""
+RECENT_OPERATIONS = 200
+"""This many operations before a reply show which of those writes were overwritten."""
+
+View: TypeAlias = Callable[[Operation], Access]
+"""Tells what a partitioned operation found and wrote in one place: a register, a key or an element."""
+
+NO_ACCESS = Access()
 
 
 def name_sources(model: Model[Any], operations: Sequence[Operation], result: Result) -> Result:
@@ -46,16 +57,17 @@ def _with_sources(model: Model[Any], operations: Sequence[Operation], result: Re
     rule = RULES.get(built_in_name(model))
     replies = [op for op in result.core if op.outcome is OK and op.output is not UNKNOWN]
     replies.sort(key=lambda op: op.ret or 0)
-    shown = [(reply, is_source) for reply in replies for is_source in rule(model, reply)] if rule else []
+    shown = [(reply, view) for reply in replies for view in rule(model, reply)] if rule else []
 
     readers: dict[int, Operation] = {}  # by the index of the source
     sources: list[Operation] = []
     if shown:
         partition = result.invalid_partition or _partition(model, operations, result)
-        for reply, is_source in shown[-MAX_REPLIES:]:
-            if _candidates([*result.core, *sources], reply, is_source):
+        for reply, view in shown[-MAX_REPLIES:]:
+            if any(_writes([*result.core, *sources], reply, view)):
                 continue
-            if source := _source(result, partition, reply, is_source, is_last=reply is replies[-1]):
+            writes = _candidates(result, partition, reply, view, is_last=reply is replies[-1])
+            if source := _source(partition, writes, reply, view):
                 sources.append(source)
                 readers[source.index] = reply
     elif result.sources and result.offending is not None:
@@ -75,18 +87,18 @@ def shows_old_value(model: Model[Any], result: Result) -> bool:
     # An append explains only the end of a value.
     certain = [op for op in (*result.sources, *result.core) if op.outcome is OK and op.input[0] != "append"]
     last = max(certain, key=lambda op: op.ret or 0, default=None)
-    return last is not None and any(_candidates(certain, last, is_source) for is_source in _register(model, last))
+    return last is not None and any(any(_writes(certain, last, view)) for view in _register(model, last))
 
 
-def supplier_test(model: Model[Any], conflict: Sequence[Operation]) -> IsSource | None:
+def supplier_test(model: Model[Any], conflict: Sequence[Operation]) -> Callable[[Operation], bool] | None:
     """Return a test for the writes of the values that a conflict in a register needs, or None if any may help."""
     if built_in_name(model) not in ("register", "cas-register", "map") or not conflict:
         return None
     last = max(conflict, key=lambda op: op.ret or 0)
     if not any(_register(model, last)):
         return None
-    tests = [is_source for op in conflict for is_source in _register(model, op)]
-    return lambda write: any(is_source(write) for is_source in tests)
+    needed = {register_access(op).found for op in conflict} - {UNKNOWN}
+    return lambda write: any(_supplies(register_access(write), value) for value in needed)
 
 
 def _partition(model: Model[Any], operations: Sequence[Operation], result: Result) -> Sequence[Operation]:
@@ -96,36 +108,44 @@ def _partition(model: Model[Any], operations: Sequence[Operation], result: Resul
     return next((part for part in parts if any(op.index == blamed for op in part)), ())
 
 
-def _candidates(operations: Sequence[Operation], reply: Operation, is_source: IsSource) -> list[Operation]:
-    """Return the latest writes of a value that were called before ``reply`` showed it."""
-    end = reply.ret or 0
-    writes = []
+def _supplies(access: Access, value: Hashable) -> bool:
+    return access.wrote == value and access.found != value
+
+
+def _writes(operations: Sequence[Operation], reply: Operation, view: View) -> Iterator[Operation]:
+    """Yield the writes of the value of ``reply`` that were called before it returned, latest first."""
+    value = view(reply).found
     for op in reversed(operations):
-        if op.call <= end and op.index != reply.index and is_source(op):
-            writes.append(op)
-            if len(writes) == MAX_CANDIDATES:
-                break
-    return writes
+        if op.call <= (reply.ret or 0) and op.index != reply.index and _supplies(view(op), value):
+            yield op
+
+
+def _candidates(
+    result: Result, partition: Sequence[Operation], reply: Operation, view: View, *, is_last: bool
+) -> list[Operation]:
+    """Return the writes that ``reply`` may have seen. The monitor cannot tell which uncertain ones took effect."""
+    before = list(takewhile(lambda op: op.index != reply.index, result.explained_order))
+    if not is_last and len(before) < len(result.explained_order):
+        applied = {op.index for op in islice(_writes(before, reply, view), 1)}
+        return [op for op in partition if op.index in applied]
+
+    writes = list(islice(_writes(partition, reply, view), MAX_CANDIDATES))
+    acknowledged = [op for op in writes if op.outcome is OK]
+    if is_last and acknowledged:  # this reply is impossible, so no lost write explains it
+        return acknowledged
+    return [op for op in writes if view(op).is_certain] or writes
 
 
 def _source(
-    result: Result, partition: Sequence[Operation], reply: Operation, is_source: IsSource, *, is_last: bool
+    partition: Sequence[Operation], writes: Sequence[Operation], reply: Operation, view: View
 ) -> Operation | None:
-    """Return the likeliest source of a value, which may have been written many times."""
-    overwriting: list[Operation] = []
-    if not is_last:  # this reply is possible, so it saw a write that was still current
-        before = list(takewhile(lambda op: op.index != reply.index, result.explained_order))
-        if len(before) < len(result.explained_order):
-            indices = [op.index for op in _candidates(before, reply, is_source)[:1]]
-            return next((op for op in partition if op.index in indices), None)
-        overwriting = [op for op in result.core if op.precedes(reply)]
-
-    def rank(write: Operation) -> tuple[bool, bool, bool, int]:
-        is_current = not any(map(write.precedes, overwriting))
-        is_doubtful = write.outcome is not OK and write.input[0] == "cas"
-        return not is_doubtful, is_current, write.outcome is OK, write.call
-
-    return max(_candidates(partition, reply, is_source), key=rank, default=None)
+    """Return the one of ``writes`` that ``reply`` saw."""
+    value = view(reply).found
+    end = bisect_right(partition, reply.ret or 0, key=attrgetter("call"))
+    others = [op for op in partition[max(end - RECENT_OPERATIONS, 0) : end] if view(op).wrote != value]
+    operations = {op.index: op for op in (*writes, *others, reply)}
+    accesses = {index: view(op) for index, op in operations.items()}
+    return next(seen.source for seen in observations([*operations.values()], accesses) if seen.reply is reply)
 
 
 def _sentence(model: Model[Any], reply: Operation, source: Operation, core: Sequence[Operation]) -> str:
@@ -137,63 +157,62 @@ def _sentence(model: Model[Any], reply: Operation, source: Operation, core: Sequ
     verb = "found" if reply.input[0] == "cas" else "returned"
     text = f"Operation {reply.index} {verb} " + ("the initial value" if is_initial else f"the value of {name}")
     for op in core:
-        is_swap = op.input[0] == "cas" and op.output is not UNKNOWN and not is_mismatch(op.output)
-        is_write = op.outcome is OK and (is_swap or op.input[0] in ("write", "put", "delete"))
+        access = register_access(op)
+        is_write = op.outcome is OK and access.is_certain and access.wrote is not UNKNOWN
         if is_write and op.input[1:-1] == reply.input[1:-1] and source.precedes(op) and op.precedes(reply):
             return f"{text}, which operation {op.index} had overwritten"
     return text
 
 
-def _register(model: Model[Any], reply: Operation) -> Iterator[IsSource]:
-    """The inputs of ``kv-whole`` have a key between the name and the value."""
-    if reply.input[0] in ("read", "get"):
-        found = reply.output
-    elif reply.input[0] == "cas" and not is_mismatch(reply.output):
-        found = reply.input[-1][0]
-    else:
-        return
+def _register(model: Model[Any], reply: Operation) -> Iterator[View]:
+    found: Any = register_access(reply).found
 
-    def is_source(op: Operation) -> bool:
-        f = op.input[0]
-        value = op.input[-1]
-        if f in ("write", "put"):
-            matches = equal(value, found)
-        elif f == "cas":
-            matches = equal(value[1], found) and not equal(value[0], found) and not is_mismatch(op.output)
-        elif f == "append":
-            matches = bool(value) and found.endswith(value)
-        else:
-            matches = f == "delete" and found is None
-        return matches and op.input[1:-1] == reply.input[1:-1]
+    def view(op: Operation) -> Access:
+        if op.input[1:-1] != reply.input[1:-1]:  # another key of ``kv-whole``
+            return NO_ACCESS
+        if op.input[0] == "append" and op.input[-1] and found.endswith(op.input[-1]):
+            return Access(wrote=found)
+        return register_access(op)
 
-    yield is_source
+    if found is not UNKNOWN:
+        yield view
 
 
-def _transaction(model: Model[Any], reply: Operation) -> Iterator[IsSource]:
-    def writes(step: tuple[Any, ...]) -> IsSource:
-        return lambda op: step in op.input[1]
+def _transaction(model: Model[Any], reply: Operation) -> Iterator[View]:
+    def view(key: Hashable, value: Hashable, op: Operation) -> Access:
+        if op.index == reply.index:
+            return Access(value)
+        written = [step[2] for step in op.input[1] if step[:2] == ("w", key)]
+        # A wrong reply may show a value that its writer went on to overwrite.
+        return Access(wrote=value if value in written else written[-1]) if written else NO_ACCESS
 
     found, _ = model.accesses(reply) or ({}, {})
     for key, value in found.items():
-        yield writes(("w", key, value))
+        yield partial(view, key, value)
 
 
-def _collection(model: Model[Any], reply: Operation) -> Iterator[IsSource]:
+def _collection(model: Model[Any], reply: Operation) -> Iterator[View]:
     if reply.input[0] in ("dequeue", "pop", "peek"):
-        yield lambda op: op.input[0] in ("enqueue", "push") and op.input[1] == reply.output
+        yield partial(_element, reply, (("enqueue", reply.output), ("push", reply.output)))
 
 
-def _set(model: Model[Any], reply: Operation) -> Iterator[IsSource]:
+def _set(model: Model[Any], reply: Operation) -> Iterator[View]:
     f, element = reply.input
     if f not in ("add", "remove", "read"):
-        request = ("add" if reply.output else "remove", element)
-        yield lambda op: op.input == request
+        yield partial(_element, reply, [("add" if reply.output else "remove", element)])
 
 
-RULES: dict[str, Callable[[Model[Any], Operation], Iterator[IsSource]]] = {
+def _element(reply: Operation, requests: Sequence[Any], op: Operation) -> Access:
+    """View an element as a flag that ``requests`` set and ``reply`` found."""
+    if op.index == reply.index:
+        return Access(found=True)
+    return Access(wrote=True) if op.input[:2] in requests else NO_ACCESS
+
+
+RULES: dict[str, Callable[[Model[Any], Operation], Iterator[View]]] = {
     **dict.fromkeys(("register", "cas-register", *STORES), _register),
     **dict.fromkeys(COLLECTIONS, _collection),
     "multi-register": _transaction,
     "set": _set,
 }
-"""By model: yields a test for the source of each value that a reply names."""
+"""By model: yields a view of the place of each value that a reply names."""

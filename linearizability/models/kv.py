@@ -39,7 +39,7 @@ from linearizability.models.operation_parsing import (
     parse_request,
     require_acknowledgment,
 )
-from linearizability.models.register import CasRegister, is_mismatch, parse_cas, require_cas_reply
+from linearizability.models.register import CasRegister, is_mismatch, parse_cas, register_access, require_cas_reply
 from linearizability.monitors.access import Access
 from linearizability.values import NIL_STRING, as_key, literal
 
@@ -139,18 +139,7 @@ class KeyValue(_StringStore[str]):
 
 def _kv_access(op: Operation) -> Access | str:
     """Return what an operation read from and wrote to a key or, for an append, the appended text."""
-    f = op.input[0]
-    value = op.input[-1]
-    output = op.output
-    if f == "append":
-        return str(value)
-    if f == "get":
-        return Access(output)
-    if f != "cas":
-        return Access(wrote=value)
-    if output is UNKNOWN:
-        return Access(wrote=value[1], is_certain=False)
-    return Access() if is_mismatch(output) else Access(*value)
+    return str(op.input[-1]) if op.input[0] == "append" else register_access(op)
 
 
 def _parse_kv(op: Operation) -> tuple[Hashable, tuple[str, Any]]:
@@ -288,9 +277,6 @@ class Map(CasRegister):
         if input == DELETE_EXISTING:
             return () if state is None and output is not UNKNOWN else (None,)
         return super().step(state, input, output)
-
-    def _access(self, op: Operation) -> Access:
-        return Access(wrote=None) if op.input == DELETE_EXISTING else super()._access(op)
 
     def describe_operation(self, operation: Operation) -> str:
         if operation.input == DELETE_EXISTING:

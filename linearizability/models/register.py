@@ -79,11 +79,7 @@ class Register(Model[Hashable]):
     def new_monitor(self) -> Monitor:
         from linearizability.monitors.last_writes import LastWrites
 
-        return LastWrites(lambda op: {WHOLE: self._access(op)}, None, self.describe_operation)
-
-    def _access(self, op: Operation) -> Access:
-        f, value = op.input
-        return Access(wrote=as_value(value)) if f == "write" else Access(self._required_value(op))
+        return LastWrites(lambda op: {WHOLE: register_access(op)}, None, self.describe_operation)
 
     def prepares(self, unknown: Operation, other: Operation) -> bool:
         if other.input[0] == "write":
@@ -155,12 +151,6 @@ class CasRegister(Register):
             return super().prepares(unknown, other)
         return True
 
-    def _access(self, op: Operation) -> Access:
-        f, value = op.input
-        if f != "cas" or is_mismatch(op.output):
-            return super()._access(op)
-        return Access(self._required_value(op), as_value(value[1]), op.output is not UNKNOWN)
-
     def _required_value(self, op: Operation) -> Hashable:
         f, value = op.input
         if f != "cas" or op.output is UNKNOWN or is_mismatch(op.output):
@@ -175,6 +165,21 @@ class CasRegister(Register):
         if is_mismatch(operation.output):
             return f"compare-and-set found a value other than {literal(old)}"
         return f"set {literal(old)} to {literal(new)}" + (OUTCOME_UNKNOWN if operation.output is UNKNOWN else "")
+
+
+def register_access(op: Operation) -> Access:
+    """Return what a partitioned operation, other than an append, found in a register or a key and wrote to it."""
+    f = op.input[0]
+    value = op.input[-1]  # ``kv-whole`` has the key before it
+    if f in ("read", "get"):
+        return Access(as_value(op.output))
+    if f in ("write", "put"):
+        return Access(wrote=as_value(value))
+    if f != "cas":
+        return Access(wrote=None) if f == "delete" else Access()
+    if op.output is UNKNOWN:
+        return Access() if equal(*value) else Access(wrote=as_value(value[1]), is_certain=False)
+    return Access() if is_mismatch(op.output) else Access(as_value(value[0]), as_value(value[1]))
 
 
 def is_mismatch(output: Any) -> bool:

@@ -7,18 +7,22 @@ only the one called last matters, so the monitor keeps two operations per regist
 If all acknowledged writes of a value are overwritten, the read needs a write whose reply was lost. That write has then
 taken effect by the read's return, so each lost write excuses one reappearance of its value. A read waits while a write
 of its value is pending, since that may yet fail.
+
+``observations`` applies the same rule to every reply of a complete history. Explanations and counts of violations learn
+from it which write a reply saw.
 """
 
 from __future__ import annotations
 
 import math
 from collections import Counter, defaultdict
-from collections.abc import Callable, Hashable, Mapping
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from linearizability.fast_check import Contradiction
 from linearizability.history import OK, UNKNOWN, Operation, Outcome, by_call
+from linearizability.monitors import feed
 from linearizability.monitors.access import Access
 from linearizability.values import name_operation
 
@@ -30,15 +34,31 @@ Latest: TypeAlias = tuple[tuple[Operation, Hashable], ...]
 """The completed operation that was called last, and the last one with another value, each with the value it left."""
 
 
+class Observation(NamedTuple):
+    """A ``reply`` that shows a ``value``, and the write that it most likely saw, if one had been called."""
+
+    reply: Operation
+    value: Hashable
+    source: Operation | None
+    is_possible: bool  # False if the value was not yet written, or certainly overwritten
+
+
 @dataclass(slots=True)
 class _ValueState:
     """What is known of the writes of one value to one register."""
 
     last: Operation | None = None  # the latest operation by whose return a write had taken effect
+    source: Operation | None = None  # that write
     is_initial: bool = False
-    open: int = 0
-    lost: int = 0  # writes with lost replies that no read has used yet
+    open: dict[int, Operation] = field(default_factory=dict)  # pending writes, by index
+    lost: list[Operation] = field(default_factory=list)  # writes with lost replies that no read has used yet
     waiting: list[tuple[Operation, Operation | None]] = field(default_factory=list)  # reads, and what came before each
+
+    def is_current(self, between: Operation | None) -> bool:
+        """Return whether a write that has taken effect can have done so after ``between``."""
+        if between is None:
+            return self.is_initial or self.last is not None
+        return self.last is not None and (self.last.ret or 0) >= between.call
 
 
 class LastWrites:
@@ -53,6 +73,7 @@ class LastWrites:
         self._open: dict[int, tuple[Mapping[Hashable, Access], dict[Hashable, Latest]]] = {}
         self._found: Contradiction | None = None
         self._is_stopped = False
+        self._observations: list[Observation] | None = None  # if they are collected, a violation stops nothing
 
     def called(self, operation: Operation) -> None:
         accesses = None if self._is_stopped else self._accesses(operation)
@@ -62,7 +83,7 @@ class LastWrites:
         self._open[operation.index] = accesses, {key: self._latest.get(key, ()) for key in accesses}
         for key, access in accesses.items():
             if access.wrote is not UNKNOWN:
-                self._value_state(key, access.wrote).open += 1
+                self._value_state(key, access.wrote).open[operation.index] = operation
 
     def ended(self, operation: Operation) -> None:
         if self._is_stopped:
@@ -72,7 +93,7 @@ class LastWrites:
             self._value_state(key, access.wrote) for key, access in at_call.items() if access.wrote is not UNKNOWN
         ]
         for value in written:
-            value.open -= 1
+            del value.open[operation.index]
         if operation.outcome is not Outcome.FAIL:
             for key, access in (self._accesses(operation) or {}).items():
                 self._apply(operation, key, access, before[key])
@@ -96,38 +117,45 @@ class LastWrites:
         found, wrote, is_certain = access
         if op.outcome is OK and found is not UNKNOWN:
             between = next((other for other, left in before if left != found), None)
-            self._check_read(self._value_state(key, found), op, between)
+            value = self._value_state(key, found)
+            is_possible, source = self._check_read(value, op, between)
+            if self._observations is not None:
+                self._observations.append(Observation(op, found, source, is_possible))
+            if not is_possible:
+                found = UNKNOWN  # later replies need not agree with it
         if wrote is not UNKNOWN:
             value = self._value_state(key, wrote)
             if op.ret is None:
-                value.lost += 1
+                value.lost.append(op)
             else:
                 value.last = op
+                value.source = op
         left = found if wrote is UNKNOWN else wrote
         if op.outcome is OK and is_certain and left is not UNKNOWN:
-            first, *rest = sorted([*self._latest.get(key, ()), (op, left)], key=lambda each: -each[0].call)
-            self._latest[key] = (first, *[each for each in rest if each[1] != first[1]][:1])
+            self._latest[key] = _with_completed(self._latest.get(key, ()), op, left)
 
-    def _check_read(self, value: _ValueState, read: Operation, between: Operation | None) -> None:
-        """Record a violation if ``read`` cannot have seen ``value``; defer the check while a write of it is pending.
+    def _check_read(
+        self, value: _ValueState, read: Operation, between: Operation | None
+    ) -> tuple[bool, Operation | None]:
+        """Return whether ``read`` can have seen ``value``, and its source. Record a violation if it cannot.
 
-        ``between``, if given, is an operation with a different value that completed before the read.
+        ``between``, if given, is an operation with a different value that completed before the read. If only a pending
+        write explains the read, the check is repeated when that ends.
         """
-        last = value.last
-        if between is None:
-            is_available = value.is_initial or last is not None
-        else:
-            is_available = last is not None and (last.ret or 0) >= between.call
-        if is_available:
-            return
+        if value.is_current(between):
+            return True, value.source
         if value.open:
             value.waiting.append((read, between))
-        elif value.lost:
-            value.lost -= 1
+            return True, next(iter(value.open.values()))
+        if value.lost:
+            value.source = value.lost.pop()
             value.last = read
-        elif self._found is None:
+            return True, value.source
+
+        if self._found is None and self._observations is None:
             self._found = self._stale_read(read, between, value)
             self._is_stopped = True
+        return False, value.source
 
     def _stale_read(self, read: Operation, between: Operation | None, value: _ValueState) -> Contradiction:
         if between is None or (value.last is None and not value.is_initial):
@@ -139,6 +167,28 @@ class LastWrites:
         )
         operations = [op for op in (value.last, between, read) if op is not None]
         return Contradiction(tuple(sorted(operations, key=by_call)), text)
+
+
+def observations(
+    operations: Sequence[Operation], accesses: Mapping[int, Access], initial: Hashable = UNKNOWN
+) -> list[Observation]:
+    """Return what each reply on one register saw, in return order. ``accesses`` are by the index of the operation."""
+    monitor = LastWrites(lambda op: {None: accesses[op.index]}, initial, repr)
+    monitor._observations = []
+    feed(monitor, operations, lambda: None)
+    return monitor._observations
+
+
+def _with_completed(latest: Latest, op: Operation, left: Hashable) -> Latest:
+    """Return ``latest`` after ``op`` has completed and left a value."""
+    if not latest:
+        return ((op, left),)
+    first, first_value = latest[0]
+    if op.call > first.call:
+        return ((op, left), *latest[1:]) if left == first_value else ((op, left), latest[0])
+    if left != first_value and (len(latest) == 1 or op.call > latest[1][0].call):
+        return latest[0], (op, left)
+    return latest
 
 
 KeyAccess: TypeAlias = Callable[[Operation], tuple[Hashable, "Access | str"]]

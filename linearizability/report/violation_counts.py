@@ -12,7 +12,6 @@ from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from itertools import accumulate
 from math import inf
 from time import monotonic
 from typing import Any, Protocol, TypeAlias, runtime_checkable
@@ -23,8 +22,9 @@ from linearizability.history import OK, UNKNOWN, Operation, by_call, validated
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
 from linearizability.models.keyed import Keyed
-from linearizability.models.register import is_mismatch
+from linearizability.models.register import register_access
 from linearizability.models.reply_modes import WithReplies
+from linearizability.monitors.last_writes import observations
 from linearizability.report.headline import UNCLASSIFIED
 from linearizability.values import as_value, name_operation
 from linearizability.verdict import AnomalyExample, Result
@@ -124,48 +124,22 @@ def _acknowledged_at(op: Operation) -> float:
 
 def _register(initial: str | None, operations: Sequence[Operation]) -> Violations:
     """Find reads and compare-and-sets of a value that was never written, or was overwritten before the call."""
-    written_until: dict[Hashable, float] = {}  # by value: when its last write returned
-    written_from: dict[Hashable, int] = {}  # by value: when its first write was called
-    acknowledged: list[tuple[float, int]] = []  # of each write: when it was acknowledged or read, and its call
-    observed: list[tuple[str, Operation, Any]] = []
-    for op in operations:
-        f, value = op.input
-        if f in ("read", "get"):
-            if _is_answered(op):
-                observed.append(("stale-read", op, op.output))
-        elif f not in ("write", "put", "cas"):
-            return  # an append makes values that no request names
-        elif f != "cas" or not is_mismatch(op.output):
-            new = as_value(value[1] if f == "cas" else value)
-            written_from.setdefault(new, op.call)
-            written_until[new] = max(written_until.get(new, -inf), _acknowledged_at(op))
-            if f != "cas" or _is_answered(op):
-                acknowledged.append((_acknowledged_at(op), op.call))
-                if f == "cas":
-                    observed.append(("lost-update", op, value[0]))
-
-    # A reply that shows a value acknowledges its write, too.
-    for _, op, value in observed:
-        if value != initial and written_from.get(as_value(value), inf) <= _acknowledged_at(op):
-            acknowledged.append((_acknowledged_at(op), written_from[as_value(value)]))
-    acknowledged.sort()
-    latest_call = list(accumulate((call for _, call in acknowledged), max, initial=-inf))
+    if any(op.input[0] == "append" for op in operations):
+        return  # an append makes values that no request names
+    accesses = {op.index: register_access(op) for op in operations}
+    written = {initial, *(access.wrote for access in accesses.values())}
+    observed = observations(operations, accesses, initial)
 
     stale = []
-    for anomaly, op, value in observed:
-        until = written_until.get(as_value(value), -inf)
-        if until == -inf and value != initial:
+    impossible = [seen for seen in observed if not seen.is_possible]
+    for op, value, source, _ in sorted(impossible, key=lambda seen: seen.reply.call):
+        if value not in written:
             yield "phantom", op
-        elif until < latest_call[bisect_left(acknowledged, (op.call,))]:
-            stale.append((anomaly, op))
-    yield from _merge_lost_write(stale, observed, initial)
+        elif source is not None or value == initial:
+            stale.append(("lost-update" if op.input[0] == "cas" else "stale-read", op))
 
-
-def _merge_lost_write(
-    stale: list[tuple[str, Operation]], observed: Sequence[tuple[str, Operation, Any]], initial: str | None
-) -> Violations:
-    """Yield the stale replies. Several of the initial value, with no other value from then on, are one lost write."""
-    seen_until = max((_acknowledged_at(op) for _, op, value in observed if value != initial), default=-inf)
+    # Several replies of the initial value, with no other value from then on, are one lost write.
+    seen_until = max((_acknowledged_at(seen.reply) for seen in observed if seen.value != initial), default=-inf)
     final = [op for _, op in stale if op.call > seen_until]
     if len(final) > 1:
         yield "lost-write", final[0]

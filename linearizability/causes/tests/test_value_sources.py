@@ -81,6 +81,10 @@ def test_a_value_that_is_written_only_later_has_no_source():
     assert not check(find("register"), sequential([("read", None, 7), *updates("write", 7, 7)])).sources
 
 
+def test_a_compare_and_set_that_keeps_the_value_is_no_source():
+    assert not check(find("cas-register"), sequential([("cas", [7, 7], UNKNOWN), ("read", None, 7)])).sources
+
+
 def test_an_overwriting_write_without_a_reply_is_preferred_to_an_older_one_of_its_value():
     operations = sequential([*updates("write", 3, 2, 3), ("read", None, 3), ("read", None, 2)])
     operations[2] = replace(operations[2], ret=None, output=UNKNOWN, outcome=Outcome.UNKNOWN)

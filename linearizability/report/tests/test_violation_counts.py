@@ -38,6 +38,7 @@ def in_sequence(calls: list[Call]) -> list[Operation]:
         ("register", [*OVERWRITTEN, ("read", None, "")], {"phantom": 1}),
         ("cas-register", [*OVERWRITTEN, ("cas", (1, 3), True)], {"lost-update": 1}),
         ("kv", [("put", ("k", "a"), None), ("get", "k", ""), ("get", "other", "")], {"stale-read": 1}),
+        ("map", [("put", ("k", 1), None), ("delete", "k", True), ("get", "k", 1)], {"stale-read": 1}),
         ("set", [*ADDED, ("read", None, [0, 1])], {"lost-write": 2}),
         ("set", [*ADDED, ("contains", 1, False), ("contains", 1, False), ("contains", 2, False)], {"lost-write": 2}),
         ("set", [*ADDED, ("contains", 1, False), ("contains", 1, True)], {"stale-read": 1}),
@@ -68,6 +69,15 @@ def test_a_read_is_stale_once_another_read_has_seen_a_newer_value() -> None:
     operations = [*in_sequence([("write", 1, None)]), lost(1, 1, 10, "write", 2)]
     operations += [done(2, 0, 20, 21, "read", None, 2), done(3, 0, 30, 31, "read", None, 1)]
     assert count_by_class(find("register"), operations, check(find("register"), operations)) == {"stale-read": 1}
+
+
+def test_a_lost_write_excuses_only_one_return_of_its_value() -> None:
+    calls: list[Call] = [("read", None, 1), ("write", 2, None), ("read", None, 1), ("read", None, 2), ("read", None, 1)]
+    operations = [lost(9, 1, 0, "write", 1), *in_sequence(calls)]
+    assert [(name, op.index) for name, op in violations(find("register"), operations)] == [
+        ("stale-read", 2),
+        ("stale-read", 4),
+    ]
 
 
 def test_an_unacknowledged_add_that_was_read_and_then_disappeared_is_a_lost_write() -> None:
