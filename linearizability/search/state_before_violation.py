@@ -43,6 +43,9 @@ MAX_CAUSES = 3
 MAX_SUFFIX = 64
 """The longest suffix that is minimized; the work is quadratic in its length."""
 
+MAX_TRIAL_STATES = 16
+"""The states that a replay of some updates keeps. Without the reads, those of a nondeterministic model multiply."""
+
 PREFIXES_TRIED = 3
 """How often the offending return is moved earlier because the history before it is invalid too."""
 
@@ -141,7 +144,7 @@ def explain_order(
     replay = _Replay(steps or Steps(model, limits.tick))
     for state in start_states:
         replay.initial = (replay.steps.number(state),)
-        if len(replay.apply(order)[1]) == len(order):
+        if len(replay.apply(order, max_states=None)[1]) == len(order):
             break
 
     path = replay.path(order)
@@ -276,14 +279,16 @@ class _Replay:
             path.append(self.after(path[-1], op) or path[-1])
         return path
 
-    def apply(self, order: Iterable[Operation]) -> tuple[States, list[Operation]]:
+    def apply(
+        self, order: Iterable[Operation], max_states: int | None = MAX_TRIAL_STATES
+    ) -> tuple[States, list[Operation]]:
         """Apply the operations, skipping illegal ones. Return the final states and the operations applied."""
         states = self.initial
         possible = []
         for op in order:
             after = self.after(states, op)
             if after:
-                states = after
+                states = after[:max_states]
                 possible.append(op)
         return states, possible
 

@@ -52,6 +52,22 @@ def test_the_first_call_that_a_stale_reply_missed_is_named_as_such():
     assert reason.endswith("The reply was last possible before operation 5 of process 0: move 1 -> 6")
 
 
+def test_the_work_does_not_double_with_each_nondeterministic_update():
+    steps = []
+
+    class Counted(Position):
+        def step(self, state, input, output):
+            steps.append(state)
+            return super().step(state, input, output)
+
+        def is_read_only(self, input):
+            return input == ("move", 0)
+
+    calls = [call for n in range(14) for call in (("slip", 2**n, None), ("move", 0, 2 ** (n + 1) - 1))]
+    assert "produced by operation 26 " in check(Counted(), sequential([*calls, ("move", 0, -1)])).reason
+    assert len(steps) < 2_000
+
+
 def test_one_of_several_states_is_named_with_its_producer():
     operations = [Operation(0, 0, 0, 1, ("slip", 1), None), Operation(1, 0, 2, 3, ("move", 0), 5)]
     assert "The state 1 was produced by operation 0 of" in check(Position(), operations).reason
