@@ -24,7 +24,7 @@ from linearizability.history import OK, UNKNOWN, Operation
 from linearizability.limits import ticking
 from linearizability.model import INITIAL, Model
 from linearizability.model_wrappers import CopyingModel
-from linearizability.models.operation_parsing import is_transaction
+from linearizability.values import is_transaction
 from linearizability.verdict import Decision, Verdict
 
 MANY_CALLS = 10

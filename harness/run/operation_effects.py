@@ -11,8 +11,8 @@ from typing import Any
 
 from harness.faults.ledger import Effect
 from harness.run.workload import FINAL_READ, Request, Workload
-from linearizability.models.operation_parsing import is_transaction
 from linearizability.models.register import is_mismatch
+from linearizability.values import is_transaction
 
 OVERWRITES = ("write", "put", "w")
 ADDITIONS = ("add", "append", "enqueue")

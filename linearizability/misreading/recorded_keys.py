@@ -15,8 +15,7 @@ from linearizability.misreading.key_shapes import Evidence, find_keys
 from linearizability.model import INITIAL, Model
 from linearizability.model_wrappers import ModelWrapper
 from linearizability.models.keyed import Keyed
-from linearizability.models.operation_parsing import is_transaction
-from linearizability.values import as_key
+from linearizability.values import as_key, is_transaction
 from linearizability.verdict import Verdict
 
 SPANNING_KEYS = frozenset(("txn", "send", "poll", "transfer", "generate"))

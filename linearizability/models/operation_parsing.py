@@ -19,7 +19,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from linearizability.history import FAIL, UNKNOWN, HistoryError, Operation, Outcome
-from linearizability.values import Keyword, as_key, equal, field_name, literal
+from linearizability.values import Keyword, as_key, equal, literal
 
 FINAL_READ = "final-read"
 """A read after the system has converged. To a linearizable set or counter, it is a read like any other."""
@@ -103,19 +103,6 @@ def parse_request(input: Any, known: tuple[str, ...], index: int | None = None) 
             advice=f"Expected {', '.join(known)}. If the history is for another model, select it with --model",
         )
     return input
-
-
-STEP_NAMES = frozenset(("r", "read", "w", "write", "append"))
-
-
-def is_transaction(input: Any) -> bool:
-    """Return whether a request is named "txn" or, under any name, begins with a step such as ``["r", key, null]``."""
-    match input:
-        case ("txn", _):
-            return True
-        case (_, [[str() | Keyword() as name, _, *_], *_]):
-            return field_name(name).lower() in STEP_NAMES
-    return False
 
 
 KEY_ONLY = ("get", "delete")

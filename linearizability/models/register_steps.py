@@ -6,8 +6,8 @@ from collections.abc import Hashable, Sequence
 from typing import Any, TypeAlias
 
 from linearizability.history import UNKNOWN, Operation, rewrite
-from linearizability.models.operation_parsing import invalid_value, is_transaction, parse_request, reject_reply
-from linearizability.values import PLAIN, Keyword, as_key, as_value
+from linearizability.models.operation_parsing import invalid_value, parse_request, reject_reply
+from linearizability.values import PLAIN, Keyword, as_key, as_value, is_transaction
 
 Step: TypeAlias = tuple[str, Hashable, Any]
 

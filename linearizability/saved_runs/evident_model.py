@@ -11,8 +11,8 @@ from linearizability.history import OK, CheckError, HistoryError, Operation
 from linearizability.misreading.key_shapes import SAMPLE_OPERATIONS, sample_of
 from linearizability.models import kafka_operations
 from linearizability.models.keyed import Keyed
-from linearizability.models.operation_parsing import FINAL_READ, is_transaction
-from linearizability.values import field_name, literal, shorten, value_key
+from linearizability.models.operation_parsing import FINAL_READ
+from linearizability.values import field_name, is_transaction, literal, shorten, value_key
 
 NO_MODEL = "no model was given"
 

@@ -193,6 +193,19 @@ def literal(value: Any, in_map: bool = False) -> str:
     return "unknown" if value is UNKNOWN else repr(value)
 
 
+STEP_NAMES = frozenset(("r", "read", "w", "write", "append"))
+
+
+def is_transaction(input: Any) -> bool:
+    """Return whether a request is named "txn" or, under any name, begins with a step such as ``["r", key, null]``."""
+    match input:
+        case ("txn", _):
+            return True
+        case (_, [[str() | Keyword() as name, _, *_], *_]):
+            return field_name(name).lower() in STEP_NAMES
+    return False
+
+
 def field_name(key: Any) -> str:
     """Return a key as a JSON field name, which must be a string."""
     if isinstance(key, Keyword):
