@@ -250,12 +250,14 @@ def _reproduction(model: Model[Any], minimal: Reproduction, result: Result, comm
     if minimal.is_renumbered:
         text += " Records are renumbered; “was” is the original index."
     run, advice = check_command(command, REPRODUCTION_FILE, model)
+    if advice:
+        text += f" {advice}"
     return section(
         "reproduction",
         "Reproduction",
-        f'<p class="note">{escaped(text)} Save it as {REPRODUCTION_FILE}:</p>'
+        f'<p class="note">{escaped(text)} Save the history as {REPRODUCTION_FILE}:</p>'
         f'<div class="copyable"><pre id="history">{html_document.block(minimal.lines.rstrip())}\n</pre>'
-        f"{sections.copy_button('history')}</div>{copyable('then', 'command', run)}{note(advice) if advice else ''}",
+        f"{sections.copy_button('history')}</div>{copyable('then', 'command', run)}",
     )
 
 
