@@ -25,13 +25,14 @@ import math
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from itertools import accumulate
 from typing import Any, NamedTuple, TypeAlias
 
 from linearizability.fast_check import FastCheck, FastResult
 from linearizability.history import OK, Operation, Outcome, by_call
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
-from linearizability.search.frontier import Frontier, feed
+from linearizability.search.frontier import MAX_WIDTH, Frontier, feed
 from linearizability.search.guided_search import GuidedSearch
 from linearizability.search.just_in_time import UNLIMITED_MOVES
 from linearizability.search.step_cache import CachingSteps, Steps
@@ -107,6 +108,8 @@ def state_before(
         replay = _Replay(frontier.steps)
         source = _source(replay, order, replay.path(order), offending) if states else None  # its steps are cached
         return StateBefore(offending, tuple(order), states, None, causes=(), is_short=False, since=None, source=source)
+    if not states and not _Replay(frontier.steps).is_narrow(order):
+        return None
     return explain_order(model, order, states, offending, limits, steps=frontier.steps)
 
 
@@ -271,6 +274,10 @@ class _Replay:
         """Return the states after an operation; empty if it is illegal."""
         number = self.steps.class_of(op)
         return tuple(dict.fromkeys([after for state in states for after in self.steps.after(number, state)]))
+
+    def is_narrow(self, order: Iterable[Operation]) -> bool:
+        """Return whether an order never has more possible states than a frontier may, so that ``path`` is feasible."""
+        return all(len(states) <= MAX_WIDTH for states in accumulate(order, self.after, initial=self.initial))
 
     def path(self, order: Iterable[Operation]) -> list[States]:
         """Return the states at the start and after each operation."""

@@ -83,6 +83,18 @@ def test_the_hooks_change_no_verdict():
 
 
 @pytest.mark.long
+def test_an_order_with_too_many_states_is_left_out_of_the_explanation(monkeypatch):
+    monkeypatch.setattr("linearizability.explaining.explanation._find_core", lambda *arguments: None)
+    appends = [
+        Operation(n, 0, 2 * n, 2 * n + 1, ("append", {"stream": "a", "records": [n]}), "error") for n in range(12)
+    ]
+    read = Operation(12, 0, 30, 31, ("read", {"stream": "a"}), [1, 0])
+    result = check(find("streams.py:FastStreams"), [*appends, read])
+    assert read in result.core
+    assert not result.explained_order
+
+
+@pytest.mark.long
 def test_the_script_writes_a_report_whose_command_loads_it(monkeypatch, capsys):
     wrong, _ = with_late_read(recorded(random.Random(1), 20, streams="a"), -1, missed=6)
     Path("h.jsonl").write_text(to_json_lines(wrong)[0])
