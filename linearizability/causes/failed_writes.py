@@ -28,6 +28,7 @@ from linearizability.history import FAIL, OK, UNKNOWN, Operation, Outcome, by_ca
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import INITIAL, Model
 from linearizability.search.overwrites import recent_past
+from linearizability.shrinking import Shrunk, shrink
 from linearizability.vacuity import is_update
 from linearizability.values import ByContent, literal, name_operation, scalars
 from linearizability.verdict import Result, Verdict
@@ -191,9 +192,7 @@ class _Search:
         ranked = sorted(self.writes, key=likelihood, reverse=True)
         sources = [op for op in ranked if not unsourced.isdisjoint(scalars(op.input))]
         if sources and self._verdict(scope, sources, is_late) is Verdict.VALID:
-            with suppress(Exhausted):  # they explain it, even if fewer would
-                sources = self._minimize(scope, sources, is_late, is_optional=False)
-            return _Explanation(sources, is_late)
+            return _Explanation(self._needed(scope, sources, is_late, is_optional=False).items, is_late)
 
         optional = [_revived(op, is_late=is_late, is_optional=True) for op in ranked]
         with_any, applied = self.trials.run([*scope, *optional])
@@ -203,16 +202,16 @@ class _Search:
         # An order mostly has only the optional writes that it needs, which spares a trial for each of the others.
         used = [op for op in ranked if op.index in applied]
         if 0 < len(used) <= MAX_NAMED_WRITES:
-            with suppress(Exhausted):  # they explain it, even if fewer would
-                used = self._minimize(scope, used, is_late, is_optional=True)
-            return _Explanation(used, is_late)
+            return _Explanation(self._needed(scope, used, is_late, is_optional=True).items, is_late)
         ranked.sort(key=lambda op: op.index not in applied)
 
         for op in ranked[:MAX_TRIED_SINGLY]:
             if self._verdict(scope, [op], is_late) is Verdict.VALID:
                 return _Explanation([op], is_late)
         if with_any is Verdict.VALID:
-            return _Explanation(self._minimize(scope, used or ranked, is_late, is_optional=True), is_late)
+            needed = self._needed(scope, used or ranked, is_late, is_optional=True)
+            if needed.is_complete:  # otherwise most of them may be unrelated
+                return _Explanation(needed.items, is_late)
         return None
 
     def _explain_element(self, scope: Sequence[Operation]) -> _Explanation | None:
@@ -229,21 +228,17 @@ class _Search:
                     return _Explanation([write], is_late=False, is_partial=True)
         return None
 
-    def _minimize(
+    def _needed(
         self, scope: Sequence[Operation], writes: list[Operation], is_late: bool, *, is_optional: bool
-    ) -> list[Operation]:
-        """Remove the writes that ``scope`` is valid without, in ever smaller groups and the least likely first."""
-        size = len(writes)
-        while size > 1:
-            size = (size + 1) // 2
-            end = len(writes)
-            while end > 0:
-                start = max(end - size, 0)
-                rest = writes[:start] + writes[end:]
-                if rest and self._verdict(scope, rest, is_late, is_optional=is_optional) is Verdict.VALID:
-                    writes = rest
-                end = start
-        return writes
+    ) -> Shrunk[Operation]:
+        """Return the ``writes`` that ``scope`` needs to be valid. Both lists begin with the likeliest."""
+
+        def explains(rest: list[Operation]) -> bool:
+            return bool(rest) and self._verdict(scope, rest, is_late, is_optional=is_optional) is Verdict.VALID
+
+        needed = shrink(reversed(writes), explains)
+        needed.items.reverse()
+        return needed
 
     def _verdict(
         self, scope: Sequence[Operation], writes: Collection[Operation], is_late: bool, *, is_optional: bool = False

@@ -10,6 +10,7 @@ from typing import TypeAlias
 
 from linearizability.fast_check import Contradiction, FastResult
 from linearizability.history import UNKNOWN, Operation, Outcome, by_call
+from linearizability.shrinking import least, shrink
 from linearizability.verdict import Verdict
 
 NEVER = math.inf
@@ -98,29 +99,25 @@ def _shortest_invalid_prefix(
     """Bisect an invalid history. Return its shortest invalid prefix, the refutation of that prefix, and its last
     return, which is None if a shorter prefix was undecided."""
     returns = sorted((op for op in operations if op.outcome is Outcome.OK), key=lambda op: (end(op), op.call))
-    good = 0  # this many returns are linearizable
-    bad = len(returns)  # this many are not
     past = operations
     is_earliest = True
 
+    def is_invalid(count: int) -> bool:
+        nonlocal past, refutation, is_earliest
+        instant = end(returns[count - 1])
+        prefix = history_prefix(operations, instant, returns[count : bisect_right(returns, instant, key=end)])
+        outcome = decide(prefix)
+        if not isinstance(outcome, Refutation):
+            is_earliest = is_earliest and outcome is not None
+            return False
+        past = prefix
+        refutation = outcome
+        return True
+
     last = max((end(op) for op in refutation.suspects if op.outcome is Outcome.OK), default=-NEVER)
     likely = bisect_right(returns, last, key=end)  # usually the last return of the suspects
-    guesses = [likely - 1, likely]
-    while bad - good > 1:
-        guesses = [guess for guess in guesses if good < guess < bad]
-        middle = guesses.pop() if guesses else (good + bad) // 2
-        instant = end(returns[middle - 1])
-        prefix = history_prefix(operations, instant, returns[middle : bisect_right(returns, instant, key=end)])
-        outcome = decide(prefix)
-        if isinstance(outcome, Refutation):
-            bad = middle
-            refutation = outcome
-            past = prefix
-        else:
-            good = middle
-            is_earliest = is_earliest and outcome is not None
-
-    offending = returns[bad - 1] if is_earliest else None
+    count = least(is_invalid, 0, len(returns), guesses=(likely, likely - 1))
+    offending = returns[count - 1] if is_earliest else None
     return past, refutation, offending
 
 
@@ -144,25 +141,25 @@ def minimize_refutation(
 ) -> tuple[list[Operation], str, bool]:
     """Minimize a contradiction; return its operations, its explanation, and whether it is proven minimal.
 
-    All other operations are weakened: reads are dropped and updates get an unknown outcome. Each suspect is then
-    weakened in turn, and stays weakened if the contradiction remains.
+    All other operations are weakened: reads are dropped and updates get an unknown outcome.
     """
-    certain = [op for op in refutation.suspects if op.outcome is Outcome.OK]
-    trial = {op.index: replace(op, outcome=Outcome.UNKNOWN) for op in operations if not is_read(op)}
-    trial.update((op.index, op) for op in certain)
-    found = decide(sorted(trial.values(), key=by_call))
-    if not isinstance(found, Refutation) or not found.suspects:
-        return certain, refutation.reason, False
-    core: list[Operation] = []
-    reason = found.reason
-    for op in sorted({op.index: op for op in certain}.values(), key=lambda op: not is_read(op)):  # reads first
-        del trial[op.index]
-        if not is_read(op):
-            trial[op.index] = replace(op, outcome=Outcome.UNKNOWN)
+    certain = {op.index: op for op in refutation.suspects if op.outcome is Outcome.OK}
+    weakened = {op.index: replace(op, outcome=Outcome.UNKNOWN) for op in operations if not is_read(op)}
+    reason = refutation.reason
+
+    def is_refuted(held: list[Operation]) -> bool:
+        nonlocal reason
+        if not held:
+            return False
+        trial = weakened | {op.index: op for op in held}
         found = decide(sorted(trial.values(), key=by_call))
-        if isinstance(found, Refutation) and found.suspects:
-            reason = found.reason
-        else:
-            trial[op.index] = op
-            core.append(op)
-    return core, reason, True
+        if not isinstance(found, Refutation) or not found.suspects:
+            return False
+        reason = found.reason
+        return True
+
+    reads_first = sorted(certain.values(), key=lambda op: not is_read(op))
+    if not is_refuted(reads_first):
+        return reads_first, reason, False
+    core, is_minimal = shrink(reads_first, is_refuted)
+    return core, reason, is_minimal

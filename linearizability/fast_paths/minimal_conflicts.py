@@ -22,6 +22,7 @@ from linearizability.history import UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Limits
 from linearizability.model import Model
 from linearizability.search.minimal_core import irreducible_core
+from linearizability.shrinking import shrink
 from linearizability.values import literal, shorten
 
 MAX_SHORT_HISTORY = 30
@@ -134,18 +135,22 @@ def select_core(
 def _essential_operations(
     trial: dict[int, Operation], names: Vocabulary, is_invalid: IsInvalid
 ) -> tuple[Operation, ...]:
-    """Relax each operation of the invalid history ``trial`` in place. Return those without which it would be valid."""
-    core = [op for op in trial.values() if op.outcome is Outcome.OK]
+    """Return the operations of the invalid history ``trial`` that keep it invalid when all others are weakened."""
     order = {names.takes: 1, names.puts: 2}
-    for op in sorted(core, key=lambda op: (order.get(op.input[0], 0), op.index)):
-        del trial[op.index]
+    certain = [op for op in trial.values() if op.outcome is Outcome.OK]
+    certain.sort(key=lambda op: (order.get(op.input[0], 0), op.index))
+
+    weakened = {op.index: op for op in trial.values() if op.outcome is not Outcome.OK}
+    for op in certain:
         if op.input[0] in order:
-            trial[op.index] = replace(op, outcome=Outcome.UNKNOWN, ret=None if op.input[0] == names.takes else op.ret)
-        if is_invalid(sorted(trial.values(), key=by_call)):
-            core.remove(op)
-        else:
-            trial[op.index] = op
-    return tuple(sorted(core, key=by_call))
+            ret = None if op.input[0] == names.takes else op.ret
+            weakened[op.index] = replace(op, outcome=Outcome.UNKNOWN, ret=ret)
+
+    def conflicts(held: list[Operation]) -> bool:
+        operations = weakened | {op.index: op for op in held}
+        return is_invalid(sorted(operations.values(), key=by_call))
+
+    return tuple(sorted(shrink(certain, conflicts).items, key=by_call))
 
 
 class _Presence(NamedTuple):

@@ -6,7 +6,6 @@ for the few positions involved.
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import cache
@@ -18,6 +17,7 @@ from linearizability.log.claims import NO_BOUND, NO_POSITION, Append, Claims, Fl
 from linearizability.log.content_conflicts import ContentConflict, by_return, first_to_show
 from linearizability.log.operations import is_read_only
 from linearizability.log.solver import Absent, BoundsConflict, Misplaced, Solution, TooLong, Violation, solve
+from linearizability.shrinking import least, shrink
 
 ClaimsOf: TypeAlias = Callable[[Sequence[Operation]], Claims | None]
 
@@ -68,20 +68,11 @@ def shortest_invalid_prefix(
         claimed, found = _solve(prefix, claims_of)
         return None if isinstance(found, Solution) else Prefix(returns[number], prefix, claimed, found)
 
-    # Inclusive bounds on the index of the offending return.
-    least = 0
-    most = len(returns) - 1
-    guess = {op.index: n for n, op in enumerate(returns)}.get(_guess_offending(claims, violation).index, most)
+    last = len(returns) - 1
+    guess = {op.index: n for n, op in enumerate(returns)}.get(_guess_offending(claims, violation).index, last)
     try:
-        for number in (guess, guess - 1):
-            if least <= number <= most:
-                if invalid_prefix(number):
-                    most = number
-                else:
-                    least = number + 1
-        if least < most:
-            most = bisect_left(range(most), True, least, key=lambda number: invalid_prefix(number) is not None)
-        return invalid_prefix(most)
+        first = least(lambda number: invalid_prefix(number) is not None, -1, last, guesses=(guess, guess - 1))
+        return invalid_prefix(first)
     except _UndecidableError:
         return None
 
@@ -193,24 +184,18 @@ def clock_error(operations: Sequence[Operation], violation: Violation, claims_of
         claims = claims_of(widened(operations, by))
         return claims is not None and isinstance(solve(claims), Solution)
 
-    least = 1
+    too_low = 0
     if isinstance(violation, BoundsConflict):
-        least = (violation.bounds.excess() + 1) // 2
-        if is_excused(least):
-            return least
+        needed = (violation.bounds.excess() + 1) // 2
+        if is_excused(needed):
+            return needed
+        too_low = needed
     if len(operations) > MAX_BISECTED_OPERATIONS:
         return None
     span = max(op.ret or op.call for op in operations) - min(op.call for op in operations)
     if not is_excused(span):
         return None
-    most = span  # at most this much, and at least ``least``
-    while least < most:
-        middle = (least + most) // 2
-        if is_excused(middle):
-            most = middle
-        else:
-            least = middle + 1
-    return most
+    return least(is_excused, too_low, span)
 
 
 # --- minimal cores -------------------------------------------------------------------------------------------------
@@ -219,8 +204,8 @@ def clock_error(operations: Sequence[Operation], violation: Violation, claims_of
 def minimal_core(operations: Sequence[Operation], claims_of: ClaimsOf) -> list[Operation] | None:
     """Return a minimal set of operations that keeps an invalid history invalid when all others are relaxed.
 
-    A relaxed append keeps only its call, and a relaxed read is removed. The algorithm is that of
-    ``search.minimal_core``. Return None if the history is too long or the check does not apply to one of the trials.
+    A relaxed append keeps only its call, and a relaxed read is removed. Return None if the history is too long, the
+    check does not apply to one of the trials, or a limit is reached.
     """
     if len(operations) > MAX_BISECTED_OPERATIONS:
         return None
@@ -231,20 +216,10 @@ def minimal_core(operations: Sequence[Operation], claims_of: ClaimsOf) -> list[O
         _, found = _solve([op for op in trial if op.outcome is Outcome.OK or not is_read_only(op.input)], claims_of)
         return not isinstance(found, Solution)
 
-    # Try the latest returns first, because they are needed most often.
-    pool = sorted((op for op in operations if op.outcome is Outcome.OK), key=lambda op: (-(op.ret or 0), op.index))
-    core: list[Operation] = []
+    # The latest returns are needed most often, so they are removed last.
+    pool = sorted((op for op in operations if op.outcome is Outcome.OK), key=lambda op: (op.ret or 0, -op.index))
     try:
-        while pool and not is_invalid(core):
-            too_few = 0
-            while len(pool) - too_few > 1:
-                middle = (too_few + len(pool)) // 2
-                if is_invalid([*core, *pool[:middle]]):
-                    pool = pool[:middle]
-                else:
-                    too_few = middle
-            core.append(pool[-1])
-            pool = pool[:-1]
+        core, is_minimal = shrink(pool, is_invalid)
     except _UndecidableError:
         return None
-    return sorted(core, key=by_call)
+    return sorted(core, key=by_call) if is_minimal else None

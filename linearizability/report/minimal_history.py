@@ -7,8 +7,8 @@ contain two operations that are each possible alone, and that belong to the orig
 that core's values. The writes that its replies saw (``Result.sources``) stay with the core.
 
 The candidates are the core alone, as ``Model.excerpt`` cuts it loose from the rest, and the core plus: the updates that
-mention its values, the last few updates, or all. Each is minimized by delta debugging, and the first that shows the
-same violation is returned. If none does within ``MAX_WORK``, the result is the entire prefix if that is short, and
+mention its values, the last few updates, or all. The first that shows the same violation is minimized and
+returned. If none does within ``MAX_WORK``, the result is the entire prefix if that is short, and
 otherwise the core alone.
 
 Every result has been written as JSON Lines, parsed again and found invalid, because that format cannot express
@@ -32,8 +32,10 @@ from linearizability.checker import check
 from linearizability.explaining.explanation import MAX_CORE_SIZE
 from linearizability.formats import jsonl
 from linearizability.history import UNKNOWN, History, Operation, Order, Outcome, Process, by_call
+from linearizability.limits import Exhausted
 from linearizability.model import INITIAL, Model
 from linearizability.report.history_view import name_of
+from linearizability.shrinking import shrink
 from linearizability.values import scalars
 from linearizability.verdict import Result, Verdict
 
@@ -146,27 +148,26 @@ def _sources(core: Sequence[Operation], updates: Sequence[Operation]) -> tuple[l
     return last, earlier
 
 
-def _minimize(trials: _Trials, kept: Sequence[Operation]) -> Reproduction | None:
-    """Shrink the history ``kept`` by delta debugging. Return None if it lacks the original violation or stays long."""
+def _minimize(trials: _Trials, operations: Sequence[Operation]) -> Reproduction | None:
+    """Return the part of a history that its violation needs; None if that is not the original one, or stays long."""
+    whole = trials.check(operations)
+    if whole is None or not whole.is_same:
+        return None
+    best = whole
 
-    def attempt(operations: Sequence[Operation]) -> Reproduction | None:
-        candidate = trials.check(operations)
-        return candidate if candidate is not None and candidate.is_same else None
+    def reproduces(others: list[int]) -> bool:
+        nonlocal best
+        kept = trials.pictured.union(others)
+        if len(kept) > trials.left:
+            raise Exhausted("the budget of the reproduction was spent")
+        candidate = trials.check([op for op in operations if op.index in kept])
+        if candidate is None or not candidate.is_same:
+            return False
+        best = candidate
+        return True
 
-    best = attempt(kept)
-    size = (len(kept) + 1) // 2 if best is not None else 0
-    while size:
-        at = 0
-        while at < len(kept) and len(kept) - size <= trials.left:  # the trial fits in the remaining budget
-            rest = [op for n, op in enumerate(kept) if not at <= n < at + size or op.index in trials.pictured]
-            candidate = attempt(rest) if len(rest) < len(kept) else None
-            if candidate is not None:
-                kept = rest
-                best = candidate
-            else:
-                at += size
-        size = size // 2
-    return best if len(kept) <= MAX_OPERATIONS else None
+    shrink((op.index for op in operations if op.index not in trials.pictured), reproduces)
+    return best if best.operations <= MAX_OPERATIONS else None
 
 
 LONE_SURROGATE = re.compile("[\ud800-\udfff]")

@@ -11,10 +11,9 @@ removed, and any other operation becomes optional with an unknown output.
 after it become optional. If one of the latter ends up in the core, it did happen and may make others unnecessary, so
 the core is minimized again as of its own last return.
 
-*Algorithm.* Order the candidates and bisect for the shortest prefix that is invalid together with the core so far. Its
-last operation belongs to the core, and everything after it is dropped. Repeat until the core alone is invalid. That
-takes about k log2(n) trials for k operations out of n. A minimal core need not be the smallest, so both directions of
-time are tried. A trial that hits its limit counts as "not invalid", and the core is then reported as not minimal.
+*Algorithm.* Order the candidates and bisect for the shortest prefix that is invalid. Its last operation belongs to the
+core, and ``shrink`` reduces the others. A minimal core need not be the smallest, so both directions of time are tried.
+A trial that hits its limit counts as "not invalid", and the core is then reported as not minimal.
 
 ``quick_core`` has a work budget and starts from the offending operation. If an order is known after which that reply is
 possible, its operations need no trials, and the prefixes tried grow from its end by doubling.
@@ -34,6 +33,7 @@ from linearizability.search.just_in_time import UNLIMITED_MOVES, Search
 from linearizability.search.overwrites import is_overwrite
 from linearizability.search.state_before_violation import StateBefore
 from linearizability.search.step_cache import CachingSteps, Steps
+from linearizability.shrinking import least, shrink
 from linearizability.verdict import Verdict
 
 CONFIGURATIONS_PER_TRIAL = 20_000
@@ -121,7 +121,7 @@ def _finish(trials: _Trials, core: Core) -> Core:
     core = as_recorded(core)
     last = max(core.operations, key=lambda op: op.ret or 0)
     if core.is_minimal and last.outcome is Outcome.OK and (last.ret or 0) > (trials.last.ret or 0):
-        return as_recorded(_shrink(replace(trials, last=last, steps=None), core.operations))
+        return as_recorded(_core_among(replace(trials, last=last, steps=None), core.operations))
     return core
 
 
@@ -241,37 +241,33 @@ def _best_of_both_directions(trials: _Trials, known: Sequence[Operation] = ()) -
     forwards = [op for op in forwards if all(op is not other for other in known)]
     certain = [op for op in forwards if op.outcome is Outcome.OK]
     backwards = [*reversed(certain), *forwards[len(certain) :]]
-    first = _shrink(trials, forwards, known)
+    first = _core_among(trials, forwards, known)
     if len(first.operations) <= SMALL_CORE:
         return first
-    second = _shrink(trials, backwards, known, below=len(first.operations))
+    second = _core_among(trials, backwards, known)
     return min(first, second, key=lambda core: len(core.operations))
 
 
-def _shrink(
-    trials: _Trials, pool: Sequence[Operation], known: Sequence[Operation] = (), below: int | None = None
-) -> Core:
-    """Reduce the contradictory set ``known`` + ``pool`` to ``known`` plus the necessary operations of ``pool``.
-
-    At a limit, or if the core would reach the size ``below``, return it with the rest of the pool, as not minimal.
-    """
+def _core_among(trials: _Trials, pool: Sequence[Operation], known: Sequence[Operation] = ()) -> Core:
+    """Reduce the contradictory set ``known`` + ``pool`` to ``known`` plus the earliest necessary ones of ``pool``."""
     trials.gave_up = False
-    core = list(known)
-    with suppress(Exhausted):
-        while pool and not trials.is_invalid(core):  # the core and the pool together stay a proved contradiction
-            if below is not None and len(core) + 1 >= below:
-                break
-            valid_length = trials.consistent_prefix(core, pool)
-            stride = 1 if valid_length and len(core) == len(known) else len(pool)
-            while len(pool) - valid_length > 1:
-                middle = min(valid_length + stride, (valid_length + len(pool)) // 2)
-                stride *= 2
-                if trials.is_invalid([*core, *pool[:middle]]):
-                    pool = pool[:middle]
-                else:
-                    valid_length = middle
-            core.append(pool[-1])
-            pool = pool[:-1]
-        else:
-            return Core(tuple(core), not trials.gave_up, trials.is_open_world)
-    return Core((*core, *pool), False, trials.is_open_world)
+    prefix = pool  # the shortest that is known to suffice
+
+    def suffices(length: int) -> bool:
+        nonlocal prefix
+        if not trials.is_invalid([*known, *pool[:length]]):
+            return False
+        prefix = pool[:length]
+        return True
+
+    guesses = [0]
+    if valid := trials.consistent_prefix(known, pool):
+        guesses += [valid + 2**power - 1 for power in range(len(pool).bit_length())]
+    try:
+        least(suffices, -1, len(pool), guesses)
+    except Exhausted:
+        return Core((*known, *prefix), False, trials.is_open_world)
+
+    needed = [*known, *prefix[-1:]]
+    others = shrink(reversed(prefix[:-1]), lambda held: trials.is_invalid([*needed, *held]))
+    return Core((*needed, *others.items), others.is_complete and not trials.gave_up, trials.is_open_world)

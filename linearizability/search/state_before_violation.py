@@ -36,6 +36,7 @@ from linearizability.search.frontier import MAX_WIDTH, Frontier, feed
 from linearizability.search.guided_search import GuidedSearch
 from linearizability.search.just_in_time import UNLIMITED_MOVES
 from linearizability.search.step_cache import CachingSteps, Steps
+from linearizability.shrinking import shrink
 from linearizability.verdict import Verdict
 
 MAX_CAUSES = 3
@@ -343,14 +344,8 @@ def _suffix(replay: _Replay, updates: Sequence[Operation], wanted: States) -> li
         if length >= min(len(updates), MAX_SUFFIX):
             return None
         length *= 2
-    place = 0
-    while place < len(found):
-        states, less = replay.apply(found[:place] + found[place + 1 :])
-        if states == wanted:
-            found = less
-        else:
-            place += 1
-    return found
+    needed = shrink(found, lambda rest: replay.apply(rest)[0] == wanted)
+    return replay.apply(needed.items)[1]
 
 
 def _blocking_calls(replay: _Replay, suffix: Sequence[Operation], offending: Operation) -> list[Operation]:

@@ -15,6 +15,7 @@ from itertools import pairwise, permutations
 from math import inf
 
 from linearizability.limits import Exhausted
+from linearizability.shrinking import shrink
 from linearizability.transactions.accesses import NOBODY, Accesses, Schedule
 from linearizability.transactions.case_analysis import Edge, Pair, Proof, Walk, prove
 from linearizability.transactions.cycles import Cycle, classify, find_cycles, from_lowest, with_session_shortcuts
@@ -129,21 +130,9 @@ def _is_refuted(accesses: Accesses, level: Level, tick: Callable[[], None]) -> b
 
 
 def _reduced(refuted: Accesses, level: Level, tick: Callable[[], None]) -> Accesses:
-    """Remove ever smaller runs of transactions while the rest is still refuted."""
-    kept = list(refuted.committed)
-    work = 0
-    size = len(kept) // 2
-    while size:
-        start = 0
-        while start < len(kept) and work < MAX_REDUCTION_WORK:
-            rest = kept[:start] + kept[start + size :]
-            work += len(rest)
-            if _is_refuted(refuted.only(rest), level, tick):
-                kept = rest
-            else:
-                start += size
-        size //= 2
-    return refuted.only(kept)
+    """Return a few of the transactions that are still refuted."""
+    kept = shrink(refuted.committed, lambda rest: _is_refuted(refuted.only(rest), level, tick), MAX_REDUCTION_WORK)
+    return refuted.only(kept.items)
 
 
 def _plausible_schedule(core: Accesses, level: Level) -> Schedule:
