@@ -21,6 +21,7 @@ import math
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, fields
+from itertools import chain
 from operator import attrgetter
 from typing import Any, Final, TypeAlias
 
@@ -215,6 +216,21 @@ class History:
     records: int = 0  # the number of records read
     format: str = "jsonl"  # the name of the file's format
     counts_lines: bool = False  # whether the file has no times, so that instants are line or record numbers
+
+
+class ReadOperations(tuple[Operation, ...]):
+    """All operations of a history that comes straight from a reader, the failed ones last.
+
+    A reader rejects all that ``validated`` rejects, and sorts. So ``usable`` is what that function would return.
+    """
+
+    usable: tuple[Operation, ...]
+
+    @classmethod
+    def of(cls, history: History) -> ReadOperations:
+        operations = cls(chain(history.operations, history.failed))
+        operations.usable = history.operations
+        return operations
 
 
 def validated(operations: Iterable[Operation]) -> list[Operation]:

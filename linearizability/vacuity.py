@@ -128,9 +128,11 @@ def find_gaps(
     tick: Callable[[], None],
 ) -> Gaps:
     """Return what a valid history left untested. ``recorded`` includes the failed operations, and ``parts`` do not."""
-    unsuccessful = [op for op in recorded if op.outcome is not OK]
-    unrecorded = [op for part in parts.values() for op in part if op.output is UNKNOWN and op.outcome is OK]
-    if not unsuccessful and not unrecorded:
+
+    def unrecorded() -> list[Operation]:
+        return [op for part in parts.values() for op in part if op.output is UNKNOWN and op.outcome is OK]
+
+    if all(op.outcome is OK for op in recorded) and not unrecorded():
         return Gaps()
     probe = _Probe(model, tick)
 
@@ -138,8 +140,8 @@ def find_gaps(
         return (op for part in parts.values() for op in part if _is_answered(op))
 
     def lost_reads() -> Iterator[Operation]:
-        yield from (op for op in ticking(unrecorded, tick) if op.process is not INITIAL and probe.is_read(op))
-        for op in ticking(unsuccessful, tick):
+        yield from (op for op in ticking(unrecorded(), tick) if op.process is not INITIAL and probe.is_read(op))
+        for op in ticking([op for op in recorded if op.outcome is not OK], tick):
             yield from filter(probe.is_read, _requests(model, op))
 
     progress = {label: probe.progress(part) for label, part in ticking(list(parts.items()), tick)}

@@ -20,7 +20,7 @@ from linearizability.command.summary import brief_summary, isolation_level, json
 from linearizability.display.closing_lines import closing_lines
 from linearizability.display.progress import report_phase
 from linearizability.formats.key_pairs import MovedHistory
-from linearizability.history import CheckError, History, HistoryError, Operation
+from linearizability.history import CheckError, History, HistoryError, Operation, ReadOperations
 from linearizability.misreading.key_shapes import with_keys_moved
 from linearizability.misreading.recorded_keys import with_recorded_keys
 from linearizability.model import Model, initial_operations, name_of
@@ -118,13 +118,15 @@ def _check_input(given: Input, heap: Heap, started_s: float, *, is_brief: bool) 
     try:
         if recorded is None:
             recorded, result, end = _follow(model, arguments, initial)
-        else:
             operations = recorded.operations + recorded.failed
+        else:
+            # The history of a run may have been put together from several files.
+            operations = recorded.operations + recorded.failed if given.run else ReadOperations.of(recorded)
             result = given.result or check(
                 model, operations, deadline_s=arguments.deadline_s, initial=initial, explain=not is_brief
             )
             result = model.check_recording(recorded, result, arguments.deadline_s)
-        if (keyed := with_recorded_keys(model, recorded.operations + recorded.failed)) is not model:
+        if (keyed := with_recorded_keys(model, operations)) is not model:
             model = keyed
             given = given._replace(arguments=replace(arguments, partition="key"))
         if initial is None and result.verdict is Verdict.INVALID and not is_brief:
@@ -136,7 +138,7 @@ def _check_input(given: Input, heap: Heap, started_s: float, *, is_brief: bool) 
         if before := initial_operations(model, initial, recorded.operations):  # a contradiction may name them
             recorded = replace(recorded, operations=(*before, *recorded.operations))
 
-        heap.keep(recorded, result)
+        heap.keep(recorded, operations, result)
         return _outcome(_Checked(model, recorded, result, end), given, started_s, is_brief=is_brief)
     except HistoryError as error:
         return input_error(_add_line_number(error, model, arguments), file, given.notes)

@@ -79,6 +79,9 @@ OUTCOMES = {"ok": Outcome.OK, "fail": Outcome.FAIL, "info": Outcome.UNKNOWN}
 
 REAL_TIME = Order.REAL_TIME
 
+READ = ("read", None)
+"""The most common request. Sharing it saves memory, and cache misses in each pass over the history."""
+
 NO_NUMBER = (None, -1)
 UNITS = {"index": "", "time": ", in nanoseconds"}
 
@@ -194,16 +197,24 @@ class RecordReader(ABC):
 
     def history(self) -> History:
         """Return the history so far. Open calls are pending."""
-        operations = self._operations[:]
+        operations = self._operations
         if any(client.is_calling for client in self._clients.values()):
             operations = [op if type(op) is Operation else _pending(op) for op in operations]
-        operations.sort(key=attrgetter("call"))  # stable, and the indices increase
+        operations = sorted(operations, key=attrgetter("call"))  # stable, and the indices increase
         if self._has_keys and values_have_keys(operations):
             operations = list(map(key_as_detail, operations))
+
+        usable = []
+        failed = []
+        for op in operations:
+            if op.outcome is FAIL:
+                failed.append(op)
+            else:
+                usable.append(op)
         return History(
             source=self.source,
-            operations=tuple([op for op in operations if op.outcome is not FAIL]),
-            failed=tuple([op for op in operations if op.outcome is FAIL]),
+            operations=tuple(usable),
+            failed=tuple(failed),
             faults=tuple(self._faults),
             observations=tuple(self._observations),
             records=self._count,
@@ -375,7 +386,7 @@ class RecordReader(ABC):
                 op.process = record.process
                 op.call = time
                 op.ret = None
-                op.input = (record.f, value)
+                op.input = READ if value is None and record.f == "read" else (record.f, value)
                 op.output = UNKNOWN
                 op.outcome = PENDING
                 op.is_final = False

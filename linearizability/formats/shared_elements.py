@@ -36,8 +36,8 @@ def may_have_long_lists(text: bytes) -> bool:
         return True
 
     starts = range(0, len(text) - SAMPLE_BYTES, SAMPLE_EVERY_BYTES)
-    samples = (text[start : start + SAMPLE_BYTES] for start in starts)
-    return any(sample.find(b"[") < 0 and sample.find(b"{") < 0 for sample in samples)
+    without_map = [start for start in starts if text.find(b"{", start, start + SAMPLE_BYTES) < 0]
+    return any(text.find(b"[", start, start + SAMPLE_BYTES) < 0 for start in without_map)
 
 
 class SharedElements:
