@@ -65,6 +65,9 @@ class Order(enum.IntEnum):
     REAL_TIME = 2  # there are invocations too, which show whether one operation ended before another began
 
 
+READ = ("read", None)
+"""The most common request. Sharing it saves memory, and cache misses in each pass over the history."""
+
 by_call = attrgetter("call", "index")
 """The sort key of all lists of operations in this package: call time, then index."""
 

@@ -51,6 +51,7 @@ from linearizability.history import (
     FAIL,
     OK,
     PENDING,
+    READ,
     UNKNOWN,
     Draft,
     History,
@@ -78,9 +79,6 @@ TYPES = ("invoke", "ok", "fail", "info")
 OUTCOMES = {"ok": Outcome.OK, "fail": Outcome.FAIL, "info": Outcome.UNKNOWN}
 
 REAL_TIME = Order.REAL_TIME
-
-READ = ("read", None)
-"""The most common request. Sharing it saves memory, and cache misses in each pass over the history."""
 
 NO_NUMBER = (None, -1)
 UNITS = {"index": "", "time": ", in nanoseconds"}

@@ -13,7 +13,7 @@ from typing import Any
 from linearizability.contracts.subclass_overrides import built_in, valid_for_any_init
 from linearizability.fast_check import FastResult, Monitor
 from linearizability.fast_paths import unique_register
-from linearizability.history import UNKNOWN, HistoryError, Operation
+from linearizability.history import READ, UNKNOWN, HistoryError, Operation
 from linearizability.model import OUTCOME_UNKNOWN, WHOLE, Model, outcome_suffix, project_by_partition
 from linearizability.models.initial_value_matching import match_values
 from linearizability.models.operation_parsing import is_word, parse_request, reject_reply, require_acknowledgment
@@ -41,6 +41,8 @@ class Register(Model[Hashable]):
         known = self.operations()
         for op in operations:
             input = op.input
+            if input is READ and "read" in known:
+                continue
             if type(input) is not tuple or len(input) != 2 or input[0] not in known:
                 parse_request(input, known, op.index)  # raises the error
 
@@ -112,6 +114,8 @@ class CasRegister(Register):
         known = self.operations()
         for op in operations:
             input = op.input
+            if input is READ and "read" in known:
+                continue
             if type(input) is not tuple or len(input) != 2 or input[0] not in known:
                 parse_request(input, known, op.index)  # raises the error
 

@@ -31,6 +31,7 @@ import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import filterfalse
 from typing import Any, TypeAlias
 
 from linearizability.contracts.subclass_overrides import looks_ahead
@@ -50,7 +51,7 @@ FIELD_BITS = 40
 """The width of the return number and the state number in a configuration's integer key."""
 
 MIN_RETURNS_PER_SWEEP = 8
-MAX_RETURNS_PER_SWEEP = 64
+MAX_RETURNS_PER_SWEEP = 128
 """Sweeps grow as the search advances: short ones waste little if it fails early, and long ones amortize resuming."""
 
 MIN_DEAD_ENDS = 8
@@ -98,7 +99,8 @@ class Timeline:
         self._unknown_updates: set[int] = set()  # the places of the unknown operations
         self.expiring: set[int] = set()
         ends: list[Any] = [op.ret for op in operations]  # None for those that hold no slot
-        for place in [place for place, op in enumerate(operations) if op.outcome is not OK]:
+        uncertain = [place for place, op in enumerate(operations) if op.outcome is not OK]
+        for place in uncertain:
             if model.only_reads(operations[place].input, operations[place].output):
                 ends[place] = None
             elif ends[place] is None:
@@ -108,7 +110,8 @@ class Timeline:
         self.is_certain = not self.expiring and not self._unknown_updates
 
         self.operations = operations
-        self.returning = sorted([place for place, end in enumerate(ends) if end is not None], key=ends.__getitem__)
+        endless = {place for place in uncertain if ends[place] is None}
+        self.returning = sorted(filterfalse(endless.__contains__, range(len(ends))), key=ends.__getitem__)
         self.returns: list[Return] = []
         self.unknown: list[int] = []
         self.unknown_by_class: dict[int, int] = {}
@@ -146,7 +149,7 @@ class Timeline:
 
         steps.tick()
         begin = len(returns)
-        count = min(MIN_RETURNS_PER_SWEEP + begin, MAX_RETURNS_PER_SWEEP)
+        count = min(MIN_RETURNS_PER_SWEEP + 3 * begin, MAX_RETURNS_PER_SWEEP)
         called = (1 << len(self.unknown)) - 1
         moves: tuple[Move, ...] | None = None  # None after a change of ``branching``
         for returning in self.returning[begin : begin + count]:

@@ -22,7 +22,7 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Any, TypeGuard
 
 from linearizability.contracts.subclass_overrides import is_valid_for_step
-from linearizability.history import UNKNOWN, Operation
+from linearizability.history import READ, UNKNOWN, Operation
 from linearizability.model import Model, ModelError, name_of
 from linearizability.values import PLAIN, class_key
 
@@ -77,7 +77,9 @@ class Steps:
         output = op.output
         reply = output if type(output) in PLAIN else class_key(output)
         key: tuple[Hashable, ...]
-        if type(input) is tuple and len(input) == 2 and type(input[0]) is str:  # a flat key is faster
+        if input is READ:
+            key = ("read", None, reply)
+        elif type(input) is tuple and len(input) == 2 and type(input[0]) is str:  # a flat key is faster
             f, value = input
             if value is output:
                 key = (f, reply, reply)

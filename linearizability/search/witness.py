@@ -58,6 +58,7 @@ def _model_error(model: Model[Any], order: Sequence[Operation], tick: Callable[[
     until_tick = 0
     initial = model.init()
     states: tuple[Any, ...] = (initial,)
+    is_single = True
     for op in order:
         if not until_tick:
             tick()
@@ -65,15 +66,16 @@ def _model_error(model: Model[Any], order: Sequence[Operation], tick: Callable[[
         until_tick -= 1
 
         try:
-            if len(states) == 1:
+            if is_single:
                 states = tuple(model.step(states[0], op.input, op.output))
             else:
                 states = tuple([after for state in states for after in model.step(state, op.input, op.output)])
         except Exception as error:
             note_boolean_state(error, initial, states)
             raise
-        if not states:
-            return f"the model does not allow operation {op.index} at its position in the order"
-        if len(states) > 1:
+        is_single = len(states) == 1
+        if not is_single:
+            if not states:
+                return f"the model does not allow operation {op.index} at its position in the order"
             states = tuple(dict.fromkeys(states))
     return None

@@ -9,6 +9,7 @@ from linearizability import HistoryError
 from linearizability.formats import jsonl, reader
 from linearizability.formats.key_pairs import NotPairs
 from linearizability.formats.tests.random_records import random_text
+from linearizability.history import validated
 
 SEEDS = range(500)
 
@@ -19,6 +20,7 @@ def outcome(text, moves_keys):
     except (HistoryError, NotPairs) as error:
         return repr(error)
     operations = history.operations + history.failed
+    assert validated(operations) == list(history.operations)  # which ``ReadOperations`` relies on
     return history, [(repr(op.input), op.details, set(getattr(op.details, "missing", ()))) for op in operations]
 
 
