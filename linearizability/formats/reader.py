@@ -108,9 +108,10 @@ class Notation(NamedTuple):
 class _Client:
     """The latest operation of a process, and the line and time of its latest record."""
 
-    __slots__ = ("is_calling", "line", "operation", "time")
+    __slots__ = ("is_calling", "line", "operation", "process", "time")
 
-    def __init__(self) -> None:
+    def __init__(self, process: int) -> None:
+        self.process = process  # one object for all its operations
         self.operation: Any = None
         self.is_calling = False
         self.line = 0
@@ -353,7 +354,7 @@ class RecordReader(ABC):
             except KeyError:
                 if type(record.process) is not int:
                     break
-                client = clients[record.process] = _Client()
+                client = clients[record.process] = _Client(record.process)
             if time < client.time:
                 break
 
@@ -373,18 +374,19 @@ class RecordReader(ABC):
             if kind == "invoke":
                 if client.is_calling:
                     break
+                f = record.f
                 if moves_keys:
-                    if record.f not in REGISTER_OPERATIONS:
+                    if f not in REGISTER_OPERATIONS:
                         break
                 elif key is not None:
                     self._has_keys = True
 
                 op = client.operation = Draft()
                 op.index = index
-                op.process = record.process
+                op.process = client.process
                 op.call = time
                 op.ret = None
-                op.input = READ if value is None and record.f == "read" else (record.f, value)
+                op.input = READ if value is None and f == "read" else (f, value)
                 op.output = UNKNOWN
                 op.outcome = PENDING
                 op.is_final = False
@@ -403,7 +405,7 @@ class RecordReader(ABC):
                     self._other_fields.collect_typed(line, record, op, others[kind], has_times)
 
                 if kind == "ok":
-                    op.output = self._reply(line, op, value) if type(value) is dict else value
+                    op.output = value if moves_keys or type(value) is not dict else self._reply(line, op, value)
                     op.ret = time
                     op.outcome = OK
                 else:
@@ -432,10 +434,10 @@ class RecordReader(ABC):
         """Begin or complete an operation. Raise ``HistoryError`` if that does not fit the process's last record."""
         client = self._clients.get(process)
         if client is None:
-            client = self._clients[process] = _Client()
+            client = self._clients[process] = _Client(process)
 
         key = None
-        value = found.get("value")
+        value: Any = found.get("value")
         if self.moves_keys:
             key, value = split_pair(found, kind, f)
             if kind != "invoke" and (not client.is_calling or key not in (None, client.operation.key)):
@@ -475,7 +477,8 @@ class RecordReader(ABC):
             return
 
         if kind == "ok":
-            op.output = self._reply(line, op, value) if isinstance(value, dict) else value
+            may_repeat_request = isinstance(value, dict) and not self.moves_keys  # but not inside a pair
+            op.output = self._reply(line, op, value) if may_repeat_request else value
         elif value is not None and value != op.input[1]:
             details_of(op)["value"] = value
         op.ret = None if kind == "info" else time
@@ -523,8 +526,6 @@ class RecordReader(ABC):
     def _reply(self, line: int, op: Operation, value: Mapping[Any, Any]) -> Any:
         """Return the reply in the value of an ok record. Raise ``HistoryError`` if it repeats another request."""
         if "request" not in value or "reply" not in value:
-            return value
-        if self.moves_keys:  # inside a pair, it is an ordinary value
             return value
         if value["request"] != op.input[1] and not equal(value["request"], op.input[1]):  # == is faster
             fault = f"the reply is to a different request than process {op.process} made (record {op.index})"

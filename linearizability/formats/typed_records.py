@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cache
 from importlib import import_module
+from itertools import chain
 from sys import intern
 from typing import Any, Literal
 
@@ -37,16 +38,19 @@ def untyped_decoder() -> Any:
 
 
 class RecordType:
-    """The type of one file's records. ``others`` maps each field that is not standard to the name of its attribute.
+    """The type of one file's records. ``order`` lists their fields, and ``others`` maps each that is not standard to
+    the name of its attribute.
 
     A missing ``index`` or ``time`` is -1, as in Jepsen, and a missing ``key`` is None. With ``has_pairs``, a
     ``value`` that is a list must be a key and a value, and becomes a tuple.
     """
 
-    def __init__(self, operations: Iterable[str], others: Iterable[str], *, has_pairs: bool) -> None:
+    def __init__(self, operations: Iterable[str], order: Sequence[str], *, has_pairs: bool) -> None:
         self.operations = frozenset(map(intern, operations))
-        msgspec = import_module("msgspec")
+        self.order = order
+        others = [name for name in order if name not in KEYS]
         self.others = {name: intern(f"other_{number}") for number, name in enumerate(others)}
+
         fields: list[tuple[Any, ...]] = [
             ("index", int, -1),
             ("time", int, -1),
@@ -58,6 +62,10 @@ class RecordType:
             *[(attribute, Any, ABSENT) for attribute in self.others.values()],
         ]
         names = {attribute: name for name, attribute in self.others.items()}
+        positions = {self.others.get(name, name): position for position, name in enumerate(order)}
+        fields.sort(key=lambda field: positions.get(field[0], len(order)))  # msgspec tries the next field first
+
+        msgspec = import_module("msgspec")
         record = msgspec.defstruct("Record", fields, rename=names, kw_only=True, forbid_unknown_fields=True, gc=False)
         self._attributes = {names.get(field[0], field[0]): field[0] for field in fields}
         self.line_decoder = msgspec.json.Decoder(record)
@@ -73,16 +81,15 @@ class RecordType:
 def type_for(records: Sequence[Mapping[str, Any]], known: RecordType | None, *, has_pairs: bool) -> RecordType | None:
     """Return the ``known`` type, extended if possible by the fields and names of these valid records."""
     operations = {record["f"] for record in records}
-    others = dict.fromkeys(name for record in records for name in record if name not in KEYS)
+    order = dict.fromkeys(chain(known.order if known else (), *records))
     if known is not None:
-        if operations <= known.operations and others.keys() <= known.others.keys():
+        if operations <= known.operations and len(order) == len(known.order):
             return known
         operations |= known.operations
-        others = known.others | others
 
-    if len(operations) > MAX_NAMES or len(others) > MAX_OTHER_FIELDS:
+    if len(operations) > MAX_NAMES or len(order.keys() - KEYS) > MAX_OTHER_FIELDS:
         return known
     try:
-        return RecordType(operations, others, has_pairs=has_pairs)
+        return RecordType(operations, list(order), has_pairs=has_pairs)
     except ValueError:  # msgspec allows no field whose name needs escaping
         return known
