@@ -20,7 +20,7 @@ from typing import Any, NamedTuple
 
 from linearizability.history import UNKNOWN, Operation
 from linearizability.model import INITIAL
-from linearizability.values import Keyword, Tagged, as_key, equal
+from linearizability.values import Keyword, Tagged, as_integer, as_key, equal
 
 WITHOUT_ARGUMENT = ("read", "final-read", "dequeue", "pop", "peek", "drain", "acquire", "generate", "size")
 WITH_VALUE = ("write", "cas", "add", "broadcast", "enqueue", "push")
@@ -201,7 +201,7 @@ def _has_key(op: Operation, place: Place | str) -> bool:
 
 def _requested_key(read: Operation, place: Place | str) -> Any:
     argument = read.input[1]
-    return argument if type(argument) in KEY_TYPES else _split(argument, place)[0]
+    return argument if type(as_integer(argument)) in KEY_TYPES else _split(argument, place)[0]
 
 
 def _split(value: Any, place: Place | str) -> tuple[Any, Any]:
@@ -219,7 +219,7 @@ def _split(value: Any, place: Place | str) -> tuple[Any, Any]:
         key = value[place]
         rest = [value[name] for name in sorted(value, key=str) if name != place]
 
-    if type(key) not in KEY_TYPES:
+    if type(as_integer(key)) not in KEY_TYPES:  # data frames write 12 as 12.0
         return None, value
     return key, rest[0] if len(rest) == 1 else rest or None
 

@@ -1,5 +1,6 @@
 """Moving the keys of pairs while reading changes nothing that the command prints."""
 
+import json
 import re
 from random import Random
 
@@ -39,3 +40,21 @@ def test_output_is_the_same_as_with_the_recorded_values(tmp_path, monkeypatch, c
         options = rng.choice(OPTIONS)
         assert output(moving, options) == output(lambda *_: formats.read(path), options), seed
     assert types.count(MovedHistory) > len(SEEDS) / 3
+
+
+def check_calls(path, *calls):
+    with path.open("w") as file:
+        for f, request, reply in calls:
+            print(json.dumps({"process": 0, "type": "invoke", "f": f, "value": request}), file=file)
+            print(json.dumps({"process": 0, "type": "ok", "f": f, "value": reply}), file=file)
+    return main([str(path)])
+
+
+@pytest.mark.parametrize("reply", [5, "five", [2, 5], [True, 5]])
+def test_a_reply_without_the_key_of_its_request_is_rejected(tmp_path, reply):
+    assert check_calls(tmp_path / "history.jsonl", ("write", [1, 5], None), ("read", [1, None], reply)) == 2
+
+
+def test_whole_numbers_with_a_point_are_recognized_as_keys(tmp_path):
+    writes = [("write", [1.0, 5], None), ("write", [2.0, 6], None)]
+    assert check_calls(tmp_path / "history.jsonl", *writes, ("read", [1.0, None], [1.0, 5])) == 0
