@@ -27,13 +27,13 @@ from linearizability.model import Model, initial_operations, name_of
 from linearizability.models.keyed import Keyed, KeyedMoved
 from linearizability.report import write_report
 from linearizability.saved_runs.availability import required_share
-from linearizability.saved_runs.candidates import Candidate, compare
 from linearizability.saved_runs.conclusion import conclude
 from linearizability.saved_runs.evident_model import NO_MODEL
 from linearizability.verdict import EXIT_CODES, NO_VERDICT, Result, Verdict
 
 if TYPE_CHECKING:
     from linearizability.online.follow import StopReason
+    from linearizability.saved_runs.candidates import Candidate
 
 OPERATION_ERROR = re.compile(r"operation (-?\d+)\b")
 """Matches the start of a model's error message about one operation."""
@@ -69,6 +69,8 @@ def _compare_candidates(given: Input, *, explain: bool) -> Input:
     choices = given.choices
     if choices is None or not choices.candidates or given.recorded is None:
         return given
+    from linearizability.saved_runs.candidates import compare
+
     recorded = given.recorded.operations + given.recorded.failed
     end_s = time.monotonic() + given.arguments.deadline_s
 

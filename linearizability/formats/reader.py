@@ -26,7 +26,7 @@ from io import BytesIO, StringIO
 from operator import attrgetter
 from pathlib import Path
 from sys import intern
-from typing import IO, Any, NamedTuple
+from typing import IO, TYPE_CHECKING, Any, NamedTuple
 
 from linearizability.display.progress import report_phase, share_read
 from linearizability.formats.fields import (
@@ -46,7 +46,6 @@ from linearizability.formats.fields import KEYS as KEYS
 from linearizability.formats.files import encoding_error, numbered_lines, open_history, stored_bytes
 from linearizability.formats.key_pairs import REGISTER_OPERATIONS, NotPairs, split_pair
 from linearizability.formats.shared_elements import SharedElements, may_have_long_lists
-from linearizability.formats.typed_records import RecordType
 from linearizability.history import (
     FAIL,
     OK,
@@ -65,6 +64,9 @@ from linearizability.history import (
 )
 from linearizability.limits import gc_paused
 from linearizability.values import Keyword, equal
+
+if TYPE_CHECKING:
+    from linearizability.formats.typed_records import RecordType
 
 # The processes that are not clients: one injects faults, the other observes the system.
 NEMESIS = "nemesis"

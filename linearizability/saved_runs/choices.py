@@ -16,13 +16,12 @@ from linearizability.misreading.misread_warnings import KEYED_MODELS, REGISTERS
 from linearizability.misreading.recorded_keys import keys_name_objects
 from linearizability.models import BUILT_IN, OTHER_GUARANTEES, WITH_LEVELS
 from linearizability.saved_runs.availability import SOME, TOTAL
-from linearizability.saved_runs.candidates import Candidate
 from linearizability.saved_runs.evident_model import NO_MODEL, listed, plausible_models, require_register, steps_in
 from linearizability.saved_runs.folders import LOG, REPLAY
-from linearizability.saved_runs.maelstrom import WORKLOADS
 from linearizability.values import as_value, field_name
 
 if TYPE_CHECKING:
+    from linearizability.saved_runs.candidates import Candidate
     from linearizability.saved_runs.saved_run import SavedRun
 
 MODEL_OPTIONS = ("model", "level", "partition", "replies", "initial")
@@ -85,6 +84,8 @@ def choose_options(given: Mapping[str, str], history: History, run: SavedRun | N
 
     operations = history.operations + history.failed
     if run is not None and run.workload:
+        from linearizability.saved_runs.maelstrom import WORKLOADS
+
         workload = WORKLOADS[run.workload]
         if choices.value("model") in ("", workload.model):
             options = {"model": workload.model, "partition": workload.partition}
@@ -132,6 +133,8 @@ def _choose_by_shape(choices: Choices, operations: Sequence[Operation], *, has_m
     if model or (len(plausible) == 1 and doubtful is None):
         choices.choose({"model": first}, f"it fits the operations ({listed(used)})")
     else:
+        from linearizability.saved_runs.candidates import Candidate
+
         choices.candidates = [Candidate(name, meaning) for name, meaning in plausible.items()]
         if doubtful is not None:
             choices.candidates += [Candidate(name, meaning, doubtful) for name, meaning in plausible.items()]
@@ -194,6 +197,8 @@ def _repeats_write(operations: Sequence[Operation]) -> bool:
 
 
 def _choose_availability(choices: Choices, run: SavedRun, operations: Sequence[Operation]) -> None:
+    from linearizability.saved_runs.maelstrom import WORKLOADS
+
     if run.workload and WORKLOADS[run.workload].needs_every_reply:
         choices.choose({"availability": TOTAL}, f"the workload {run.workload} requires a reply to every request")
 

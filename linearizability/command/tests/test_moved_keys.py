@@ -1,4 +1,7 @@
-"""Moving the keys of pairs while reading changes nothing that the command prints."""
+"""Moving the keys of pairs while reading keeps verdicts, errors and explanations.
+
+Only a request that is quoted instead of described, which is rare, appears without its key.
+"""
 
 import json
 import re
