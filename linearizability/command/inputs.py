@@ -80,7 +80,7 @@ def read_history(arguments: Arguments) -> History:
         may_have_pairs = arguments.partition in ("", key_pairs.PARTITION)
 
     if may_have_pairs and arguments.out is None:  # a report quotes the records
-        return formats.read_moving_keys(arguments.history, arguments.format or None, _shows_keys)
+        return formats._read_moving_keys(arguments.history, arguments.format or None, _shows_keys)
     return formats.read(arguments.history, arguments.format or None)
 
 

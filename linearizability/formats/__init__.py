@@ -53,8 +53,11 @@ def read(path: str | Path, format: FormatName | None = None) -> History:
         return read_stream(FORMATS[name].reader, file, str(path))
 
 
-def read_moving_keys(path: Path, format: FormatName | None, is_evident: Callable[[History], bool]) -> History:
-    """Like ``read``, but return a ``MovedHistory`` if all keys can be moved, and ``is_evident`` accepts the result."""
+def _read_moving_keys(path: Path, format: FormatName | None, is_evident: Callable[[History], bool]) -> History:
+    """Like ``read``, but return a ``MovedHistory`` if all keys can be moved, and ``is_evident`` accepts the result.
+
+    It is for the command, and not part of the public interface.
+    """
     with _opened_as(path, format) as (file, name):
         beginning = file.tell()
         with suppress(NotPairs, HistoryError):  # an error must be about the values as recorded

@@ -174,7 +174,7 @@ class RecordReader(ABC):
         Raise ``HistoryError`` if it is malformed.
         """
 
-    def take_batch(self, first_line: int, batch: bytes, newlines: int) -> None:
+    def _take_batch(self, first_line: int, batch: bytes, newlines: int) -> None:
         """Parse many lines that are not yet decoded."""
         try:
             text = batch.decode("utf-8")
@@ -292,13 +292,13 @@ class RecordReader(ABC):
                 self.next_instant = times.previous if times.is_given else self._count
 
     @property
-    def accepts_typed(self) -> bool:
-        """Return whether the file has begun with ordinary calls, so that ``add_typed`` can continue it."""
+    def _accepts_typed(self) -> bool:
+        """Return whether the file has begun with ordinary calls, so that ``_add_typed`` can continue it."""
         is_unusual = self.first_uninvoked is not None or self._has_transactions or self.expects_long_lists
         return bool(self._operations) and not is_unusual
 
-    def add_typed(self, first_line: int, records: Sequence[Any], record_type: RecordType) -> int:
-        """Process the records of consecutive lines with the same result as ``add_all``. Requires ``accepts_typed``.
+    def _add_typed(self, first_line: int, records: Sequence[Any], record_type: RecordType) -> int:
+        """Process the records of consecutive lines with the same result as ``add_all``. Requires ``_accepts_typed``.
 
         Return the number of records that had to be passed on to ``add_all``.
         """
@@ -686,7 +686,7 @@ def read_stream(
     while batch := file.read(BATCH_BYTES) + file.readline():
         reader.expects_long_lists = may_have_long_lists(batch)
         newlines = len(batch) - len(batch.replace(b"\n", b""))  # twice as fast as ``count``
-        reader.take_batch(first_line, batch, newlines)
+        reader._take_batch(first_line, batch, newlines)
         first_line += newlines
 
     reader.finish()

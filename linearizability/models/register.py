@@ -15,7 +15,6 @@ from linearizability.fast_check import FastResult, Monitor
 from linearizability.fast_paths import unique_register
 from linearizability.history import READ, UNKNOWN, HistoryError, Operation
 from linearizability.model import OUTCOME_UNKNOWN, WHOLE, Model, outcome_suffix, project_by_partition
-from linearizability.models.initial_value_matching import match_values
 from linearizability.models.operation_parsing import is_word, parse_request, reject_reply, require_acknowledgment
 from linearizability.monitors.access import Access
 from linearizability.values import MISMATCH, as_value, equal, literal
@@ -32,6 +31,8 @@ class Register(Model[Hashable]):
         return None
 
     def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
+        from linearizability.models.initial_value_matching import match_values
+
         return match_values([initial], operations)[0]
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:

@@ -24,7 +24,7 @@ OPTIONS = [[], ["--json"], ["--initial", "1"], ["--replies", "ack"], ["--model",
 @pytest.mark.long
 def test_output_is_the_same_as_with_the_recorded_values(tmp_path, monkeypatch, capsys):
     path = tmp_path / "history.jsonl"
-    read_moving_keys = formats.read_moving_keys
+    read_moving_keys = formats._read_moving_keys
     types = []
 
     def moving(*arguments):
@@ -33,7 +33,7 @@ def test_output_is_the_same_as_with_the_recorded_values(tmp_path, monkeypatch, c
         return history
 
     def output(read, options):
-        monkeypatch.setattr(formats, "read_moving_keys", read)
+        monkeypatch.setattr(formats, "_read_moving_keys", read)
         code = main([str(path), "--explain", *options])
         return code, DURATION.sub("", "".join(capsys.readouterr()))
 
