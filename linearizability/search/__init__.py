@@ -17,7 +17,6 @@ from linearizability.limits import Limits
 from linearizability.model import Model, ModelError
 from linearizability.search.guided_search import GuidedSearch
 from linearizability.search.step_cache import Steps
-from linearizability.search.wing_gong import WingGong
 from linearizability.verdict import Verdict
 
 
@@ -60,9 +59,16 @@ EngineType: TypeAlias = Callable[[Model[Any], Sequence[Operation], Limits], Engi
 
 EngineName: TypeAlias = Literal["just-in-time", "wing-gong-lowe"]
 
+
+def _wing_gong(model: Model[Any], operations: Sequence[Operation], limits: Limits) -> Engine:
+    from linearizability.search.wing_gong import WingGong
+
+    return WingGong(model, operations, limits)
+
+
 ENGINES: dict[str, EngineType] = {
     "just-in-time": GuidedSearch,
-    "wing-gong-lowe": WingGong,
+    "wing-gong-lowe": _wing_gong,
 }
 
 DEFAULT_ENGINE: EngineName = "just-in-time"

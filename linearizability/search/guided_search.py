@@ -20,21 +20,23 @@ from __future__ import annotations
 from collections import ChainMap
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from linearizability.contracts.subclass_overrides import accesses_of
 from linearizability.history import OK, Operation, Outcome
 from linearizability.limits import Limits
 from linearizability.model import Model
 from linearizability.search.just_in_time import Move, Search, Trail
-from linearizability.search.read_sources import Transaction, Version, predecessors, with_sources
 from linearizability.verdict import Verdict
+
+if TYPE_CHECKING:
+    from linearizability.search.read_sources import Transaction, Version
 
 # The configurations that the plain search may visit, at first and per explained return, before it counts as slow.
 PATIENCE = 1_000
 PATIENCE_PER_RETURN = 10
 
-Versions: TypeAlias = frozenset[Version]
+Versions: TypeAlias = frozenset["Version"]
 
 
 class GuidedSearch(Search):
@@ -65,6 +67,8 @@ class GuidedSearch(Search):
         before = self.limits.configurations
         try:
             if self._stubborn is None:
+                from linearizability.search.read_sources import with_sources
+
                 self._stubborn = StubbornSearch(with_sources(model, self._prefix(), self.limits.tick), self.limits)
             has_ended = self._stubborn.run(moves)
         finally:
@@ -127,6 +131,8 @@ class StubbornSearch(Search):
     """Searches the transactions of ``with_sources``. A transaction's number is that of its return."""
 
     def __init__(self, transactions: Sequence[Transaction], limits: Limits) -> None:
+        from linearizability.search.read_sources import predecessors
+
         self._transactions = transactions
         self._predecessors = predecessors(transactions, limits.tick) or []
         operations = []
