@@ -14,6 +14,10 @@ effect (a mask over slots, see ``Timeline``), the state, and the operations of u
   may take effect. Only the first of equal unknown operations is tried. One is not tried if every possible next
   operation leads to the same state without it, if an open operation with the same request leads to the same state, or
   if ``Model.prepares`` rules it out.
+* **Guess in order of likelihood.** To apply an unknown operation is a *guess*. There are too many chains of guesses to
+  try them all before taking back an earlier choice, so dead ends wait in a heap, as in sequential decoding (Jelinek
+  1969). A guess adds to its order's *debt*, and an old call adds more than a recent one. Explained returns pay the
+  debt off. The search continues where the returns minus the debt are greatest. No guess is dropped.
 * **Look ahead.** A configuration is dropped if the model proves that a pending read can never become legal. This
   costs more than it saves while the search rarely backtracks, so a search may defer it until then.
 * **Memoize.** No configuration is entered twice (Wing and Gong 1993, with Lowe's cache). One that differs from another
@@ -31,8 +35,9 @@ import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from heapq import heappop, heappush
 from itertools import filterfalse
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from linearizability.contracts.subclass_overrides import looks_ahead
 from linearizability.history import OK, Operation, by_call
@@ -58,6 +63,13 @@ MIN_DEAD_ENDS = 8
 RETURNS_PER_DEAD_END = 2
 """A search that defers its lookahead starts it after more dead ends than these allow."""
 
+GUESS_COST = 8
+GUESS_COST_PER_DOUBLING = 6
+"""What a guess costs, in returns: a fixed part, and more for each doubling of the guesses that were tried before it."""
+
+DEBT_HALF_LIFE = 32
+"""The number of explained returns that halves the cost of the guesses before them."""
+
 Move: TypeAlias = tuple[int, int, int, int]
 """An open operation: its slot bit, class, index, and the slots of equal operations that must go first.
 
@@ -69,6 +81,17 @@ Return: TypeAlias = tuple[int, tuple[Move, ...], tuple[Move, ...], int]
 
 Frame: TypeAlias = tuple[Iterator[Move], int, int, int, int, "Trail | None"]
 """A stack entry: the untried moves, return number, mask, state, used unknown operations, and trail."""
+
+
+class DeadEnd(NamedTuple):
+    """A configuration in which only unknown operations are left to try. ``guesses`` enters one at each iteration."""
+
+    priority: float  # the lowest goes first
+    tie_breaker: int
+    position: int
+    debt: float
+    tried: int
+    guesses: Iterator[int]
 
 
 class Timeline:
@@ -86,9 +109,9 @@ class Timeline:
 
     An operation's *place* is its index in ``operations``, which are in call order. ``returning`` has the places of all
     operations that return, in return order, and ``returns`` those returns that are prepared so far. ``expiring`` and
-    ``unknown`` have the places of such operations; entry *i* of ``unknown`` has the bit ``1 << i``.
-    ``unknown_by_class`` has the mask of each class's unknown operations. ``is_certain`` means that there are none of
-    either kind.
+    ``unknown`` have the places of such operations; entry *i* of ``unknown`` has the bit ``1 << i`` and the class
+    ``unknown_classes[i]``. ``unknown_by_class`` has the mask of each class's unknown operations. ``is_certain`` means
+    that there are none of either kind.
     """
 
     def __init__(self, model: Model[Any], operations: Sequence[Operation], steps: Steps) -> None:
@@ -114,6 +137,7 @@ class Timeline:
         self.returning = sorted(filterfalse(endless.__contains__, range(len(ends))), key=ends.__getitem__)
         self.returns: list[Return] = []
         self.unknown: list[int] = []
+        self.unknown_classes: list[int] = []
         self.unknown_by_class: dict[int, int] = {}
 
         self._steps = steps
@@ -177,6 +201,7 @@ class Timeline:
                     self.unknown_by_class[class_number] = self.unknown_by_class.get(class_number, 0) | own_bit
                     called |= own_bit
                     self.unknown.append(place)
+                    self.unknown_classes.append(class_number)
                 place += 1
 
             if moves is None:
@@ -239,6 +264,9 @@ class Search:
         self.explained = 0
         self._last: Trail | None = None
         self._stack: list[Frame] = []
+        self._postponed: list[DeadEnd] = []  # a heap
+        self._postponements = 0
+        self._debts: dict[int, tuple[float, int]] = {}  # by the used unknown operations: the debt, and its position
         self._seen: dict[int, int | list[int]] = {}  # the used unknown operations, by the rest of the configuration
         self._lookahead: Lookahead | None = None
         if self._looks_ahead and not self._defers_lookahead:
@@ -312,15 +340,21 @@ class Search:
     def run(self, moves: int) -> bool:
         """Take up to ``moves`` steps and return whether the search has ended. It cannot resume after ``Exhausted``."""
         stack = self._stack
+        postponed = self._postponed
         table = self.steps.table
         compute = self.steps.compute
         enter = self._enter
         is_certain = self.timeline.is_certain
         undecided = Verdict.UNKNOWN
 
-        while stack and self.verdict is undecided:
+        while (stack or postponed) and self.verdict is undecided:
             if moves <= 0:
                 return False
+            if postponed and (not stack or -postponed[0].priority >= stack[-1][1]):
+                moves -= 1
+                self._guess()
+                continue
+
             untried, position, mask, state, used, trail = stack[-1]
             for slot_bit, class_number, place, before in untried:
                 if mask & slot_bit or (before and before & ~mask):
@@ -340,11 +374,14 @@ class Search:
                 if self._looks_ahead and self._defers_lookahead:
                     self._count_dead_end()
                 if not is_certain:
-                    moves -= self._use_uncertain(position, mask, state, used, trail)
+                    moves -= 1
+                    self._use_uncertain(position, mask, state, used, trail)
 
         if self.verdict is Verdict.UNKNOWN:
             self.verdict = Verdict.INVALID
         stack.clear()  # the next partition reuses the memory
+        postponed.clear()
+        self._debts.clear()
         self._seen.clear()
         return True
 
@@ -405,31 +442,49 @@ class Search:
         self._last = trail
         return True
 
-    def _use_uncertain(self, position: int, mask: int, state: int, used: int, trail: Trail | None) -> int:
-        """Branch on the operations of unknown outcome: skip the one that returns now, if any, or apply one that never
-        returns. Return the number of branches tried."""
+    def _use_uncertain(self, position: int, mask: int, state: int, used: int, trail: Trail | None) -> None:
+        """Branch on the operations of unknown outcome: skip the one that returns now, if any, and schedule those that
+        never return."""
         timeline = self.timeline
-        moves = 0
         if timeline.returning[position] in timeline.expiring:
-            moves += 1
             self._enter(position + 1, mask, state, used, trail)
+        if timeline.returns[position][3] & ~used:
+            debt, since = self._debts.get(used, (0.0, position))
+            debt *= 0.5 ** (max(0, position - since) / DEBT_HALF_LIFE)
+            self._postpone(position, debt, 0, self._guesses(position, mask, state, used, trail))
+
+    def _postpone(self, position: int, debt: float, tried: int, guesses: Iterator[int]) -> None:
+        self._postponements += 1
+        priority = debt + GUESS_COST_PER_DOUBLING * math.log2(1 + tried) - position
+        heappush(self._postponed, DeadEnd(priority, -self._postponements, position, debt, tried, guesses))
+
+    def _guess(self) -> None:
+        """Apply the next unknown operation in the most promising dead end."""
+        priority, _, position, debt, tried, guesses = heappop(self._postponed)
+        used = next(guesses, None)
+        if used is not None:
+            self._debts[used] = (priority + position + GUESS_COST, position)
+            self._postpone(position, debt, tried + 1, guesses)
+
+    def _guesses(self, position: int, mask: int, state: int, used: int, trail: Trail | None) -> Iterator[int]:
+        """Enter the result of each unknown operation that is worth applying, the most recent first. After each, yield
+        the unknown operations used."""
+        timeline = self.timeline
         spare = timeline.returns[position][3] & ~used
-        if not spare:
-            return moves
         is_useful = {state: False}  # by the state that an operation leads to
-        for class_number, same_class in list(timeline.unknown_by_class.items()):  # ``_enter`` may add classes
-            unused = spare & same_class
-            if not unused:
-                continue
-            moves += 1
+        untried = spare
+        while untried:
+            class_number = timeline.unknown_classes[untried.bit_length() - 1]
+            equal = untried & timeline.unknown_by_class[class_number]
+            untried ^= equal
             for changed in self.steps.after(class_number, state):
                 if changed not in is_useful:
                     is_useful[changed] = self._affects_next_step(position, mask, state, changed, spare)
                 if is_useful[changed] and self._may_be_next(position, mask, state, changed, spare, class_number):
-                    first = unused & -unused
+                    first = equal & -equal
                     place = timeline.unknown[first.bit_length() - 1]
                     self._enter(position, mask, changed, used | first, (trail, place))
-        return moves
+                    yield used | first
 
     def _may_be_next(self, position: int, mask: int, state: int, changed: int, spare: int, unknown: int) -> bool:
         """Return whether an unknown-outcome operation with the class id ``unknown`` is worth applying next.
