@@ -10,10 +10,13 @@ import math
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from linearizability.contracts.subclass_overrides import has_built_in_step
+from linearizability.contracts.subclass_overrides import has_built_in_step, looks_ahead
 from linearizability.history import OK, Operation
 from linearizability.model import Model
 from linearizability.search.step_cache import note_boolean_state
+
+MAX_STATES = 16
+"""The states of a nondeterministic model multiply until a read tells them apart. More are replayed one at a time."""
 
 BUILT_IN_STEPS_PER_TICK = 32
 """Most built-in steps take less time than reading the clock. A user's step may take any time."""
@@ -59,7 +62,7 @@ def _model_error(model: Model[Any], order: Sequence[Operation], tick: Callable[[
     initial = model.init()
     states: tuple[Any, ...] = (initial,)
     is_single = True
-    for op in order:
+    for place, op in enumerate(order):
         if not until_tick:
             tick()
             until_tick = steps_per_tick
@@ -78,4 +81,40 @@ def _model_error(model: Model[Any], order: Sequence[Operation], tick: Callable[[
             if not states:
                 return f"the model does not allow operation {op.index} at its position in the order"
             states = tuple(dict.fromkeys(states))
+            if len(states) > MAX_STATES:
+                return _depth_first_error(model, states, order[place + 1 :], tick)
     return None
+
+
+def _depth_first_error(
+    model: Model[Any], states: Sequence[Any], order: Sequence[Operation], tick: Callable[[], None]
+) -> str | None:
+    next_reads = _next_reads(model, order)
+    untried = [(0, state) for state in states]
+    seen: set[tuple[int, Any]] = set()
+    while untried:
+        place, state = untried.pop()
+        if place == len(order):
+            return None
+
+        tick()
+        if (place, state) in seen or (place in next_reads and not model.leads_to(state, next_reads[place])):
+            continue
+        seen.add((place, state))
+        op = order[place]
+        untried += [(place + 1, after) for after in model.step(state, op.input, op.output)]
+    return f"the model does not allow the order from operation {order[0].index} on"
+
+
+def _next_reads(model: Model[Any], order: Sequence[Operation]) -> dict[int, Operation]:
+    """Map places in ``order`` to the next read, where ``leads_to`` can tell whether a state is hopeless for it."""
+    reads: dict[int, Operation] = {}
+    if not looks_ahead(model):
+        return reads
+    for place, op in reversed(list(enumerate(order))):
+        later = reads.get(place + 1)
+        if op.outcome is OK and model.is_expected(op.input):
+            reads[place] = op
+        elif later is not None and not (model.may_rescue(op.input) and model.rescues(op, later)):
+            reads[place] = later
+    return reads

@@ -7,12 +7,15 @@ import runpy
 import sys
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from linearizability import UNKNOWN, Operation, Outcome, check, formats
 from linearizability.models import find
 from linearizability.report.minimal_history import to_json_lines
+from linearizability.search.witness import replay_error
+from linearizability.tests.support import sequential
 from linearizability.tests.test_documentation import PYTHON_PAGE, code_with
 
 MAX_CONFIGURATIONS = 20_000
@@ -65,6 +68,18 @@ def test_the_hooks_decide_a_stale_read_among_dozens_of_lost_replies():
     assert result.verdict == "invalid"
     assert stale in result.core
     assert check(find("streams.py:Streams"), wrong, max_configurations=MAX_CONFIGURATIONS).verdict == "unknown"
+
+
+@pytest.mark.parametrize("reads", [[], [("read", {"stream": "a"}, list(range(0, 14, 2)))]])
+def test_the_replay_does_not_double_with_each_uncertain_append(reads):
+    order = sequential([*(("append", {"stream": "a", "records": [n]}, "error") for n in range(14)), *reads])
+    model = find("streams.py:FastStreams")
+    model.step = Mock(wraps=model.step)
+    assert replay_error(model, order, order, lambda: None) is None
+    assert model.step.call_count < 200
+
+    order.append(Operation(99, 0, 99, 99, ("read", {"stream": "a"}), [1, 0]))
+    assert replay_error(model, order, order, lambda: None) is not None
 
 
 @pytest.mark.long
