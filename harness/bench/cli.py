@@ -82,6 +82,7 @@ class CheckPart(enum.StrEnum):
     COMMAND = "command"
     RECORDED = "recorded"
     GROWTH = "growth"
+    LOST = "lost"
     ISOLATION = "isolation"
     REASONS = "reasons"
     FOLLOW = "follow"
@@ -828,6 +829,7 @@ def check_command(
         command    Whole processes: 100,000 operations, the etcd logs, a small file, and the memory for a set.
         recorded   Only the search, on Porcupine's test data. The verdicts must agree.
         growth     Time and memory against the length of generated histories.
+        lost       The share of histories with lost replies that are decided in 2 s, for two models of one's own.
         isolation  Time and memory for transactions on registers, against the same ones on lists.
         reasons    The time that explaining a violation adds to the check.
         follow     The delay until `telegraft check --follow` reports a violation.
@@ -841,6 +843,7 @@ def check_command(
         telegraft bench check --only polylin --polylin ./polylin
     """
     from harness.bench.checker import (
+        lost_replies,
         parsing,
         polylin,
         porcupine,
@@ -893,6 +896,8 @@ def check_command(
         cases = scaling.QUICK if quick else scaling.CASES
         growth = scaling.measure(cases, rounds=slow_rounds, log=log) if CheckPart.GROWTH in parts else []
         figures += [*porcupine.figures(rows), *scaling.figures(growth)]
+        if CheckPart.LOST in parts:
+            figures += lost_replies.figures(quick=quick, log=log)
         if CheckPart.ISOLATION in parts:
             figures += transactions.figures(quick=quick, rounds=slow_rounds, log=log)
         if CheckPart.REASONS in parts:

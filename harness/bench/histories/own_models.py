@@ -84,7 +84,11 @@ class Hooks(Versioned):
         return bool(input[0] == "read")
 
     def leads_to(self, state: Any, read: Operation) -> bool:
-        return bool(state[0] <= read.output[0])
+        has_changed = read.input[0] != "read" and read.output[-1] is not False
+        return bool(state[0] < read.output[0] if has_changed else state[0] <= read.output[0])
+
+    def is_expected(self, input: Any) -> bool:
+        return True  # the reply to an update has a version too
 
     def may_rescue(self, input: Any) -> bool:
         return False

@@ -100,3 +100,9 @@ def test_polylin_is_asked_for_its_time_alone(tmp_path, monkeypatch):
 def test_missing_polylin_is_a_usage_error_that_cites_the_manual(given):
     done = CliRunner(env={"COLUMNS": "300"}).invoke(bench_app, ["check", "--only", "polylin", *given])
     assert (done.exit_code, "reference/benchmarks" in done.output) == (2, True)
+
+
+def test_lost_replies_are_measured_for_both_models():
+    found = figures("--only", "lost")
+    assert found["stream, 1% lost, correct: decided"]["bound"] == 0.95
+    assert "store, 1% lost, stale read, with hooks: decided" in found

@@ -1,0 +1,65 @@
+"""Benchmarks the search on models of one's own, for histories in which some calls have no reply.
+
+Each figure counts the seeds that are decided within ``DEADLINE_S`` of CPU time, without an explanation.
+"""
+
+from __future__ import annotations
+
+import statistics
+import time
+from collections.abc import Iterator, Sequence
+from itertools import product
+from typing import Any
+
+from harness.bench.framework import BenchmarkError, Figure, Log
+from harness.bench.histories.concurrent_clients import Shape, history
+from harness.bench.histories.own_models import MODELS, Server, with_stale_read
+from linearizability import Model, Operation, Result, Verdict, check
+
+CALLS = 2_000
+QUICK_CALLS = 100
+CLIENTS = 8
+
+LOST_PERCENTAGES = (1, 3, 5, 10)
+
+CORRECT_SEEDS = 20
+STALE_SEEDS = 5
+"""Fewer, because most of them take the whole time."""
+
+DEADLINE_S = 2.0
+
+TARGET_SHARE = 0.95
+MAX_TARGET_PERCENTAGE = 3
+
+
+def figures(*, quick: bool, log: Log) -> Iterator[Figure]:
+    """Yield the decided share of correct and incorrect histories. Raise ``BenchmarkError`` on a wrong verdict."""
+    calls = QUICK_CALLS if quick else CALLS
+    seeds = range(1 if quick else CORRECT_SEEDS)
+    for (name, models), percentage in product(MODELS.items(), LOST_PERCENTAGES[:1] if quick else LOST_PERCENTAGES):
+        title = f"{name}, {percentage}% lost"
+        log(f"checking lost replies: {title}")
+        correct = [history(Server(models.plain()), Shape(calls, CLIENTS, percentage / 100, seed)) for seed in seeds]
+        results = [_check(models.plain(), operations, Verdict.VALID) for operations in correct]
+        yield _figure(f"{title}, correct", results, TARGET_SHARE if percentage <= MAX_TARGET_PERCENTAGE else None)
+
+        stale = [with_stale_read(operations) for operations in correct[:STALE_SEEDS]]
+        for variant, model in (("stale read", models.plain()), ("stale read, with hooks", models.with_hooks())):
+            results = [_check(model, operations, Verdict.INVALID) for operations, _ in stale]
+            suspected = sum(result.suspect is read for result, (_, read) in zip(results, stale, strict=True))
+            yield _figure(f"{title}, {variant}", results, remark=f"; the suspect in {suspected} others")
+
+
+def _check(model: Model[Any], operations: Sequence[Operation], expected: Verdict) -> Result:
+    result = check(model, operations, deadline_s=DEADLINE_S, clock=time.process_time, explain=False)
+    if result.is_complete and result.verdict is not expected:
+        raise BenchmarkError(f"{result.model}: expected {expected}, but got {result.verdict}: {result.reason}")
+    return result
+
+
+def _figure(title: str, results: Sequence[Result], target: float | None = None, remark: str = "") -> Figure:
+    times = [result.seconds for result in results if result.is_complete]
+    detail = f"{len(times)} of {len(results)}"
+    if times:
+        detail += f", in a median of {statistics.median(times):.2f} s"
+    return Figure(f"{title}: decided", len(times) / len(results), "", "at least", target, detail + remark)
