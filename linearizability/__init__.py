@@ -39,8 +39,15 @@ __all__ = [
 ]
 
 _MOVED = {
+    "ci_report": "display.ci_report",
+    "closing_lines": "display.closing_lines",
+    "explanation": "explaining.explanation",
+    "failed_writes": "causes.failed_writes",
     "fast": "fast_check",
+    "finding": "explaining.finding",
+    "initial_hint": "command.initial_hint",
     "log.decision": "log.solver",
+    "misread_warnings": "misreading.misread_warnings",
     "models.cas_register": "models.register",
     "models.collection": "models.queue",
     "models.lease": "models.lock",
@@ -48,10 +55,18 @@ _MOVED = {
     "models.mutex": "models.lock",
     "models.ranked_queue": "models.queue",
     "models.whole_kv": "models.kv",
+    "output": "display.output",
+    "packed_sets": "values.packed_sets",
+    "progress": "display.progress",
     "search.lookahead": "search.just_in_time",
+    "subclass_overrides": "contracts.subclass_overrides",
+    "summary": "command.summary",
+    "trials": "causes.trials",
+    "unread_fields": "misreading.unread_fields",
+    "value_sources": "causes.value_sources",
     "wrapped": "model_wrappers",
 }
-"""The released name of each public module that has moved, and its current name. This package is also distributed
+"""The released name of each module that has moved, and its current name. This package is also distributed
 alone, so it cannot use the table in ``telegraft.compat``."""
 
 

@@ -64,6 +64,8 @@ FastCheck: TypeAlias = Callable[[Sequence[Operation], Callable[[], None]], "Fast
 
 def decided(result: FastResult | None) -> FastResult | None:
     """Return ``result`` if its verdict is valid or invalid, and None otherwise."""
+    if result is not None and not hasattr(result, "verdict"):
+        raise TypeError(f"fast_check and fast_whole must return a FastResult or None, but one returned {result!r}")
     return None if result is None or result.verdict is Verdict.UNKNOWN else result
 
 

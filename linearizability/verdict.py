@@ -179,6 +179,9 @@ class Result:
     invalid_partition: tuple[Operation, ...] = field(default=(), repr=False, compare=False)
     """The operations of the invalid partition, as ``Model.partition`` gave them. Empty if the check did not split the
     whole history."""
+    suspect: Operation | None = None
+    """If the search gave up, the reply at which it was stuck. ``explained_order`` is then the order that got furthest,
+    and ``states`` has the state after it. Another order may still explain the reply."""
 
     @property
     def is_complete(self) -> bool:
@@ -212,6 +215,7 @@ def reason_lines(result: Result) -> list[str]:
     if result.evidence:
         return [result.reason, *(f"  {call.input}" for call in result.evidence)]
     why = result.reason.removeprefix(NO_VERDICT)
+    progress = result.progress.split("\n") if result.suspect is not None else [result.progress]
     if result.progress.startswith(why):
-        return [result.reason + result.progress.removeprefix(why)]
-    return [result.reason, result.progress] if result.progress else [result.reason]
+        return [result.reason + progress[0].removeprefix(why), *progress[1:]]
+    return [result.reason, *filter(None, progress)]

@@ -17,6 +17,7 @@ from linearizability.command.inputs import Input, NothingRecorded, read_history,
 from linearizability.command.outcome import Outcome, input_error, no_verdict
 from linearizability.command.printing import print_stderr
 from linearizability.command.summary import brief_summary, isolation_level, json_summary, text_summary, verdict_line
+from linearizability.contracts.subclass_overrides import own_methods
 from linearizability.display.closing_lines import closing_lines
 from linearizability.display.progress import report_phase
 from linearizability.formats.key_pairs import MovedHistory
@@ -150,10 +151,19 @@ def _check_input(given: Input, heap: Heap, started_s: float, *, is_brief: bool) 
         raise
     except Exception as error:
         exception = " ".join([f"{type(error).__name__}: {error}", *getattr(error, "__notes__", ())])
-        reason = f"the model {name_of(model)!r} failed on this history: {exception}"
+        reason = f"the model {name_of(model)!r} failed on this history: {exception}{_failed_method(error, model)}"
         recorded = recorded or History(str(file), ())
         result = Result(Verdict.UNKNOWN, name_of(model), len(recorded.operations), 0.0, reason=reason, progress=reason)
         return _outcome(_Checked(model, recorded, result, end), given, started_s, is_brief=is_brief)
+
+
+def _failed_method(error: Exception, model: Model[Any]) -> str:
+    """Return a phrase that names the user's method in which an error arose, or "" if it arose in none."""
+    from traceback import walk_tb
+
+    called = [frame.f_code.co_name for frame, _ in walk_tb(error.__traceback__)]
+    own = own_methods(model, [name for name in called if name in vars(Model)])
+    return f" (in {own[-1]})" if own else ""
 
 
 def _follow(model: Model[Any], arguments: Arguments, initial: Any) -> tuple[History, Result, StopReason]:

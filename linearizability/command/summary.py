@@ -63,6 +63,8 @@ def json_summary(
 
     if result.guarantee:
         reported["examples"] = [_example_fields(model, example, explain=explain) for example in result.examples]
+    if result.suspect is not None:
+        reported["suspect"] = result.suspect.index
     if result.sources:
         reported["sources"] = [op.index for op in result.sources]
     if result.failed_writes:
@@ -175,6 +177,10 @@ def text_summary(
     if end is not None:
         text.append(STOP_MESSAGES[end])
 
+    if result.suspect is not None:
+        from linearizability.explaining.suspect import furthest_order_lines
+
+        text += ["", *furthest_order_lines(model, result.explained_order, result.suspect)]
     if explain and result.core:
         heading = "conflicting operations" + ("" if result.core_is_minimal else " (may not be minimal)")
         text.append("the reply, and the calls that led to the state:" if result.core_is_of_state else f"{heading}:")

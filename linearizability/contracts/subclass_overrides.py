@@ -8,7 +8,7 @@ on the state of one partition.
 
 from __future__ import annotations
 
-from collections.abc import Hashable
+from collections.abc import Hashable, Iterable
 from typing import Any, TypeVar
 
 from linearizability.fast_check import FastCheck, Monitor, decided
@@ -97,6 +97,19 @@ def built_in_name(model: Model[Any]) -> str:
     if type(model).init in _WRAPPER_METHODS:
         return built_in_name(_wrapped(model))
     return model.name if has_built_in_partition(model) else ""
+
+
+def own_methods(model: Model[Any], names: Iterable[str]) -> list[str]:
+    """Return those of ``names`` that a user has implemented, in the model or in one that it wraps."""
+    layers = [model]
+    while isinstance(inner := getattr(layers[-1], "model", None), Model) and inner not in layers:
+        layers.append(inner)
+    return [name for name in names if any(_is_own(getattr(layer, name)) for layer in layers)]
+
+
+def _is_own(method: object) -> bool:
+    package, *path = (getattr(method, "__module__", None) or "").split(".")
+    return package != "linearizability" or "tests" in path
 
 
 def fast_whole_of(model: Model[Any]) -> FastCheck:

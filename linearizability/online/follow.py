@@ -19,7 +19,8 @@ from typing import Any, TypeAlias
 from linearizability import formats
 from linearizability.causes.failed_writes import name_failed_writes
 from linearizability.causes.value_sources import name_sources
-from linearizability.checker import check, run_trial
+from linearizability.checker import DECIDING_METHODS, check, run_trial
+from linearizability.contracts.subclass_overrides import own_methods
 from linearizability.formats import FORMATS, HEAD_BYTES, FormatName, recognised, unknown_format
 from linearizability.formats.fields import key_as_detail
 from linearizability.formats.files import GZIP_MAGIC, UTF_8_BOM, UTF_16_BOMS
@@ -28,7 +29,7 @@ from linearizability.history import History, HistoryError, Operation
 from linearizability.limits import Limits
 from linearizability.misreading.misread_warnings import add_warnings
 from linearizability.misreading.recorded_keys import is_one_object
-from linearizability.model import Model, initial_operations
+from linearizability.model import Model, ModelError, initial_operations, name_of
 from linearizability.models.keyed import Keyed
 from linearizability.online.check_scheduler import Watcher
 from linearizability.values import equal
@@ -39,6 +40,15 @@ POLL_S = 0.1
 
 IDLE_POLLS = 6
 """Polls without growth until the recorder counts as idle: half a second, longer than ``watcher.PAUSE_S``."""
+
+MONITOR_METHODS = ("online", "new_monitor")
+"""Their verdicts are final, also if ``step`` disagrees."""
+
+FOLLOWING_METHODS = ("projections", "about", *MONITOR_METHODS)
+"""The methods of a model on which following relies more than a check does."""
+
+AUDIT_DEADLINE_S = 0.5
+"""The time for confirming a violation with a model of one's own."""
 
 _Prepare: TypeAlias = Callable[[Operation], Operation]
 
@@ -138,10 +148,25 @@ def _explained(model: Model[Any], recorded: History, watcher: Watcher, initial: 
     """Return the result for the violation that ``watcher`` has found."""
     result = add_warnings(model, recorded.operations, watcher.verdict(recorded))
     operations = [*initial_operations(model, initial, recorded.operations), *recorded.operations, *recorded.failed]
+    if own_methods(model, (*DECIDING_METHODS, *FOLLOWING_METHODS)):
+        result = _audited(model, operations, result)
     if not result.invalid_partition:  # otherwise it comes from ``check``, which has named the sources
         result = name_sources(model, operations, result)
     result = replace(result, invalid_partition=())  # that check may have seen only a window of the history
     return name_failed_writes(model, operations, result, limits, run_trial)
+
+
+def _audited(model: Model[Any], operations: Sequence[Operation], result: Result) -> Result:
+    """Add the warnings of a brief check, which tests the user's methods. It may raise ``ModelError``."""
+    checked = check(model, operations, deadline_s=AUDIT_DEADLINE_S, explain=False, allow_vacuous=True)
+    warnings = (*result.warnings, *checked.warnings)
+    if checked.verdict is Verdict.VALID:
+        methods = " or ".join(own_methods(model, FOLLOWING_METHODS) or ["step"])
+        mistake = f"the history is valid without --follow, so the {methods} of model {name_of(model)!r} is wrong"
+        if not own_methods(model, MONITOR_METHODS):
+            raise ModelError(mistake)
+        warnings += (mistake,)
+    return replace(result, warnings=tuple(dict.fromkeys(warnings)))
 
 
 class _Stop(BaseException):

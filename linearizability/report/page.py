@@ -50,6 +50,9 @@ EXPANDED_STEPS = 10
 MAX_STATES = 3
 """The maximum number of states in a row, for nondeterministic models."""
 
+MAX_REPLAYED_STATES = 1_000
+"""Once more states than this are possible, the later rows show none."""
+
 REPRODUCTION_FILE = "contradiction.jsonl"
 
 NO_REPRODUCTION = note("No short history was found that shows this violation. To reproduce it, check the full history.")
@@ -68,6 +71,7 @@ def render(
     main = [
         banner(view, result, violations, notes, _where(model, result)),
         contradiction(model, view, result, command),
+        suspect(model, result),
         examples(model, view, result, violations, parts),
         section("timeline", "Timeline", sections.timeline(view, logs, has_core)),
         partitions(model, result),
@@ -293,6 +297,34 @@ def valid_prefix(model: Model[Any], result: Result) -> str:
     if offending is None or not order:
         return ""
 
+    html = _steps(model, order, offending, "impossible here")
+    if not html:
+        return ""
+    if offending.index not in {op.index for op in result.core}:
+        html += note(
+            f"#{offending.index} is the first reply that cannot be linearized; the contradiction above is simpler."
+        )
+    return (
+        f"<details><summary>Step by step: a valid order up to #{offending.index} "
+        f"({plural(len(order), 'operation')})</summary>{html}</details>"
+    )
+
+
+def suspect(model: Model[Any], result: Result) -> str:
+    """Return the section that shows where the search was stuck when it gave up; "" if it was not."""
+    if result.suspect is None:
+        return ""
+    text = (
+        f"This order got furthest, and does not explain the reply to #{result.suspect.index}. "
+        "The search has not tried every order, so that reply is not proven wrong."
+    )
+    steps = _steps(model, result.explained_order, result.suspect, Html("<b>suspect: stuck here</b>"))
+    return section("suspect", "Suspect", note(text) + steps)
+
+
+def _steps(model: Model[Any], order: Sequence[Operation], last: Operation, remark: str) -> str:
+    """Return the tables of an order with its states, followed by ``last`` with ``remark``; "" if it has no states."""
+
     def row(op: Operation, state: str) -> list[str]:
         return [f"#{op.index} · process {op.process}", display_text(model.describe_operation(op)), state]
 
@@ -303,7 +335,7 @@ def valid_prefix(model: Model[Any], result: Result) -> str:
         return ""
 
     rows = [
-        row(op, "; ".join(format_state(copying, state) for state in states[:MAX_STATES]))
+        row(op, "; ".join(format_state(copying, state) for state in states[:MAX_STATES]) or "one of many")
         for op, states in steps[-MAX_STEPS:]
     ]
     columns = [Column("operation", "nowrap"), Column("request and reply", "words"), Column("resulting state", "words")]
@@ -314,15 +346,7 @@ def valid_prefix(model: Model[Any], result: Result) -> str:
         html = f"<details><summary>{plural(len(rows) - EXPANDED_STEPS, 'earlier step')}</summary>"
         html += note(f"{count(omitted)} earlier steps are omitted.") if omitted else ""
         html += table(columns, rows[:-EXPANDED_STEPS], "steps-taken") + "</details>"
-    html += table(columns, [*rows[-EXPANDED_STEPS:], row(offending, "impossible here")], "steps-taken")
-    if offending.index not in {op.index for op in result.core}:
-        html += note(
-            f"#{offending.index} is the first reply that cannot be linearized; the contradiction above is simpler."
-        )
-    return (
-        f"<details><summary>Step by step: a valid order up to #{offending.index} "
-        f"({plural(len(order), 'operation')})</summary>{html}</details>"
-    )
+    return html + table(columns, [*rows[-EXPANDED_STEPS:], row(last, remark)], "steps-taken")
 
 
 def _replay(
@@ -335,4 +359,6 @@ def _replay(
         if len(states) > 1 or not model.only_reads(op.input, op.output):
             after = [other for state in states for other in copying.step(state, op.input, op.output)]
             states = list(dict.fromkeys(after)) or states
+        if len(states) > MAX_REPLAYED_STATES:
+            states = []
         yield op, states

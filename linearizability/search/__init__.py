@@ -16,6 +16,7 @@ from linearizability.history import Operation
 from linearizability.limits import Limits
 from linearizability.model import Model, ModelError
 from linearizability.search.guided_search import GuidedSearch
+from linearizability.search.just_in_time import Furthest
 from linearizability.search.step_cache import Steps
 from linearizability.verdict import Verdict
 
@@ -44,6 +45,9 @@ class Engine(Protocol):
 
     def order(self) -> list[Operation]:
         """Return the linearization. Requires the verdict ``valid``."""
+
+    def furthest(self) -> Furthest | None:
+        """Return the order that explains the most returns, if some return is unexplained and the engine knows it."""
 
     def release(self) -> None:
         """Free what only searching and ``order`` need, so that the next partition reuses the memory."""

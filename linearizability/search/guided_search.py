@@ -26,7 +26,7 @@ from linearizability.contracts.subclass_overrides import accesses_of
 from linearizability.history import OK, Operation, Outcome
 from linearizability.limits import Limits
 from linearizability.model import Model
-from linearizability.search.just_in_time import Move, Search, Trail
+from linearizability.search.just_in_time import Furthest, Move, Search, Trail
 from linearizability.verdict import Verdict
 
 if TYPE_CHECKING:
@@ -92,6 +92,13 @@ class GuidedSearch(Search):
 
     def order(self) -> list[Operation]:
         return super().order() if self._stubborn is None else [op.input.operation for op in self._stubborn.order()]
+
+    def furthest(self) -> Furthest | None:
+        found = self._stubborn.furthest() if self._stubborn and self._stubborn.explained > self.explained else None
+        if found is None:
+            return super().furthest()
+        order = [op.input.operation for op in found.order]
+        return Furthest(order, (), found.unexplained.input.operation, found.attempts)
 
 
 class _Registers(Model[Versions]):

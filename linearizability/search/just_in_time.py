@@ -33,7 +33,7 @@ from __future__ import annotations
 
 import math
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterator, Sequence
+from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass, field
 from heapq import heappop, heappush
 from itertools import filterfalse
@@ -92,6 +92,15 @@ class DeadEnd(NamedTuple):
     debt: float
     tried: int
     guesses: Iterator[int]
+
+
+class Furthest(NamedTuple):
+    """The ``order`` that explains the most returns so far, its state if known, and the reply that comes next."""
+
+    order: Sequence[Operation]
+    states: tuple[Hashable, ...]
+    unexplained: Operation
+    attempts: int  # the configurations that were visited after it
 
 
 class Timeline:
@@ -263,6 +272,9 @@ class Search:
         self.verdict = Verdict.UNKNOWN
         self.explained = 0
         self._last: Trail | None = None
+        # At the furthest return, the state, the trail and the count of configurations.
+        self._furthest: tuple[int, Trail | None, int] = (0, None, self.configurations)
+        self._ruled_out: WatchedRead | None = None  # the latest read that has ruled out an order
         self._stack: list[Frame] = []
         self._postponed: list[DeadEnd] = []  # a heap
         self._postponements = 0
@@ -293,9 +305,23 @@ class Search:
 
     def order(self) -> list[Operation]:
         """Return the linearization. Requires the verdict ``valid``."""
+        return self._order_of(self._last)
+
+    def furthest(self) -> Furthest | None:
+        """Return how far the search got, or None if it has explained everything."""
+        if self.explained >= self.events:
+            return None
+
+        unexplained = self.timeline.operations[self.timeline.returning[self.explained]]
+        if self._ruled_out is not None and self._ruled_out.return_number > self.explained:
+            unexplained = self._ruled_out.operation
+        state, trail, configurations = self._furthest
+        attempts = self.configurations - configurations
+        return Furthest(self._order_of(trail), (self.steps.states[state],), unexplained, attempts)
+
+    def _order_of(self, trail: Trail | None) -> list[Operation]:
         operations = self.timeline.operations
         order = []
-        trail = self._last
         while trail is not None:
             trail, place = trail
             order.append(operations[place])
@@ -306,6 +332,7 @@ class Search:
         """Free what only searching and ``order`` need, so that the next partition reuses the memory."""
         self.timeline.returns.clear()
         self._last = None
+        self._furthest = (0, None, self.configurations)
         self._lookahead = None
 
     def locate(self) -> None:
@@ -407,7 +434,9 @@ class Search:
             except IndexError:
                 self.timeline.advance()
                 return_bit, moves, eager, _ = returns[position]
-            if lookahead is not None and lookahead.is_dead(position, mask, state, used):
+            if lookahead is not None and (read := lookahead.hopeless_read(position, mask, state, used)):
+                if self._ruled_out is None or read.return_number > self._ruled_out.return_number:
+                    self._ruled_out = read
                 return False
             for slot_bit, class_number, place, _ in eager:
                 if not mask & slot_bit:
@@ -424,6 +453,7 @@ class Search:
 
         if position > self.explained:
             self.explained = position
+            self._furthest = (state, trail, self.configurations)
         key = (mask << FIELD_BITS | state) << FIELD_BITS | position
         before = self._seen.get(key)
         if before is None:
@@ -610,8 +640,8 @@ class Lookahead:
         self._returning_updates = [place for place in updates if place in self._return_number]
         self._returning_update_calls = [operations[place].call for place in self._returning_updates]
 
-    def is_dead(self, position: int, mask: int, state: int, used: int) -> bool:
-        """Return whether some upcoming read can never become legal from this search state. May raise ``Exhausted``."""
+    def hopeless_read(self, position: int, mask: int, state: int, used: int) -> WatchedRead | None:
+        """Return an upcoming read that can never become legal from this search state. May raise ``Exhausted``."""
         watched = self._watched[position]
         if watched is None:
             watched = self._watched[position] = self._watched_at(position)
@@ -622,8 +652,8 @@ class Lookahead:
             if is_reachable is None:
                 is_reachable = read.is_reachable[state] = self._leads_to(self._states[state], read.operation)
             if not is_reachable:
-                return True
-        return False
+                return read
+        return None
 
     def _watched_at(self, position: int) -> Watched:
         """Return the upcoming reads to test for feasibility at return number ``position``, in return order."""

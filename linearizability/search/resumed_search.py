@@ -135,7 +135,7 @@ class ResumedSearch(Search):
     def _on_complete(self, mask: int, state: int, used: int, trail: Trail | None) -> bool:
         if self._up_to is None:
             return super()._on_complete(mask, state, used, trail)
-        if self._lookahead is None or not self._lookahead.is_dead(self._until, mask, state, used):
+        if self._lookahead is None or not self._lookahead.hopeless_read(self._until, mask, state, used):
             group = self._arrived.setdefault(mask, [])
             if (state, used) not in group:
                 group.append((state, used))

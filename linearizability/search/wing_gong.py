@@ -101,6 +101,9 @@ class WingGong:
     def release(self) -> None:
         """Do nothing: this engine is not tuned."""
 
+    def furthest(self) -> None:
+        """Return None, because this search does not remember the orders that it has abandoned."""
+
     def locate(self) -> None:
         """Do nothing, because this search always finds the return at which the history becomes invalid."""
 

@@ -1,0 +1,189 @@
+"""A mistake in a model is named, and a correct model is left alone."""
+
+import time
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+
+import pytest
+
+from linearizability import UNKNOWN, Model, ModelError, Operation, Outcome, Verdict, check
+from linearizability.fast_check import FastResult
+from linearizability.models.keyed import Keyed
+from linearizability.online.follow import follow
+from linearizability.tests.command_line import history
+from linearizability.tests.conftest import run as run
+from linearizability.tests.support import sequential
+
+REORDERED = [
+    Operation(0, 0, 0, 10, ("write", 1), None),
+    Operation(1, 1, 1, 11, ("write", 2), None),
+    Operation(2, 2, 20, 30, ("read", None), 1),
+]
+LOST = [
+    Operation(0, 0, 0, 1, ("write", 1), None),
+    Operation(1, 1, 2, None, ("write", 2), outcome=Outcome.UNKNOWN),
+    Operation(2, 2, 20, 30, ("read", None), 2),
+]
+STALE = sequential([("write", 1, None), ("write", 2, None), ("read", None, 1)])
+
+
+class Register(Model):
+    def init(self):
+        return None
+
+    def step(self, state, input, output):
+        if input[0] == "write":
+            return [input[1]]
+        return [state] if output in (UNKNOWN, state) else []
+
+
+def register(**methods):
+    return type("Own", (Register,), methods)()
+
+
+class Cell:
+    value = None
+
+
+class SlottedCell:
+    __slots__ = ("value",)
+
+    def __init__(self):
+        self.value = None
+
+
+@dataclass(unsafe_hash=True)
+class HashedCell:
+    value: object = None
+
+
+def write_in_place(self, state, input, output):
+    cell = state[0] if type(state) is tuple else state
+    if input[0] == "write":
+        cell.value = input[1]
+    return [state] if input[0] == "write" or output == cell.value else []
+
+
+@pytest.mark.parametrize("engine", ["just-in-time", "wing-gong-lowe"])
+@pytest.mark.parametrize("create", [Cell, SlottedCell, HashedCell, lambda: (Cell(),)])
+def test_a_state_that_changes_in_place_is_an_error(create, engine):
+    with pytest.raises(ModelError, match=r"the step of model 'Own' changed its state.* in place"):
+        check(register(init=lambda self: create(), step=write_in_place), STALE, engine=engine)
+
+
+def test_a_state_that_partitions_share_cannot_make_a_history_valid():
+    shared = Cell()
+    model = Keyed(register(init=lambda self: shared, step=write_in_place), "0")
+    with pytest.raises(ModelError, match="the state that init returns"):
+        check(model, sequential([("write", ["x", 1], None), ("read", ["y", None], ["y", 1])]))
+
+
+def test_data_in_the_model_is_an_error():
+    def step(self, state, input, output):
+        return [state] * len(write_in_place(self, self, input, output))
+
+    with pytest.raises(ModelError, match="both allowed and refused operation 2"):
+        check(register(value=None, step=step), REORDERED)
+
+
+class LazyCell:
+    def __init__(self, given):
+        self.given = given
+
+    @cached_property
+    def value(self):
+        return self.given
+
+
+@dataclass(frozen=True)
+class CountingCell:
+    given: object
+    reads: list = field(default_factory=list, compare=False)
+
+    @property
+    def value(self):
+        self.reads.append(None)
+        return self.given
+
+
+@pytest.mark.parametrize("cell", [LazyCell, CountingCell])
+def test_an_object_that_only_caches_is_a_good_state(cell):
+    def step(self, state, input, output):
+        return [cell(input[1])] if input[0] == "write" else [state] * (state.value == output)
+
+    model = register(init=lambda self: cell(None), step=step)
+    results = [check(model, operations) for operations in (REORDERED, STALE)]
+    assert [(result.verdict, result.warnings) for result in results] == [("valid", ()), ("invalid", ())]
+
+
+def is_read(self, input):
+    return input[0] == "read"
+
+
+def test_the_hook_that_rules_out_a_valid_order_is_named():
+    with pytest.raises(ModelError, match="but its prepares ruled"):
+        check(register(is_read_only=is_read, prepares=lambda *_: False), LOST)
+    with pytest.raises(ModelError, match="but its only_reads ruled"):
+        check(register(only_reads=lambda self, input, output: output is not None), LOST)
+
+    writes = [Operation(n, n, n, 10, ("write", n), None) for n in range(6)]
+    model = register(is_read_only=is_read, leads_to=lambda *_: None, may_rescue=lambda *_: False)
+    with pytest.raises(ModelError, match="but its leads_to or may_rescue ruled"):
+        check(model, [*writes, Operation(9, 9, 20, 30, ("read", None), 0)])
+
+
+def test_a_step_that_forgets_lost_replies_gets_a_warning():
+    model = register(step=lambda *given: [] if given[3] is UNKNOWN else Register.step(*given))
+    assert "if its output is UNKNOWN" in check(model, LOST).warnings[0]
+    assert not check(model, STALE).warnings
+    assert not check(Register(), [*LOST[:2], replace(LOST[2], output=3)]).warnings
+
+
+@pytest.mark.parametrize("method", ["fast_check", "fast_whole"])
+def test_a_fast_check_that_contradicts_the_step_gets_a_warning(method):
+    model = register(**{method: lambda *_: FastResult(Verdict.INVALID, "own")})
+    assert f"the {method} of model 'Own' rejects" in check(model, REORDERED).warnings[0]
+    assert not check(model, STALE).warnings
+
+
+@pytest.mark.parametrize("wrap", [lambda model: model, lambda model: Keyed(model, "key")])
+def test_dropped_operations_do_not_count_as_explained(wrap):
+    model = wrap(register(partition=lambda self, operations: {0: operations[::2]}, reads_fields=["key"]))
+    result = check(model, [replace(op, key="x") for op in STALE])
+    assert (result.verdict, result.operations) == ("valid", 2)
+    assert "all 2 operations that the model kept (of 3)" in result.reason
+    assert "drops 1 of 3 operations, such as operation 1" in result.warnings[0]
+
+
+def test_a_partition_that_drops_everything_is_unknown():
+    result = check(register(partition=lambda *_: {}), STALE)
+    assert result.verdict == "unknown"
+    assert "drops 3 of 3" in result.warnings[0]
+
+
+@pytest.mark.parametrize("method", ["partition", "fast_check", "fast_whole", "decide"])
+def test_a_result_of_the_wrong_type_names_its_method(method):
+    model = register(**{method: lambda *_: [STALE]}, guarantee="any" if method == "decide" else "")
+    with pytest.raises((ModelError, TypeError), match=method):
+        check(model, STALE)
+
+
+def test_following_notices_wrong_projections(tmp_path):
+    def stop(seconds):
+        waits.pop()
+        time.sleep(seconds)
+
+    waits = [None] * 50
+    with pytest.raises(ModelError, match="the projections of model 'Own' is wrong"):
+        follow(register(projections=lambda self, op: {op.index: op}), history(tmp_path, 2, 2), sleep=stop)
+
+
+class Failing(Register):
+    def is_read_only(self, input):
+        return input["f"]
+
+
+def test_the_command_names_the_method_that_raised(run, tmp_path):
+    done = run(history(tmp_path, 2), "--model", f"{__name__}:Failing")
+    assert done.exit_code == 3
+    assert "(in is_read_only)" in done.output

@@ -1,0 +1,78 @@
+"""Describes where a search was stuck when it gave up, and what would let it decide.
+
+A search reaches a wrong reply quickly, and spends its time on proving that no other order explains it. So the reply at
+which it is stuck is often the bug. It is only a *suspect*, because the search has not tried every order.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
+
+from linearizability.contracts.subclass_overrides import own_methods
+from linearizability.explaining.explanation import format_state
+from linearizability.history import OK, Operation
+from linearizability.model import Model
+from linearizability.model_wrappers import HashableState
+from linearizability.search import Engine
+from linearizability.values import name_operation
+from linearizability.verdict import Result
+
+MIN_ATTEMPTS = 100
+"""A search that has advanced within so many configurations is not stuck. It only ran out of time."""
+
+SHOWN_STEPS = 5
+
+HOOKS = {
+    "is_read_only": "is_read_only, for requests that change nothing",
+    "leads_to": "leads_to with may_rescue and is_expected, to drop states from which a later reply is impossible",
+    "prepares": "prepares, to say which calls a lost one can affect",
+    "partition": "partition, if there are independent objects",
+}
+
+
+def with_suspect(model: Model[Any], result: Result, operations: Sequence[Operation], search: Engine) -> Result:
+    """Add the suspect of the partition ``operations`` to an unknown result, if its search is stuck."""
+    furthest = search.furthest()
+    if furthest is None or furthest.attempts < MIN_ATTEMPTS:
+        return result
+
+    suspect = furthest.unexplained
+    try:
+        named = name_operation(suspect, model.describe_operation)
+        states = [format_state(model, state) for state in furthest.states]
+    except Exception as error:  # the result stands
+        return replace(result, progress=f"{result.progress}; the model cannot describe that: {error!r}")
+
+    lines = [result.progress, f"suspect, not proven wrong: the search is stuck at {named}"]
+    lines += [f"the order that got furthest leads to this state: {state}" for state in states]
+    lines.append(_advice(model, [op for op in operations if op.outcome is not OK and op.call <= (suspect.ret or 0)]))
+    return replace(
+        result,
+        progress="\n".join(lines),
+        suspect=suspect,
+        explained_order=tuple(furthest.order),
+        states=tuple(state.value if type(state) is HashableState else state for state in furthest.states),
+    )
+
+
+def _advice(model: Model[Any], lost: Sequence[Operation]) -> str:
+    cause = "too many orders remain"
+    if len(lost) > 1:
+        cause += f", with {len(lost):,} earlier calls that have no reply"
+
+    implemented = own_methods(model, HOOKS)
+    missing = [text for name, text in HOOKS.items() if name not in implemented and (lost or name != "prepares")]
+    if not missing or not own_methods(model, ["step"]):
+        return f"{cause}. For remedies, see `telegraft manual histories/checking`"
+    return f"{cause}. To rule them out, add to the model: {'; '.join(missing)}. See `telegraft manual histories/python`"
+
+
+def furthest_order_lines(model: Model[Any], order: Sequence[Operation], suspect: Operation) -> list[str]:
+    """Return the last steps of the order that got furthest, and then the suspect, for a terminal."""
+    lines = ["the order that got furthest:"]
+    if len(order) > SHOWN_STEPS:
+        lines.append(f"  ({len(order) - SHOWN_STEPS:,} earlier)")
+    lines += [f"  {name_operation(op, model.describe_operation)}" for op in order[-SHOWN_STEPS:]]
+    return [*lines, f"? {name_operation(suspect, model.describe_operation)}  <- suspect"]
