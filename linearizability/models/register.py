@@ -179,7 +179,7 @@ def register_access(op: Operation) -> Access:
     if f in ("read", "get"):
         return Access(as_value(op.output))
     if f in ("write", "put"):
-        return Access(wrote=as_value(value))
+        return Access(UNKNOWN, as_value(value))
     if f != "cas":
         return Access(wrote=None) if f == "delete" else Access()
     if op.output is UNKNOWN:

@@ -7,7 +7,7 @@ from operator import itemgetter
 from typing import Any
 
 from linearizability.contracts.subclass_overrides import monitor_of
-from linearizability.fast_check import Contradiction, Monitor, poll
+from linearizability.fast_check import Contradiction, poll
 from linearizability.history import Operation
 from linearizability.limits import ticking
 from linearizability.model import Model
@@ -20,14 +20,14 @@ def run_monitor(model: Model[Any], operations: Sequence[Operation], tick: Callab
     monitor = monitor_of(model)
     if monitor is None:
         return None
-    feed(monitor, operations, tick)
+    for _, is_end, op in ticking(events_of(operations), tick):
+        (monitor.ended if is_end else monitor.called)(op)
     return poll(monitor, tick)
 
 
-def feed(monitor: Monitor, operations: Sequence[Operation], tick: Callable[[], None]) -> None:
-    """Give a monitor the calls and ends of complete operations, in time order."""
+def events_of(operations: Sequence[Operation]) -> list[tuple[int, bool, Operation]]:
+    """Return the calls and ends of operations in time order, each with its instant and whether it is an end."""
     events = [(op.call, False, op) for op in operations]
     events += [(op.call if op.ret is None else op.ret, True, op) for op in operations]
     events.sort(key=itemgetter(0))  # stable, so calls come first at equal instants
-    for _, is_end, op in ticking(events, tick):
-        (monitor.ended if is_end else monitor.called)(op)
+    return events

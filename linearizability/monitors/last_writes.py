@@ -18,11 +18,13 @@ import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, NamedTuple, TypeAlias
 
 from linearizability.fast_check import Contradiction
-from linearizability.history import OK, UNKNOWN, Operation, Outcome, by_call
-from linearizability.monitors import feed
+from linearizability.history import FAIL, OK, UNKNOWN, Operation, by_call
+from linearizability.limits import gc_paused
+from linearizability.monitors import events_of
 from linearizability.monitors.access import Access
 from linearizability.values import name_operation
 
@@ -30,8 +32,8 @@ Accesses: TypeAlias = Callable[[Operation], "Mapping[Hashable, Access] | None"]
 """Returns an operation's accesses by register, which must be the same registers for any outcome. None, for an update
 that cannot be expressed this way, stops the monitor."""
 
-Latest: TypeAlias = tuple[tuple[Operation, Hashable], ...]
-"""The completed operation that was called last, and the last one with another value, each with the value it left."""
+Latest: TypeAlias = tuple[Operation | None, Hashable, Operation | None]
+"""The completed operation that was called last, the value that it left, and the last one that left another value."""
 
 
 class Observation(NamedTuple):
@@ -61,78 +63,53 @@ class _ValueState:
         return self.last is not None and (self.last.ret or 0) >= between.call
 
 
-class LastWrites:
-    """Monitors registers that all start with the value ``initial``. ``describe`` formats an operation."""
+_Violation: TypeAlias = tuple[Operation, Operation | None, Operation | None, bool]
+"""The arguments of ``LastWrites._stale_read``."""
 
-    def __init__(self, accesses: Accesses, initial: Hashable, describe: Callable[[Operation], str]) -> None:
-        self._accesses = accesses
-        self._initial = initial
-        self._describe = describe
-        self._values: dict[tuple[Hashable, Hashable], _ValueState] = {}
-        self._latest: dict[Hashable, Latest] = {}
-        self._open: dict[int, tuple[Mapping[Hashable, Access], dict[Hashable, Latest]]] = {}
-        self._found: Contradiction | None = None
-        self._is_stopped = False
-        self._observations: list[Observation] | None = None  # if they are collected, a violation stops nothing
 
-    def called(self, operation: Operation) -> None:
-        accesses = None if self._is_stopped else self._accesses(operation)
-        if accesses is None:
-            self._is_stopped = True
-            return
-        self._open[operation.index] = accesses, {key: self._latest.get(key, ()) for key in accesses}
-        for key, access in accesses.items():
-            if access.wrote is not UNKNOWN:
-                self._value_state(key, access.wrote).open[operation.index] = operation
+class _Register:
+    """Applies the rule to one register. Each read that breaks it is added to ``violations``."""
 
-    def ended(self, operation: Operation) -> None:
-        if self._is_stopped:
-            return
-        at_call, before = self._open.pop(operation.index)
-        written = [
-            self._value_state(key, access.wrote) for key, access in at_call.items() if access.wrote is not UNKNOWN
-        ]
-        for value in written:
-            del value.open[operation.index]
-        if operation.outcome is not Outcome.FAIL:
-            for key, access in (self._accesses(operation) or {}).items():
-                self._apply(operation, key, access, before[key])
-        for value in written:
-            if not value.open:
-                waiting = value.waiting
-                value.waiting = []
-                for read, between in waiting:
-                    self._check_read(value, read, between)
+    def __init__(self, initial: Hashable, violations: list[_Violation]) -> None:
+        self.values = defaultdict(_ValueState, {initial: _ValueState(is_initial=True)})
+        self.latest: Latest = (None, UNKNOWN, None)
+        self._violations = violations
 
-    def contradiction(self, tick: Callable[[], None]) -> Contradiction | None:
-        return self._found
-
-    def _value_state(self, key: Hashable, value: Hashable) -> _ValueState:
-        known = self._values.get((key, value))
-        if known is None:
-            known = self._values[key, value] = _ValueState(is_initial=value == self._initial)
-        return known
-
-    def _apply(self, op: Operation, key: Hashable, access: Access, before: Latest) -> None:
+    def apply(self, op: Operation, access: Access, before: Latest) -> Observation | None:
+        """Apply an operation that has ended, given ``latest`` at its call. Return what its reply saw, if anything."""
         found, wrote, is_certain = access
-        if op.outcome is OK and found is not UNKNOWN:
-            between = next((other for other, left in before if left != found), None)
-            value = self._value_state(key, found)
-            is_possible, source = self._check_read(value, op, between)
-            if self._observations is not None:
-                self._observations.append(Observation(op, found, source, is_possible))
-            if not is_possible:
-                found = UNKNOWN  # later replies need not agree with it
+        seen = None
+        left: Hashable = UNKNOWN
+        if found is not UNKNOWN and op.outcome is OK:
+            last, last_value, other = before
+            is_possible, source = self._check_read(self.values[found], op, other if last_value == found else last)
+            seen = Observation(op, found, source, is_possible)
+            if is_possible:  # otherwise, later replies need not agree with it
+                left = found
+
         if wrote is not UNKNOWN:
-            value = self._value_state(key, wrote)
+            left = wrote
+            value = self.values[wrote]
             if op.ret is None:
                 value.lost.append(op)
             else:
                 value.last = op
                 value.source = op
-        left = found if wrote is UNKNOWN else wrote
-        if op.outcome is OK and is_certain and left is not UNKNOWN:
-            self._latest[key] = _with_completed(self._latest.get(key, ()), op, left)
+
+        if left is not UNKNOWN and is_certain and op.outcome is OK:
+            last, last_value, other = self.latest
+            if last is None or op.call > last.call:
+                self.latest = (op, left, other if left == last_value else last)
+            elif left != last_value and (other is None or op.call > other.call):
+                self.latest = (last, last_value, op)
+        return seen
+
+    def check_waiting(self, value: _ValueState) -> None:
+        """Check the reads that have waited for the writes of a value, unless one of those is still pending."""
+        if value.waiting and not value.open:
+            for read, between in value.waiting:
+                self._check_read(value, read, between)
+            value.waiting.clear()
 
     def _check_read(
         self, value: _ValueState, read: Operation, between: Operation | None
@@ -152,43 +129,94 @@ class LastWrites:
             value.last = read
             return True, value.source
 
-        if self._found is None and self._observations is None:
-            self._found = self._stale_read(read, between, value)
-            self._is_stopped = True
+        self._violations.append((read, between, value.last, value.is_initial))
         return False, value.source
 
-    def _stale_read(self, read: Operation, between: Operation | None, value: _ValueState) -> Contradiction:
-        if between is None or (value.last is None and not value.is_initial):
+
+class LastWrites:
+    """Monitors registers that all start with the value ``initial``. ``describe`` formats an operation."""
+
+    def __init__(self, accesses: Accesses, initial: Hashable, describe: Callable[[Operation], str]) -> None:
+        self._accesses = accesses
+        self._describe = describe
+        self._violations: list[_Violation] = []
+        self._registers: dict[Hashable, _Register] = defaultdict(partial(_Register, initial, self._violations))
+        self._open: dict[int, tuple[dict[Hashable, _ValueState], dict[Hashable, Latest]]] = {}
+        self._found: Contradiction | None = None
+        self._is_stopped = False
+
+    def called(self, operation: Operation) -> None:
+        accesses = None if self._is_stopped else self._accesses(operation)
+        if accesses is None:
+            self._is_stopped = True
+            return
+
+        written = {}
+        before = {}
+        for key, access in accesses.items():
+            register = self._registers[key]
+            before[key] = register.latest
+            if access.wrote is not UNKNOWN:
+                written[key] = register.values[access.wrote]
+                written[key].open[operation.index] = operation
+        self._open[operation.index] = written, before
+
+    def ended(self, operation: Operation) -> None:
+        if self._is_stopped:
+            return
+        written, before = self._open.pop(operation.index)
+        for value in written.values():
+            del value.open[operation.index]
+        if operation.outcome is not FAIL:
+            for key, access in (self._accesses(operation) or {}).items():
+                self._registers[key].apply(operation, access, before[key])
+        for key, value in written.items():
+            self._registers[key].check_waiting(value)
+        if self._violations:
+            self._found = self._stale_read(*self._violations[0])
+            self._is_stopped = True
+
+    def contradiction(self, tick: Callable[[], None]) -> Contradiction | None:
+        return self._found
+
+    def _stale_read(
+        self, read: Operation, between: Operation | None, last: Operation | None, is_initial: bool
+    ) -> Contradiction:
+        if between is None or (last is None and not is_initial):
             return Contradiction((read,), f"{name_operation(read, self._describe)} read a value that was never written")
-        since = "the initial state" if value.last is None else name_operation(value.last, self._describe)
+        since = "the initial state" if last is None else name_operation(last, self._describe)
         text = (
             f"{name_operation(read, self._describe)} found the value of {since}, but "
             f"{name_operation(between, self._describe)} completed in between, and no other write can restore that value"
         )
-        operations = [op for op in (value.last, between, read) if op is not None]
+        operations = [op for op in (last, between, read) if op is not None]
         return Contradiction(tuple(sorted(operations, key=by_call)), text)
 
 
+@gc_paused()
 def observations(
     operations: Sequence[Operation], accesses: Mapping[int, Access], initial: Hashable = UNKNOWN
 ) -> list[Observation]:
     """Return what each reply on one register saw, in return order. ``accesses`` are by the index of the operation."""
-    monitor = LastWrites(lambda op: {None: accesses[op.index]}, initial, repr)
-    monitor._observations = []
-    feed(monitor, operations, lambda: None)
-    return monitor._observations
+    register = _Register(initial, [])
+    before: dict[int, Latest] = {}
+    observed = []
+    for _, is_end, op in events_of(operations):
+        access = accesses[op.index]
+        written = None if access.wrote is UNKNOWN else register.values[access.wrote]
+        if not is_end:
+            before[op.index] = register.latest
+            if written:
+                written.open[op.index] = op
+            continue
 
-
-def _with_completed(latest: Latest, op: Operation, left: Hashable) -> Latest:
-    """Return ``latest`` after ``op`` has completed and left a value."""
-    if not latest:
-        return ((op, left),)
-    first, first_value = latest[0]
-    if op.call > first.call:
-        return ((op, left), *latest[1:]) if left == first_value else ((op, left), latest[0])
-    if left != first_value and (len(latest) == 1 or op.call > latest[1][0].call):
-        return latest[0], (op, left)
-    return latest
+        if written:
+            del written.open[op.index]
+        if op.outcome is not FAIL and (seen := register.apply(op, access, before.pop(op.index))):
+            observed.append(seen)
+        if written:
+            register.check_waiting(written)
+    return observed
 
 
 KeyAccess: TypeAlias = Callable[[Operation], tuple[Hashable, "Access | str"]]
@@ -237,7 +265,7 @@ class StringAppends:
         key, at_call, before = self._open.pop(operation.index)
         if at_call is not UNKNOWN:
             key.open[at_call] -= 1
-        if operation.outcome is Outcome.FAIL:
+        if operation.outcome is FAIL:
             return
         _, access = self._parts(operation)
         if isinstance(access, str):

@@ -10,7 +10,7 @@ from linearizability.contracts.subclass_overrides import monitor_of
 from linearizability.models import find
 from linearizability.models.counter import Counter as CounterModel
 from linearizability.models.keyed import Keyed
-from linearizability.monitors.last_writes import LastWrites
+from linearizability.monitors.last_writes import _Register
 from linearizability.monitors.tests.support import (
     assert_no_false_alarm,
     incrementally,
@@ -127,8 +127,8 @@ def test_a_check_asks_the_monitor_when_the_search_takes_long(monkeypatch):
 
 
 def test_reads_of_a_pending_write_are_checked_once_each(monkeypatch):
-    checked_reads, check_read = [], LastWrites._check_read
-    monkeypatch.setattr(LastWrites, "_check_read", lambda *given: checked_reads.append(1) or check_read(*given))
+    checked_reads, check_read = [], _Register._check_read
+    monkeypatch.setattr(_Register, "_check_read", lambda *given: checked_reads.append(1) or check_read(*given))
     monitor = monitor_of(find("register"))
     monitor.called(Operation(-1, 0, -1, None, ("write", 1), outcome=Outcome.PENDING))
     for op in sequential(*[read(1)] * 100):
