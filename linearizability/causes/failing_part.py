@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from linearizability.contracts.subclass_overrides import built_in_name
-from linearizability.history import FAIL, HistoryError, Operation
+from linearizability.history import FAIL, Operation
+from linearizability.key_places import ABSENT
 from linearizability.model import Model
-from linearizability.models.keyed import ABSENT, Keyed
-from linearizability.models.operation_parsing import key_and_value
-from linearizability.values import as_key
+from linearizability.models.keyed import place_of
 from linearizability.verdict import Result
-
-STORES = ("kv", "kv-whole", "map")
-"""The models whose requests name a key."""
 
 COLLECTIONS = ("queue", "stack", "priority-queue", "unordered-queue", "bounded-queue")
 """The models whose partitions are periods in the life of one object."""
@@ -33,10 +29,10 @@ def failing_part(model: Model[Any], operations: Sequence[Operation], result: Res
     These are the invalid partition, and the failed operations on its key. If the result has no partition, the key alone
     decides. In a model without keys, every operation may concern it.
     """
-    key_of = key_function(model)
+    place = place_of(model)
     blamed = {op.index for op in conflict_of(result) or result.invalid_partition[:1]}
-    example = next((op for op in operations if op.index in blamed), None) if key_of else None
-    key = key_of(example) if key_of and example else ABSENT
+    example = next((op for op in operations if op.index in blamed), None) if place else None
+    key = place.key_of(example) if place and example else ABSENT
 
     is_exact = bool(result.invalid_partition) and built_in_name(model) not in COLLECTIONS
     members = {op.index for op in result.invalid_partition}
@@ -44,19 +40,5 @@ def failing_part(model: Model[Any], operations: Sequence[Operation], result: Res
         if is_exact and op.outcome is not FAIL:
             if op.index in members:
                 yield op
-        elif key_of is None or key is ABSENT or key_of(op) == key:
+        elif place is None or key is ABSENT or place.key_of(op) == key:
             yield op
-
-
-def key_function(model: Model[Any]) -> Callable[[Operation], Hashable] | None:
-    """Return a function that gives the key of a recorded operation, or None if the model has no independent keys."""
-    if isinstance(model, Keyed):
-        return model.key_of
-    return _store_key if built_in_name(model) in STORES else None
-
-
-def _store_key(op: Operation) -> Hashable:
-    try:
-        return as_key(key_and_value(op)[0])
-    except (HistoryError, TypeError, ValueError):  # nothing has validated a failed request
-        return ABSENT

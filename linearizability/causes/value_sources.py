@@ -20,10 +20,11 @@ from itertools import islice, takewhile
 from operator import attrgetter
 from typing import Any, TypeAlias
 
-from linearizability.causes.failing_part import COLLECTIONS, STORES, failing_part
+from linearizability.causes.failing_part import COLLECTIONS, failing_part
 from linearizability.contracts.subclass_overrides import built_in_name
 from linearizability.history import OK, UNKNOWN, Operation, by_call, validated
 from linearizability.model import INITIAL, Model
+from linearizability.models.keyed import STORES
 from linearizability.models.register import register_access
 from linearizability.monitors.access import Access
 from linearizability.monitors.last_writes import observations

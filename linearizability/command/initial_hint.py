@@ -9,20 +9,21 @@ from __future__ import annotations
 import json
 import shlex
 import time
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Hashable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from decimal import Decimal
 from functools import partial
 from typing import Any
 
-from linearizability.causes.failing_part import STORES, conflict_of, failing_part, key_function
+from linearizability.causes.failing_part import conflict_of, failing_part
 from linearizability.causes.trials import Trials, up_to_conflict, without_reply
 from linearizability.checker import run_trial
 from linearizability.history import FAIL, OK, UNKNOWN, History, Operation
+from linearizability.key_places import KeyPlace
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model, initial_operations
-from linearizability.models.keyed import Keyed
+from linearizability.models.keyed import STORES, Keyed, place_of
 from linearizability.models.operation_parsing import key_and_value
 from linearizability.models.register_steps import parse_steps
 from linearizability.vacuity import is_update
@@ -67,8 +68,8 @@ def _try_reply(model: Model[Any], history: History, result: Result, index: int, 
     if not _is_impossible_first_read(model, part, read, trials):
         return result
 
-    key_of = key_function(model)
-    openings = _other_openings(history.operations, key_of, read) if key_of else []
+    place = place_of(model)
+    openings = _other_openings(history.operations, place, read) if place else []
     value = _value_read(model, read)
     if model.name in STORES and not isinstance(model, Keyed):  # each key has its own value
         openings = [calls for calls in openings if all(op.input[0] == "get" for op in calls)]
@@ -105,28 +106,26 @@ def _is_impossible_first_read(model: Model[Any], part: Sequence[Operation], read
     return trials.verdict([read, *map(without_reply, others)]) is Verdict.INVALID
 
 
-def _other_openings(
-    operations: Sequence[Operation], key_of: Callable[[Operation], Hashable], read: Operation
-) -> list[Sequence[Operation]]:
+def _other_openings(operations: Sequence[Operation], place: KeyPlace, read: Operation) -> list[Sequence[Operation]]:
     """Return the history of each key but that of ``read``, up to the key's first reply."""
     calls: dict[Hashable, list[Operation]] = {}
     first: dict[Hashable, Operation] = {}
     for op in operations:
-        key = key_of(op)
+        key = place.key_of(op)
         if key in first and first[key].precedes(op):
             continue
         if key in calls or len(calls) < MAX_KEYS:
             calls.setdefault(key, []).append(op)
             if op.outcome is OK:
                 first[key] = min(first.get(key, op), op, key=lambda answered: answered.ret or 0)
-    first.pop(key_of(read), None)
+    first.pop(place.key_of(read), None)
     return [up_to_conflict(calls[key], [op]) for key, op in first.items()]
 
 
 def _value_read(model: Model[Any], read: Operation) -> Any:
     """Return what a recorded read shows, in the shape of the model's initial value."""
     if isinstance(model, Keyed):
-        read = model.without_key(read)[1]
+        read = model.place.take(read)[1]
     if model.name in STORES:
         empty = None if model.name == "map" else ""
         return {} if read.output == empty else {field_name(key_and_value(read)[0]): read.output}

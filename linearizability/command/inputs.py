@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from linearizability import formats
 from linearizability.command.arguments import DEADLINE_S, Arguments, format_options
-from linearizability.formats import key_pairs
 from linearizability.history import CheckError, History, HistoryError, rewrite
+from linearizability.key_places import MOVED
 from linearizability.misreading.key_shapes import Evidence, find_keys, sample_of
 from linearizability.misreading.misread_warnings import REGISTERS
 from linearizability.saved_runs.choices import CHOOSABLE, Choices, choose_options
@@ -75,9 +75,9 @@ class NothingRecorded(CheckError):
 def read_history(arguments: Arguments) -> History:
     """Read the file. If it will be checked as built-in registers with keys in pairs, move those while reading."""
     if arguments.model:
-        may_have_pairs = arguments.model in REGISTERS and arguments.partition == key_pairs.PARTITION
+        may_have_pairs = arguments.model in REGISTERS and arguments.partition == "0"
     else:
-        may_have_pairs = arguments.partition in ("", key_pairs.PARTITION)
+        may_have_pairs = arguments.partition in ("", "0")
 
     if may_have_pairs and arguments.out is None:  # a report quotes the records
         return formats._read_moving_keys(arguments.history, arguments.format or None, _shows_keys)
@@ -87,7 +87,7 @@ def read_history(arguments: Arguments) -> History:
 def _shows_keys(moved: History) -> bool:
     """Return whether the pairs certainly had keys. They may also have been the values of one register."""
     sample = sample_of(moved.operations + moved.failed)
-    keys = find_keys([rewrite(op, (op.input[0], (op.key, op.input[1])), op.output) for op in sample])
+    keys = find_keys([rewrite(op, (op.input[0], MOVED.join(op.key, op.input[1])), op.output) for op in sample])
     return keys is not None and keys.evidence is Evidence.CERTAIN
 
 

@@ -20,12 +20,12 @@ from linearizability.command.summary import brief_summary, isolation_level, json
 from linearizability.contracts.subclass_overrides import own_methods
 from linearizability.display.closing_lines import closing_lines
 from linearizability.display.progress import report_phase
-from linearizability.formats.key_pairs import MovedHistory
 from linearizability.history import CheckError, History, HistoryError, Operation, ReadOperations
+from linearizability.key_places import place_in
 from linearizability.misreading.key_shapes import with_keys_moved
 from linearizability.misreading.recorded_keys import with_recorded_keys
 from linearizability.model import Model, initial_operations, name_of
-from linearizability.models.keyed import Keyed, KeyedMoved
+from linearizability.models.keyed import Keyed
 from linearizability.report import write_report
 from linearizability.saved_runs.availability import required_share
 from linearizability.saved_runs.conclusion import conclude
@@ -112,8 +112,8 @@ def _check_input(given: Input, heap: Heap, started_s: float, *, is_brief: bool) 
         if recorded is None and not arguments.follow:
             with heap.reading():
                 recorded = read_history(arguments)
-        if isinstance(recorded, MovedHistory) and isinstance(model, Keyed):
-            model = KeyedMoved(model.model)
+        if isinstance(model, Keyed) and (place := place_in(recorded, arguments.partition)):
+            model = Keyed(model.model, place)  # the reader may have moved the keys
     except (CheckError, OSError) as error:
         return input_error(error, file, given.notes)
 

@@ -11,9 +11,9 @@ from typing import IO, TYPE_CHECKING, Literal, NamedTuple, TypeAlias
 from linearizability.formats import jsonl as jsonl
 from linearizability.formats.files import HEAD_BYTES as HEAD_BYTES
 from linearizability.formats.files import numbered_lines, open_history
-from linearizability.formats.key_pairs import MovedHistory, NotPairs
-from linearizability.formats.reader import RecordReader, read_stream
+from linearizability.formats.reader import NotPairs, RecordReader, read_stream
 from linearizability.history import History, HistoryError, Operation
+from linearizability.key_places import MovedHistory
 from linearizability.lazy_imports import load, submodule
 
 

@@ -12,6 +12,7 @@ from dataclasses import replace
 from typing import Any
 
 from linearizability.history import OK, Details, HistoryError, Operation
+from linearizability.key_places import ABSENT
 
 FINAL = "final?"
 
@@ -47,9 +48,6 @@ NEEDS_VALUE: Mapping[str, frozenset[str]] = {
 """By type of record, the operations whose value matters."""
 
 MAX_NAMED_FIELDS = 20
-
-ABSENT: Any = object()
-"""In a typed record, the value of a field that its line does not have."""
 
 
 def details_of(draft: Any) -> Details:
@@ -136,21 +134,6 @@ def unknown_suffix(names: Sequence[Any], name_key: Callable[[str], str]) -> str:
         return ""
     listed = ", ".join(map(name_key, names[:MAX_NAMED_FIELDS]))
     return f", but the unknown field{'s' * (len(names) > 1)} {listed}"
-
-
-def values_have_keys(operations: Sequence[Operation]) -> bool:
-    """Return whether the values have keys of their own, which then take precedence over those beside them."""
-    return all(_has_own_key(*op.input) for op in operations) and any(_is_keyed_request(*op.input) for op in operations)
-
-
-def _is_keyed_request(f: str, value: Any) -> bool:
-    return f in ("get", "put", "delete", "put_if_absent") or isinstance(value, dict)
-
-
-def _has_own_key(f: str, value: Any) -> bool:
-    if f in ("get", "delete"):
-        return value is not None
-    return "key" in value if isinstance(value, dict) else isinstance(value, list | tuple) and len(value) == 2
 
 
 def key_as_detail(op: Operation) -> Operation:

@@ -30,7 +30,6 @@ from typing import IO, TYPE_CHECKING, Any, NamedTuple
 
 from linearizability.display.progress import report_phase, share_read
 from linearizability.formats.fields import (
-    ABSENT,
     FINAL,
     NEEDS_VALUE,
     USUAL_KEYS,
@@ -40,11 +39,9 @@ from linearizability.formats.fields import (
     details_of,
     key_as_detail,
     unknown_suffix,
-    values_have_keys,
 )
 from linearizability.formats.fields import KEYS as KEYS
 from linearizability.formats.files import encoding_error, numbered_lines, open_history, stored_bytes
-from linearizability.formats.key_pairs import REGISTER_OPERATIONS, NotPairs, split_pair
 from linearizability.formats.shared_elements import SharedElements, may_have_long_lists
 from linearizability.history import (
     FAIL,
@@ -62,6 +59,7 @@ from linearizability.history import (
     Record,
     rewrite,
 )
+from linearizability.key_places import ABSENT, values_have_keys
 from linearizability.limits import gc_paused
 from linearizability.values import Keyword, equal
 
@@ -97,6 +95,12 @@ so if every file did it, a program that reads many would never collect its own g
 
 SHOWN_CHARACTERS = 60
 """The most characters of a bad line or value that an error shows."""
+
+REGISTER_OPERATIONS = frozenset(("read", "write", "cas"))
+
+
+class NotPairs(Exception):
+    """The file is not evidently a history of registers with keys in pairs."""
 
 
 class Notation(NamedTuple):
@@ -145,7 +149,7 @@ class RecordReader(ABC):
         self.first_uninvoked: HistoryError | None = None
         self.expects_long_lists = False  # whether the next records are searched for elements to share
         self.expected_bytes = 0  # the size of the file, if it is known
-        self.moves_keys = False  # see ``key_pairs``
+        self.moves_keys = False  # see ``key_places.MovedHistory``
         self._shared = SharedElements()
         self._format = format
         self._notation = notation
@@ -441,7 +445,7 @@ class RecordReader(ABC):
         key = None
         value: Any = found.get("value")
         if self.moves_keys:
-            key, value = split_pair(found, kind, f)
+            key, value = _split_pair(found, kind, f)
             if kind != "invoke" and (not client.is_calling or key not in (None, client.operation.key)):
                 raise NotPairs
 
@@ -646,6 +650,24 @@ class RecordReader(ABC):
         return HistoryError(fault, source=self.source, line=line, advice=advice)
 
     refusal = error  # the released name
+
+
+def _split_pair(record: Mapping[Any, Any], kind: str, f: str) -> tuple[int | str | None, Any]:
+    """Return the key of a client's record and the rest of its value. Raise ``NotPairs`` if it has another form.
+
+    As in ``Keyed``, a reply of null, true or false needs no key. The value of a fail or info record is no reply.
+    """
+    if f not in REGISTER_OPERATIONS or record.get("key") is not None:
+        raise NotPairs
+
+    value: Any = record.get("value")
+    if type(value) in (list, tuple) and len(value) == 2 and type(value[0]) in (int, str):
+        return value[0], value[1]
+    if kind == "invoke" or ("value" not in record and f in NEEDS_VALUE[kind]):
+        raise NotPairs
+    if kind == "ok" and value is not None and type(value) is not bool:
+        raise NotPairs
+    return None, value
 
 
 def _pending(draft: Any) -> Operation:

@@ -14,7 +14,8 @@ from itertools import chain
 from sys import intern
 from typing import Any, Literal
 
-from linearizability.formats.fields import ABSENT, KEYS
+from linearizability.formats.fields import KEYS
+from linearizability.key_places import ABSENT
 
 MAX_OTHER_FIELDS = 16
 """Every record is searched for each of them, so with more, dictionaries are as fast."""

@@ -14,11 +14,12 @@ from __future__ import annotations
 import shlex
 from collections.abc import Sequence
 from dataclasses import replace
-from enum import Enum, IntEnum, auto
+from enum import IntEnum
 from itertools import islice
 from typing import Any, NamedTuple
 
 from linearizability.history import UNKNOWN, Operation
+from linearizability.key_places import FIRST, ONLY_FIELD, WHOLE_VALUE, Field, KeyPlace
 from linearizability.model import INITIAL
 from linearizability.values import Keyword, Tagged, as_integer, as_key, equal
 
@@ -30,14 +31,6 @@ KEY_NAMES = ("key", "k", "id", "name", "register", "path")
 KEY_TYPES = (int, str, Keyword, Tagged)
 
 SAMPLE_OPERATIONS = 100
-
-
-class Place(Enum):
-    """Where a value has its key, if not in a field of a fixed name."""
-
-    FIRST = auto()  # in the first element of a list
-    ONLY_FIELD = auto()  # in the name of an object's only field
-    WHOLE = auto()  # the value is the key, as with named locks
 
 
 class Evidence(IntEnum):
@@ -52,7 +45,7 @@ class Evidence(IntEnum):
 class Keys(NamedTuple):
     """The keys that a history seems to have. ``partition`` is the value of that option, or "" if none reads them."""
 
-    place: Place | str
+    place: KeyPlace
     evidence: Evidence
     example: Operation
     partition: str
@@ -100,7 +93,7 @@ def find_keys(operations: Sequence[Operation]) -> Keys | None:
     return _keys_beside_values(reads, updates)
 
 
-def with_keys_moved(operations: Sequence[Operation], place: Place | str) -> list[Operation]:
+def with_keys_moved(operations: Sequence[Operation], place: KeyPlace) -> list[Operation]:
     """Move the keys from the values to ``Operation.key``. Operations that show none are left out."""
     moved = []
     for op in operations:
@@ -117,38 +110,38 @@ def with_keys_moved(operations: Sequence[Operation], place: Place | str) -> list
 def _standard_keys(sample: Sequence[Operation], reads: Sequence[Operation]) -> Keys | None:
     """Recognize Jepsen's pairs, and objects with the field ``key``."""
     if reads and all(isinstance(op.input[1], dict) and "key" in op.input[1] for op in sample):
-        return None if _has_other_value_field(sample, "key") else Keys("key", Evidence.CERTAIN, reads[0], "key")
-    if not all(_has_key(op, Place.FIRST) for op in sample):
+        return None if _has_other_value_field(sample, "key") else Keys(Field("key"), Evidence.CERTAIN, reads[0], "key")
+    if not all(_has_key(op, FIRST) for op in sample):
         return None
 
     for op in sample:
         f, value = op.input
-        if f == "cas" or (f in WITHOUT_ARGUMENT and _split(value, Place.FIRST)[1] is None):
-            return Keys(Place.FIRST, Evidence.CERTAIN, op, "0")
+        if f == "cas" or (f in WITHOUT_ARGUMENT and _split(value, FIRST)[1] is None):
+            return Keys(FIRST, Evidence.CERTAIN, op, "0")
     return None
 
 
-def _places(reads: Sequence[Operation], updates: Sequence[Operation]) -> list[Place | str]:
+def _places(reads: Sequence[Operation], updates: Sequence[Operation]) -> list[KeyPlace]:
     """Return the places in which every update has something like a key, the most likely first."""
     is_lock = reads[0].input[0] == "acquire"
     if not updates and not is_lock:
         return []
 
     value = (updates or reads)[0].input[1]
-    places: list[Place | str] = [Place.FIRST, Place.ONLY_FIELD]
+    places: list[KeyPlace] = [FIRST, ONLY_FIELD]
     if isinstance(value, dict) and (len(value) > 1 or is_lock):
         names = [name for name in value if type(name) is str and name != "value"]
-        places = [*sorted(names, key=lambda name: name not in KEY_NAMES)]
+        places = [Field(name) for name in sorted(names, key=lambda name: name not in KEY_NAMES)]
     elif is_lock:
-        places.append(Place.WHOLE)
+        places.append(WHOLE_VALUE)
     return [place for place in places if all(_has_key(op, place) for op in updates or reads)]
 
 
-def _keys_at(place: Place | str, reads: Sequence[Operation], updates: Sequence[Operation]) -> Keys | None:
+def _keys_at(place: KeyPlace, reads: Sequence[Operation], updates: Sequence[Operation]) -> Keys | None:
     written = {as_key(_split(op.input[1], place)[0]) for op in updates}
     asking = [op for op in reads if _requested_key(op, place) is not None]
     matching = [op for op in asking if as_key(_requested_key(op, place)) in written]
-    is_usual = isinstance(place, Place) or place in KEY_NAMES
+    is_usual = not isinstance(place, Field) or place.name in KEY_NAMES
     partition = _partition(place, [*updates, *reads])
 
     # Some recorders copy a read's reply into its request.
@@ -170,17 +163,15 @@ def _keys_beside_values(reads: Sequence[Operation], updates: Sequence[Operation]
         if all(op.details and name in op.details for op in (*reads, *updates)):
             written = {as_key(op.details[name]) for op in updates if op.details}
             if any(as_key(op.details[name]) in written for op in reads if op.details):
-                return Keys(name, Evidence.POSSIBLE, reads[0], name)
+                return Keys(Field(name), Evidence.POSSIBLE, reads[0], name)
     return None
 
 
-def _partition(place: Place | str, sample: Sequence[Operation]) -> str:
+def _partition(place: KeyPlace, sample: Sequence[Operation]) -> str:
     """Return the value of ``--partition`` that reads keys in this place, or ""."""
     if not all(_has_key(op, place) for op in sample):
         return ""
-    if isinstance(place, str):
-        return "" if _has_other_value_field(sample, place) else place
-    return "0" if place is Place.FIRST else ""
+    return "" if isinstance(place, Field) and _has_other_value_field(sample, place.name) else str(place.name)
 
 
 def _has_other_value_field(sample: Sequence[Operation], key: str) -> bool:
@@ -193,35 +184,27 @@ def _has_other_value_field(sample: Sequence[Operation], key: str) -> bool:
     return any(not isinstance(reply, dict) or reply.get(name, UNKNOWN) is None for reply in replies)
 
 
-def _has_key(op: Operation, place: Place | str) -> bool:
+def _has_key(op: Operation, place: KeyPlace) -> bool:
     f, value = op.input
     key, rest = _split(value, place)
-    return key is not None and (f != "cas" or place is not Place.FIRST or _is_pair(rest))
+    return key is not None and (f != "cas" or place is not FIRST or _is_pair(rest))
 
 
-def _requested_key(read: Operation, place: Place | str) -> Any:
+def _requested_key(read: Operation, place: KeyPlace) -> Any:
     argument = read.input[1]
     return argument if type(as_integer(argument)) in KEY_TYPES else _split(argument, place)[0]
 
 
-def _split(value: Any, place: Place | str) -> tuple[Any, Any]:
+def _split(value: Any, place: KeyPlace) -> tuple[Any, Any]:
     """Return the key of a value and the rest; None and the value if it has no key."""
-    key = None
-    rest: list[Any] = []
-    if place is Place.WHOLE:
-        key = value
-    elif place is Place.FIRST and isinstance(value, list | tuple) and len(value) in (1, 2):
-        key, *rest = value
-    elif place is Place.ONLY_FIELD and isinstance(value, dict) and len(value) == 1:
-        (key,) = value
-        rest = [value[key]]
-    elif isinstance(value, dict) and place in value:
-        key = value[place]
-        rest = [value[name] for name in sorted(value, key=str) if name != place]
-
-    if type(as_integer(key)) not in KEY_TYPES:  # data frames write 12 as 12.0
+    key, rest = place.split(value)
+    is_key = type(as_integer(key)) in KEY_TYPES  # data frames write 12 as 12.0
+    if not is_key or (place is FIRST and len(value) > 2):
         return None, value
-    return key, rest[0] if len(rest) == 1 else rest or None
+    if isinstance(place, Field):  # the other fields may have any names
+        others = [value[name] for name in sorted(value, key=str) if name != place.name]
+        rest = others[0] if len(others) == 1 else others or None
+    return key, rest
 
 
 def _lists_steps(f: Any, value: Any) -> bool:

@@ -18,7 +18,7 @@ from linearizability.misreading.recorded_keys import KeyedUnasked
 from linearizability.misreading.unread_fields import field_warnings
 from linearizability.model import Model
 from linearizability.models import BUILT_IN, OTHER_GUARANTEES, kv
-from linearizability.models.keyed import Keyed, KeyedMoved
+from linearizability.models.keyed import Keyed
 from linearizability.models.operation_parsing import SUCCESS_WORDS, is_word, key_and_value, reject_misread_keys
 from linearizability.models.reply_modes import ACK, UPDATES, WithReplies
 from linearizability.values import Keyword, equal, literal, value_key
@@ -97,7 +97,7 @@ def missing_partition(model: Model[Any], operations: Sequence[Operation]) -> His
 
 def _replies_without_key(model: Keyed, operations: Sequence[Operation]) -> list[str]:
     """Warn if a request is a pair of a key and null, but its reply is a longer list, which may lack the key."""
-    for op in sample_of(operations) if model.key == 0 and not isinstance(model, KeyedMoved) else ():
+    for op in sample_of(operations) if model.key == 0 and not model.place.is_beside else ():
         is_longer = op.outcome is OK and isinstance(op.output, list | tuple) and len(op.output) > 2
         if is_longer and isinstance(op.input[1], list | tuple) and equal(op.input[1][1:], [None]):
             return [f"{_request(op)}, so the first element of its reply was taken for the key. Record [key, reply]"]
@@ -118,7 +118,7 @@ def _ignored_replies(model: Model[Any], keyed: Keyed | None, operations: Sequenc
 
     ignored = _answered_updates(operations, updates.names)
     if keyed is not None:
-        ignored = [keyed.without_key(op)[1] for op in ignored]
+        ignored = [keyed.place.take(op)[1] for op in ignored]
     if isinstance(model, WithReplies):
         ignored = [op for op in ignored if not model.reads_reply(op)]
     ignored = [op for op in ignored if _is_informative(model.name, op)]

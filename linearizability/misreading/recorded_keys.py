@@ -45,18 +45,19 @@ def with_recorded_keys(model: Model[Any], operations: Sequence[Operation]) -> Mo
 
 
 def keys_name_objects(operations: Sequence[Operation]) -> bool:
+    if not _names_with_keys(operations):
+        return False
     first_names: dict[Hashable, str] = {}
     return any(first_names.setdefault(as_key(op.key), op.input[0]) != op.input[0] for op in _keyed(operations))
 
 
 def has_doubtful_keys(model: Model[Any], operations: Sequence[Operation], verdict: Verdict) -> bool:
     """Return whether ``verdict`` ignores keys that every kind of operation has, and that may name objects."""
-    keyed = _keyed(operations) if is_one_object(model) else []
-    with_key = {op.input[0] for op in keyed}
+    with_key = _names_with_keys(operations) if is_one_object(model) else set()
     if not with_key or any(op.input[0] not in with_key for op in operations):
         return False
 
-    keys = [as_key(op.key) for op in keyed if op.outcome is OK]  # a retry repeats the id of its request
+    keys = [as_key(op.key) for op in _keyed(operations) if op.outcome is OK]  # a retry repeats the id of its request
     are_request_ids = len(set(keys)) == len(keys) >= MIN_REQUEST_IDS
     return verdict is not Verdict.VALID or not are_request_ids
 
@@ -78,12 +79,16 @@ def have_several_keys(operations: Iterable[Operation]) -> bool:
     return any(key != first for key in keys)
 
 
-def _keyed(operations: Sequence[Operation]) -> list[Operation]:
-    """Return the operations that have a key, or none if splitting by these keys is out of the question."""
-    keyed = [op for op in operations if op.key is not None]
-    if not keyed or not have_several_keys(operations) or not SPANNING_KEYS.isdisjoint([op.input[0] for op in keyed]):
-        return []
-    if all(is_transaction(op.input) for op in keyed):
-        return []
+def _names_with_keys(operations: Sequence[Operation]) -> set[str]:
+    """Return the names of the operations that have a key, or none if splitting by these keys is out of the question."""
+    if not any(_keyed(operations)) or not have_several_keys(operations):
+        return set()
+    names = {op.input[0] for op in operations if op.key is not None}
+    if names & SPANNING_KEYS or all(is_transaction(op.input) for op in _keyed(operations)):
+        return set()
     in_values = find_keys(operations)
-    return [] if in_values is not None and in_values.evidence is Evidence.CERTAIN else keyed
+    return set() if in_values is not None and in_values.evidence is Evidence.CERTAIN else names
+
+
+def _keyed(operations: Sequence[Operation]) -> Iterable[Operation]:
+    return (op for op in operations if op.key is not None)

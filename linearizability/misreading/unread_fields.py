@@ -6,11 +6,11 @@ from collections.abc import Sequence
 from operator import attrgetter
 from typing import Any
 
-from linearizability.causes.failing_part import key_function
 from linearizability.formats.fields import MAX_NAMED_FIELDS
 from linearizability.history import OK, Operation
 from linearizability.misreading.recorded_keys import have_several_keys
 from linearizability.model import Model
+from linearizability.models.keyed import place_of
 from linearizability.values import as_key, literal, shorten
 
 DEFAULTS = {
@@ -56,11 +56,11 @@ def _unread(model: Model[Any], operations: Sequence[Operation], detailed: Sequen
     if "key" not in model.reads_fields:
         keyed = [(op, op.key) for op in operations if op.key is not None]
         keys += keyed if keyed and have_several_keys(operations) else []
-    key_of = key_function(model)
-    if key_of is None and "key" in model.reads_fields:
+    place = place_of(model)
+    if place is None and "key" in model.reads_fields:
         return examples
     for op, key in keys:
-        if key_of is None or key_of(op) != as_key(key):
+        if place is None or place.key_of(op) != as_key(key):
             return examples | {"key": op}
     return examples
 

@@ -19,6 +19,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from linearizability.history import FAIL, UNKNOWN, HistoryError, Operation, Outcome
+from linearizability.key_places import ABSENT, KEY_ONLY, STORE
 from linearizability.values import Keyword, as_key, equal, literal
 
 FINAL_READ = "final-read"
@@ -105,25 +106,16 @@ def parse_request(input: Any, known: tuple[str, ...], index: int | None = None) 
     return input
 
 
-KEY_ONLY = ("get", "delete")
-"""The requests whose value is a key. All others have a key and a value."""
-
 AMBIGUOUS = {type(None): "null", list: "list", tuple: "list", dict: "object"}
 """The types of keys that may really be a malformed request."""
 
 
 def key_and_value(op: Operation) -> tuple[Any, Any]:
     """Return a request's key and the value that it writes. Raise ``HistoryError`` if it is malformed."""
-    f, value = op.input
-    if op.key is not None:
-        return op.key, None if f in KEY_ONLY else value
-    if isinstance(value, dict) and "key" in value and (f in KEY_ONLY or "value" in value):
-        return value["key"], value.get("value")
-    if f in KEY_ONLY:
-        return value, None
-    if isinstance(value, list | tuple) and len(value) == 2:
-        return value[0], value[1]
-    written = "[old, new]" if f == "cas" else "value"
+    found = STORE.split_request(op)
+    if found[0] is not ABSENT:
+        return found
+    written = "[old, new]" if op.input[0] == "cas" else "value"
     raise invalid_value(op, f'Give [key, {written}] or {{"key": key, "value": {written}}}')
 
 
@@ -141,9 +133,7 @@ def reject_misread_keys(operations: Sequence[Operation], known: tuple[str, ...])
     The key of such a request matches no written key, so it would find nothing and hide every lost write.
     """
     suspects = [op for op in operations if type(op.input[1]) in AMBIGUOUS and op.input[0] in KEY_ONLY]
-    suspects = [
-        op for op in suspects if op.key is None and not (isinstance(op.input[1], dict) and "key" in op.input[1])
-    ]
+    suspects = [op for op in suspects if key_and_value(op)[0] is op.input[1]]
     if not suspects:
         return
 

@@ -9,8 +9,8 @@ from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from linearizability.formats.key_pairs import PARTITION, MovedHistory
 from linearizability.history import OK, CheckError, History, Operation
+from linearizability.key_places import KeyPlace, named_place, place_in
 from linearizability.misreading.key_shapes import Evidence, Keys, find_keys
 from linearizability.misreading.misread_warnings import KEYED_MODELS, REGISTERS
 from linearizability.misreading.recorded_keys import keys_name_objects
@@ -91,7 +91,7 @@ def choose_options(given: Mapping[str, str], history: History, run: SavedRun | N
             options = {"model": workload.model, "partition": workload.partition}
             basis = "" if run.settings.workload == run.workload else ", judging by its folder and its operations"
             choices.choose(options, f"this is Maelstrom's workload {run.workload}{basis}")
-    _choose_by_shape(choices, operations, has_moved_keys=isinstance(history, MovedHistory))
+    _choose_by_shape(choices, operations, place_in(history, choices.value("partition")))
     if choices.value("model") in WITH_LEVELS and not choices.value("level"):
         _choose_level(choices, run.settings.levels if run else (), operations)
     if run is not None and (run.workload or run.settings.is_maelstrom):
@@ -112,23 +112,20 @@ def _choose_as_recorded(choices: Choices, options: Mapping[str, str]) -> None:
         choices.choose(recorded, f"the run was checked this way, according to {REPLAY}")
 
 
-def _choose_by_shape(choices: Choices, operations: Sequence[Operation], *, has_moved_keys: bool) -> None:
+def _choose_by_shape(choices: Choices, operations: Sequence[Operation], place: KeyPlace | None) -> None:
     model = choices.value("model")
     if model and (choices.value("partition") or not _is_single_object(model)):
         return
 
     used = {op.input[0] for op in operations}
-    partition = choices.value("partition")
     doubtful = None
-    if has_moved_keys:
-        partition = PARTITION
-    elif not partition:
-        partition, doubtful = _find_partition(operations)
+    if place is None:
+        place, doubtful = _find_place(operations)
 
-    plausible = {model: ""} if model else plausible_models(operations, used, partition)
+    plausible = {model: ""} if model else plausible_models(operations, used, place)
     first = next(iter(plausible))
     if not model and first in REGISTERS and (doubtful is None or doubtful.evidence is Evidence.REPLIES):
-        require_register(first, operations, "" if has_moved_keys else partition)
+        require_register(first, operations, place)
 
     if model or (len(plausible) == 1 and doubtful is None):
         choices.choose({"model": first}, f"it fits the operations ({listed(used)})")
@@ -138,22 +135,22 @@ def _choose_by_shape(choices: Choices, operations: Sequence[Operation], *, has_m
         choices.candidates = [Candidate(name, meaning) for name, meaning in plausible.items()]
         if doubtful is not None:
             choices.candidates += [Candidate(name, meaning, doubtful) for name, meaning in plausible.items()]
-    if _is_single_object(first):
-        choices.choose({"partition": partition}, "every request has a key there")
+    if place and _is_single_object(first):
+        choices.choose({"partition": str(place.name)}, "every request has a key there")
 
 
 def _is_single_object(model: str) -> bool:
     return (model in BUILT_IN or model in OTHER_GUARANTEES) and model not in KEYED_MODELS
 
 
-def _find_partition(operations: Sequence[Operation]) -> tuple[str, Keys | None]:
-    """Return the evident value of ``--partition`` or "", and the keys that the operations only may have."""
-    if all(op.key is not None for op in operations) and keys_name_objects(operations):
-        return "key", None
+def _find_place(operations: Sequence[Operation]) -> tuple[KeyPlace | None, Keys | None]:
+    """Return the evident place of the keys or None, and the keys that the operations only may have."""
+    if not any(op for op in operations if op.key is None) and keys_name_objects(operations):
+        return named_place("key"), None
     keys = find_keys(operations)
     if keys is not None and keys.evidence is Evidence.CERTAIN:
-        return keys.partition, None
-    return "", keys
+        return named_place(keys.partition), None
+    return None, keys
 
 
 def _choose_level(choices: Choices, names: Sequence[str], operations: Sequence[Operation]) -> None:

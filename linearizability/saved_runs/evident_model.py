@@ -8,9 +8,9 @@ from typing import Any
 
 from linearizability import models
 from linearizability.history import OK, CheckError, HistoryError, Operation
+from linearizability.key_places import KeyPlace
 from linearizability.misreading.key_shapes import SAMPLE_OPERATIONS, sample_of
 from linearizability.models import kafka_operations
-from linearizability.models.keyed import Keyed
 from linearizability.models.operation_parsing import FINAL_READ
 from linearizability.values import field_name, is_transaction, literal, shorten, value_key
 
@@ -59,7 +59,7 @@ BY_STEP = {"append": "list-append", "w": "multi-register", "write": "multi-regis
 """The model for transactions that have a step of this name."""
 
 
-def plausible_models(operations: Sequence[Operation], used: set[str], partition: str) -> Mapping[str, str]:
+def plausible_models(operations: Sequence[Operation], used: set[str], place: KeyPlace | None) -> Mapping[str, str]:
     """Return the models for operations with the ``used`` names. Raise ``CheckError`` if there is none."""
     # Transactions may be named read and write. Those of Kafka are among its other operations.
     is_kafka = used <= set(kafka_operations.OPERATIONS) and not used.isdisjoint(("send", "poll"))
@@ -73,7 +73,7 @@ def plausible_models(operations: Sequence[Operation], used: set[str], partition:
             return candidates
 
     if "add" in used and used <= {"add", "read", FINAL_READ}:
-        return _sets_or_counters(operations, partition)
+        return _sets_or_counters(operations, place)
 
     if "transfer" in used:
         raise CheckError(f"{NO_MODEL}. For transfers, give --model bank, and the starting balances with --initial")
@@ -88,14 +88,14 @@ def listed(names: set[str]) -> str:
     return shorten(", ".join(sorted(names)))
 
 
-def require_register(model: str, operations: Sequence[Operation], partition: str) -> None:
+def require_register(model: str, operations: Sequence[Operation], place: KeyPlace | None) -> None:
     """Raise ``CheckError`` if reads return collections, but never one that was written.
 
     Jepsen's tests for causal order and versioned values also name their operations read and write.
     """
-    if _read_of_unwritten(_without_keys(sample_of(operations), partition)) is None:
+    if _read_of_unwritten(_without_keys(sample_of(operations), place)) is None:
         return
-    if read := _read_of_unwritten(_without_keys(operations, partition)):
+    if read := _read_of_unwritten(_without_keys(operations, place)):
         raise CheckError(
             f"{NO_MODEL}, and the reads return collections that nobody wrote, such as "
             f"{shorten(literal(read.output))}. If the object is a register, give --model {model}; "
@@ -112,16 +112,15 @@ def _read_of_unwritten(operations: Sequence[Operation]) -> Operation | None:
     return reads[0] if reads and written.isdisjoint(value_key(op.output) for op in reads) else None
 
 
-def _without_keys(operations: Sequence[Operation], partition: str) -> Sequence[Operation]:
-    """Remove the keys of a ``partition``, if any. Raise ``HistoryError`` if a reply lacks its key."""
-    if not partition:
+def _without_keys(operations: Sequence[Operation], place: KeyPlace | None) -> Sequence[Operation]:
+    """Remove the keys from their ``place``, if any. Raise ``HistoryError`` if a reply lacks its key."""
+    if place is None:
         return operations
-    keyed = Keyed(models.find("register"), partition)
     try:
-        return [keyed.without_key(op)[1] for op in operations]
+        return [place.take(op)[1] for op in operations]
     except HistoryError as error:
         advice = (
-            f"With keys (--partition {partition}), each request has one and its reply repeats it. "
+            f"With keys (--partition {place.name}), each request has one and its reply repeats it. "
             "Correct the client that recorded this operation, and run the test again"
         )
         raise HistoryError(error.fault, advice=advice) from None
@@ -137,11 +136,11 @@ def steps_in(operations: Sequence[Operation]) -> Iterator[Sequence[Any]]:
                     yield step
 
 
-def _sets_or_counters(operations: Sequence[Operation], partition: str) -> Mapping[str, str]:
+def _sets_or_counters(operations: Sequence[Operation], place: KeyPlace | None) -> Mapping[str, str]:
     reads = [op for op in sample_of(operations) if op.input[0] != "add" and op.outcome is OK]
-    replies = [op.output for op in _without_keys(reads, partition)]
+    replies = [op.output for op in _without_keys(reads, place)]
     for op in reads:
-        if partition == "0" and isinstance(op.output, SEQUENCES) and len(op.output) > 2:
+        if place and place.name == 0 and isinstance(op.output, SEQUENCES) and len(op.output) > 2:
             raise CheckError(
                 f"{NO_MODEL}, and the reply of operation {op.index} may begin with its key or with an element. "
                 "Record it as [key, elements], or give --model and --partition 0 if it begins with the key"

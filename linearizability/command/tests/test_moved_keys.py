@@ -3,7 +3,9 @@
 Only a request that is quoted instead of described, which is rare, appears without its key.
 """
 
+import gzip
 import json
+import os
 import re
 from random import Random
 
@@ -11,8 +13,9 @@ import pytest
 
 from linearizability import formats
 from linearizability.__main__ import main
-from linearizability.formats.key_pairs import MovedHistory
+from linearizability.formats import jsonl, reader
 from linearizability.formats.tests.random_records import random_text
+from linearizability.key_places import MovedHistory
 
 SEEDS = range(100)
 
@@ -61,3 +64,19 @@ def test_a_reply_without_the_key_of_its_request_is_rejected(tmp_path, reply):
 def test_whole_numbers_with_a_point_are_recognized_as_keys(tmp_path):
     writes = [("write", [1.0, 5], None), ("write", [2.0, 6], None)]
     assert check_calls(tmp_path / "history.jsonl", *writes, ("read", [1.0, None], [1.0, 5])) == 0
+
+
+@pytest.mark.parametrize("encode", [bytes, gzip.compress])
+@pytest.mark.parametrize(("reply", "code"), [([1.0, 5], 0), ([1.0, 4], 1), ([2, 5], 2), (5, 2)])
+def test_a_pipe_with_a_late_unusual_reply_is_checked_as_recorded(tmp_path, monkeypatch, encode, reply, code):
+    monkeypatch.setattr(reader, "BATCH_BYTES", 600)
+    monkeypatch.setattr(jsonl, "LONG_FILE_BYTES", 0)
+    path = tmp_path / "history.jsonl"
+    usual = [("write", [1, 5], None), ("write", [2, 4], None), ("read", [1, None], [1, 5])]
+    assert check_calls(path, *usual * 6, ("read", [1, None], reply), *usual) == code
+
+    reading, writing = os.pipe()
+    with open(writing, "wb") as pipe:
+        pipe.write(encode(path.read_bytes()))
+    with open(reading, "rb"):
+        assert main([f"/dev/fd/{reading}"]) == code

@@ -7,7 +7,7 @@ import pytest
 
 from linearizability import HistoryError
 from linearizability.formats import jsonl, reader
-from linearizability.formats.key_pairs import NotPairs
+from linearizability.formats.reader import NotPairs
 from linearizability.formats.tests.random_records import random_text
 from linearizability.history import validated
 
