@@ -18,6 +18,8 @@ effect (a mask over slots, see ``Timeline``), the state, and the operations of u
   try them all before taking back an earlier choice, so dead ends wait in a heap, as in sequential decoding (Jelinek
   1969). A guess adds to its order's *debt*, and an old call adds more than a recent one. Explained returns pay the
   debt off. The search continues where the returns minus the debt are greatest. No guess is dropped.
+* **Dive.** After an outage, one reply may need dozens of guesses in a row. So a search that makes no progress spends a
+  part of its time on trying them depth first.
 * **Look ahead.** A configuration is dropped if the model proves that a pending read can never become legal. This
   costs more than it saves while the search rarely backtracks, so a search may defer it until then.
 * **Memoize.** No configuration is entered twice (Wing and Gong 1993, with Lowe's cache). One that differs from another
@@ -69,6 +71,13 @@ GUESS_COST_PER_DOUBLING = 6
 
 DEBT_HALF_LIFE = 32
 """The number of explained returns that halves the cost of the guesses before them."""
+
+MAX_CARRIED_DEBT = 48
+"""The debt that remains of a chain of guesses, however long, once it has explained a return."""
+
+FIRST_DIVE = 128
+DIVE_SHARE = 0.25
+"""A dive begins after so many configurations without progress and at each doubling, and lasts for this share."""
 
 Move: TypeAlias = tuple[int, int, int, int]
 """An open operation: its slot bit, class, index, and the slots of equal operations that must go first.
@@ -377,7 +386,7 @@ class Search:
         while (stack or postponed) and self.verdict is undecided:
             if moves <= 0:
                 return False
-            if postponed and (not stack or -postponed[0].priority >= stack[-1][1]):
+            if postponed and (not stack or (-postponed[0].priority >= stack[-1][1] and not self._is_diving())):
                 moves -= 1
                 self._guess()
                 continue
@@ -478,22 +487,34 @@ class Search:
         timeline = self.timeline
         if timeline.returning[position] in timeline.expiring:
             self._enter(position + 1, mask, state, used, trail)
-        if timeline.returns[position][3] & ~used:
-            debt, since = self._debts.get(used, (0.0, position))
-            debt *= 0.5 ** (max(0, position - since) / DEBT_HALF_LIFE)
-            self._postpone(position, debt, 0, self._guesses(position, mask, state, used, trail))
+        if not timeline.returns[position][3] & ~used:
+            return
+
+        debt, since = self._debts.get(used, (0.0, position))
+        if position > since:
+            debt = min(debt, MAX_CARRIED_DEBT) * 0.5 ** ((position - since) / DEBT_HALF_LIFE)
+        guesses = self._guesses(position, mask, state, used, trail)
+        if not self._is_diving():
+            self._postpone(position, debt, 0, guesses)
+            return
+        for tried, guessed in enumerate(guesses):
+            self._debts[guessed] = (debt + _cost_of_guess(tried), position)
+
+    def _is_diving(self) -> bool:
+        attempts = self.configurations - self._furthest[2]
+        return attempts >= FIRST_DIVE and attempts < (1 + DIVE_SHARE) * (1 << (attempts.bit_length() - 1))
 
     def _postpone(self, position: int, debt: float, tried: int, guesses: Iterator[int]) -> None:
         self._postponements += 1
-        priority = debt + GUESS_COST_PER_DOUBLING * math.log2(1 + tried) - position
+        priority = debt + _cost_of_guess(tried) - _cost_of_guess(0) - position
         heappush(self._postponed, DeadEnd(priority, -self._postponements, position, debt, tried, guesses))
 
     def _guess(self) -> None:
         """Apply the next unknown operation in the most promising dead end."""
-        priority, _, position, debt, tried, guesses = heappop(self._postponed)
+        _, _, position, debt, tried, guesses = heappop(self._postponed)
         used = next(guesses, None)
         if used is not None:
-            self._debts[used] = (priority + position + GUESS_COST, position)
+            self._debts[used] = (debt + _cost_of_guess(tried), position)
             self._postpone(position, debt, tried + 1, guesses)
 
     def _guesses(self, position: int, mask: int, state: int, used: int, trail: Trail | None) -> Iterator[int]:
@@ -575,6 +596,10 @@ class Search:
         before[:] = [other for other in before if other & used != used]
         before.append(used)
         return False
+
+
+def _cost_of_guess(tried: int) -> float:
+    return GUESS_COST + GUESS_COST_PER_DOUBLING * math.log2(1 + tried)
 
 
 # --- lookahead -----------------------------------------------------------------------------------------------------

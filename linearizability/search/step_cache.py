@@ -142,8 +142,9 @@ class Steps:
             result = tuple(numbers)
             if self.read_only[class_number] and result not in ((), (state_number,)):
                 raise ModelError(
-                    f"model {self.model.name!r} declares {input!r} read-only, but with the output {output!r} it leads "
-                    f"from {self.model.describe_state(state)} to another state. Make is_read_only return False for it"
+                    f"model {name_of(self.model)!r} declares {input!r} read-only, but with the output {output!r} it "
+                    f"leads from {self.model.describe_state(state)} to another state. "
+                    "Make is_read_only and only_reads return False for it"
                 )
 
         self.table[class_number][state_number] = result

@@ -7,6 +7,7 @@ import pytest
 from harness.bench.histories.concurrent_clients import Shape, history
 from harness.bench.histories.own_models import MODELS, Server, with_stale_read
 from linearizability import UNKNOWN, Operation, Outcome, check
+from linearizability.models import find
 from linearizability.tests.brute_force import explainable
 
 each_model = pytest.mark.parametrize("models", MODELS.values(), ids=MODELS)
@@ -51,3 +52,9 @@ def test_verdicts_agree_with_the_brute_force(models):
             assert check(model(), operations, allow_vacuous=True, explain=False).verdict == expected, seed
         verdicts.add(expected)
     assert verdicts == {"valid", "invalid"}
+
+
+def test_one_reply_may_need_all_the_lost_calls_of_an_outage():
+    lost = [Operation(n, n, n, None, ("add", n), UNKNOWN, outcome=Outcome.UNKNOWN) for n in range(1, 21)]
+    read = Operation(30, 30, 30, 31, ("read", None), 210)
+    assert check(find("counter"), [*lost, read], max_configurations=3000).verdict == "valid"
