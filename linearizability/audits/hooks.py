@@ -1,24 +1,28 @@
-"""Finds the hooks of a model that rule out a valid order, by repeating a search without them."""
+"""Repeats a search without a model's hooks, or with copies of its states, to see whether those change the outcome."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Any
+from contextlib import suppress
+from copy import deepcopy
+from itertools import count
+from typing import Any, NamedTuple
 
 from linearizability.contracts.subclass_overrides import own_methods
 from linearizability.history import Operation
-from linearizability.limits import Limits
+from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
 from linearizability.model_wrappers import CopyingModel
 from linearizability.search.just_in_time import UNLIMITED_MOVES, Search
-from linearizability.search.step_cache import UnhashableState
-from linearizability.search.witness import replay_error
+from linearizability.search.step_cache import Steps, UnhashableState
 from linearizability.verdict import Verdict
 
 # The configurations for one search. Finding the order of a valid history usually takes two or three per operation.
 MIN_BUDGET = 500
 BUDGET_PER_OPERATION = 5
-MAX_BUDGET = 50_000
+MAX_BUDGET = 20_000
+
+STEPS_PER_CONFIGURATION = 10
 
 
 class _WithoutHooks(Model[Any]):
@@ -66,33 +70,68 @@ GROUPS = {
 HOOKS = (*(name for names in GROUPS.values() for name in names), "accesses")
 
 
+class _Isolated(_WithoutHooks):
+    """Gives each step its own copy of the state."""
+
+    def __init__(self, model: Model[Any], initial: Any) -> None:
+        super().__init__(model)
+        self._initial = initial
+
+    def init(self) -> Any:
+        return self._initial
+
+    def step(self, state: Any, input: Any, output: Any) -> Iterable[Any]:
+        return self._model.step(deepcopy(state), input, output)
+
+
+class Reached(NamedTuple):
+    """The outcome of a short search, with the operations of its best order."""
+
+    verdict: Verdict
+    explained: int = 0
+    order: Sequence[Operation] = ()
+
+
 def wrong_hooks(model: Model[Any], operations: Sequence[Operation], limits: Limits) -> list[str]:
-    """Return the hooks of which one made the search reject a valid partition; none if that cannot be shown quickly."""
+    """Return the hooks of which one rejects a valid part of a partition; none if that cannot be shown quickly."""
     suspects = own_methods(model, HOOKS)
-    if not suspects or not is_valid_without_hooks(model, operations, limits):
+    if not suspects:
         return []
 
+    plain = without_hooks(model, operations, limits)
     for variant, names in GROUPS.items():
         own = [name for name in names if name in suspects]
-        if own and _verdict(variant(model), operations, limits) is Verdict.INVALID:
+        if own and _search(variant(model), plain.order, limits).verdict is Verdict.INVALID:
             return own
-    return suspects
+    return suspects if plain.verdict is Verdict.VALID else []
 
 
-def is_valid_without_hooks(model: Model[Any], operations: Sequence[Operation], limits: Limits) -> bool:
-    """Return whether a short search finds an order with only ``init`` and ``step``."""
-    return len(operations) < MAX_BUDGET and _verdict(_WithoutHooks(model), operations, limits) is Verdict.VALID
+def without_hooks(model: Model[Any], operations: Sequence[Operation], limits: Limits) -> Reached:
+    """Search briefly with only ``init`` and ``step``."""
+    return _search(_WithoutHooks(model), operations, limits)
 
 
-def _verdict(model: Model[Any], operations: Sequence[Operation], limits: Limits) -> Verdict:
+def with_copied_states(model: Model[Any], initial: Any, operations: Sequence[Operation], limits: Limits) -> Reached:
+    """Search briefly from the state ``initial``, such that no step can change a state."""
+    return _search(_Isolated(model, initial), operations, limits)
+
+
+def _search(model: Model[Any], operations: Sequence[Operation], limits: Limits) -> Reached:
     budget = min(MIN_BUDGET + BUDGET_PER_OPERATION * len(operations), MAX_BUDGET)
+    steps = count()
+
+    def tick() -> None:
+        limits.tick()
+        if next(steps) > STEPS_PER_CONFIGURATION * budget:
+            raise Exhausted("the budget for testing the model was spent")
+
     try:
-        search = Search(model, operations, limits.for_subtask(budget))
-        search.run(UNLIMITED_MOVES)
-        if search.verdict is Verdict.VALID and replay_error(model, operations, search.order(), limits.tick):
-            return Verdict.UNKNOWN
+        search = Search(model, operations, limits.for_subtask(budget), Steps(model, tick))
+        with suppress(Exhausted):
+            search.run(UNLIMITED_MOVES)
+        furthest = search.furthest()
     except UnhashableState:
-        return _verdict(CopyingModel(model), operations, limits)
-    except Exception:  # a limit, or a step that the hooks spare the model, such as a read without a reply
-        return Verdict.UNKNOWN
-    return search.verdict
+        return _search(CopyingModel(model), operations, limits)
+    except Exception:  # a step that the hooks spare the model, such as a read without a reply
+        return Reached(Verdict.UNKNOWN)
+    return Reached(search.verdict, search.explained, furthest.order if furthest else search.order())

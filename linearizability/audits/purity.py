@@ -11,20 +11,24 @@ import dataclasses
 from collections import deque
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from enum import Enum
 from functools import cached_property
+from heapq import nsmallest
 from itertools import chain, islice
 from types import ModuleType
 from typing import Any
 
+from linearizability.contracts.subclass_overrides import looks_ahead
 from linearizability.history import OK, UNKNOWN, Operation
 from linearizability.limits import Exhausted, Limits
-from linearizability.model import Model, ModelError, name_of
+from linearizability.model import Model, name_of
 from linearizability.search import Engine
+from linearizability.search.step_cache import Steps
 from linearizability.verdict import Verdict
 
-WATCHED_STEPS = 100
-"""So many steps are watched at each end of an order."""
+WATCHED_STEPS = 30
+"""So many steps are watched at each end of an order, and so many of the calls that it leaves out."""
 
 MAX_PARTS = 1_000
 """The parts of a state that are compared, the outermost first."""
@@ -33,10 +37,6 @@ MAX_STATES = 16
 """The replay of a nondeterministic model ends at more states than this."""
 
 SCALARS = (str, bytes, int, type(None))
-
-
-class ImpureStep(ModelError):
-    """A model's ``step`` has a side effect, or depends on more than its arguments."""
 
 
 def contents(state: Any) -> list[object]:
@@ -51,7 +51,7 @@ def contents(state: Any) -> list[object]:
         elif id(part) not in seen:
             seen[id(part)] = part
             found.append(type(part))
-            todo.extend(islice(_parts_of(part), MAX_PARTS))
+            todo.extend(islice(_parts_of(part), max(0, MAX_PARTS - len(found) - len(todo))))
     return found
 
 
@@ -75,54 +75,69 @@ def _parts_of(value: Any) -> Iterable[Any]:
     return [getattr(value, name, None) for name in names if not isinstance(getattr(kind, name, None), cached_property)]
 
 
-def changed_state_error(model: Model[Any], which: str) -> ImpureStep:
-    return ImpureStep(
-        f"the step of model {name_of(model)!r} changed {which} in place, but the search returns to earlier states. "
-        "Return a new state, such as a tuple or a frozen dataclass"
-    )
-
-
-def check_steps(model: Model[Any], operations: Sequence[Operation], search: Engine, limits: Limits) -> list[str]:
-    """Raise ``ModelError`` if ``step`` is seen to be impure, and otherwise return the warnings about it."""
+def watch_steps(model: Model[Any], operations: Sequence[Operation], search: Engine, limits: Limits) -> WatchedReplay:
+    """Repeat the steps of a search that has found no valid order, and return what was noticed."""
+    replay = WatchedReplay(model, operations, limits)
     furthest = search.furthest()
-    if furthest is not None:
-        order = [*furthest.order, furthest.unexplained]
-    elif search.verdict is Verdict.VALID:  # the order failed its replay
-        order = search.order()
-    else:
-        order = [op for op in operations if op.outcome is OK]
-
-    replay = _WatchedReplay(model, operations, limits)
-    try:
-        replay.run(order, proven=len(furthest.order) if furthest is not None and furthest.states else 0)
-    except ImpureStep:
-        raise
-    except Exception:  # a limit, or a step that the search never took
-        pass
-    return replay.warnings
+    with suppress(Exception):  # a limit, or a step that the search never took
+        if furthest is not None and furthest.states:
+            states = replay.follow(furthest.order, furthest.unexplained, is_legal=True)
+            is_refused = search.verdict is Verdict.INVALID and not looks_ahead(model)
+            replay.probe_dead_end(states, furthest.order, furthest.unexplained, is_refused=is_refused)
+        else:
+            order = search.order() if search.verdict is Verdict.VALID else [op for op in operations if op.outcome is OK]
+            replay.follow(order, order[-1], is_legal=False)
+    return replay
 
 
-class _WatchedReplay:
+class WatchedReplay:
+    """``changed_type`` names a state that a step has changed. ``inconsistent`` was both allowed and refused in one."""
+
     def __init__(self, model: Model[Any], operations: Sequence[Operation], limits: Limits) -> None:
-        self.warnings: list[str] = []
+        self.warnings: dict[str, str] = {}  # one for each kind of mistake
+        self.changed_type = ""
+        self.inconsistent: Operation | None = None
         self._model = model
+        self._operations = operations
         self._limits = limits
         self._lost_kinds = {_kind(op) for op in operations if op.output is UNKNOWN}
 
-    def run(self, order: Sequence[Operation], proven: int) -> None:
-        """Replay ``order``, of which the search found the first ``proven`` steps legal."""
+    def follow(self, order: Sequence[Operation], probe: Operation, *, is_legal: bool) -> list[Any]:
+        """Replay an order and return its last states, if they are few. ``is_legal`` means that the search found it."""
+        cache = Steps(self._model, self._limits.tick)
         states = [self._model.init()]
         for place, op in enumerate(order):
             if place < WATCHED_STEPS or place >= len(order) - WATCHED_STEPS:
-                states = [after for state in states for after in self._watched_step(state, op, order[-1])]
+                states = [after for state in states for after in self._watched_step(state, op, probe)]
             else:
-                states = [after for state in states for after in self._step(state, op.input, op.output)]
+                numbers = [after for state in states for after in cache.after(cache.class_of(op), cache.number(state))]
+                states = [cache.states[number] for number in numbers]
 
             states = list(dict.fromkeys(states))
-            if not states and place < proven:
-                raise self._inconsistency(op)
+            if not states and is_legal:
+                self.inconsistent = op
             if not 0 < len(states) <= MAX_STATES:
-                return
+                return []
+        return states
+
+    def probe_dead_end(
+        self, states: Sequence[Any], order: Sequence[Operation], stuck: Operation, *, is_refused: bool
+    ) -> None:
+        """Try the calls around ``stuck`` that ``order`` leaves out. ``is_refused`` means that no state allows it."""
+        answered = {_kind(op) for op in self._operations if op.output is not UNKNOWN}
+        taken = {op.index for op in order}
+        others = [op for op in self._operations if op.index not in taken]
+        nearest = nsmallest(WATCHED_STEPS, others, key=lambda op: abs(op.call - stuck.call))
+        for state in states:
+            if self._is_legal(state, stuck):
+                self.inconsistent = stuck if is_refused else self.inconsistent
+            elif any(self._is_legal(state, replace(stuck, output=other)) for other in _other_sequences(stuck.output)):
+                self._warn("sequence", f"refuses operation {stuck.index} only because a list never equals a tuple")
+            for op in nearest:
+                with suppress(Exception):
+                    is_allowed = bool(self._watched_step(state, op, stuck))
+                    if not is_allowed and _kind(op) not in answered and not self._model.only_reads(op.input, op.output):
+                        self._warn("lost", f"refuses operation {op.index}, whose output is UNKNOWN")
 
     def _watched_step(self, state: Any, op: Operation, probe: Operation) -> list[Any]:
         """Take a step, which must change neither ``state`` nor whether ``probe`` is legal in it."""
@@ -130,21 +145,20 @@ class _WatchedReplay:
         was_legal = self._is_legal(state, probe)
         successors = self._step(state, op.input, op.output)
         if contents(state) != before:
-            raise changed_state_error(self._model, f"its state, of type {type(state).__name__},")
+            self.changed_type = type(state).__name__
         if self._is_legal(state, probe) != was_legal:
-            raise self._inconsistency(probe)
+            self.inconsistent = probe
 
-        if _kind(op) in self._lost_kinds and not self.warnings and _changes(state, successors):
+        if _kind(op) in self._lost_kinds and _changes(state, successors):
             with suppress(Exception):
-                self._check_lost_reply(state, op)
+                if not _changes(state, self._step(state, op.input, UNKNOWN)):
+                    self._warn("lost", f"lets operation {op.index} change the state, but not if its output is UNKNOWN")
         return successors
 
-    def _check_lost_reply(self, state: Any, op: Operation) -> None:
-        if not _changes(state, self._step(state, op.input, UNKNOWN)):
-            self.warnings.append(
-                f"the step of model {name_of(self._model)!r} lets operation {op.index} change the state, but not if "
-                "its output is UNKNOWN. A call without a reply may have taken effect, so the verdict may be wrong"
-            )
+    def _warn(self, kind: str, text: str) -> None:
+        self.warnings.setdefault(
+            kind, f"the step of model {name_of(self._model)!r} {text}, so the verdict may be wrong"
+        )
 
     def _is_legal(self, state: Any, op: Operation) -> bool:
         try:
@@ -162,15 +176,17 @@ class _WatchedReplay:
             successors.append(after)
         return successors
 
-    def _inconsistency(self, op: Operation) -> ImpureStep:
-        return ImpureStep(
-            f"the step of model {name_of(self._model)!r} both allowed and refused operation {op.index} in the same "
-            "state. Keep all data in the state, compare all of it in ==, and change neither input nor output"
-        )
-
 
 def _changes(state: Any, successors: Sequence[Any]) -> bool:
-    return any(after != state for after in successors)
+    return any(after != state and contents(after) != contents(state) for after in successors)
+
+
+def _other_sequences(value: Any) -> list[Any]:
+    """Return a list or a tuple as the other type, at its top level and at every level."""
+    if type(value) not in (list, tuple):
+        return []
+    other = tuple if type(value) is list else list
+    return [other(value), other([part, *_other_sequences(part)][-1] for part in value)]
 
 
 def _kind(op: Operation) -> object:

@@ -161,9 +161,9 @@ def _failed_method(error: Exception, model: Model[Any]) -> str:
     """Return a phrase that names the user's method in which an error arose, or "" if it arose in none."""
     from traceback import walk_tb
 
-    called = [frame.f_code.co_name for frame, _ in walk_tb(error.__traceback__)]
-    own = own_methods(model, [name for name in called if name in vars(Model)])
-    return f" (in {own[-1]})" if own else ""
+    lines = {frame.f_code.co_name: line for frame, line in walk_tb(error.__traceback__)}
+    own = own_methods(model, [name for name in lines if name in vars(Model)])
+    return f" (in {own[-1]}, line {lines[own[-1]]})" if own else ""
 
 
 def _follow(model: Model[Any], arguments: Arguments, initial: Any) -> tuple[History, Result, StopReason]:

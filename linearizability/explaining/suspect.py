@@ -26,7 +26,9 @@ SHOWN_STEPS = 5
 
 HOOKS = {
     "is_read_only": "is_read_only, for requests that change nothing",
-    "leads_to": "leads_to with may_rescue and is_expected, to drop states from which a later reply is impossible",
+    "leads_to": "leads_to, to drop states from which a later reply is impossible",
+    "may_rescue": "may_rescue, if no update can undo that",
+    "is_expected": "is_expected, if the replies to updates show the state too",
     "prepares": "prepares, to say which calls a lost one can affect",
     "partition": "partition, if there are independent objects",
 }

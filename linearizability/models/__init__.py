@@ -5,6 +5,7 @@ A name of the form ``FILE.py:NAME`` or ``MODULE:NAME`` selects a model that is n
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Callable
 from importlib.util import module_from_spec, spec_from_file_location
@@ -126,6 +127,9 @@ def _load(reference: str) -> Any:
 
         return resolve_name(reference)
     module = sys.modules[spec.name] = module_from_spec(spec)  # dataclasses look their module up by name
+    folder = os.path.dirname(os.path.abspath(file))
+    if folder not in sys.path:  # for the files beside it, which must not hide installed modules
+        sys.path.append(folder)
     spec.loader.exec_module(module)
     if not hasattr(module, name):
         raise AttributeError(f"{file} does not define {name!r}")  # Python would print the generated module name

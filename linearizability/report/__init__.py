@@ -25,7 +25,7 @@ __all__ = ["contradiction_text", "write_report"]
 
 
 def write_report(
-    target: Path,
+    target: Path | str,
     model: Model[Any],
     history: History,
     result: Result,
@@ -42,7 +42,7 @@ def write_report(
     from linearizability.report.html_document import write_atomically
 
     model = with_recorded_keys(model, (*history.operations, *history.failed))
-    write_atomically(target, page.render(model, history, result, command, notes=notes))
+    write_atomically(Path(target), page.render(model, history, result, command, notes=notes))
 
 
 def contradiction_text(model: Model[Any], history: History, result: Result) -> list[str]:

@@ -73,14 +73,16 @@ def render(
         contradiction(model, view, result, command),
         suspect(model, result),
         examples(model, view, result, violations, parts),
-        section("timeline", "Timeline", sections.timeline(view, logs, has_core)),
+        section("timeline", "Timeline", sections.timeline(view, logs, has_core, has_suspect=bool(result.suspect))),
         partitions(model, result),
         section("operations", "Operations", sections.operations_table(view)),
         section("faults", "Faults", sections.faults_table(view)) if view.faults else "",
         section("reading", "Legend", sections.legend(view, logs, has_core)),
     ]
     name = view.name
-    data = pack(view, [op.index for op in result.core], logs)
+    data = pack(view, [op.index for op in ([result.suspect] if result.suspect else result.core)], logs)
+    if result.suspect is not None:
+        data["mark"] = "suspect"
     page_title = f"{result.verdict} – {name} – {result.model}"
     brand = f"{(result.guarantee or 'linearizability').capitalize()}, {name} as {result.model}"
     footer = f"Generated from {escaped(name)} and its verdict."

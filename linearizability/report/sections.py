@@ -194,7 +194,7 @@ def _strips(view: HistoryView, start: int, end: int) -> list[Strip]:
     return [strip for strip in strips if strip.start <= end and strip.end >= start]
 
 
-def timeline(view: HistoryView, logs: Sequence[LogPlot], has_core: bool) -> str:
+def timeline(view: HistoryView, logs: Sequence[LogPlot], has_core: bool, *, has_suspect: bool = False) -> str:
     """Return the HTML controls and canvases of the charts, including a plot of the length of each of ``logs``."""
     if not view.operations:
         return note("No operation was recorded.")
@@ -208,6 +208,7 @@ def timeline(view: HistoryView, logs: Sequence[LogPlot], has_core: bool) -> str:
     bars = "".join(f'<span class="nowrap">{symbols.bar(o)}{o.value}</span>' for o in outcomes)
     period = "second" if view.clock.tick_ns else f"1,000 {view.clock.unit}s"
 
+    marked = "suspect" if has_suspect else "contradiction"
     log_plot = ""
     if logs:
         crossing_key = CROSSING_KEY if any(plot.crosses for plot in logs) else ""
@@ -221,7 +222,7 @@ def timeline(view: HistoryView, logs: Sequence[LogPlot], has_core: bool) -> str:
         groups=_options(view.groups),
         lanes=_options(view.lanes),
         search_hint=escaped(view.search_hint),
-        jump='<button type="button" id="to-core">contradiction</button>' if has_core else "",
+        jump=f'<button type="button" id="to-core">{marked}</button>' if has_core or has_suspect else "",
         shapes=f'{shapes}<span class="soft">color: kind, as in the filter above</span>',
         quantiles="".join(
             f'<span class="nowrap">{symbols.line(width, dashes)}{name}</span>' for name, width, dashes in QUANTILE_LINES

@@ -183,8 +183,8 @@ def test_a_model_that_crashes_is_unknown(run: Run, tmp_path: Path, monkeypatch: 
     monkeypatch.setitem(models.BUILT_IN, "crashing", Crashing)
     outcome = run(history(tmp_path, 2), "--model", "crashing", "--json")
     assert outcome.exit_code == 3
-    assert (
-        only_object(outcome)["reason"] == "the model 'crashing' failed on this history: ZeroDivisionError: oh (in step)"
+    assert only_object(outcome)["reason"].startswith(
+        "the model 'crashing' failed on this history: ZeroDivisionError: oh (in step, line "
     )
     assert "Traceback" not in outcome.output
 

@@ -67,7 +67,7 @@ def write_in_place(self, state, input, output):
 @pytest.mark.parametrize("engine", ["just-in-time", "wing-gong-lowe"])
 @pytest.mark.parametrize("create", [Cell, SlottedCell, HashedCell, lambda: (Cell(),)])
 def test_a_state_that_changes_in_place_is_an_error(create, engine):
-    with pytest.raises(ModelError, match=r"the step of model 'Own' changed its state.* in place"):
+    with pytest.raises(ModelError, match=r"the step of model 'Own' .* in place"):
         check(register(init=lambda self: create(), step=write_in_place), STALE, engine=engine)
 
 
@@ -116,6 +116,45 @@ def test_an_object_that_only_caches_is_a_good_state(cell):
     assert [(result.verdict, result.warnings) for result in results] == [("valid", ()), ("invalid", ())]
 
 
+def test_a_change_by_a_lost_call_is_noticed():
+    with pytest.raises(ModelError, match="changed its state, of type Cell"):
+        check(register(init=lambda self: Cell(), step=write_in_place), LOST[1:])
+
+
+def test_a_state_that_remembers_its_successors_keeps_its_verdicts():
+    initial = LazyCell(None)
+
+    def step(self, state, input, output):
+        if input[0] == "write":
+            return [vars(state).setdefault(f"after {input[1]}", LazyCell(input[1]))]
+        return [state] * (state.given == output)
+
+    model = register(init=lambda self: initial, step=step)
+    assert [check(model, operations).verdict for operations in (REORDERED, STALE)] == ["valid", "invalid"]
+
+
+def test_an_equality_that_omits_a_field_is_an_error():
+    same = type("Same", (LazyCell,), {"__eq__": lambda *_: True, "__hash__": lambda _: 0})
+
+    def step(self, state, input, output):
+        return [same(input[1])] if input[0] == "write" else [state] * (state.given == output)
+
+    with pytest.raises(ModelError, match="compare all of it"):
+        check(register(init=lambda self: same(None), step=step), [STALE[0], STALE[2]])
+
+
+@pytest.mark.parametrize(
+    ("methods", "warning"),
+    [
+        ({"init": lambda self: (1, (2,))}, "a list never equals a tuple"),
+        ({"Partition": lambda *_: []}, "Name it partition"),
+        ({"partition": lambda self, given: {0: [replace(op, ret=99) for op in given]}}, "changes the times"),
+    ],
+)
+def test_a_likely_slip_gets_a_warning(methods, warning):
+    assert warning in check(register(**methods), sequential([("read", None, [1, [2]])])).warnings[0]
+
+
 def is_read(self, input):
     return input[0] == "read"
 
@@ -130,11 +169,14 @@ def test_the_hook_that_rules_out_a_valid_order_is_named():
     model = register(is_read_only=is_read, leads_to=lambda *_: None, may_rescue=lambda *_: False)
     with pytest.raises(ModelError, match="but its leads_to or may_rescue ruled"):
         check(model, [*writes, Operation(9, 9, 20, 30, ("read", None), 0)])
+    with pytest.raises(ModelError, match="but its leads_to or may_rescue ruled"):  # it would blame the correct read
+        check(model, [*writes, Operation(8, 8, 12, 13, ("read", None), 5), Operation(9, 9, 20, 30, ("read", None), 7)])
 
 
 def test_a_step_that_forgets_lost_replies_gets_a_warning():
     model = register(step=lambda *given: [] if given[3] is UNKNOWN else Register.step(*given))
     assert "if its output is UNKNOWN" in check(model, LOST).warnings[0]
+    assert "whose output is UNKNOWN" in check(model, LOST[1:]).warnings[0]
     assert not check(model, STALE).warnings
     assert not check(Register(), [*LOST[:2], replace(LOST[2], output=3)]).warnings
 
@@ -186,4 +228,4 @@ class Failing(Register):
 def test_the_command_names_the_method_that_raised(run, tmp_path):
     done = run(history(tmp_path, 2), "--model", f"{__name__}:Failing")
     assert done.exit_code == 3
-    assert "(in is_read_only)" in done.output
+    assert "(in is_read_only, line " in done.output

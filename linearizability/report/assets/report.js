@@ -25,7 +25,7 @@ function describe(i) {
   facts.push(`process ${columns.process[i]}`);
   if (columns.txn?.[i]) facts.push(`transaction ${columns.txn[i]}`);
   if (timeOfDay(call[i])) facts.push(`log time ${timeOfDay(call[i])}`);
-  const core = isCore[i] ? " · part of the contradiction" : "";
+  const core = isCore[i] ? ` · ${data.mark ?? "part of the contradiction"}` : "";
   return [
     element("div", "head", `#${columns.index[i]} · ${data.lanes[lane[i]]} · ${data.kinds[kind[i]]} · ${data.outcomes[outcome[i]]}${core}`),
     element("div", "", columns.request[i]),
