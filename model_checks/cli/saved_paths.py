@@ -7,6 +7,7 @@ import shlex
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stdout
+from dataclasses import replace
 from pathlib import Path as File
 from typing import Annotated, Any, Literal
 
@@ -23,6 +24,7 @@ from model_checks.counterexamples.disabled_actions import explain_action, vocabu
 from model_checks.counterexamples.notation import NotationError, action_text, fields_of, text_of
 from model_checks.counterexamples.page import render
 from model_checks.counterexamples.path_file import MODEL_FILE, PathFileError, dumps, read
+from model_checks.counterexamples.property_results import Outcome
 from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.counterexamples.text import as_text, headlines
 from model_checks.explorer.result import Path, to_behavior
@@ -147,6 +149,9 @@ def report_counterexample(
     A write error does not suppress the text, because the search may have taken hours.
     """
     trace = build_trace(model.specification, model.constants, path, model.profile)
+    # The search says which goals were reached. That this one path misses a goal would seem to contradict it.
+    trace = replace(trace, statuses=tuple(each for each in trace.statuses if each.outcome is not Outcome.NOT_REACHED))
+
     lines = as_text(trace).splitlines()
     contents = dumps(model, path)
     problems = []

@@ -93,7 +93,8 @@ def _step_lines(step: Step) -> Iterator[str]:
 
 def status_text(status: Status) -> str:
     """Format a property's status as ``always     MutualExclusion: violated at step 5``."""
-    return f"{status.kind:<10} {status.checked.name}: {status.outcome}{status_when(status)}"
+    when = " on this path" if status.outcome is Outcome.NOT_REACHED else status_when(status)
+    return f"{status.kind:<10} {status.checked.name}: {status.outcome}{when}"
 
 
 def status_when(status: Status) -> str:

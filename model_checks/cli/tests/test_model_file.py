@@ -170,3 +170,12 @@ def test_workers_share_a_files_states_and_report_its_errors():
     assert "2 22 2 Tank(level=20)" in printed
     assert "must return a bool" in printed
     assert "ZeroDivisionError" in printed
+
+
+@pytest.mark.parametrize("level", [3, 4])
+def test_goal_that_only_the_shown_path_misses_is_not_called_unreached(level):
+    goal = f"def properties(c): return [Sometimes('full', '', lambda c, tank: tank.level == {level})]"
+    result = check(TANK + goal, "--html page.html")
+    assert result.exit_code == 0
+    assert "reached: full" in result.stdout
+    assert "not reached" not in result.stdout + Path("page.html").read_text()
