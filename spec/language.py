@@ -103,13 +103,18 @@ def _any_step(constants: Any, state: Any, action: Any) -> bool:
     return True
 
 
+def _no_class(constants: Any, action: Any) -> None:
+    return None
+
+
 class Eventually(NamedTuple):
     """A liveness property: whenever ``after(constants, state)`` holds, ``holds(constants, state)`` holds then or later,
-    in every behavior that is weakly fair to each class of ``fair``.
+    in every behavior that is weakly fair to each class of ``fair``, and strongly fair to each of ``strongly_fair``.
 
     ``fair(constants, action)`` is the fairness class of an action, or None if the action need never happen (a crash,
     the loss of a message). Weak fairness (Lamport): if an action of a class stays enabled, an action of that class is
-    taken at some time.
+    taken at some time. ``strongly_fair`` has the same form and classes of its own. Strong fairness: if a class is
+    enabled again and again, even with interruptions, it is taken again and again (delivery over a lossy link).
 
     A behavior that exceeds a bound while it waits leaves the property undecided. Two fields state what is assumed of
     the environment during the wait. An action for which ``assumes(constants, state, action)`` is false counts as not
@@ -124,6 +129,7 @@ class Eventually(NamedTuple):
     fair: Callable[[Any, Any], Hashable | None]
     assumes: Callable[[Any, Any, Any], bool] = _any_step
     capacities: tuple[str, ...] = ()
+    strongly_fair: Callable[[Any, Any], Hashable | None] = _no_class
 
 
 Property: TypeAlias = (

@@ -7,7 +7,7 @@ the loop is fair. On a finite path such a property is satisfied or open.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from enum import StrEnum
 from inspect import unwrap
 from itertools import combinations
@@ -109,23 +109,29 @@ def _liveness(specification: Any, constants: Any, checked: Eventually, path: Beh
     loop = zip(path.states[path.loop :], path.actions[path.loop :], strict=False)
     if not all(checked.assumes(constants, state, action) for state, action in loop):
         return Status(checked, Outcome.OPEN, required_since)
-    is_fair = _is_weakly_fair(specification, constants, checked, path)
+    is_fair = _is_fair(specification, constants, checked, path)
     return Status(checked, Outcome.VIOLATED if is_fair else Outcome.OPEN, required_since)
 
 
-def _is_weakly_fair(specification: Any, constants: Any, checked: Eventually, path: Behavior) -> bool:
-    """Return whether each fairness class is taken, or somewhere disabled, in the loop of a path."""
+def _is_fair(specification: Any, constants: Any, checked: Eventually, path: Behavior) -> bool:
+    """Return whether a loop takes each weak class that it always enables, and each strong one that it ever enables."""
 
-    def enabled_in(state: Any) -> set[Any]:
-        return {
-            checked.fair(constants, action)
+    def neglected_in(state: Any, class_of: Callable[[Any, Any], Any]) -> set[Any]:
+        enabled = {
+            class_of(constants, action)
             for action in specification.actions(constants, state)
             if checked.assumes(constants, state, action) and specification.step(constants, state, action) != state
         }
+        return enabled - {None} - taken[class_of]
 
-    taken = {checked.fair(constants, action) for action in path.actions[path.loop :]}
-    always_enabled = set.intersection(*map(enabled_in, path.states[path.loop :]))
-    return always_enabled - {None} <= taken
+    states = path.states[path.loop :]
+    taken = {
+        class_of: {class_of(constants, action) for action in path.actions[path.loop :]}
+        for class_of in (checked.fair, checked.strongly_fair)
+    }
+    if any(neglected_in(state, checked.strongly_fair) for state in states):
+        return False
+    return not set.intersection(*(neglected_in(state, checked.fair) for state in states))
 
 
 def violations(statuses: Sequence[Status]) -> list[Status]:

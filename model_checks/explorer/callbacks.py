@@ -52,6 +52,7 @@ def _strict(property_: Property) -> Property:
         after=_predicate(f"`after` of {subject}", property_.after),
         assumes=_predicate(f"`assumes` of {subject}", property_.assumes),
         fair=_fairness(f"`fair` of {subject}", property_.fair),
+        strongly_fair=_fairness(f"`strongly_fair` of {subject}", property_.strongly_fair),
     )
 
 

@@ -1,12 +1,13 @@
 """Checks liveness properties by searching for a fair cycle that never reaches the required state.
 
-``Eventually`` requires that in every weakly fair behavior, ``after`` leads to ``holds``. A counterexample reaches a
-state where ``after`` is true and continues, with ``holds`` false throughout, into a fair cycle. A cycle is fair if each
-fairness class is either disabled in one of its states or taken by one of its steps.
+``Eventually`` requires that in every fair behavior, ``after`` leads to ``holds``. A counterexample reaches a state
+where ``after`` is true and continues, with ``holds`` false throughout, into a fair cycle. A cycle is fair if it takes
+each weak class that is enabled in all of its states, and each strong class that is enabled in any.
 
 The graph of these states is split into strongly connected components. One round trip can cover all states and steps of
-a component, so it has a fair cycle exactly if it is fair as a whole. Subsets need no check: a class that is always
-enabled and never taken in a component is so in every subset.
+a component. A weak class that is always enabled and never taken in a component is so in every subset, which rules the
+component out. A strong class that is never taken rules out only the states that enable it, and the rest is split again.
+That happens at most once per strong class on the way to any state.
 
 As in TLA+, an action that changes nothing is not *enabled*, and a behavior may stutter: a single state with no enabled
 class is a fair cycle. A step out of the bounds, or to a state that an interrupted search did not visit, counts as
@@ -24,6 +25,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Collection, Hashable, Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import NamedTuple
 
 from model_checks.explorer.limits import Clock
@@ -33,12 +35,28 @@ from model_checks.explorer.transition_system import Key, System, canonical_bytes
 from spec.language import Eventually
 
 
+class FairnessClass(NamedTuple):
+    """A set of actions that a behavior must not neglect forever."""
+
+    name: Hashable
+    is_strong: bool
+
+
+Classes = frozenset[FairnessClass]
+
+
+@lru_cache(maxsize=4096)  # so that edges share their sets
+def _classes(weak: Hashable | None, strong: Hashable | None) -> Classes:
+    both = (FairnessClass(weak, is_strong=False), FairnessClass(strong, is_strong=True))
+    return frozenset(each for each in both if each.name is not None)
+
+
 class Edge(NamedTuple):
-    """A step in the liveness graph. ``fair`` names the set of actions, if any, whose weak fairness it satisfies."""
+    """A step in the liveness graph. ``fair`` has the classes whose fairness it satisfies."""
 
     action: Action
     target: int
-    fair: Hashable | None
+    fair: Classes
 
 
 @dataclass(slots=True)
@@ -47,8 +65,8 @@ class Node:
 
     key: Key
     edges: list[Edge] = field(default_factory=list)  # to other such states
-    enabled: set[Hashable] = field(default_factory=set)  # classes with an action that changes something
-    cut: set[tuple[str, Hashable | None]] = field(default_factory=set)  # steps out of the bounds: (bound, class)
+    enabled: set[FairnessClass] = field(default_factory=set)  # classes with an action that changes something
+    cut: set[tuple[str, Classes]] = field(default_factory=set)  # steps out of the bounds: (bound, classes)
 
 
 class Graph:
@@ -92,11 +110,10 @@ class Graph:
             for action, after, bound in system.steps(node.key):
                 if after == node.key or not property_.assumes(constants, state, action):
                     continue
-                fair = property_.fair(constants, action)
+                fair = _classes(property_.fair(constants, action), property_.strongly_fair(constants, action))
                 if bound is not None:
                     node.cut.add((bound, fair))
-                if fair is not None:
-                    node.enabled.add(fair)
+                node.enabled |= fair
 
                 if after not in visited:  # or None, outside the bounds
                     continue
@@ -111,7 +128,7 @@ class Graph:
 
     def fair_component(self) -> list[int] | None:
         """Return a strongly connected component that has a fair cycle (chosen deterministically), or None."""
-        found = [component for component in components(self.nodes) if self._is_fair(component)]
+        found = self._fair_components(counts_attempts=False)
         return min(found, key=lambda component: min(map(self._encoding, component)), default=None)
 
     def why_undecided(self) -> str | None:
@@ -119,19 +136,36 @@ class Graph:
         if not self._is_required:
             return "its premise is never true"
         bounds = {bound for node in self.nodes for bound, _ in node.cut if bound not in self._property.capacities}
-        for component in components(self.nodes):
-            cut = {step for n in component for step in self.nodes[n].cut}
-            if cut and self._is_fair(component, attempted={fair for _, fair in cut}):
-                bounds.update(bound for bound, fair in cut if fair is not None)
+        for component in self._fair_components(counts_attempts=True):
+            bounds.update(bound for n in component for bound, fair in self.nodes[n].cut if fair)
         if not bounds:
             return None
         return f"a behavior is still waiting when it ends at the bound {', '.join(sorted(map(str, bounds)))}"
 
-    def _is_fair(self, component: Sequence[int], attempted: Collection[Hashable] = ()) -> bool:
+    def _fair_components(self, *, counts_attempts: bool) -> Iterator[list[int]]:
+        """Yield the largest sets of states with a fair round trip. An *attempt* is a step out of the bounds."""
+        nodes = self.nodes
+        regions: list[Collection[int]] = [range(len(nodes))]
+        while regions:
+            for component in components(nodes, regions.pop()):
+                neglected = self._neglected(component, counts_attempts)
+                remaining = {n for n in component if neglected.isdisjoint(nodes[n].enabled)}
+                if not neglected:
+                    yield component
+                elif remaining:
+                    regions.append(remaining)
+
+    def _neglected(self, component: Sequence[int], counts_attempts: bool) -> set[FairnessClass]:
+        """Return the classes to which a round trip over all steps of a component is unfair."""
         inside = set(component)
-        always = set.intersection(*(self.nodes[n].enabled for n in component))
-        taken = {edge.fair for n in component for edge in self.nodes[n].edges if edge.target in inside}
-        return always <= taken.union(attempted)
+        nodes = [self.nodes[n] for n in component]
+        required = set.intersection(*(node.enabled for node in nodes))
+        required.update(fair for node in nodes for fair in node.enabled if fair.is_strong)
+
+        taken = {edge.fair for node in nodes for edge in node.edges if edge.target in inside}
+        if counts_attempts:
+            taken.update(fair for node in nodes for _, fair in node.cut)
+        return required.difference(*taken)
 
     def _encoding(self, n: int) -> bytes:
         return canonical_bytes(self._system.decode(self.nodes[n].key))
@@ -142,12 +176,12 @@ class Graph:
         start, steps = self._shortest_path(sorted(self.starts, key=self._encoding), inside, None)
         entry = steps[-1].target if steps else start
 
-        # For each fairness class, the cycle passes a state in which it is disabled, or takes one of its steps.
+        # The cycle takes a step of each class. For a weak class, it may pass a state that disables it instead.
         cycle: list[Edge] = []
         at = entry
         for fair in sorted(set.union(*(self.nodes[n].enabled for n in component)), key=canonical_bytes):
-            disabled_in = {n for n in component if fair not in self.nodes[n].enabled}
-            if disabled_in & {entry, *(e.target for e in cycle)} or any(e.fair == fair for e in cycle):
+            disabled_in = {n for n in component if not fair.is_strong and fair not in self.nodes[n].enabled}
+            if disabled_in & {entry, *(e.target for e in cycle)} or any(fair in e.fair for e in cycle):
                 continue
             class_edges = self._edges_of_class(fair, inside)
             cycle += self._shortest_path([at], disabled_in or set(class_edges), inside)[1]
@@ -159,12 +193,12 @@ class Graph:
             cycle += self._shortest_path([at], {entry}, inside)[1]
         return self.nodes[start].key, steps, cycle
 
-    def _edges_of_class(self, fair: object, inside: set[int]) -> dict[int, Edge]:
+    def _edges_of_class(self, fair: FairnessClass, inside: set[int]) -> dict[int, Edge]:
         """Return, by state, the first step of a fairness class that stays inside a component."""
         edges: dict[int, Edge] = {}
         for number in inside:
             for edge in self.nodes[number].edges:
-                if edge.fair == fair and edge.target in inside:
+                if fair in edge.fair and edge.target in inside:
                     edges.setdefault(number, edge)
         return edges
 
@@ -187,13 +221,13 @@ class Graph:
         raise AssertionError("the component is unreachable or not strongly connected")
 
 
-def components(nodes: Sequence[Node]) -> Iterator[list[int]]:
-    """Yield the strongly connected components, including single states (Tarjan 1972, without recursion)."""
+def components(nodes: Sequence[Node], region: Collection[int]) -> Iterator[list[int]]:
+    """Yield the strongly connected components of a region, including single states (Tarjan 1972, no recursion)."""
     index: dict[int, int] = {}
     low: dict[int, int] = {}
     stack: dict[int, None] = {}  # a dict, for fast membership tests
 
-    for root in range(len(nodes)):
+    for root in region:
         if root in index:
             continue
         work: list[tuple[int, Iterator[Edge]]] = [(root, iter(nodes[root].edges))]
@@ -204,6 +238,8 @@ def components(nodes: Sequence[Node]) -> Iterator[list[int]]:
             n, edges = work[-1]
             for edge in edges:
                 target = edge.target
+                if target not in region:
+                    continue
                 if target not in index:
                     index[target] = low[target] = len(index)
                     stack[target] = None

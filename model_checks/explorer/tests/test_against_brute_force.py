@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import random
+from collections import Counter
 from itertools import combinations
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from model_checks.counterexamples.property_results import Outcome, evaluate_properties
 from model_checks.explorer.explore import Search, explore
 from model_checks.explorer.limits import Limits
-from model_checks.explorer.result import Verdict
+from model_checks.explorer.result import Verdict, to_behavior
 from model_checks.explorer.tests.toys import Walk, replays
 from spec.language import Always, Eventually
 
@@ -39,16 +42,17 @@ def reachable(edges: Edges, starts: set[int], inside: set[int]) -> set[int]:
     return found
 
 
-def is_fair(edges: Edges, cycle: set[int]) -> bool:
+def is_fair(edges: Edges, cycle: set[int], strong: str) -> bool:
     for fair in ("a", "b"):
         enabled = [any(name == fair and target != n for name, target in edges.get(n, ())) for n in cycle]
         taken = any(name == fair and t in cycle and t != n for n in cycle for name, t in edges.get(n, ()))
-        if all(enabled) and not taken:
+        is_required = any(enabled) if fair in strong else all(enabled)
+        if is_required and not taken:
             return False
     return True
 
 
-def broken_by(edges: Edges, goal: int, premise: int) -> bool:
+def broken_by(edges: Edges, goal: int, premise: int, strong: str = "") -> bool:
     """Whether some fair cycle avoids the goal and can be reached from the premise without it: by trying all sets."""
     everything = set(range(STATES))
     starts = ({premise} & reachable(edges, {0}, everything)) - {goal}
@@ -56,7 +60,7 @@ def broken_by(edges: Edges, goal: int, premise: int) -> bool:
     for size in range(1, len(candidates) + 1):
         for chosen in combinations(sorted(candidates), size):
             cycle = set(chosen)
-            if all(reachable(edges, {n}, cycle) == cycle for n in cycle) and is_fair(edges, cycle):
+            if all(reachable(edges, {n}, cycle) == cycle for n in cycle) and is_fair(edges, cycle, strong):
                 return True
     return False
 
@@ -86,6 +90,47 @@ def test_liveness_verdicts_match_brute_force(edges: Edges, goal: int, premise: i
         for fair in ("a", "b"):
             off = any(all(name != fair or t == n for name, t in edges.get(n, ())) for n in inside)  # type: ignore[call-overload]
             assert off or any(a is not None and a.name == fair for a in path.actions[path.loop :])  # type: ignore[attr-defined]
+
+
+def reaches_last_state(strong: str) -> Eventually:
+    return Eventually(
+        "Goal",
+        "",
+        after=lambda c, state: state == 0,
+        holds=lambda c, state: state == STATES - 1,
+        fair=lambda c, action: action.name not in ("idle", *strong) and action.name,
+        strongly_fair=lambda c, action: action.name in strong and action.name,
+    )
+
+
+@pytest.mark.parametrize("strong", ["a", "ab"])
+def test_strong_fairness_matches_brute_force(strong: str) -> None:
+    steps = [(name, target) for name in ("a", "b", "idle") for target in range(STATES)]
+    cases: Counter[tuple[bool, bool]] = Counter()
+    for seed in range(600):
+        rng = random.Random(seed)
+        edges = {n: tuple(rng.sample(steps, rng.randint(2, 4))) for n in range(STATES)}
+        walk = Walk(edges, judged=(reaches_last_state(strong),))
+        is_broken = broken_by(edges, STATES - 1, 0, strong)
+
+        result = explore(walk, None)
+        assert result.verdict is (Verdict.INVALID if is_broken else Verdict.VALID), seed
+        if result.path is not None:
+            assert replays(walk, None, result.path)
+            assert evaluate_properties(walk, None, to_behavior(result.path))[0].outcome is Outcome.VIOLATED, seed
+
+        weak_path = explore(walk, None, properties=(reaches_last_state(""),)).path
+        if weak_path is not None and not is_broken:
+            assert evaluate_properties(walk, None, to_behavior(weak_path))[0].outcome is Outcome.OPEN, seed
+        cases[weak_path is not None, is_broken] += 1
+    assert min(cases[True, True], cases[True, False], cases[False, False]) >= 10
+
+
+@pytest.mark.parametrize("capacities", [(), ("fence",)])
+def test_strongly_fair_step_out_of_the_bounds_leaves_the_property_undecided(capacities: tuple[str, ...]) -> None:
+    promise = reaches_last_state("a")._replace(capacities=capacities)
+    walk = Walk({0: (("b", 1),), 1: (("b", 0), ("a", 9))}, judged=(promise,), fence=8)
+    assert explore(walk, None).verdict is Verdict.UNKNOWN
 
 
 @pytest.mark.parametrize("search", ["breadth-first", "depth-first", "bounded memory"])
