@@ -11,8 +11,12 @@ import typer
 from linearizability.display.ci_report import JUNIT_HELP, MARKDOWN_HELP, CheckResult, write_ci_reports
 from linearizability.verdict import Verdict
 
-INPUT_SUFFIXES = (".py", ".jsonl")
+INPUT_SUFFIXES = (".py", ".jsonl", ".ndjson", ".gz")
 """Models and traces. One becomes the report's path if that is left out, as in ``model check --junit bank.py``."""
+
+
+def would_overwrite_input(report: Path) -> bool:
+    return report.suffix in INPUT_SUFFIXES and os.path.exists(report)
 
 
 def _reset_report(context: typer.Context, option: typer.CallbackParam, path: Path | None) -> Path | None:
@@ -22,7 +26,7 @@ def _reset_report(context: typer.Context, option: typer.CallbackParam, path: Pat
     """
     if path is None:
         return None
-    if path.suffix in INPUT_SUFFIXES and os.path.exists(path):
+    if would_overwrite_input(path):
         raise typer.BadParameter(f"the report would overwrite {path}; give it a path of its own")
 
     command = context.command_path

@@ -24,7 +24,7 @@ def on_free_ports(page):
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("chat/", "histories/", "embedding/", "models")
+@pytest.mark.nightly_except("chat/", "histories/", "embedding/", "models", "own_protocol")
 @pytest.mark.parametrize("name", [page.relative_to(DOCS).as_posix() for page in PAGES if page != FAULTS_TUTORIAL])
 def test_commands_print_what_the_page_shows(name, installation, tmp_path):
     page = (DOCS / name).read_text("utf-8")

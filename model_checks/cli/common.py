@@ -22,7 +22,8 @@ from typing import Literal
 import typer
 
 from impl.cli.arguments import given_arguments
-from linearizability.display.ci_report import CheckResult, write_ci_reports
+from impl.cli.portable_paths import portable
+from linearizability.display.ci_report import CheckResult, overall_verdict, write_ci_reports
 from linearizability.display.output import OutputLost, writing_to
 from linearizability.verdict import EXIT_CODES, ExitCode, Verdict
 
@@ -70,27 +71,39 @@ class CiReports:
 
     def __init__(self, context: typer.Context, junit: File | None, markdown: File | None) -> None:
         self._context = context
+        self._name = f"model {context.command.name}"
         self._junit = junit
         self._markdown = markdown
         self._started_s = time.monotonic()
 
     def conclude(self, verdict: str, lines: Sequence[str]) -> int:
         """Write the reports and return the exit code. The first of ``lines`` is the reason for the verdict."""
-        name = f"model {self._context.command.name}"
-        arguments = given_arguments(self._context, without=("--json", "--junit", "--markdown"))
         result = CheckResult(
-            name=name,
+            name=self._name,
             verdict=Verdict(verdict),
             seconds=time.monotonic() - self._started_s,
-            command=shlex.join(["telegraft", *name.split(), *arguments]),
+            command=self.command(),
             reason=lines[0].removeprefix(f"{verdict}: "),
             details="\n".join(lines[1:]),
         )
+        return self.conclude_all([result])
 
-        errors = write_ci_reports(f"telegraft {name}", [result], junit=self._junit, markdown=self._markdown)
+    def conclude_all(self, results: Sequence[CheckResult], notes: Sequence[str] = ()) -> int:
+        """Write the reports of several checks and return the exit code."""
+        title = f"telegraft {self._name}"
+        errors = write_ci_reports(title, results, junit=self._junit, markdown=self._markdown, notes=notes)
         for message in errors:
             print_error(f"telegraft: {message}")
-        return ExitCode.USAGE if errors else EXIT_CODES[result.verdict]
+        return ExitCode.USAGE if errors else EXIT_CODES[overall_verdict(results)]
+
+    def command(self, only: File | None = None) -> str:
+        """Return the command line that repeats the check, if wanted for ``only`` one of its ``files``."""
+        words = ["telegraft", *self._name.split()]
+        omitted = ["--json", "--junit", "--markdown"]
+        if only is not None:
+            words.append(portable(only))
+            omitted += ["files", "--html"]
+        return shlex.join([*words, *given_arguments(self._context, without=omitted)])
 
 
 def parse_size(size: str) -> Literal["ci", "deep"]:

@@ -16,6 +16,8 @@ from impl.runtime.extras import missing_extra
 from linearizability.display.closing_lines import with_closing_lines
 from model_checks.ci_options import Junit, Markdown
 from model_checks.cli.common import CiReports, CommandError, parse_size, print_list, status_line
+from model_checks.cli.program_logs import check_logs
+from model_checks.cli.saved_paths import ModelOption
 from model_checks.contracts.contract import NoSuchContract, all_contracts, find_contract
 from model_checks.contracts.run import (
     BUDGET_S,
@@ -89,33 +91,49 @@ def trace_command(
     files: Annotated[
         list[Path],
         typer.Argument(
-            metavar="FILES...", help="The trace of each node (*.jsonl), or a run folder.", show_default=False
+            metavar="FILES...",
+            help="The trace of each node (*.jsonl), or a run folder. With --model: one log per run, or their folder.",
+            show_default=False,
         ),
     ],
     as_json: JsonOption = False,
     junit: Junit = None,
     markdown: Markdown = None,
+    source: ModelOption = None,
+    constants: Annotated[
+        str | None, typer.Option("--constants", metavar="VALUE", help="With --model: replace its CONSTANTS.")
+    ] = None,
+    page: Annotated[Path | None, typer.Option("--html", help="With --model: also write the result as HTML.")] = None,
 ) -> None:
-    """Check traces of real nodes against the specification.
+    """Check traces of real nodes against the specification, or your program's logs against your model.
 
     Nodes record with `telegraft demo --trace`, `telegraft harness run --trace`, `telegraft cluster up --trace`, or the
     key `trace_file` of their configuration.
+
+    Your program logs one JSON line per step, such as `{"action": "Tell(2)"}`. See
+    `telegraft manual conformance/program_logs`.
 
     Exit code: 0 valid, 1 invalid, 2 unreadable, 3 unknown.
 
     Examples:
         telegraft model trace runs/latest
         telegraft model trace node-1.jsonl node-2.jsonl node-3.jsonl
+        telegraft model trace steps.jsonl --model commit.py --html report.html
     """
+    ci_reports = CiReports(context, junit, markdown)
+    if source is not None:
+        raise typer.Exit(check_logs(files, source, constants, page, ci_reports, as_json=as_json))
+    if constants is not None or page is not None:
+        raise CommandError("--constants and --html require --model")
+
     from model_checks.conformance.traces.reader import InvalidTraceFile
     from model_checks.conformance.traces.validation import validate
 
-    ci_reports = CiReports(context, junit, markdown)
     try:
         with status_line() as show:
             result = validate(files, lambda done, total: show(f"{done:,} of {total:,} records validated"))
     except InvalidTraceFile as error:
-        raise CommandError(str(error)) from None
+        raise CommandError(f"{error} (for a log of your own program, add --model)") from None
 
     lines = _trace_lines(result)
     exit_code = ci_reports.conclude(result.verdict, lines)

@@ -188,9 +188,9 @@ def running_model(source: File | None) -> Iterator[None]:
         raise CommandError(model_file.describe_error(source, error), ExitCode.UNKNOWN) from None
 
 
-def load_model(source: File) -> ModelInstance:
+def load_model(source: File, constants: str | None = None) -> ModelInstance:
     """Return the model in a user's file. Raises ``ExplorerError``."""
-    profile = model_file.load(source)
+    profile = model_file.load(source, constants)
     return ModelInstance(profile.name, profile.specification, profile.ci)
 
 

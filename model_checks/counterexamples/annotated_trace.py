@@ -15,7 +15,7 @@ from model_checks.counterexamples.notation import action_text
 from model_checks.counterexamples.property_results import Outcome, Status, evaluate_properties, violations
 from model_checks.counterexamples.spec_introspection import Narration
 from model_checks.counterexamples.state_diff import Change, difference
-from model_checks.explorer.result import Behavior, Path, to_behavior
+from model_checks.explorer.result import Behavior, Path, Verdict, to_behavior
 from spec.language import Eventually
 
 
@@ -54,6 +54,14 @@ class Step:
 
 
 @dataclass(frozen=True, slots=True)
+class Conclusion:
+    """The verdict of a check that concerns more than the path. The first of ``lines`` is its headline."""
+
+    verdict: Verdict
+    lines: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class Trace:
     """A path annotated with its steps, message lifetimes and property statuses."""
 
@@ -65,6 +73,8 @@ class Trace:
     lanes: tuple[tuple[Any, str], ...]  # id and name of each participant
     flights: tuple[Flight, ...]
     narration: Narration
+    origin: str = "initial state"  # what the first state is
+    conclusion: Conclusion | None = None  # shown in place of the violated properties
 
     @property
     def violated(self) -> list[Status]:

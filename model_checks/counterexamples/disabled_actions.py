@@ -68,22 +68,29 @@ def vocabulary_of(model: ModelInstance, states: Iterable[Any], actions: Iterable
 
 
 def actions_near_start(model: ModelInstance) -> list[Any]:
-    """Return the distinct actions enabled near the initial states, sorted by name and text.
+    """Return the distinct actions enabled near the initial states, sorted by name and text."""
+    return actions_near(model, model.specification.initial(model.constants), EXAMPLE_STATES)[0]
+
+
+def actions_near(model: ModelInstance, starts: Iterable[Any], max_states: int) -> tuple[list[Any], bool]:
+    """Return the distinct actions enabled near some states, and whether the search ended before ``max_states``.
 
     Actions are compared by text, because named tuples of different classes are equal if their fields are.
     """
     specification = model.specification
     constants = model.constants
-    queue = list(dict.fromkeys(specification.initial(constants)))
+    queue = list(dict.fromkeys(starts))
     seen = set(queue)
+    is_outside = any(specification.within(constants, state) is not None for state in queue)  # as a real program can be
     found: dict[str, Any] = {}
     for state in queue:  # grows while it is read
         for action in specification.actions(constants, state):
             found.setdefault(action_text(action), action)
-            if len(queue) >= EXAMPLE_STATES:
+            if len(queue) >= max_states:
                 continue
             after = specification.step(constants, state, action)
-            if after not in seen and specification.within(constants, after) is None:
+            if after not in seen and (is_outside or specification.within(constants, after) is None):
                 seen.add(after)
                 queue.append(after)
-    return [found[text] for text in sorted(found, key=lambda text: (action_name(found[text]), text))]
+    texts = sorted(found, key=lambda text: (action_name(found[text]), text))
+    return [found[text] for text in texts], len(queue) < max_states

@@ -71,7 +71,7 @@ def non_default_fields(value: Any) -> Mapping[str, Any] | None:
     fields = fields_of(value)
     if fields is None:
         return None
-    defaults = _defaults_of(type(value))
+    defaults = defaults_of(type(value))
     return {name: held for name, held in fields.items() if name not in defaults or defaults[name] != held}
 
 
@@ -84,11 +84,11 @@ def written_fields(value: Any) -> Mapping[str, Any] | None:
     optional = getattr(sys.modules.get(type(value).__module__), "OMITTED_IF_DEFAULT", None)
     if fields is None or optional is None:
         return fields
-    defaults = _defaults_of(type(value))
+    defaults = defaults_of(type(value))
     return {name: held for name, held in fields.items() if name not in optional or defaults[name] != held}
 
 
-def _defaults_of(kind: type) -> Mapping[str, Any]:
+def defaults_of(kind: type) -> Mapping[str, Any]:
     """Return the default values of a record class's fields."""
     defaults: Mapping[str, Any] | None = getattr(kind, "_field_defaults", None)
     if defaults is None:
@@ -160,7 +160,7 @@ def action_parameters(action: Any) -> dict[str, Any]:
     if fields is None:
         return {str(position): value for position, value in enumerate(_plain_parameters(action), 1)}
     held = _positional_field(fields)
-    defaults = _defaults_of(type(action)) if "name" in fields else {}
+    defaults = defaults_of(type(action)) if "name" in fields else {}
     found: dict[str, Any] = {}
     for name, value in fields.items():
         if name == held:
@@ -238,6 +238,13 @@ class Vocabulary:
         """Return the specification value that ``text`` denotes. Raises ``NotationError`` if the text is invalid."""
         return self._read(_parse(text), text)
 
+    def call(self, text: str) -> tuple[str, tuple[Any, ...], dict[str, Any]]:
+        """Return the name, positional arguments and named arguments in an action's text. Raises ``NotationError``."""
+        name, arguments = _parse_call(text)
+        positional = tuple(self._read(node, text) for parameter, node in arguments if parameter is None)
+        named = {parameter: self._read(node, text) for parameter, node in arguments if parameter is not None}
+        return name, positional, named
+
     def action(self, text: str) -> Any:
         """Parse an action, enabled or not. Raises ``NotationError`` for an unknown name or wrong parameters."""
         if len(text) > ACTION_MAX_CHARACTERS:
@@ -253,14 +260,14 @@ class Vocabulary:
         for position, (keyword_name, node) in enumerate(arguments):
             parameter = keyword_name or (parameters[position] if position < len(parameters) else None)
             if parameter is None or parameter not in parameters or parameter in values:
-                raise NotationError(_usage(example))
+                raise NotationError(usage_of(example))
             values[parameter] = self._read(node, text)
         if len(values) != len(parameters):
-            raise NotationError(_usage(example))
-        built = _with_parameters(example, [values[parameter] for parameter in parameters])
+            raise NotationError(usage_of(example))
+        built = with_parameters(example, [values[parameter] for parameter in parameters])
         for parameter in parameters:
             if parameter not in action_parameters(built):
-                raise NotationError(f"{_usage(example)}; {text_of(values[parameter])} stands for none")
+                raise NotationError(f"{usage_of(example)}; {text_of(values[parameter])} stands for none")
         return built
 
     def _shared_action_class(self, name: str) -> Any:
@@ -401,7 +408,7 @@ def _truncate(text: str) -> str:
     return text if len(text) <= QUOTED_MAX_CHARACTERS else text[: QUOTED_MAX_CHARACTERS - 3] + "..."
 
 
-def _with_parameters(example: Any, values: list[Any]) -> Any:
+def with_parameters(example: Any, values: list[Any]) -> Any:
     """Return a copy of the example action with other parameter values."""
     fields = fields_of(example)
     if fields is None:
@@ -440,7 +447,7 @@ def suggestion(word: str, known: Iterable[str]) -> str:
     return f"there are {', '.join(words) or 'none'}"
 
 
-def _usage(example: Any) -> str:
+def usage_of(example: Any) -> str:
     """Describe the parameters that the example action takes."""
     parameters = list(action_parameters(example))
     if not parameters:

@@ -13,6 +13,7 @@ from typing import Any
 from linearizability.report import html_document
 from linearizability.report.formatting import escaped
 from linearizability.report.html_document import block, document, sentence
+from linearizability.verdict import Verdict
 from model_checks.counterexamples.annotated_trace import Arrow, Step, Trace
 from model_checks.counterexamples.notation import brief_text, fields_of, non_default_fields, text_of
 from model_checks.counterexamples.path_file import MODEL_FILE
@@ -20,7 +21,7 @@ from model_checks.counterexamples.property_results import Outcome, Status
 from model_checks.counterexamples.sequence_diagram import draw
 from model_checks.counterexamples.spec_introspection import Narration
 from model_checks.counterexamples.state_diff import Change, ChangeKind
-from model_checks.counterexamples.text import as_text, ending, headlines, opening, status_when
+from model_checks.counterexamples.text import as_text, ending, opening, status_when
 from spec.language import Eventually
 
 HOW_TO_READ = (
@@ -29,6 +30,8 @@ HOW_TO_READ = (
     "a message still in flight at the end. The boxes on a lane show the server’s log where it changes and at the end: "
     "the term of each entry, filled if the server considers it committed."
 )
+
+_BANNER_CLASSES = {Verdict.VALID: "holds", Verdict.INVALID: "violated", Verdict.UNKNOWN: "undecided"}
 
 
 def asset(name: str) -> str:
@@ -53,7 +56,7 @@ def render(trace: Trace, path_file: str | None) -> str:
         text=block(as_text(trace)),
         file=path_file_section(path_file) if path_file is not None else "",
     )
-    title = f"{headlines(trace)[0]} – {trace.name} – Telegraft"
+    title = f"{opening(trace)[0]} – {trace.name} – Telegraft"
     brand = f"Telegraft, a behavior of {trace.name}"
     return document(title, brand, main, footer=HOW_TO_READ, style=style(), script=asset("trace.js"))
 
@@ -68,11 +71,16 @@ def banner(trace: Trace) -> str:
     """Return the HTML banner at the top of a trace page, which says which properties, if any, the trace violates."""
     first, *others = opening(trace)
     more = "".join(f"<p>{escaped(sentence(line))}</p>" for line in others)
-    return f'<div class="banner {"violated" if trace.violated else "holds"}"><h1>{escaped(first)}</h1>{more}</div>'
+    verdict = Verdict.INVALID if trace.violated else Verdict.VALID
+    if trace.conclusion is not None:
+        verdict = trace.conclusion.verdict
+    return f'<div class="banner {_BANNER_CLASSES[verdict]}"><h1>{escaped(first)}</h1>{more}</div>'
 
 
 def opening_step(trace: Trace) -> int:
     """Return the step to show first: the violating step, the last step for liveness, or step 1 if none violates."""
+    if trace.conclusion is not None:
+        return len(trace.steps)
     if not trace.violated:
         return min(1, len(trace.steps))
     first = trace.violated[0]
@@ -93,7 +101,7 @@ def steps(trace: Trace) -> str:
     """Return the initial state and every step as HTML articles."""
     first = state_tables(trace.narration, trace.path.states[0])
     parts = [
-        '<article class="step" id="step-0"><h3><span class="number">0</span> initial state</h3>'
+        f'<article class="step" id="step-0"><h3><span class="number">0</span> {escaped(trace.origin)}</h3>'
         f'<details class="state" open><summary>full state</summary>{first}</details></article>'
     ]
     parts += [article(trace, step) for step in trace.steps]

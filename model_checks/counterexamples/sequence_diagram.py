@@ -145,7 +145,7 @@ class Diagram:
 
     def _row(self, number: int, row: _Row) -> str:
         step = self._trace.steps[number - 1] if number else None
-        words = "initial state" if step is None else step.words
+        words = self._trace.origin if step is None else step.words
         if step is not None and len(words) > LABEL_COLUMNS:
             words = action_name(step.action)
         kind = "row broken" if step is not None and step.violated else "row"

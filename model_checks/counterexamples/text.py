@@ -23,15 +23,21 @@ def as_text(story: Trace) -> str:
         *opening(story),
         f"{story.name} with {constants_text(story.constants)}",
         "",
-        "  0  initial state",
-        *(INDENT + line for line in state_lines(story.path.states[0])),
+        *path_lines(story),
+        "",
+        *(status_text(status) for status in story.statuses),
     ]
+    return "\n".join(lines) + "\n"
+
+
+def path_lines(story: Trace) -> list[str]:
+    """Return the first state and the steps of a trace."""
+    lines = [f"  0  {story.origin}", *(INDENT + line for line in state_lines(story.path.states[0]))]
     for step in story.steps:
         lines += ["", f"{step.number:>3}  {step.headline()}", *(INDENT + line for line in _step_lines(step))]
     if ending(story):
         lines += ["", f"     {ending(story)}"]
-    lines += ["", *(status_text(status) for status in story.statuses)]
-    return "\n".join(lines) + "\n"
+    return lines
 
 
 def headlines(story: Trace) -> list[str]:
@@ -44,6 +50,8 @@ def headlines(story: Trace) -> list[str]:
 
 def opening(story: Trace) -> list[str]:
     """Return the first lines of a trace: one headline per violated property, each followed by its details."""
+    if story.conclusion is not None:
+        return list(story.conclusion.lines)
     if not story.violated:
         return headlines(story)
     return [line for status in story.violated for line in (_violation(status), *missed_lines(status))]

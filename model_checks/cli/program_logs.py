@@ -1,0 +1,72 @@
+"""``telegraft model trace --model``: checks the logs of a user's program, and writes the reports."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from pathlib import Path
+
+import typer
+
+from linearizability.display.ci_report import CheckResult
+from linearizability.display.closing_lines import with_closing_lines
+from linearizability.verdict import ExitCode, Verdict
+from model_checks.ci_options import would_overwrite_input
+from model_checks.cli.common import CiReports, CommandError, print_error, status_line, write_file
+from model_checks.cli.saved_paths import load_model, running_model
+from model_checks.conformance.program_logs import report
+from model_checks.conformance.program_logs.model import LogModel
+from model_checks.conformance.program_logs.reader import find_logs
+from model_checks.conformance.program_logs.validation import LogResult, validate
+from model_checks.counterexamples.page import render
+from model_checks.counterexamples.text import path_lines
+
+
+def check_logs(
+    files: Sequence[Path], source: Path, constants: str | None, page: Path | None, ci: CiReports, *, as_json: bool
+) -> int:
+    """Check each log as a run of its own, and return the exit code."""
+    if page is not None and (page in files or would_overwrite_input(page)):
+        raise CommandError(f"--html would overwrite {page}; give it a path of its own")
+
+    with running_model(source), status_line() as show:
+        model = LogModel(load_model(source, constants))
+        results = [validate(model, file, show) for file in find_logs(files)]
+        checks = {result.file: _check_result(model, result, ci) for result in results}
+        page_problem = "" if page is None else write_file(page, render(report.overall_trace(model, results), None))
+
+    coverage = report.coverage_lines(model, results)
+    exit_code = ci.conclude_all(list(checks.values()), coverage)
+    if as_json:
+        typer.echo(json.dumps(report.to_json(model, results)))
+
+    first = report.worst(results)
+    lines = [f"{first.verdict}: {report.overall_reason(results)}"]
+    if details := checks[first.file].details:
+        lines += [details, ""]
+    lines += [*report.other_failures(results), *coverage]
+    if not all(result.is_unusable for result in results):
+        typer.echo(with_closing_lines("\n".join(lines), None if page_problem else page), err=as_json)
+
+    problems = [report.located_reason(result) for result in results if result.is_unusable]
+    if page_problem:
+        problems.append(page_problem)
+    for problem in problems:
+        print_error(f"telegraft: {problem}")
+    return ExitCode.USAGE if problems else exit_code
+
+
+def _check_result(model: LogModel, result: LogResult, ci: CiReports) -> CheckResult:
+    details = []
+    if result.verdict is not Verdict.VALID and result.line is not None and not result.is_unusable:
+        trace = report.trace_of(model, result)
+        details = [*report.detail_lines(result, trace), "", *path_lines(trace)]
+    return CheckResult(
+        name=str(result.file),
+        verdict=result.verdict,
+        seconds=result.seconds,
+        command=ci.command(only=result.file),
+        reason=report.located_reason(result),
+        details="\n".join(details),
+        is_unusable=result.is_unusable,
+    )

@@ -1,0 +1,194 @@
+"""``telegraft model trace --model``: spellings, verdicts, limits and reports."""
+
+import gzip
+import json
+import shlex
+import sys
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+from typer.testing import CliRunner
+
+from model_checks.cli import model_app
+
+TANK = """
+from typing import NamedTuple
+from telegraft.spec.language import *
+
+CONSTANTS = 30
+
+class State(NamedTuple):
+    level: int
+
+class Action(NamedTuple):
+    name: str
+    liters: int = 0
+
+def initial(size): yield State(0)
+def within(size, state): return "small" if state.level > 3 else None
+def properties(size): return []
+
+def actions(size, state):
+    yield from (Action("Fill", liters) for liters in (0, 1) if state.level + liters <= size)
+    if state.level >= 2:
+        yield Action("DrawOff", 2)
+
+def step(size, state, action):
+    if action.name == "Fill":
+        return State(state.level + action.liters)
+    if state.level < action.liters:
+        raise Disabled(f"it has <{action.liters}> liters")
+    return State(state.level - action.liters)
+"""
+FILL = '{"action": "Fill(1)"}\n'
+DRAW = '{"action": "DrawOff(2)"}\n'
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(sys, "path", sys.path.copy())
+
+
+def trace(log, options="", addition=""):
+    Path("tank.py").write_text(TANK + addition)
+    Path("log.jsonl").write_bytes(log if isinstance(log, bytes) else log.encode())
+    return CliRunner().invoke(model_app, shlex.split(f"trace log.jsonl --model tank.py {options}"))
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        '{"action": "DrawOff(2)"}',
+        '{"action": "DrawOff(liters=2)", "args": null, "state": null}',
+        '{"action": "drawOff", "args": [2]}',
+        '{"action": "DRAW_OFF", "args": 2}',
+        '{"Action": "DrawOff", "Args": {"Liters": "2"}, "State": {"Level": 0}}',
+        '{"level": "INFO", "action": "draw-off", "liters": 2}',
+    ],
+)
+def test_each_spelling_is_accepted_and_gets_its_guard(line):
+    assert trace(FILL * 2 + line).exit_code == 0
+    [log] = json.loads(trace(FILL * 2 + line.replace("2", "7"), "--json").stdout)["logs"]
+    assert (log["verdict"], log["line"], log["guards"]) == ("invalid", 3, ["it has <7> liters"])
+    assert log["possible"] == ["DrawOff(2)", "Fill", "Fill(1)"]
+
+
+@pytest.mark.parametrize(
+    ("log", "exit_code", "message"),
+    [
+        ("", 3, "has no steps"),
+        ("\n \n", 3, "has no steps"),
+        (FILL * 30, 0, "never taken: DrawOff\n"),
+        (FILL * 31, 1, "line 31: Fill(1) is not enabled; the guard that failed: actions() does not offer"),
+        (FILL * 31, 1, "0  after earlier steps\n      level: 18\n\n  1  Fill(1), line 19"),
+        ('{"action": "Fill(0)"}\n{"action": "Fill", "stat": 1}', 0, "ignored keys: stat"),
+        ('{"action": "Fill", "state": {"level": 1}}', 1, "state.level is 1 in the log, but 0 in the model"),
+        ('{"action": "Fill(_)", "state": {"level": 1}}', 0, "its only step"),
+        ('{"action": "Fil(1)"}', 1, "did you mean Fill?"),
+        ((FILL * 2).replace("\n", "\r\n").encode("utf-16"), 0, "all 2 steps"),
+        (gzip.compress(FILL.encode("utf-8-sig") * 2, mtime=0), 0, "all 2 steps"),
+    ],
+    ids=lambda value: str(value)[:30],
+)
+def test_verdict_says_why(log, exit_code, message):
+    result = trace(log)
+    assert result.exit_code == exit_code
+    assert message in result.stdout
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        b'{"action": "Fi',
+        b"[1]",
+        b"[",
+        b"\xff",
+        b'{"msg": "started"}',
+        b'{"action": 3}',
+        b'{"action": "Fill(1"}',
+        b'{"action": "Fill(1)", "args": [1]}',
+        b'{"action": "DrawOff(1, 2)"}',
+        b'{"action": "Fill(1)", "state": {"levl": 2}}',
+    ],
+)
+def test_malformed_line_is_an_error_that_names_it(line):
+    result = trace(FILL.encode() + b"\n" + line, "--junit junit.xml")
+    assert result.exit_code == 2
+    assert result.stderr.startswith("telegraft: log.jsonl, line 3: ")
+    assert "line 3" in ElementTree.parse("junit.xml").find(".//error").get("message")
+
+
+@pytest.mark.parametrize(
+    ("setting", "exit_code", "message"),
+    [
+        ("MAX_SILENT_STEPS = 25", 0, "never taken: none"),
+        ("MAX_SILENT_STEPS = 24", 1, "MAX_SILENT_STEPS = 24 was reached before line 1"),
+        ("", 3, "only 20 silent steps were tried"),
+        ("CONSTANTS = 20", 1, "state.level is 23 in the log"),
+        ("MAX_TRACE_STATES = 5", 3, "line 1: more than 5 states"),
+        ("MAX_SILENT_STEPS = -1", 2, "at least 0"),
+        ("SILENT = 'Fill'", 2, "set of action names"),
+        ("SILENT = {'Fil'}", 1, "Fil (no such action was found)"),
+        ("def step(*given): return 1 / 0", 3, "ZeroDivisionError"),
+    ],
+)
+def test_silent_steps_have_a_bound_and_states_a_limit(setting, exit_code, message):
+    result = trace('{"action": "DrawOff(2)", "state": {"level": 23}}', addition=f"SILENT = ['Fill']\n{setting}")
+    assert result.exit_code == exit_code
+    assert message in result.output
+
+
+@pytest.mark.parametrize(
+    "addition",
+    [
+        "def properties(c): yield Always('low', '', lambda c, state: state.level < 2)",
+        "def properties(c): yield EachStep('low', '', lambda c, before, action, after: before.level < 1)",
+        "def properties(c): yield Terminal('low', '', lambda c, state: False)\n"
+        "def actions(c, state): return [Action('Fill', 1)] * (state.level < 2)",
+    ],
+)
+def test_safety_property_is_checked_at_each_line(addition):
+    [log] = json.loads(trace(FILL * 3, "--json", addition).stdout)["logs"]
+    assert (log["verdict"], log["line"], log["violated"]) == ("invalid", 2, "low")
+
+
+def test_every_report_has_the_line_the_guard_the_possible_steps_and_the_unused_actions():
+    result = trace(FILL + DRAW, "--html page.html --junit junit.xml --markdown summary.md")
+    reports = [Path(name).read_text() for name in ("page.html", "junit.xml", "summary.md")]
+    for text in (result.stdout, *reports):
+        for part in ("line 2: DrawOff(2)", "failed: it has ", "possible steps: Fill, Fill(1)", "lines: DrawOff"):
+            assert part in text.replace("\\", "")
+    assert 'class="banner violated"' in reports[0]
+    assert "<2>" not in reports[0]
+
+
+def test_each_log_is_a_run_of_its_own_and_all_count_for_coverage():
+    Path("logs").mkdir()
+    assert trace(FILL, "logs").exit_code == 2
+    Path("logs/a.jsonl").write_text(FILL * 2 + DRAW + FILL)
+    assert "never taken: none" in trace(FILL, "logs").stdout
+    assert trace("", "logs").exit_code == 3
+
+    Path("logs/b.ndjson").write_text(FILL + DRAW)
+    assert trace("", "logs --junit junit.xml").exit_code == 1
+    report = ElementTree.parse("junit.xml")
+    assert [case[0].tag for case in report.iter("testcase")] == ["error", "system-out", "failure"]
+    assert report.find(".//failure").text.endswith("telegraft model trace logs/b.ndjson --model tank.py")
+
+
+def test_string_in_another_case_is_invalid_with_a_hint():
+    model = "def actions(c, state): return [('Decide', 'abort')]\ndef step(c, state, action): return state"
+    result = trace('{"action": "Decide", "args": ["Abort"]}', addition=model)
+    assert result.exit_code == 1
+    assert "did you mean Decide(abort)?" in result.stdout
+
+
+def test_constants_replace_those_of_the_model():
+    assert trace(FILL * 2, "--constants 1").exit_code == 1
+
+
+def test_page_does_not_overwrite_a_log():
+    assert trace(FILL, "--html log.jsonl").exit_code == 2
+    assert Path("log.jsonl").read_text() == FILL

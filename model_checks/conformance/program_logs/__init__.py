@@ -1,0 +1,1 @@
+"""Checks that the log of a user's program is a behavior of the user's model."""

@@ -1,0 +1,94 @@
+"""One line of a program's log, and how it denotes an action of the model."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping
+from typing import Any, NamedTuple
+
+from model_checks.conformance.program_logs.values import converted, matches_fields, resolve
+from model_checks.counterexamples.notation import action_parameters, defaults_of, fields_of, with_parameters
+
+
+class LoggedStep(NamedTuple):
+    """A line of a log. Its values are as the program wrote them."""
+
+    line: int
+    action: str  # as written
+    name: str
+    positional: tuple[Any, ...]
+    named: dict[str, Any]
+    state: Any  # ``ANY`` if the line has none
+    others: dict[str, Any]  # the remaining keys, of which some may be arguments
+
+    def denotes(self, action: Any) -> bool:
+        """Return whether the arguments are those of an action, whatever its name."""
+        return any(matches_fields(given, parameters) for given, parameters in self.bindings(action))
+
+    def bindings(self, action: Any) -> Iterator[tuple[dict[str, Any], Mapping[str, Any]]]:
+        """Yield each way to assign the arguments to the parameters of an action, together with those parameters.
+
+        A counterexample omits defaults and spreads a tuple of arguments, while a program may log every field.
+        """
+        printed = action_parameters(action)
+        named = {**self.named, **self.arguments_among_others(action)}
+        if (given := self._bind(printed, named, {})) is not None:
+            yield given, printed
+
+        declared = _declared_fields(action)
+        if declared and (given := self._bind(declared, named, defaults_of(type(action)))) is not None:
+            yield given, declared
+
+    def arguments_among_others(self, action: Any) -> dict[str, Any]:
+        """Return the arguments that stand beside ``action``, where structured loggers put them."""
+        if self.positional or self.named or not self.others:
+            return {}
+        declared = _declared_fields(action)
+        return {key: value for key, value in self.others.items() if resolve(key, declared)}
+
+    def _bind(
+        self, parameters: Mapping[str, Any], named: Mapping[str, Any], defaults: Mapping[str, Any]
+    ) -> dict[str, Any] | None:
+        if len(self.positional) > len(parameters):
+            return None
+        given = dict(zip(parameters, self.positional, strict=False))
+        for key, value in named.items():
+            name = resolve(key, parameters)
+            if name is None or name in given:
+                return None
+            given[name] = value
+
+        for name in parameters.keys() - given.keys():
+            if name not in defaults:
+                return None
+            given[name] = defaults[name]
+        return given
+
+    def built_like(self, example: Any) -> Any:
+        """Return the denoted action, built from another of the same name, or None if that fails."""
+        for given, parameters in self.bindings(example):
+            try:
+                if parameters.keys() == _declared_fields(example).keys():
+                    action = converted(given, example)
+                else:
+                    action = with_parameters(example, [converted(given[key], old) for key, old in parameters.items()])
+            except Exception:  # the model's classes may refuse the values in any way
+                continue
+            if self.denotes(action):
+                return action
+        return None
+
+    def text(self) -> str:
+        """Format the step as it was logged."""
+        if self.action != self.name or not (self.positional or self.named):
+            return self.action
+        arguments = [*map(json_text, self.positional), *(f"{key}={json_text(v)}" for key, v in self.named.items())]
+        return f"{self.name}({', '.join(arguments)})"
+
+
+def json_text(value: Any) -> str:
+    return json.dumps(value, ensure_ascii=False)
+
+
+def _declared_fields(action: Any) -> dict[str, Any]:
+    return {name: value for name, value in (fields_of(action) or {}).items() if name != "name"}

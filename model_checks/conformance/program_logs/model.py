@@ -1,0 +1,97 @@
+"""A user's model as the check of a log needs it: its settings, its safety properties and the names of its actions."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from enum import Enum
+from typing import Any
+
+from model_checks.counterexamples.disabled_actions import actions_near
+from model_checks.counterexamples.notation import Vocabulary, action_name, suggestion
+from model_checks.counterexamples.property_results import holds
+from model_checks.counterexamples.spec_introspection import ModelInstance
+from model_checks.explorer.callbacks import strict_properties
+from model_checks.explorer.specification import NamesActions
+from model_checks.explorer.transition_system import ExplorerError
+from spec.language import Always, EachPair, EachServer, EachServerStep, EachStep, Property, Terminal
+
+MAX_TRACE_STATES = 10_000
+"""How many states may explain one position of a log, unless the model sets it. It bounds the work per line."""
+
+MAX_SILENT_STEPS = 20
+"""How many silent steps in a row are tried, unless the model sets it."""
+
+SURVEYED_STATES = 2_000
+"""How many states are searched for the actions that a model has."""
+
+
+class LogModel:
+    """Raises ``ExplorerError`` if the model has a wrong setting or no initial state."""
+
+    def __init__(self, instance: ModelInstance) -> None:
+        self.instance = instance
+        self._specification = instance.specification
+        self._constants = instance.constants
+        self.initial = list(dict.fromkeys(self._specification.initial(self._constants)))
+        if not self.initial:
+            raise ExplorerError("the model has no initial state")
+
+        self.properties = strict_properties(self._specification.properties(self._constants))
+        self._invariants = [each for each in self.properties if isinstance(each, Always | EachServer | EachPair)]
+        self._step_invariants = [each for each in self.properties if isinstance(each, EachStep | EachServerStep)]
+        self._terminal = [each for each in self.properties if isinstance(each, Terminal)]
+
+        self.declares_names = isinstance(self._specification, NamesActions)
+        self.names: set[str] = set(self._specification.action_names(self._constants) if self.declares_names else ())
+        self.examples: dict[str, Any] = {}  # the latest enabled action of each name
+        self.nearby, self.is_surveyed = actions_near(instance, self.initial, SURVEYED_STATES)
+        self.learn(self.nearby)
+        self.vocabulary = Vocabulary(self._specification, self.nearby)
+
+        self.silent = self._silent_names()
+        self.bounds_silence = hasattr(self._specification, "MAX_SILENT_STEPS")
+        self.max_silent_steps = self._limit("MAX_SILENT_STEPS", MAX_SILENT_STEPS, minimum=0)
+        self.max_states = self._limit("MAX_TRACE_STATES", MAX_TRACE_STATES, minimum=1)
+
+    def learn(self, actions: Iterable[Any]) -> None:
+        """Note that the model has these actions."""
+        for action in actions:
+            field = getattr(action, "name", "")
+            if isinstance(field, Enum) and not isinstance(field, str):
+                raise ExplorerError(f"the name of an action is {field}; it must be a string or a member of a StrEnum")
+            name = action_name(action)
+            self.names.add(name)
+            self.examples[name] = action
+
+    def actions(self, state: Any) -> list[Any]:
+        enabled = list(self._specification.actions(self._constants, state))
+        self.learn(enabled)
+        return enabled
+
+    def step(self, state: Any, action: Any) -> Any:
+        return self._specification.step(self._constants, state, action)
+
+    def violated(self, before: Any, action: Any, state: Any) -> Property | None:
+        """Return the first safety property that a step violates. An initial state has the action None."""
+        checked: list[Property] = [*self._invariants]
+        if action is not None:
+            checked += self._step_invariants
+        if self._terminal and not self.actions(state):
+            checked += self._terminal
+        return next((each for each in checked if not holds(self._constants, each, before, action, state)), None)
+
+    def _silent_names(self) -> frozenset[str]:
+        names = getattr(self._specification, "SILENT", ())
+        if isinstance(names, str) or not isinstance(names, Collection) or not all(isinstance(n, str) for n in names):
+            raise ExplorerError('SILENT must be a set of action names, such as {"Lose"}')
+
+        unknown = sorted(set(names) - self.names)
+        if unknown and self.declares_names:
+            raise ExplorerError(f"SILENT has {unknown[0]}, which is no action: {suggestion(unknown[0], self.names)}")
+        return frozenset(names)
+
+    def _limit(self, name: str, default: int, minimum: int) -> int:
+        value = getattr(self._specification, name, default)
+        if type(value) is not int or value < minimum:
+            raise ExplorerError(f"{name} is {value!r}; expected an integer of at least {minimum}")
+        return value

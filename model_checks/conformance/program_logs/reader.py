@@ -1,0 +1,95 @@
+"""Reads the log of a program, with one JSON object per step."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Generator, Sequence
+from functools import lru_cache
+from pathlib import Path
+from typing import Any
+
+from linearizability.formats.files import numbered_lines, open_history
+from linearizability.history import HistoryError
+from model_checks.conformance.program_logs.logged_step import LoggedStep
+from model_checks.conformance.program_logs.values import ANY, resolve
+from model_checks.counterexamples.notation import NotationError, Vocabulary
+
+SUFFIXES = (".jsonl", ".ndjson", ".jsonl.gz", ".ndjson.gz")
+FORMAT = 'Write one object per line, such as {"action": "Tell", "args": [2]}'
+CACHED_ACTIONS = 4096
+
+ActionParser = Callable[[str], tuple[str, tuple[Any, ...], dict[str, Any]]]
+
+
+def find_logs(paths: Sequence[Path]) -> list[Path]:
+    """Replace each folder with the logs in it. A folder without any stays, and fails when it is read."""
+    logs = []
+    for path in paths:
+        inside = [each for each in path.glob("*") if each.name.endswith(SUFFIXES)]
+        logs += sorted(inside) or [path]
+    return list(dict.fromkeys(logs))
+
+
+def read_steps(path: Path, vocabulary: Vocabulary) -> Generator[LoggedStep, None, None]:
+    """Yield the steps of a log. Raises ``HistoryError``, which names the line."""
+    source = str(path)
+    parse_action = lru_cache(CACHED_ACTIONS)(vocabulary.call)
+    try:
+        with open_history(path) as file:
+            for number, line in numbered_lines(file, source):
+                text = line.removeprefix("\ufeff").strip()  # joined files have several byte-order marks
+                if not text:
+                    continue
+                try:
+                    yield _step(number, _record(text), parse_action)
+                except NotationError as error:
+                    raise HistoryError(str(error), source=source, line=number, advice=FORMAT) from None
+    except IsADirectoryError:
+        raise HistoryError("the folder has no *.jsonl or *.ndjson file", source=source) from None
+    except OSError as error:
+        raise HistoryError(f"cannot be read: {error.strerror or error}", source=source) from None
+
+
+def _record(text: str) -> dict[str, Any]:
+    if text == "[" or text.startswith("[{"):
+        raise NotationError("the log is a JSON array, which `jq -c '.[]'` converts")
+    try:
+        record = json.loads(text)
+    except json.JSONDecodeError as error:
+        raise NotationError(f"the line is not JSON ({error.msg}: column {error.colno})") from None
+    except (ValueError, RecursionError):
+        raise NotationError("a value is too long or too deeply nested") from None
+    if not isinstance(record, dict):
+        raise NotationError("the line is not a JSON object")
+    return record
+
+
+def _step(number: int, record: dict[str, Any], parse_action: ActionParser) -> LoggedStep:
+    action = _take(record, "action")
+    arguments = _take(record, "args")
+    state = _take(record, "state")
+    if action is None:
+        raise NotationError('the line has no "action"')
+    if not isinstance(action, str) or not action.strip():
+        raise NotationError('"action" must be a string that names an action')
+
+    action = action.strip()
+    name = action
+    positional: tuple[Any, ...] = ()
+    named: dict[str, Any] = {}
+    if "(" in action or action.startswith("'"):
+        if arguments not in (None, [], {}):
+            raise NotationError('both "action" and "args" have arguments')
+        name, positional, named = parse_action(action)
+    elif isinstance(arguments, dict):
+        named = arguments
+    elif isinstance(arguments, list):
+        positional = tuple(arguments)
+    elif arguments is not None:
+        positional = (arguments,)
+    return LoggedStep(number, action, name, positional, named, ANY if state in (None, {}) else state, record)
+
+
+def _take(record: dict[str, Any], name: str) -> Any:
+    key = resolve(name, record)
+    return None if key is None else record.pop(key)
