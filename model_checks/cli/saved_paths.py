@@ -149,8 +149,10 @@ def report_counterexample(
     A write error does not suppress the text, because the search may have taken hours.
     """
     trace = build_trace(model.specification, model.constants, path, model.profile)
-    # The search says which goals were reached. That this one path misses a goal would seem to contradict it.
-    trace = replace(trace, statuses=tuple(each for each in trace.statuses if each.outcome is not Outcome.NOT_REACHED))
+    if not trace.violated:
+        # The search says which goals were reached. That a possible deadlock misses one would seem to contradict it.
+        statuses = tuple(each for each in trace.statuses if each.outcome is not Outcome.NOT_REACHED)
+        trace = replace(trace, statuses=statuses)
 
     lines = as_text(trace).splitlines()
     contents = dumps(model, path)
