@@ -13,7 +13,7 @@ from linearizability.history import Operation
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
 from linearizability.model_wrappers import CopyingModel
-from linearizability.search.just_in_time import UNLIMITED_MOVES, Search
+from linearizability.search.just_in_time import Search
 from linearizability.search.step_cache import Steps, UnhashableState
 from linearizability.verdict import Verdict
 
@@ -23,6 +23,7 @@ BUDGET_PER_OPERATION = 5
 MAX_BUDGET = 20_000
 
 STEPS_PER_CONFIGURATION = 10
+MOVES_WITHOUT_PROGRESS = 5_000
 
 
 class _WithoutHooks(Model[Any]):
@@ -128,7 +129,10 @@ def _search(model: Model[Any], operations: Sequence[Operation], limits: Limits) 
     try:
         search = Search(model, operations, limits.for_subtask(budget), Steps(model, tick))
         with suppress(Exhausted):
-            search.run(UNLIMITED_MOVES)
+            explained = -1
+            while search.explained > explained:  # it gives up once it is stuck
+                explained = search.explained
+                search.run(MOVES_WITHOUT_PROGRESS)
         furthest = search.furthest()
     except UnhashableState:
         return _search(CopyingModel(model), operations, limits)

@@ -67,8 +67,8 @@ def _advice(model: Model[Any], lost: Sequence[Operation]) -> str:
     implemented = own_methods(model, HOOKS)
     missing = [text for name, text in HOOKS.items() if name not in implemented and (lost or name != "prepares")]
     if not missing or not own_methods(model, ["step"]):
-        return f"{cause}. For remedies, see `telegraft manual histories/checking`"
-    return f"{cause}. To rule them out, add to the model: {'; '.join(missing)}. See `telegraft manual histories/python`"
+        return f"{cause}. Use fewer clients per object, unique values, or a longer deadline"
+    return f"{cause}. To rule them out, add to the model: {'; '.join(missing)}"
 
 
 def furthest_order_lines(model: Model[Any], order: Sequence[Operation], suspect: Operation) -> list[str]:

@@ -42,7 +42,7 @@ class Case(NamedTuple):
     target_rss_mb: float | None = None
 
 
-REGISTER_TARGETS = {PORCUPINE: 2.5, BASELINE: None}
+REGISTER_TARGETS = {PORCUPINE: 1.0, BASELINE: None}
 
 CASES = (
     Case("keyed cas-register, valid", {"cas-valid.jsonl": Verdict.VALID}, REGISTER_TARGETS),
