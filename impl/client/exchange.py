@@ -111,6 +111,11 @@ def by_name(headers: list[tuple[bytes, bytes]]) -> dict[str, str]:
     return {name.decode("latin-1").lower(): value.decode("latin-1") for name, value in headers}
 
 
+def header_number(text: str) -> int:
+    """Parse a header as a node id or a number of seconds; 0 if it is invalid."""
+    return int(text) if text.isascii() and text.isdecimal() and len(text) <= 9 else 0
+
+
 class _LoopConnections(threading.local):
     """The connections of the calling thread's event loop, which no other loop can use."""
 

@@ -69,7 +69,15 @@ from impl.client.connections import MAX_CALLS, MAX_REQUESTS, MAX_SLOW_CALLS, MAX
 from impl.client.credentials import Credentials, trimmed, user_header
 from impl.client.downloads import chunk_request
 from impl.client.errors import ClientClosed, NotDone, OutcomeUnknown, RequestInvalid, RequestRejected, Unsendable
-from impl.client.exchange import STREAM_READ_TIMEOUT_S, AsyncHttp, DeadlinePassed, Http, HttpRequest, HttpResponse
+from impl.client.exchange import (
+    STREAM_READ_TIMEOUT_S,
+    AsyncHttp,
+    DeadlinePassed,
+    Http,
+    HttpRequest,
+    HttpResponse,
+    header_number,
+)
 from impl.client.failures import Failures
 from impl.client.forks import ProcessLocal
 from impl.client.node_selection import NodeSelector, ReaderSelector
@@ -527,7 +535,7 @@ class RetryingClient:
             attempt = outcomes.of_error(error)
         else:
             if response.status == 429:
-                attempt = attempt._replace(wait_s=_number(response.headers.get("retry-after", "")))
+                attempt = attempt._replace(wait_s=header_number(response.headers.get("retry-after", "")))
             leader = self._observe(url, response.headers)
         return Result(attempt if request.is_write else attempt.of_query(), leader, url)
 
@@ -548,12 +556,12 @@ class RetryingClient:
 
     def _observe(self, url: str, headers: Mapping[str, str]) -> str | None:
         """Record which node responded, and return the URL of the leader that it reported."""
-        node_id = _number(headers.get(header_formats.NODE_HEADER.lower(), ""))
+        node_id = header_number(headers.get(header_formats.NODE_HEADER.lower(), ""))
         if node_id:
             self._nodes.learn(url, node_id)
             if self._readers is not None:
                 self._readers.learn(url, node_id)
-        leader_id = _number(headers.get(header_formats.LEADER_ID_HEADER.lower(), ""))
+        leader_id = header_number(headers.get(header_formats.LEADER_ID_HEADER.lower(), ""))
         return self._nodes.leader(leader_id, headers.get(header_formats.LEADER_HEADER.lower(), ""))
 
     # --- batches -------------------------------------------------------------------------------------------------
@@ -622,11 +630,6 @@ async def _read_response(request: Request, response: HttpResponse) -> Attempt:
         return Attempt(AttemptOutcome.REPLY, value=await request.receive(response))
     finally:
         await response.stream.aclose()
-
-
-def _number(text: str) -> int:
-    """Parse a header as a node id or a number of seconds; 0 if it is invalid."""
-    return int(text) if text.isascii() and text.isdecimal() and len(text) <= 9 else 0
 
 
 def _with_txn_id(sent: SendOutcome, txn_id: str) -> SendOutcome:

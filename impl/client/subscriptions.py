@@ -11,6 +11,7 @@ is no proof that everything the program has read did, so a change of the cluster
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
 from datetime import UTC, datetime
@@ -26,7 +27,7 @@ from impl.chat.subscriptions.subscriber import ChatPresence
 from impl.client import outcomes
 from impl.client.callbacks import notify
 from impl.client.errors import NotDone, RequestInvalid, RequestRejected, TelegraftError
-from impl.client.exchange import HttpResponse, StreamedBody
+from impl.client.exchange import HttpResponse, StreamedBody, header_number
 from impl.client.failures import Failures
 from impl.client.forks import current_process
 from impl.client.outcomes import AttemptOutcome
@@ -63,14 +64,26 @@ async def open_stream(
     attempts = 0
     failures = Failures()
     timer = source.start_call()
+    limited_until: dict[str, float] = {}  # each node has its own rate limits
+
+    def wait_s(url: str) -> int:
+        return math.ceil(max(limited_until[url] - timer.now(), 0)) if url in limited_until else 0
+
     while True:
-        attempts += 1
         url = next(urls)
+        if wait_s(url):
+            if not await source.pause(attempts, timer.deadline):
+                break
+            continue
+
+        attempts += 1
         try:
             response = await source.open(url, request, timer)
             if response.stream is not None:
                 return url, response.stream
             attempt = outcomes.of_response(request, response.status, response.body)
+            if response.status == 429:
+                limited_until[url] = timer.now() + header_number(response.headers.get("retry-after", ""))
         except httpx2.RequestError as error:
             attempt = outcomes.of_error(error)
         await on_failure()
@@ -82,8 +95,10 @@ async def open_stream(
         if attempt.outcome is AttemptOutcome.INVALID or failures.need_https(source.urls):
             raise RequestInvalid(attempt.status, attempt.problem or {}, attempts=attempts, node=0)
         if not await source.pause(attempts, timer.deadline):
-            detail = f"no node opened a stream within {timer.deadline - timer.began_s:g} s; last error: {failures}"
-            raise NotDone(failures.reason, detail, attempts=attempts, node=0)
+            break
+
+    detail = f"no node opened a stream within {timer.deadline - timer.began_s:g} s; last error: {failures}"
+    raise NotDone(failures.reason, detail, attempts=attempts, node=0, wait_s=min(map(wait_s, source.urls)))
 
 
 class Link(NamedTuple):
