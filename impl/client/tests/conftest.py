@@ -1,7 +1,17 @@
+import time
+
 import pytest
 
 from impl.client.sync import SyncClient
-from impl.client.tests.threaded import PATIENT, threaded_nodes
+from impl.client.tests.threaded import PATIENT, RECOVERY_S, threaded_nodes
+
+
+@pytest.fixture
+def recovery_deadline():
+    """Fail a blocking test that may have passed only through a timeout. Such a test cannot be cancelled."""
+    deadline = time.monotonic() + RECOVERY_S
+    yield
+    assert time.monotonic() < deadline, "the client has waited for a timeout"
 
 
 @pytest.fixture

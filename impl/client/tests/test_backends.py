@@ -47,6 +47,7 @@ def run(backend, program, urls, **options):
 
 
 @EVERY_BACKEND
+@pytest.mark.usefixtures("recovery_deadline")
 def test_subscription_begins_on_entry_and_fails_over_with_calls_and_exports(backend, nodes):
     async def program(ann):
         async with ann.events(link=lambda link: links.append((link.url, events.epoch))) as events:
@@ -65,6 +66,7 @@ def test_subscription_begins_on_entry_and_fails_over_with_calls_and_exports(back
 
 
 @EVERY_BACKEND
+@pytest.mark.usefixtures("recovery_deadline")
 def test_subscription_passes_over_a_frozen_node(backend, nodes):
     async def program(ann):
         async with ann.events() as events:
@@ -248,6 +250,7 @@ async def cancel_after(steps, task):
     return True
 
 
+@pytest.mark.usefixtures("recovery_deadline")
 def test_native_cancellation_at_any_step_of_a_send_spares_its_companion(nodes):
     async def main():
         for steps in count(1):
@@ -267,6 +270,7 @@ def test_native_cancellation_at_any_step_of_a_send_spares_its_companion(nodes):
     assert [int(text) for text in nodes.texts() if text != "cancelled"] == list(range(1, last + 1))
 
 
+@pytest.mark.usefixtures("recovery_deadline")
 def test_native_cancellation_at_any_step_of_a_read_loses_no_event(nodes):
     async def program(ann):
         for steps in count(1):

@@ -52,6 +52,7 @@ def test_forked_async_clients_share_no_transaction_id(nodes):
     assert [in_child(lambda: asyncio.run(ann.send(nodes.chat, "same")).seq) for _ in range(2)] == [3, 4]
 
 
+@pytest.mark.usefixtures("recovery_deadline")
 def test_subscription_continues_in_both_processes_after_a_fork_during_a_read(nodes, ann):
     def child():
         with events:
@@ -90,6 +91,7 @@ def held_send(nodes, ann, monkeypatch):
         released.set()
 
 
+@pytest.mark.usefixtures("recovery_deadline")
 def test_child_does_not_wait_for_a_send_that_was_in_flight_at_the_fork(nodes, ann, monkeypatch):
     with held_send(nodes, ann, monkeypatch):
         in_child(lambda: ann.send(nodes.chat, "child"))
@@ -129,6 +131,7 @@ def test_exception_from_a_signal_handler_ends_a_call(call, raised, transport):
 
 
 @TRANSPORTS
+@pytest.mark.usefixtures("recovery_deadline")
 def test_subscription_continues_after_ctrl_c(nodes, transport):
     with (
         on_signal(signal.default_int_handler) as interrupt,
@@ -208,6 +211,7 @@ def test_failure_to_subscribe_is_raised_by_the_first_read(nodes, ann):
         next(events)
 
 
+@pytest.mark.usefixtures("recovery_deadline")
 def test_connection_that_the_node_closed_is_not_reused(nodes, ann):
     ann.send(nodes.chat, "one")
     nodes.call(nodes.stop, 0)

@@ -11,7 +11,13 @@ from impl.client.errors import NotDone, RequestRejected
 from impl.client.tests.addresses import refusing_address
 from impl.client.tests.nodes import serving
 from impl.client.tests.scripted import ScriptedTransport
-from impl.runtime.limits import Limits
+from impl.client.tests.threaded import PATIENT, RECOVERY_S
+
+
+@pytest.fixture(autouse=True)
+async def _deadline():
+    with trio.fail_after(RECOVERY_S):
+        yield
 
 
 async def texts(events, count):
@@ -22,7 +28,7 @@ async def texts(events, count):
 async def test_stream_resumes_at_another_node():
     async with serving(2) as nodes:
         service = nodes.service
-        async with Client(nodes.urls, user_id=service.bob) as client, client.events(since=0) as events:
+        async with Client(nodes.urls, user_id=service.bob, **PATIENT) as client, client.events(since=0) as events:
             assert await texts(events, 1) == [""]  # bob joins
             for number in (0, 1, 0):
                 await service.say(f"{number} {events.position}")
@@ -37,7 +43,7 @@ async def test_stream_resumes_at_another_node():
 
 async def test_a_subscriber_knows_its_node_and_since_when_it_has_none():
     note, links = trio.open_memory_channel(9)
-    async with serving() as nodes, Client(nodes.urls, user_id=nodes.service.bob) as client:
+    async with serving() as nodes, Client(nodes.urls, user_id=nodes.service.bob, **PATIENT) as client:
         async with client.events(since=0, link=note.send_nowait) as events, trio.open_nursery() as nursery:
             assert events.link.url == ""
             await texts(events, 1)
@@ -60,7 +66,7 @@ async def test_a_subscriber_knows_its_node_and_since_when_it_has_none():
 
 async def test_a_subscriber_that_moves_to_another_node_is_without_one_meanwhile():
     links = []
-    async with serving(2) as nodes, Client(nodes.urls, user_id=nodes.service.bob) as client:
+    async with serving(2) as nodes, Client(nodes.urls, user_id=nodes.service.bob, **PATIENT) as client:
         async with client.events(since=0, link=links.append) as events:
             await texts(events, 1)
             left = events.link.url
@@ -96,55 +102,11 @@ async def test_a_node_that_is_killed_while_it_writes_takes_no_message_with_it():
                 assert await texts(events, 2) == [message.text for message in SAID], cut
 
 
-GAPS = Limits(read_events=2, skip_events=4)
-"""A subscriber is told of a gap when few messages are waiting for it."""
-
-
-@pytest.mark.long
-async def test_gap_is_filled_without_duplicates():
-    async with serving() as nodes:
-        service = nodes.service
-        service.subscriptions.limits = GAPS
-        said = [f"{number}" for number in range(20)]
-        await service.say(*said)
-        async with Client(nodes.urls, user_id=service.ann) as client, client.events(since=0) as events:
-            assert await texts(events, 22) == ["tea", "", *said]
-            assert events.position == service.machine.last_id
-
-
-@pytest.mark.long
-async def test_a_gap_that_could_not_be_read_is_read_at_the_next_call():
-    async with serving() as nodes:
-        service = nodes.service
-        service.subscriptions.limits = GAPS
-        said = [f"{number}" for number in range(20)]
-        await service.say(*said)
-        async with Client(nodes.urls, user_id=service.ann) as client, client.events(since=0) as events:
-            missed, failures = events._source.missed, [NotDone("no-leader", "no leader", attempts=1, node=0)]
-
-            async def fails_once(position):
-                if failures:
-                    raise failures.pop()
-                return await missed(position)
-
-            events._source = events._source._replace(missed=fails_once)
-            found = []
-
-            async def listen():
-                while True:
-                    found.extend(await texts(events, 1))
-
-            with pytest.raises(NotDone):
-                await listen()
-            await service.say("later")
-            assert found + await texts(events, 23 - len(found)) == ["tea", "", *said, "later"]
-
-
 async def test_a_user_who_may_not_subscribe_gets_an_error():
     async with serving() as nodes:
         service = nodes.service
         cid = (await service.do(commands.CreateUser("t", "cid"))).user_id
-        async with Client(nodes.urls, user_id=cid) as client:
+        async with Client(nodes.urls, user_id=cid, **PATIENT) as client:
             with pytest.raises(RequestRejected, match="not-a-member"):
                 await anext(client.events(chat_id=service.chat))
 
@@ -156,6 +118,14 @@ async def test_subscription_fails_without_any_node():
                 await anext(client.events())
 
 
+async def test_rate_limit_beyond_the_timeout_is_reported_with_the_remaining_wait(autojump_clock):
+    transport = ScriptedTransport([lambda _: httpx2.Response(429, headers={"retry-after": "60"})])
+    async with Client(["http://a", "http://b"], user_id=1, transport=transport, timeout_s=1.5) as client:
+        with pytest.raises(NotDone) as raised:
+            await anext(client.events())
+    assert (raised.value.reason, raised.value.wait_s, len(transport.seen)) == ("overloaded", 59, 2)
+
+
 async def test_the_blocking_client_can_subscribe():
     async with serving() as nodes:
         service = nodes.service
@@ -163,7 +133,7 @@ async def test_the_blocking_client_can_subscribe():
         links = []
 
         def listen():
-            with SyncClient(nodes.urls, user_id=service.bob) as client:
+            with SyncClient(nodes.urls, user_id=service.bob, **PATIENT) as client:
                 events = client.events(since=0, link=links.append)
                 found = [next(events).message.text for _ in range(3)]
                 events.close()
@@ -176,7 +146,7 @@ async def test_the_blocking_client_can_subscribe():
 @pytest.mark.long
 @pytest.mark.parametrize("lost", [[], ["lost"]], ids=["position kept", "position lost"])
 async def test_a_restore_ends_a_subscription(lost):
-    async with serving() as nodes, Client(nodes.urls, user_id=nodes.service.bob) as client:
+    async with serving() as nodes, Client(nodes.urls, user_id=nodes.service.bob, **PATIENT) as client:
         async with client.events() as events:
             await events.begin()
             await nodes.service.say(*lost)

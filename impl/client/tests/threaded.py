@@ -6,12 +6,16 @@ from contextlib import contextmanager, suppress
 
 from anyio.from_thread import start_blocking_portal
 
+from impl.client.exchange import STREAM_READ_TIMEOUT_S
 from impl.client.tests.nodes import serving
 
 PATIENCE_S = 30
 """How long a test waits for something that should happen at once."""
 
 PATIENT = {"timeout_s": PATIENCE_S, "attempt_timeout_s": PATIENCE_S, "connect_timeout_s": PATIENCE_S}
+
+RECOVERY_S = STREAM_READ_TIMEOUT_S - 1
+"""The deadline of a test of recovery. It is below every timeout of a patient client, so none can hide a mistake."""
 
 
 @contextmanager
