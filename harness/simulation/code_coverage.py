@@ -18,7 +18,16 @@ import msgspec
 
 from harness.code_blocks import blocks_in, preamble_of
 
-PACKAGES = ("impl/raft", "impl/node", "impl/storage", "impl/transport", "impl/chat", "impl/http", "impl/api")
+PACKAGES = (
+    "impl/raft",
+    "impl/node",
+    "impl/storage",
+    "impl/transport",
+    "impl/chat",
+    "impl/http",
+    "impl/api",
+    "impl/client",
+)
 """The measured code. It includes the few parts that the simulator replaces, such as real threads."""
 
 ROOT = Path(__file__).resolve().parents[2]

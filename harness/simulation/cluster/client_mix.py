@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from harness.chat.workloads.api_calls import ADDED_CALLS, DRAWN_CALLS, REVOKED, UNRECORDABLE
 from harness.chat.workloads.chat import MIX
+from harness.chat.workloads.subscribers import Behavior
 from harness.randomness import substream
 from impl.api.openapi import OPERATIONS, template
 
@@ -27,6 +28,11 @@ CALL_SHARE: Final = 0.4
 
 FIXED_SEEDS: Final = 100
 """The gate relies on the rare events of the seeds below this one, so ``ADDED_CALLS`` must not change their plans."""
+
+LAGGING_SUBSCRIBER: Final = Behavior(
+    transport="events", uses_library=True, start="earlier", stall_s=0.1, connection_s=3.0
+)
+"""Starts behind and reads slowly. With a small ``skip_events``, the library must fill gaps while others write."""
 
 
 def route_events(*, has_state_machine: bool) -> tuple[str, ...]:

@@ -11,7 +11,12 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from harness.randomness import substream
-from harness.simulation.cluster.client_mix import FIXED_SEEDS, draw_added_calls, draw_key_value_clients
+from harness.simulation.cluster.client_mix import (
+    FIXED_SEEDS,
+    LAGGING_SUBSCRIBER,
+    draw_added_calls,
+    draw_key_value_clients,
+)
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.service.plans import draw_embedded, draw_service_plan
 from harness.simulation.themes import (
@@ -96,6 +101,8 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "", service: str
     if not state_machine:
         if seed >= FIXED_SEEDS and theme in ("busy", "mixed") and plan.auth == "required":
             plan = replace(plan, scenarios=ADDED_SCENARIOS)
+        if seed >= FIXED_SEEDS and "skip_events" in plan.limits and LAGGING_SUBSCRIBER not in plan.subscribers:
+            plan = replace(plan, subscribers=(*plan.subscribers, LAGGING_SUBSCRIBER))
         return plan
 
     clients = draw_key_value_clients(substream(seed, "key-value clients"), plan.duration_s)

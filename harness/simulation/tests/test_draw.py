@@ -4,6 +4,7 @@ from math import gcd
 
 from harness.campaign.simulated.campaign import Campaign
 from harness.simulation.checks.coverage import required_events
+from harness.simulation.cluster.client_mix import FIXED_SEEDS, LAGGING_SUBSCRIBER
 from harness.simulation.cluster.draw import CYCLE, PLUGIN_CYCLE, draw_plan
 from harness.simulation.cluster.http_transport import HTTPX_SEED_PERIOD
 
@@ -15,6 +16,13 @@ def test_one_cycle_of_a_plugin_plans_every_required_fault_and_moment():
     required = {event for event in required_events(has_state_machine=True) if event.startswith(("fault:", "aimed:"))}
     assert required <= planned
     assert any(plan.loses_history for plan in plans)
+
+
+def test_plans_with_gaps_have_a_subscriber_that_fills_them_through_the_library():
+    seeds = [CYCLE.index("subscribers"), *range(FIXED_SEEDS, FIXED_SEEDS + 2 * len(CYCLE))]
+    plans = [plan for plan in map(draw_plan, seeds) if "skip_events" in plan.limits]
+    assert {plan.theme for plan in plans} > {"subscribers"}
+    assert all(plan.subscribers.count(LAGGING_SUBSCRIBER) == 1 for plan in plans)
 
 
 def test_every_theme_gets_both_http_transports():

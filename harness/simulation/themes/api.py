@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from harness.chat.workloads.subscribers import Behavior
 from harness.randomness import deck, substream
+from harness.simulation.cluster.client_mix import LAGGING_SUBSCRIBER
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.probes import all_probes
 from harness.simulation.cluster.small_limits import draw_limits
@@ -130,9 +131,9 @@ def draw_subscribers(seed: int, turn: int) -> Plan:
         out_of_process=turn % 8 == 7,
         disk_latency_s=0.01,
         clients=1,
-        rate_per_client=0.3,
+        rate_per_client=5.0,
         mix={"send": 1},
-        subscribers=(Behavior(before_login=True),),
+        subscribers=(Behavior(before_login=True), LAGGING_SUBSCRIBER),
         visits={"read": 1} if turn % 8 == 3 else {},  # without visitors, a fault has no burst
         visit_rate=0.01,
         audit_rate=0.01,
