@@ -156,6 +156,40 @@ def test_source_paths_exist() -> None:
     assert [(name, path) for name, path in paths if not (ROOT / path).exists()] == []
 
 
+def mistakes_in_promise(row: str) -> Iterator[str]:
+    """Yield what is wrong with the last two cells of a row, which name the promise's modules and its checks."""
+    *_, modules, checks = (cell.strip() for cell in row.strip("|").split("|"))
+    for reference in f"{modules}, {checks}".split(", "):
+        path, _, name = reference.strip("`").partition("::")
+        if not path:
+            yield "a cell is empty"
+        elif not (ROOT / path).exists():
+            yield f"{path} does not exist"
+        elif name and not re.search(
+            rf"^(async def|def|class) {name}\b", (ROOT / path).read_text("utf-8"), re.MULTILINE
+        ):
+            yield f"{path} does not define {name}"
+
+
+def test_every_promise_names_a_module_and_a_check_that_exist() -> None:
+    lines = TEXTS["docs/reference/promises.md"].splitlines()
+    rows = [line for line in lines if line.startswith("| ") and not line.endswith("| stated in | checked by |")]
+    assert len(rows) > 40
+    assert [(row, mistake) for row in rows for mistake in mistakes_in_promise(row)] == []
+
+
+@pytest.mark.parametrize(
+    ("check", "mistake"),
+    [
+        ("", "a cell is empty"),
+        ("`spec`, `spec/gone.py`", "spec/gone.py does not exist"),
+        ("`spec/chat/service.py::app`", "spec/chat/service.py does not define app"),
+    ],
+)
+def test_a_wrong_reference_of_a_promise_is_found(check: str, mistake: str) -> None:
+    assert list(mistakes_in_promise(f"| A promise. | `spec/chat/service.py::apply` | {check} |")) == [mistake]
+
+
 def source_files() -> Iterator[Path]:
     """Yield the files whose comments and messages may refer to the manual."""
     yield from (ROOT / "Makefile", ROOT / "pyproject.toml", *ROOT.glob("*.py"))
