@@ -195,7 +195,7 @@ def _restart_for_guests(nodes: Path) -> None:
 
 def verify(
     full: Annotated[
-        bool, typer.Option("--full", help="Check every model profile, clusters of 4 and 5 nodes, and more seeds.")
+        bool, typer.Option("--full", help="Check all models and contracts, clusters of 4 and 5 nodes, and more seeds.")
     ] = False,
     only: Annotated[
         list[str] | None,
@@ -222,7 +222,7 @@ def verify(
         telegraft verify --only lockstep,contracts --fail-fast
         telegraft verify --full --junit junit.xml --markdown summary.md
     """
-    from harness.verify.checks import select, stages
+    from harness.verify.checks import NOT_COVERED, select, stages
     from harness.verify.runner import Results
 
     try:
@@ -245,6 +245,9 @@ def verify(
         results.notes.append(f"--only omitted {len(omitted)} of {len(all_names)} checks ({', '.join(omitted)}).")
     if "fault run chat" in results.checks and (missing := missing_for_certificates()):
         results.notes.append(f"The fault run had neither TLS nor logins ({missing}).")
+    if "contracts" in results.checks and not full:
+        results.notes.append("The slow contracts run only with --full.")
+    results.notes.extend(NOT_COVERED)
 
     results.progress(f"running {len(results.checks)} checks on the code in {Path(__file__).parents[1]}")
     results.collect(lambda: results.run_stages(plan, jobs, fail_fast=fail_fast))

@@ -16,6 +16,13 @@ from model_checks.profiles import PROFILES
 ALL_PROFILES = (*PROFILES, "two-phase-5")
 DEEP_PROFILES = tuple(name for name, profile in PROFILES.items() if profile.deep != profile.ci)
 
+NOT_COVERED = (
+    "Not run: push delivery, `telegraft recover` and restores of the chat's backups. "
+    "`telegraft manual reference/promises` names their tests.",
+    "Seldom reached: crashes during a rebuild, and races between a node's slow tasks.",
+)
+"""The notes of every report, on what is left to component tests."""
+
 
 def fault_run(name: str, options: str, seed: int, folder: Path) -> Check:
     """Return the check that executes a fault-injection run and records it in ``folder / name``."""
@@ -33,8 +40,9 @@ def traced_run(name: str, seed: int, folder: Path) -> tuple[Check, Check]:
     return run, Check(f"trace validation {name}", command, lambda record: Summary(record["why"]), needs=(run.name,))
 
 
-def contracts() -> Check:
-    return Check("contracts", "telegraft model contracts", _summarize_contracts)
+def contracts(*, quick: bool = False) -> Check:
+    option = " --quick" if quick else ""
+    return Check("contracts", f"telegraft model contracts{option}", _summarize_contracts)
 
 
 def proof() -> Check:
@@ -91,7 +99,7 @@ def stages(*, full: bool, seed: int, folder: Path) -> list[list[Check]]:
     expensive = [
         traces,
         proof(),
-        contracts(),
+        contracts(quick=not full),
         simulation(1, 30, folder),  # not from ``seed``: another range this short might miss a required event
     ]
     if full:

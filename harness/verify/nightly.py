@@ -1,7 +1,7 @@
 """``make nightly``: fresh seeds, the slow tier, mutation testing and the large models, within a time budget.
 
 Every run first checks the published histories, which it fetches if necessary. Without them its verdict is unknown.
-Then it runs all tests marked ``nightly``. These two checks always finish, and do not count against the budget.
+Then it runs all tests marked ``nightly``, and all contracts. These always finish, and do not count against the budget.
 
 The other groups share the budget evenly: the next check comes from the group that has used the least time. The seed
 shuffles each group, so short runs cover all checks over time. Fresh seeds never run out and use any time that is left.
@@ -41,7 +41,7 @@ PUBLISHED_HISTORIES = Check("published histories", "python -m linearizability.te
 NIGHTLY_TIER = Check(
     "nightly tier", "python -m pytest -m 'nightly and not slow' -n 2 --dist worksteal", timeout_s=LONG_TIMEOUT_S
 )
-IN_EVERY_RUN = (PUBLISHED_HISTORIES, NIGHTLY_TIER)
+IN_EVERY_RUN = (PUBLISHED_HISTORIES, NIGHTLY_TIER, checks.contracts())
 
 Job = Sequence[Check]
 """Checks that run one after the other."""

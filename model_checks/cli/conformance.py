@@ -190,6 +190,9 @@ def contracts_command(
     target: Annotated[
         list[str] | None, typer.Option("--target", help="Check only this contract; repeatable.", show_default="all")
     ] = None,
+    quick: Annotated[
+        bool, typer.Option("--quick", help="Omit the slow contracts, unless --target names them.")
+    ] = False,
     budget: Annotated[
         float,
         typer.Option("--deadline", "--budget", metavar="SECONDS", min=1, help="CPU seconds for each exploration."),
@@ -215,6 +218,8 @@ def contracts_command(
         chosen = [find_contract(name) for name in target] if target else list(all_contracts())
     except NoSuchContract as error:
         raise CommandError(f"--target: {error}") from None
+    if quick and not target:
+        chosen = [contract for contract in chosen if not contract.is_slow]
 
     ci_reports = CiReports(context, junit, markdown)
     width = max(len("contract"), *(len(contract.name) for contract in chosen))

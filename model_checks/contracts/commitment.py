@@ -22,6 +22,7 @@ def counts_unsynced_entries(original: Any) -> Any:
 @contract(
     "paper 5.4.2, figure 8; dissertation 10.2.1",
     bug("counts-its-own-log-before-it-is-durable", Leader, "maybe_commit", counts_unsynced_entries),
+    is_slow=True,
 )
 def leader_commit(t1: int, t2: int, t3: int, term: int, commit: int, stable: int, match2: int, match3: int) -> bool:
     """A leader of three commits an entry of its own term once it is durable on a quorum; the index never falls.

@@ -32,6 +32,7 @@ class Contract(NamedTuple):
     predicate: Callable[..., bool]
     source: str  # where the rule is from
     bugs: tuple[Bug, ...]
+    is_slow: bool = False  # ``--quick`` omits it
 
     @property
     def name(self) -> str:
@@ -64,11 +65,11 @@ def format_arguments(arguments: Arguments) -> str:
     return f"({', '.join(f'{name}={value}' for name, value in arguments.items())})"
 
 
-def contract(source: str, *bugs: Bug) -> Callable[[Predicate], Predicate]:
+def contract(source: str, *bugs: Bug, is_slow: bool = False) -> Callable[[Predicate], Predicate]:
     """Return a decorator that marks a predicate as a contract. ``source`` cites the rule's origin."""
 
     def decorate(predicate: Predicate) -> Predicate:
-        setattr(predicate, ATTRIBUTE, Contract(predicate, source, bugs))
+        setattr(predicate, ATTRIBUTE, Contract(predicate, source, bugs, is_slow))
         return predicate
 
     return decorate

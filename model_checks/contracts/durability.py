@@ -13,6 +13,7 @@ from spec.raft import rules, state
     bug(
         "one-report-too-many", RaftLog, "persisted", lambda original: lambda log, sequence: original(log, sequence + 1)
     ),
+    is_slow=True,
 )
 def stable(first1: int, first2: int, first3: int, comes_back: bool, reported: int) -> bool:
     """After three overlapping writes, the core treats as durable exactly the entries that survive any crash.

@@ -45,6 +45,7 @@ INDEX_ONLY = bug(
 @contract(
     "paper section 7",
     bug("off-by-one", RaftLog, "term_at", lambda original: lambda log, index: original(log, index + 1)),
+    is_slow=True,
 )
 def index_to_offset(t1: int, t2: int, t3: int, t4: int, begin: int, index: int) -> bool:
     """After compaction, every index from the base on keeps its term, and all other indexes have none.
@@ -74,7 +75,7 @@ def slices(begin: int, first: int, last: int) -> bool:
     return found == [index for index in (1, 2, 3, 4) if begin < index and first <= index <= last]
 
 
-@contract("paper figure 2, AppendEntries rule 2", INDEX_ONLY)
+@contract("paper figure 2, AppendEntries rule 2", INDEX_ONLY, is_slow=True)
 def consistency_check(t1: int, t2: int, t3: int, t4: int, begin: int, prev_index: int, prev_term: int) -> bool:
     """From the base on, the AppendEntries consistency check gives the same result as on the full log.
 
@@ -87,7 +88,7 @@ def consistency_check(t1: int, t2: int, t3: int, t4: int, begin: int, prev_index
     )
 
 
-@contract("paper figure 2, AppendEntries rules 2 to 4", INDEX_ONLY)
+@contract("paper figure 2, AppendEntries rules 2 to 4", INDEX_ONLY, is_slow=True)
 def append(t1: int, t2: int, t3: int, prev_index: int, prev_term: int, u1: int, u2: int, count: int) -> bool:
     """Appending up to two entries in bulk gives the same log as applying the paper's rules one entry at a time.
 
@@ -122,6 +123,7 @@ def append(t1: int, t2: int, t3: int, prev_index: int, prev_term: int, u1: int, 
 @contract(
     "paper figure 2, AppendEntries rule 5",
     bug("one-too-many", Core, "advance_commit", lambda original: lambda core, index: original(core, index + 1)),
+    is_slow=True,
 )
 def follower_commit(commit: int, leader_commit: int, prev_index: int, count: int) -> bool:
     """A follower's commit index advances to the leader's, at most to the last new entry, and never falls.
@@ -158,6 +160,7 @@ def follower_commit(commit: int, leader_commit: int, prev_index: int, count: int
         "agreement_before",
         lambda original: lambda log, index, term: original(log, index, term + 1),
     ),
+    is_slow=True,
 )
 def conflict_hint(t1: int, t2: int, t3: int, t4: int, begin: int, index: int, term: int) -> bool:
     """The term-by-term search finds the greatest index up to ``index`` whose term is at most ``term``.

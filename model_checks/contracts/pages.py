@@ -39,7 +39,11 @@ def starts_one_message_earlier(original: Any) -> Any:
     return read_messages
 
 
-@contract("spec.chat, ReadMessages", bug("one-message-too-many", chats, "read_messages", starts_one_message_earlier))
+@contract(
+    "spec.chat, ReadMessages",
+    bug("one-message-too-many", chats, "read_messages", starts_one_message_earlier),
+    is_slow=True,
+)
 def page(after: int, limit: int, far_after: bool, far_limit: bool) -> bool:
     """Any ``after`` and ``limit``, even negative or huge, select the same messages as the specification.
 

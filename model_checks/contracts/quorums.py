@@ -57,7 +57,7 @@ def joint_quorum(a: bool, b: bool, c: bool, d: bool, e: bool) -> bool:
     return quorum.has_quorum(JOINT_OF_FIVE, agreeing) == rules.is_quorum(to_spec(JOINT_OF_FIVE), agreeing)
 
 
-@contract("paper section 6", NEW_VOTERS_DECIDE)
+@contract("paper section 6", NEW_VOTERS_DECIDE, is_slow=True)
 def quorums_meet(a: bool, b: bool, c: bool, d: bool, e: bool, a2: bool, b2: bool, c2: bool, d2: bool, e2: bool) -> bool:
     """Every quorum of the old or the new voters intersects every joint quorum.
 
@@ -85,7 +85,7 @@ def quorum_index_of_three(a: int, b: int, c: int) -> bool:
     return index == rules.quorum_index(SpecConfiguration(THREE), (a, b, c))
 
 
-@contract("paper 5.3", ONE_TOO_FEW)
+@contract("paper 5.3", ONE_TOO_FEW, is_slow=True)
 def quorum_index_of_four(a: int, b: int, c: int, d: int) -> bool:
     """With four servers, where half is not a majority, sorting and counting find the same index.
 
@@ -96,7 +96,7 @@ def quorum_index_of_four(a: int, b: int, c: int, d: int) -> bool:
     return index == rules.quorum_index(SpecConfiguration(FOUR), (a, b, c, d))
 
 
-@contract("paper 5.3", ONE_TOO_FEW)
+@contract("paper 5.3", ONE_TOO_FEW, is_slow=True)
 def quorum_index_of_five(a: int, b: int, c: int, d: int, e: int) -> bool:
     """With five servers, a quorum has reached the index that the core finds, and no quorum has reached the next.
 
@@ -111,7 +111,9 @@ def quorum_index_of_five(a: int, b: int, c: int, d: int, e: int) -> bool:
     return rules.is_quorum(group, agreeing_servers(*here)) and not rules.is_quorum(group, agreeing_servers(*beyond))
 
 
-@contract("paper section 6", bug("the-new-voters-decide", quorum, "quorum_index", ignores_outgoing_voters))
+@contract(
+    "paper section 6", bug("the-new-voters-decide", quorum, "quorum_index", ignores_outgoing_voters), is_slow=True
+)
 def joint_quorum_index(a: int, b: int, c: int, d: int) -> bool:
     """In a joint configuration, the lower of the two majority indexes equals the index found by counting.
 

@@ -63,6 +63,7 @@ def apply_event(progress: Progress, kind: int, index: int, hint: int) -> None:
         "rejected",
         lambda original: lambda progress, index, retry: original(progress, index + 1, index + 1),
     ),
+    is_slow=True,
 )
 def back_off(l1: int, l2: int, l3: int, f1: int, f2: int, f3: int, next_index: int) -> bool:
     """A rejected probe lowers ``next``, but never into the common prefix of the two logs.

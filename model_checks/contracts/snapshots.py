@@ -26,6 +26,7 @@ def forgets_commit_index(original: Any) -> Any:
     bug(
         "keeps-what-does-not-fit", RaftLog, "matches", lambda original: lambda log, index, term: index <= log.last_index
     ),
+    is_slow=True,
 )
 def snapshot_installed(t1: int, t2: int, t3: int, commit: int, index: int, term: int) -> bool:
     """A snapshot beyond the commit index replaces the log; later entries are kept only if the log matches it.

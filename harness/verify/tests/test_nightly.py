@@ -40,7 +40,7 @@ def test_all_shares_models_and_folders_are_covered_by_commands_that_exist():
     assert {mistake_in(line) for lines in found.values() for line in lines if line.startswith("telegraft")} == {""}
 
 
-async def test_published_histories_and_nightly_tier_finish_whatever_the_budget(tmp_path, monkeypatch, autojump_clock):
+async def test_histories_nightly_tier_and_contracts_finish_whatever_the_budget(tmp_path, monkeypatch, autojump_clock):
     async def run_check(check, folder):
         await trio.sleep(600)
         return CheckResult(check.name, Verdict.VALID, 600, check.command)
@@ -48,9 +48,10 @@ async def test_published_histories_and_nightly_tier_finish_whatever_the_budget(t
     monkeypatch.setattr(runner, "run_check", run_check)
     collected = runner.Results("nightly", tmp_path)
     await nightly.run_all(nightly.groups(1, tmp_path), 1, collected)
-    histories, tier = (result.command for result in collected.checks.values())
+    histories, tier, contracts = (result.command for result in collected.checks.values())
     assert histories == f"{corpora.FETCH_COMMAND} --test"
     assert "pytest -m 'nightly and not slow'" in tier
+    assert contracts == "telegraft model contracts"
 
 
 def test_each_distinct_size_of_a_profile_runs_once():

@@ -16,6 +16,7 @@ from harness.cli import register
 from harness.tests.command_lines import mistake_in
 from harness.verify import checks
 from harness.verify.runner import run_check
+from model_checks.contracts.contract import find_contract
 from model_checks.profiles import PROFILES
 
 app = typer.Typer(rich_markup_mode=None)
@@ -90,7 +91,7 @@ def test_fail_fast_leaves_running_and_later_checks_unknown(verify, script, tmp_p
     record = json.loads(result.stdout)
     assert result.exit_code == exit_code
     assert [each["verdict"] for each in record["checks"]] == ["valid", "unknown", verdict, "unknown", "unknown"]
-    assert record["notes"] == [f"Stopped by --fail-fast, because bad is {verdict}."]
+    assert record["notes"] == [*checks.NOT_COVERED, f"Stopped by --fail-fast, because bad is {verdict}."]
 
     errors = [error.get("message") for error in ElementTree.parse(tmp_path / "junit.xml").iter("error")]
     assert (errors.count("did not finish"), errors.count("did not start")) == (1, 2)
@@ -145,9 +146,26 @@ def test_without_the_certs_extra_the_fault_run_is_plain_and_a_note_says_so(verif
     assert "--secured" not in run.command.split()
 
     result = verify("--json", stages=[[script(run.name, "pass")]])
-    (note,) = json.loads(result.stdout)["notes"]
+    note = json.loads(result.stdout)["notes"][0]
     assert result.exit_code == 0
     assert "`certs` extra" in note
+
+
+@pytest.mark.parametrize("options", [[], ["--full"]])
+def test_every_output_names_what_was_not_run(verify, script, tmp_path, options):
+    junit, markdown = tmp_path / "junit.xml", tmp_path / "summary.md"
+    result = verify(
+        *options, "--json", "--junit", junit, "--markdown", markdown, stages=[[script("contracts", "pass")]]
+    )
+    for text in (result.stdout, result.stderr, junit.read_text(), markdown.read_text()):
+        assert all(subject in text for subject in ("push delivery", "telegraft recover", "restores"))
+        assert ("slow contracts" in text) == (not options)
+
+
+@pytest.mark.parametrize("full", [False, True])
+def test_only_the_full_run_has_the_slow_contracts(tmp_path, full):
+    *_, (check,) = checks.select(checks.stages(full=full, seed=1, folder=tmp_path), ["contracts"])
+    assert ("--quick" in check.command) != full
 
 
 def test_a_report_that_cannot_be_written_is_a_usage_error(verify, script, tmp_path):
@@ -170,7 +188,7 @@ def test_full_runs_all_profiles_and_every_command_exists(tmp_path):
     default, full = (
         [c for s in checks.stages(full=each, seed=1, folder=tmp_path) for c in s] for each in (False, True)
     )
-    assert {check.command for check in default} < {check.command for check in full}
+    assert {check.command.removesuffix(" --quick") for check in default} < {check.command for check in full}
     assert {f"telegraft model check --profile {name}" for name in PROFILES} < {check.command for check in full}
     assert len({check.name for check in full}) == len(full)
     assert {mistake_in(check.command) for check in full if check.command.startswith("telegraft")} == {""}
@@ -222,7 +240,8 @@ def test_the_whole_command_finds_a_bug_in_the_core(verify, broken_contract):
     result = verify("--json")
     found = {check["name"]: check for check in json.loads(result.stdout)["checks"]}
     assert result.exit_code == 1
-    assert f"contract {broken_contract} is violated" in found["contracts"]["reason"]
+    is_named = f"contract {broken_contract} is violated" in found["contracts"]["reason"]
+    assert is_named != find_contract(broken_contract).is_slow
     assert found["lockstep 3 nodes"]["reason"].startswith("refinement: ")
     assert "--runs" not in found["lockstep 3 nodes"]["command"]
 

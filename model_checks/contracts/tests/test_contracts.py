@@ -284,6 +284,22 @@ def test_the_exit_code_is_the_verdict(name: str, code: int, monkeypatch: pytest.
     assert invoke("--target", name).exit_code == code
 
 
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [("", {"vote", "append"}), ("--quick", {"vote"}), ("--quick --target append", {"append"})],
+)
+def test_quick_omits_a_slow_contract_unless_it_is_named(options, expected, monkeypatch):
+    names = set()
+
+    def record(contracts, **_):
+        names.update(contract.name for contract in contracts)
+        return []
+
+    monkeypatch.setattr(cli, "check_contracts", record)
+    invoke(*options.split())
+    assert names & {"vote", "append"} == expected
+
+
 def test_an_unknown_name_is_rejected_with_the_valid_ones() -> None:
     result = invoke("--target", "up_to_dat")
     assert result.exit_code == 2
