@@ -3,10 +3,12 @@
 import asyncio
 import json
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
 from io import BytesIO
 from random import Random
+from types import SimpleNamespace
 
 import httpx2
 import pytest
@@ -14,7 +16,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from impl.chat.commands import CHUNK_BYTES
-from impl.client.connections import MAX_CALLS, MAX_REQUESTS, MAX_SLOW_CALLS
+from impl.client.connections import MAX_CALLS, MAX_IDLE_S, MAX_REQUESTS, MAX_SLOW_CALLS
 from impl.client.operator import NodeApi
 from impl.client.tests.batch_outcomes import DONE
 from impl.client.tests.clients import IDS
@@ -210,7 +212,8 @@ async def test_sequential_calls_share_a_connection_until_it_has_been_idle_too_lo
     async with serving() as nodes, Client(nodes.urls[:1], user_id=nodes.service.ann, **PATIENT) as client:
         await client.me()
         await client.me()
-        monkeypatch.setattr("impl.client.connections.MAX_IDLE_S", -1)
+        later_s = time.monotonic() + MAX_IDLE_S + 1
+        monkeypatch.setattr("impl.client.connections.time", SimpleNamespace(monotonic=lambda: later_s))
         await client.me()
         assert [stream.socket.fileno() >= 0 for stream in streams] == [False, True]
     assert streams[1].socket.fileno() < 0
