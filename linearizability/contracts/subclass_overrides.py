@@ -108,6 +108,8 @@ def own_methods(model: Model[Any], names: Iterable[str]) -> list[str]:
 
 
 def _is_own(method: object) -> bool:
+    if getattr(method, "__func__", None) in _BUILT_IN_METHODS:
+        return False
     package, *path = (getattr(method, "__module__", None) or "").split(".")
     return package != "linearizability" or "tests" in path
 

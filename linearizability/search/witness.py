@@ -29,7 +29,12 @@ def replay_error(
 
     ``tick`` is called before each step, or every few if they are built-in, and may raise to end the replay.
     """
-    return _membership_error(operations, order) or _real_time_error(order) or _model_error(model, order, tick)
+    return order_error(operations, order) or _model_error(model, order, tick)
+
+
+def order_error(operations: Sequence[Operation], order: Sequence[Operation]) -> str | None:
+    """Return why ``order`` is no linearization under any model, or None."""
+    return _membership_error(operations, order) or _real_time_error(order)
 
 
 def _membership_error(operations: Sequence[Operation], order: Sequence[Operation]) -> str | None:

@@ -75,11 +75,17 @@ def collection_case(model: str, operations: int) -> Case:
     return Case(model, operations, COLLECTION_CLIENTS, COLLECTION_UNKNOWN)
 
 
-QUICK = (Case("chat", 1_000), Case("chat", 10_000), Case("log", 10_000), Case("chat", 1_000, method="search"))
+DEMO = Case("chat", 3_200, clients=8)
+"""The size of the history of ``telegraft demo``."""
+
+TARGETS_S = {DEMO: 2.0, Case("chat", 1_000_000): TARGET_S}
+
+QUICK = (DEMO, Case("chat", 1_000), Case("chat", 10_000), Case("log", 10_000), Case("chat", 1_000, method="search"))
 
 CASES = (
+    DEMO,
     *(Case(model, n) for model in ("chat", "log") for n in (10_000, 100_000, 1_000_000)),
-    *(Case("chat", n, method="search") for n in (1_000, 10_000, 30_000)),
+    *(Case("chat", n, method="search") for n in (1_000, 10_000)),
     *(Case("chat", 100_000, clients=clients) for clients in (5, 200)),
     *(Case("chat", 100_000, unknown=share) for share in (0.0, 0.2)),
     *(collection_case(model, n) for model in COLLECTIONS for n in (1_000, 100_000)),
@@ -99,7 +105,7 @@ def figures(rows: Sequence[Row]) -> Iterator[Figure]:
     """Yield each case's check time, and how much the time per operation grows from short to long histories."""
     by_case = {row.case: row for row in rows}
     for row in rows:
-        target = TARGET_S if row.case == Case("chat", 1_000_000) else None
+        target = TARGETS_S.get(row.case)
         if row.case.model in COLLECTIONS and row.case == collection_case(row.case.model, 100_000):
             target = COLLECTION_TARGETS_S.get(row.case.model, COLLECTION_DEFAULT_TARGET_S)
         detail = f"{row.us_per_operation:.1f} us/operation; {row.grown_bytes / 2**20:.0f} MiB RSS growth"

@@ -13,7 +13,7 @@ from typing import Any
 from harness.bench.histories.concurrent_clients import NS_PER_MS, Request, Shape, Simulation, Subject
 from harness.chat.oracle.commands import DIRECTORY, acknowledged_entry, entry_of
 from harness.chat.oracle.history_records import command_of, reply_record
-from harness.chat.oracle.incremental_spec import IncrementalSpec
+from harness.chat.oracle.incremental_spec import Service
 from linearizability import Operation
 from spec import chat as spec
 
@@ -51,7 +51,7 @@ class _Chat(Subject):
     def __init__(self, shape: Shape) -> None:
         self.shape = shape
         self.simulation = Simulation(shape)
-        self.service = IncrementalSpec(())
+        self.service = Service()
         self.messages: dict[str, list[dict[str, Any]]] = {}
         self.txn_count = 0
         self.users: list[str] = []  # by client, like the next two
@@ -140,10 +140,18 @@ class _Chat(Subject):
             limit = FROM_START_LIMIT
         return "read", {**request, "after": after, "limit": limit}
 
+    def _execute(self, command: spec.Command) -> spec.Reply:
+        if isinstance(command, spec.Query):
+            return self.service.query(command)
+        stamp = (1 + self.simulation.now // NS_PER_MS) << spec.TIME_SHIFT
+        effect = self.service.write(command, stamp, spec.RULES_V7, responses=None)
+        self.service, _ = self.service.after(effect)
+        return effect.reply
+
     def apply(self, client: int, request: Request) -> dict[str, Any]:
         f, arguments = request
         command = command_of(f, arguments)
-        reply = self.service.apply(command, (1 + self.simulation.now // NS_PER_MS) << spec.TIME_SHIFT)
+        reply = self._execute(command)
         made = acknowledged_entry(command, reply)
         if made is not None and made.log != DIRECTORY:
             entry = entry_of(command, made.seq, made.message_id)

@@ -1,37 +1,34 @@
-"""The chat oracle: a linearizability model that checks histories against ``spec.chat``.
+"""The chat oracle: a linearizability model whose step is ``spec.chat``.
 
     history = jsonl.read("history.jsonl")
     result = check(chat_model(), history.operations + history.failed)
 
 Theory of operation
 -------------------
-``commands`` describes each command in one table row, and ``history_records`` decodes operations. A check has four
-stages:
+*Valid* means that one order of every answered call was replayed on the specification, and gave each its reply.
 
-1. ``non_log_checks`` checks and removes the replies that report no log length.
-2. ``evidence`` collects what the other replies claim (``claims``) about each log: each chat and the user directory.
-3. ``total_order`` looks for one order of all operations (``global_log``) and replays it (``incremental_spec``). This
-   proves nearly every valid history valid in linear time.
-4. Otherwise ``log_partitions`` splits the history into one partition per log for the exact search (``search_step``),
-   and rules look for a small contradiction (``contradictions``, ``cross_log_checks``), which ``explanation``
-   classifies. In a long history, ``single_chat_check`` first tries one chat at a time.
+1. ``history_records`` decodes the calls, and ``evidence`` collects the ids and lengths that their replies show.
+2. ``requests`` turns those into hints: the id of each write, and when a write without a reply can have happened.
+3. ``proposer`` follows the hints in linear time. Each ``step`` runs the specification (``incremental_spec``).
+4. If that order fails, the general search decides, with the same step. It tries a ``projection`` first.
+5. ``conflicts`` and ``explanation`` name the violation.
 
-*Exactness.* A history that the specification allows is never reported as invalid: each partition claims no more than
-was recorded, and each contradiction is a violation by itself. Every violation is found for one chat and the directory,
-and for several chats except in the cases listed in ``log_partitions`` and ``cross_log_checks``. The tests compare the
-oracle with a brute-force search.
+Hints can only rule orders out. They assume that logs grow at their end with rising ids, that a transaction has one
+outcome, and that a user keeps a unique name. If they contradict each other, a long search is cut short, and the history
+is invalid.
 
-*Why rules as well as a search.* Nearly every violation is two operations with conflicting lengths, or up to three with
-conflicting contents. The rules find and name these in linear time, whereas the search only reports that it failed. A
-contradiction is passed to the checker as one more partition, so every ``invalid`` verdict comes from the checker.
+A history does not record everything on which a reply depends. So the model accepts a length with or without
+``spec.visible_reply``, a deletion under the rules of any release, and a stored response either kept or expired after a
+day. It does not compare the number of users in a lookup, or in a history with ``OPEN_DIRECTORY``, in which
+registration may also be closed.
 """
 
 from __future__ import annotations
 
-from harness.chat.oracle.explanation import ANOMALIES
-from harness.chat.oracle.model import ChatModel, OpenWorld
+from harness.chat.oracle.model import ChatModel
+from harness.chat.oracle.wording import ANOMALIES
 
-__all__ = ["ANOMALIES", "ChatModel", "OpenWorld", "chat_model"]
+__all__ = ["ANOMALIES", "ChatModel", "chat_model"]
 
 
 def chat_model() -> ChatModel:

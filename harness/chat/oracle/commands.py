@@ -1,4 +1,4 @@
-"""The command table: everything that the oracle needs to know about the commands of a history.
+"""The command table: how the commands of a history are recorded, and which log each one concerns.
 
 The table is frozen. The oracle serves recorded runs and histories without a log, and the simulator's saved plans depend
 on the workload that makes these commands. A new command or kind of message goes only into ``workloads/api_calls.py``
@@ -29,7 +29,7 @@ class Target(enum.Enum):
     NEW_CHAT = "the chat that it creates; the directory if it is rejected"
     DIRECTORY = "the directory"
     OWN_CHATS = "the directory, and the chats of which the actor is a member"
-    USERS = "users, at any length of the directory: see ``non_log_checks``"
+    USERS = "users, at any length of the directory"
 
 
 class CommandInfo(NamedTuple):
@@ -42,10 +42,12 @@ class CommandInfo(NamedTuple):
     rejections: tuple[str, ...] = ()
     kinds: tuple[str, ...] = ()  # of the entry that it appends; if several, the command's ``kind`` selects one
     text: str = ""  # the attribute of the command that becomes the text of that entry
-    is_listed: bool = False  # whether chat lists show that text
 
 
 REUSED = "transaction-reused"
+CLOSED = "registration-closed"
+"""The only reason that depends on a setting, which no command of a history changes."""
+
 NOT_FOUND = ("unknown-user", "unknown-chat")
 MEMBER_READ = (*NOT_FOUND, "not-a-member")
 MEMBER_WRITE = (*MEMBER_READ, REUSED)
@@ -76,7 +78,7 @@ COMMANDS = (
     CommandInfo("manage", spec.Manage, Target.CHAT, IDEMPOTENT, (*PRIVILEGED, "no-such-member"),
                 kinds=MANAGE, text="text"),
     CommandInfo("describe", spec.Describe, Target.CHAT, IDEMPOTENT, PRIVILEGED,
-                kinds=DESCRIBE, text="text", is_listed=True),
+                kinds=DESCRIBE, text="text"),
     CommandInfo("send_about", spec.SendAbout, Target.CHAT, POSTED, (*PRIVILEGED, "no-such-message", "not-the-author"),
                 kinds=ABOUT, text="text"),
     CommandInfo("read", spec.ReadMessages, Target.CHAT, (spec.Messages,), MEMBER_READ),
@@ -88,26 +90,6 @@ COMMANDS = (
 # fmt: on
 
 
-class Transition(NamedTuple):
-    """Whether a user is a member before and after a message. None means that the message does not say."""
-
-    before: bool | None
-    after: bool | None
-
-
-MEMBERSHIP: Mapping[str, Transition] = {
-    "create": Transition(before=None, after=True),
-    "direct": Transition(before=None, after=True),
-    "join": Transition(before=False, after=True),
-    "leave": Transition(before=True, after=False),
-    "remove": Transition(before=True, after=False),
-    "decline": Transition(before=False, after=False),
-}
-"""By message kind, the transition of the affected users."""
-
-BY_A_MEMBER = Transition(before=True, after=None)
-"""The transition of the author of any other message."""
-
 NEW_ID: Mapping[type, str] = {spec.UserCreated: "user_id", spec.ChatCreated: "chat_id", spec.Posted: "message_id"}
 """For each reply type that acknowledges an entry, the field with the id of that entry."""
 
@@ -115,7 +97,6 @@ BY_NAME: Mapping[str, CommandInfo] = {info.name: info for info in COMMANDS}
 BY_TYPE: Mapping[type, CommandInfo] = {info.command: info for info in COMMANDS}
 REPLY_TYPES = (*dict.fromkeys(reply for info in COMMANDS for reply in info.replies), spec.Rejected)
 QUERIES = frozenset(info.name for info in COMMANDS if not info.kinds)
-MESSAGE_KINDS = frozenset(kind for info in COMMANDS if info.target is not Target.DIRECTORY for kind in info.kinds)
 CREATIONS = frozenset(kind for info in COMMANDS if info.target is Target.NEW_CHAT for kind in info.kinds)
 
 
@@ -155,22 +136,22 @@ def scope_of_entry(log: int, entry: spec.Message) -> Scope:
     return (log, entry.author, entry.txn_id)
 
 
-class Acknowledged(NamedTuple):
-    """The log, position and id of an entry that a reply reports as written."""
+class Position(NamedTuple):
+    """The log, position and id of an entry."""
 
     log: int
     seq: int
     message_id: int
 
 
-def acknowledged_entry(command: spec.Command, reply: spec.Reply | None) -> Acknowledged | None:
+def acknowledged_entry(command: spec.Command, reply: spec.Reply | None) -> Position | None:
     """Return the entry that a reply acknowledges, if any."""
     if isinstance(reply, spec.Posted):
-        return Acknowledged(log_of(command), reply.seq, reply.message_id)
+        return Position(log_of(command), reply.seq, reply.message_id)
     if isinstance(reply, spec.UserCreated):
-        return Acknowledged(DIRECTORY, reply.as_of, reply.user_id)
+        return Position(DIRECTORY, reply.as_of, reply.user_id)
     if isinstance(reply, spec.ChatCreated):
-        return Acknowledged(reply.chat_id, 1, reply.chat_id)  # the first message has the id of its chat
+        return Position(reply.chat_id, 1, reply.chat_id)  # the first message has the id of its chat
     return None
 
 
@@ -189,31 +170,12 @@ def is_ban(command: spec.Command) -> TypeGuard[spec.Manage]:
 
 
 def rules_versions(command: spec.Command) -> tuple[int, ...]:
-    """Return the versions of the chat rules that may have applied to a command, the most permissive last.
+    """Return the versions of the chat rules that may have applied to a command.
 
-    A history does not say which release produced it, and before ``RULES_V7`` a moderator could delete any message. The
-    exact version is only in the Raft log, which ``harness.chat.replay`` checks.
+    A history does not say which release produced it, and before ``RULES_V7`` a moderator could delete any message.
+    Before ``RULES_V6``, nobody could delete a reaction. The exact version is only in the Raft log, which
+    ``harness.chat.replay`` checks.
     """
     if isinstance(command, spec.SendAbout) and command.kind == "delete":
-        return spec.RULES_V7, spec.RULES_V6
+        return spec.RULES_V7, spec.RULES_V6, 0
     return (spec.RULES_V7,)
-
-
-def is_removal_by_ban(entry: spec.Message) -> bool:
-    """Return whether an entry is the automatic removal that precedes a member's ban. It has no transaction id."""
-    return entry.kind == "remove" and not entry.txn_id
-
-
-def users_moved_by(command: spec.Command) -> tuple[int, ...]:
-    """Return the users whose membership a write may begin or end."""
-    if is_ban(command):
-        return (command.user_id,)
-    return spec.affected_members(entry_of(command))
-
-
-def may_add_member(command: spec.Command) -> bool:
-    return MEMBERSHIP.get(entry_of(command).kind, BY_A_MEMBER).after is True
-
-
-def may_remove_member(command: spec.Command) -> bool:
-    return is_ban(command) or MEMBERSHIP.get(entry_of(command).kind) == Transition(before=True, after=False)

@@ -1,211 +1,249 @@
-"""Classifies violations and describes them in sentences.
+"""Explains the first impossible reply of a history, by comparing it with the replies of the specification.
 
-If the violating operations report conflicting facts, the conflict supplies the class and reason. If two of them report
-conflicting log lengths, the class depends on which are writes. A violation that only the search found is described by
-listing its operations, and is classified by its last reply. Times are seconds on the history's clock.
+This names the violations that no two replies show by themselves (see ``conflicts``). A reply that was right in an
+earlier state is stale. Any other is named by how it differs from the right one.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Sequence
 
-from harness.chat.oracle.commands import DIRECTORY, NEW_ID, actor_of, log_name, name_of
-from harness.chat.oracle.contradictions import Assertion, Contradiction, contradiction
-from harness.chat.oracle.history_records import Call, reply_record
-from harness.chat.oracle.search_step import Existence, Request
-from linearizability import Operation
+from harness.chat.oracle.commands import DIRECTORY, NEW_ID, Position, actor_of, is_rejected, is_reuse, log_of
+from harness.chat.oracle.evidence import Evidence
+from harness.chat.oracle.history_records import Call
+from harness.chat.oracle.requests import Request
+from harness.chat.oracle.step import State, answer, fits, missing_entry, successors
+from harness.chat.oracle.wording import Anomaly, describe_order, describe_reply, entry_name
+from linearizability.limits import ticking
+from linearizability.values import shorten
 from spec import chat as spec
 
-ANOMALIES: Mapping[str, str] = {
-    "stale-read": "a reply missed a write that was acknowledged before the request was sent",
-    "time-travel": "a reply showed an older state than an earlier reply",
-    "read-from-the-future": "a write was visible before any client requested it",
-    "order-inverted": "a write follows one in the log that was called only after it returned",
-    "order-across-chats": "the ids in two logs contradict the real-time order",
-    "torn-read": "a reply about several logs matches no single instant",
-    "lost-write": "an acknowledged entry was replaced",
-    "diverged": "two operations saw different entries at one position",
-    "duplicate": "one transaction was applied twice",
-    "duplicate-id": "one id was assigned twice",
-    "ids-out-of-order": "ids do not increase along the log",
-    "gap": "a reply omits entries that it must show",
-    "phantom-message": "the log has an entry that no client requested",
-    "refused-yet-done": "an operation was rejected or reported as unchanged, but its effect is visible",
-    "answer-changed": "one transaction got two different responses",
-    "wrong-rejection": "an operation was rejected for a reason that did not hold",
-    "wrong-membership": "membership changed without a join, a leave or a removal",
-    "deleted-text": "a text was shown after its deletion, or was missing before it",
-    "beyond-rights": "a user performed an action that requires a higher role",
-    "impossible-reply": "the request cannot get this reply in any state",
-    "unknown-actor": "a user acted whom no operation can have created",
-    "unexplained": "no order of the operations explains a reply",
+IGNORED_REJECTIONS = {
+    "unknown-user": "unknown-actor",
+    "not-a-member": "wrong-membership",
+    "not-invited": "wrong-membership",
+    "banned": "wrong-membership",
+    "not-allowed": "beyond-rights",
+    "not-the-author": "beyond-rights",
+    "transaction-reused": "answer-changed",
+    "username-taken": "duplicate",
 }
-"""The anomaly classes and their descriptions."""
-
-NS_PER_S = 1_000_000_000
-NS_PER_MS = 1_000_000
-
-MAX_NAMED_OPERATIONS = 8
-"""The maximum number of operations that a reason lists."""
+"""The anomaly of a call that succeeded, by the reason for which the specification rejects it."""
 
 
-def anomaly(core: Sequence[Operation]) -> str:
-    """Classify a core, the few operations that show a violation, and return its key in ``ANOMALIES``."""
-    violation = _contradiction(core)
-    if violation is not None:
-        if violation.nogood is not None:
-            return violation.nogood.anomaly
-        earlier, later = violation.conflict
-        return order_anomaly(earlier.call, later.call)
+def explain_reply(requests: Sequence[Request], order: Sequence[Request], state: State, stuck: Request) -> Anomaly:
+    """Explain why ``order``, which leads to ``state``, cannot be continued up to the return of ``stuck``."""
+    evidence = stuck.evidence
+    if type(stuck.call.reply) in NEW_ID or missing_entry(state, stuck):
+        # It may only be waiting for the write with the next id.
+        next_id = evidence.next_id(state.last_id)
+        authors = [one for one in requests if next_id in one.stamps and one.not_before_ns <= stuck.call.end_ns]
+        if authors and stuck not in authors and not any(successors(state, author) for author in authors):
+            stuck = max(authors, key=lambda author: author.call.is_answered)
 
-    if any(isinstance(op.input, Existence) for op in core):
-        return "unknown-actor"
-    if core and isinstance(core[-1].output, spec.Rejected):
-        return "wrong-rejection"
-    return "unexplained"
-
-
-def reason(core: Sequence[Operation]) -> str | None:
-    """Return a sentence on why the operations ``core`` are a violation; None if there are none or too many to list."""
-    if not core:
-        return None
-    violation = _contradiction(core)
-    if violation is None:
-        return _describe_failed_search(core)
-
-    subject = violation.assertions[0].subject
-    if violation.nogood is None:
-        earlier, later = violation.conflict
-        return f"{anomaly(core)} in {subject}: {_describe_conflict(earlier, later)}"
-
-    named = ", ".join(_name(op.input.call) for op in core[:MAX_NAMED_OPERATIONS])
-    if len(core) > MAX_NAMED_OPERATIONS:
-        named += ", ..."
-    return f"{violation.nogood.anomaly} in {subject}: {violation.nogood.reason} ({named})"
+    call = stuck.call
+    if stuck.must_append or type(call.reply) in NEW_ID:
+        return _impossible_entry(state, stuck)
+    if missing := missing_entry(state, stuck):
+        text = f"the reply counts {entry_name(*missing)}, which no call can have written by then"
+        return Anomaly.of("phantom-message", missing[0], text, call)
+    return _impossible_observation(order, state, stuck)
 
 
-def _describe_failed_search(core: Sequence[Operation]) -> str | None:
-    """Return a sentence that lists the operations for which no valid order exists, or None if there are too many."""
-    if len(core) > MAX_NAMED_OPERATIONS:
-        return None
-
-    calls_ns = [op.call for op in core]
-    returns_ns = [op.ret for op in core if op.ret is not None]
-    decimals = _distinguishing_decimals(*calls_ns, *returns_ns)
-    named = "; ".join(describe(op, decimals) for op in core)
-
-    first = core[0].input
-    log = first.observed.key if isinstance(first, Request) else DIRECTORY
-    return f"no order of the operations in {log_name(log)} explains: {named}"
+def _specified(state: State, request: Request) -> spec.Reply:
+    call = request.call
+    if call.is_query:
+        return answer(state.service, request)
+    stored = state.service.stored_responses(call.scope)
+    return state.service.write(call.command, request.stamps[0], spec.RULES_V7, stored).reply
 
 
-def describe(operation: Operation, decimals: int = 3) -> str:
-    """Describe an operation of a partition in words: its name, user, transaction, times and reply."""
-    call: Call = operation.input.call
-    op = call.operation
-    began = _seconds(op.call, decimals)
-    ended = "never answered" if op.ret is None else f"answered at {_seconds(op.ret, decimals)}"
+def _impossible_entry(state: State, request: Request) -> Anomaly:
+    """Explain why a write cannot append the entry that a reply shows."""
+    call = request.call
+    specified = _specified(state, request)
+    entry = request.evidence.by_id.get(request.stamps[0])
+    if entry is None:
+        return _difference(request, specified)
 
-    name = _name(call)
-    actor = actor_of(call.command)
-    if actor is not None:
-        name += f" of user {actor}"
-    transaction = getattr(call.command, "txn_id", None)
-    if transaction is not None:
-        name += f", transaction {transaction!r}"
-    return f"{name} (called at {began}, {ended}: {_describe_reply(call.reply)})"
+    name = entry_name(entry.log, entry.seq)
+    skipped_id = request.evidence.next_id(state.last_id)
+    if skipped_id < entry.entry_id and type(specified) in NEW_ID and fits(request, state.service, specified):
+        skipped = request.evidence.by_id[int(skipped_id)]
+        text = f"{entry_name(skipped.log, skipped.seq)} has the id {skipped_id}, which no call can have assigned"
+        return Anomaly.of("phantom-message", skipped.log, text, skipped.call)
+    if type(specified) in NEW_ID and specified.as_of < entry.seq:
+        text = f"{name} follows {entry_name(entry.log, specified.as_of)}, which no call can have written by then"
+        return Anomaly.of("phantom-message", entry.log, text, call, entry.call)
+    if call.is_answered:
+        return _difference(request, specified)
+
+    text = f"{name} exists, but the specification answers its request with '{describe_reply(specified)}'"
+    return Anomaly.of(_name(call, specified), entry.log, text, call, entry.call)
 
 
-def _name(call: Call) -> str:
-    return f"{name_of(call.command)} #{call.index}"
+def _impossible_observation(order: Sequence[Request], last: State, request: Request) -> Anomaly:
+    """Explain a reply that appends nothing. It is compared at the last state that has the lengths that it reports."""
+    call = request.call
+    lengths = request.evidence.lengths.get(call, ())
+    specified = None
+    was_right = False
+    outdated_by = None
+    for state in _states(order, last, request):
+        if missing_entry(state, request):
+            continue
+
+        reply = _specified(state, request)
+        is_right = fits(request, state.service, reply)
+        if was_right and not is_right and state.appended:
+            outdated_by = state.appended[-1]
+        was_right = is_right
+        if specified is None or all(state.service.length(log) == length or not length for log, length in lengths):
+            specified = reply
+
+    if outdated_by is not None and not is_reuse(call.reply):
+        return _stale(request, outdated_by)
+    return _difference(request, specified or _specified(last, request))
 
 
-def _describe_reply(reply: spec.Reply | None) -> str:
-    """Summarize a reply, as in "seq 5, message_id 77 as of 5" or "3 members as of 5"."""
-    if reply is None:
-        return "outcome unknown"
+def _states(order: Sequence[Request], last: State, request: Request) -> Iterator[State]:
+    """Yield the states on the way to ``last`` that may differ for a request."""
+    log = log_of(request.call.command)
+    state = State()
+    yield state
+    for taken in ticking(order, request.evidence.tick):
+        if not taken.only_reads:
+            following = successors(state, taken)
+            if not following:
+                return
+            # An order does not say which id a free write took.
+            state = next((one for one in following if last.service.has_user_or_chat(one.last_id)), following[0])
+            if log == DIRECTORY or log_of(taken.call.command) in (log, DIRECTORY):
+                yield state
+
+
+def _stale(request: Request, missed: Position) -> Anomaly:
+    call = request.call
+    name = entry_name(missed.log, missed.seq)
+    got = f"got '{describe_reply(call.reply)}', which was right only before {name}"
+    witness = _call_that_shows(request.evidence, missed.message_id)
+    if witness is None:
+        return Anomaly.of("stale-read", missed.log, f"a call {got}", call)
+    if witness.end_ns >= call.operation.call:  # other replies show that the entry was there
+        return Anomaly.of("stale-read", missed.log, f"a call {got}", witness, call)
+
+    text = describe_order(witness, f"showed {name}", call, got, "stale")
+    return Anomaly("stale-read", missed.log, text, (witness, call))
+
+
+def _call_that_shows(evidence: Evidence, entry_id: int) -> Call | None:
+    """Return a call whose reply shows the entry with this id."""
+    entry = evidence.by_id.get(entry_id)
+    return entry.call if entry else None
+
+
+def _difference(request: Request, specified: spec.Reply) -> Anomaly:
+    """Explain a reply by the specification's, together with the call that shows the entry in question."""
+    call = request.call
+    reply = call.reply
+    items = _differing_items(reply, specified) if type(reply) is type(specified) else None
+    if items:
+        text = f"the reply has {_describe_item(items[0])} where the specification has {_describe_item(items[1])}"
+    else:
+        text = f"the reply was '{describe_reply(reply)}', but the specification gives '{describe_reply(specified)}'"
+
+    name = _name(call, specified)
+    witness = None
+    if name not in ("gap", "impossible-reply", "unknown-actor") and not is_reuse(reply):
+        witness = _witness(request, specified, items)
+    return Anomaly.of(name, log_of(call.command), text, call, witness or call)
+
+
+def _witness(request: Request, specified: spec.Reply, items: tuple[object, object] | None) -> Call | None:
+    """Return the call that shows what a reply gets wrong: an item, or else the last entry by the user in question."""
+    evidence = request.evidence
+    command = request.call.command
+    user = actor_of(command) or 0
+    if is_rejected(request.call.reply, "unknown-user"):
+        return _call_that_shows(evidence, user)
+
+    match items:
+        case (_, spec.Message(message_id=entry_id) | spec.ChatSummary(chat_id=entry_id)):
+            return _call_that_shows(evidence, entry_id)
+        case (spec.User(user_id=entry_id), spec.User()):
+            return _call_that_shows(evidence, entry_id)
+        case (int(), _) | (_, int()):
+            user = min(member for member in items or () if isinstance(member, int))
+        case (_, _):
+            return None
+
+    entries = evidence.by_position[log_of(command)]
+    length = specified.as_of - 1 if type(specified) in NEW_ID else specified.as_of
+    earlier = (entries[seq] for seq in range(length, 0, -1) if seq in entries)
+    return next((entry.call for entry in earlier if entry.scope and entry.scope[1] == user), None)
+
+
+def _items(reply: spec.Reply | None) -> tuple[object, ...]:
+    return getattr(reply, "items", getattr(reply, "user_ids", ()))
+
+
+def _differing_items(reply: spec.Reply | None, specified: spec.Reply) -> tuple[object, object] | None:
+    pairs = zip((*_items(reply), None), (*_items(specified), None), strict=False)
+    return next((pair for pair in pairs if pair[0] != pair[1]), None)
+
+
+def _describe_item(item: object) -> str:
+    if isinstance(item, spec.Message):
+        return f"message {item.seq} ({item.kind}, {shorten(repr(item.text))})"
+    if isinstance(item, spec.ChatSummary):
+        return (
+            f"chat {item.chat_id} ({shorten(repr(item.name))}, topic {shorten(repr(item.topic))}, as of {item.as_of})"
+        )
+    if isinstance(item, spec.User):
+        return f"user {item.user_id} ({shorten(repr(item.username))})"
+    return "nothing" if item is None else f"user {item}"
+
+
+def _name(call: Call, specified: spec.Reply) -> str:
+    """Return the class of a reply that differs from the specified one."""
+    reply = call.reply
     if isinstance(reply, spec.Rejected):
-        return f"rejected, {reply.reason}, as of {reply.as_of}"
-    if isinstance(reply, spec.Messages) and reply.items:
-        return f"messages {reply.items[0].seq} to {reply.items[-1].seq} as of {reply.as_of}"
-
-    record = reply_record(reply)
-    kind = record.pop("type")
-    as_of = record.pop("as_of")
-    parts = []
-    for key, value in record.items():
-        if isinstance(value, list):
-            parts.append(f"{len(value)} {kind}")
-        else:
-            parts.append(f"{key} {value}")
-    summary = ", ".join(parts) or "nothing changed"
-    return f"{summary} as of {as_of}"
-
-
-def _seconds(time_ns: int, decimals: int) -> str:
-    return f"{time_ns / NS_PER_S:.{decimals}f} s"
+        is_member = is_rejected(reply, "not-a-member") and not isinstance(specified, spec.Rejected)
+        return "wrong-membership" if is_member else "wrong-rejection"
+    if isinstance(specified, spec.Rejected):
+        if specified.reason == "no-such-message" and getattr(call.command, "kind", "") == "edit":
+            return "deleted-text"
+        return IGNORED_REJECTIONS.get(specified.reason, "unexplained")
+    if isinstance(call.command, spec.Join | spec.Leave | spec.ListMembers):
+        return "wrong-membership"
+    if isinstance(specified, spec.ChatFound):
+        return "duplicate"
+    if isinstance(reply, spec.Users) and _lists_unrequested_users(call, reply):
+        return "impossible-reply"
+    if items := _differing_items(reply, specified):
+        return _name_of_wrong_item(*items)
+    return "impossible-reply" if type(reply) is type(specified) else "unexplained"
 
 
-def _distinguishing_decimals(*times_ns: int) -> int:
-    """Return 3, 6 or 9: the fewest decimals of a second at which different times print differently."""
-    instants = set(times_ns)
-    for decimals in (3, 6):
-        printed = {_seconds(instant, decimals) for instant in instants}
-        if len(printed) == len(instants):
-            return decimals
-    return 9
+def _lists_unrequested_users(call: Call, reply: spec.Users) -> bool:
+    actor = spec.User(actor_of(call.command) or 0, "")
+    _, requested = spec.apply(spec.State((*reply.items, actor)), call.command)
+    return not set(reply.items).issubset(_items(requested))
 
 
-def _contradiction(core: Sequence[Operation]) -> Contradiction | None:
-    """Return the contradiction among these operations, or None if only the search showed them to be invalid."""
-    if not all(isinstance(op.input, Assertion) for op in core):
-        return None
-    return contradiction([op.input for op in core])
+def _name_of_wrong_item(shown: object, right: object) -> str:
+    if isinstance(shown, spec.ChatSummary) and isinstance(right, spec.ChatSummary) and shown.chat_id == right.chat_id:
+        return "diverged" if shown.as_of == right.as_of else "torn-read"
+    if isinstance(shown or right, spec.ChatSummary):
+        return "wrong-membership"
+    if right is None:
+        return "phantom-message" if isinstance(shown, spec.User) else "impossible-reply"
+    if not isinstance(right, spec.Message):
+        return "diverged"
+    if not isinstance(shown, spec.Message) or shown.seq != right.seq:
+        return "gap"
 
-
-def _is_append(call: Call) -> bool:
-    return type(call.reply) in NEW_ID
-
-
-def order_anomaly(earlier: Call, later: Call) -> str:
-    """Return the name of the anomaly in which ``later`` saw a shorter log than ``earlier``, which preceded it."""
-    if _is_append(earlier) and _is_append(later):
-        return "order-inverted"
-    if _is_append(earlier):
-        return "stale-read"
-    if _is_append(later):
-        return "read-from-the-future"
-    return "time-travel"
-
-
-def _describe_conflict(earlier: Assertion, later: Assertion) -> str:
-    """Return a sentence saying that ``later`` saw a shorter log, although it began after ``earlier`` returned."""
-    returned_ns = earlier.call.operation.ret
-    began_ns = later.call.operation.call
-    assert returned_ns is not None
-    assert later.claim.most is not None
-
-    decimals = _distinguishing_decimals(returned_ns, began_ns)
-    returned = _seconds(returned_ns, decimals)
-    began = _seconds(began_ns, decimals)
-    gap_ms = (began_ns - returned_ns) / NS_PER_MS
-    gap_decimals = max(3, decimals - 3)
-    gap = f"{gap_ms:.{gap_decimals}f} ms"
-
-    noun = "user" if earlier.subject == log_name(DIRECTORY) else "message"
-    if _is_append(earlier.call):
-        earlier_clause = f"{_name(earlier.call)} ({noun} {earlier.claim.least}) was acknowledged at {returned}"
-    else:
-        earlier_clause = f"{_name(earlier.call)} had seen {noun} {earlier.claim.least} when it returned at {returned}"
-
-    if _is_append(later.call):
-        place = f"which became {noun} {later.claim.least}"
-        return f"{earlier_clause}; {_name(later.call)}, {place}, began only at {began}, {gap} later"
-
-    if isinstance(later.call.reply, spec.Chats) and later.claim.least == 0:
-        saw = "did not list the chat"
-    elif isinstance(later.call.reply, spec.Rejected):
-        saw = f"was rejected ({later.call.reply.reason}) as of {noun} {later.claim.most}"
-    else:
-        saw = f"saw only up to {noun} {later.claim.most}"
-    return f"{earlier_clause}; {_name(later.call)}, which began at {began}, {saw}: {gap} stale"
+    is_same_entry = shown._replace(text=right.text) == right
+    has_text = right.kind in ("text", *spec.ABOUT)
+    is_erased = spec.is_deleted(right) or shown == spec.erased(right)
+    return "deleted-text" if is_same_entry and has_text and is_erased else "phantom-message"

@@ -10,12 +10,13 @@ from __future__ import annotations
 import re
 import typing
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import lru_cache, partial
 from typing import Any, NamedTuple, TypeAlias
 
-from harness.chat.oracle.commands import BY_NAME, BY_TYPE, REPLY_TYPES, Scope, Target
-from linearizability import UNKNOWN, HistoryError, Operation, Outcome
+from harness.chat.oracle.commands import BY_NAME, BY_TYPE, CLOSED, QUERIES, REPLY_TYPES, Scope, Target, is_rejected
+from linearizability import UNKNOWN, HistoryError, Operation
+from linearizability.history import OK
 from linearizability.values import literal
 from spec import chat as spec
 
@@ -27,6 +28,9 @@ DECODE_ERRORS = (LookupError, TypeError, ValueError, AttributeError)
 ID_FIELDS = frozenset({"actor", "author", "chat_id", "message_id", "user_id", "user_ids"})
 UNRECORDED = frozenset({"proposed_id", "page", "private"})
 """Command fields that the harness's clients do not set."""
+
+OPEN_DIRECTORY = "open_directory"
+"""A key in a ``find_user`` request, by which a history declares that other clients create users and close accounts."""
 
 Json: TypeAlias = dict[str, Any]
 
@@ -55,7 +59,7 @@ def _count(value: Any) -> int:
 
 
 def _reason(value: Any) -> str:
-    if value not in spec.REASONS:
+    if value not in spec.REASONS and value != CLOSED:
         raise ValueError
     return str(value)
 
@@ -184,6 +188,17 @@ class Call:
     operation: Operation
     command: spec.Command
     reply: spec.Reply | None  # None if the outcome or the reply is unknown
+    is_query: bool  # also for a write that was refused before its transaction began
+    is_certain: bool  # whether it is known to have happened
+
+    @property
+    def is_answered(self) -> bool:
+        return self.is_certain and self.reply is not None
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether it may have happened at any time after its call, with any reply."""
+        return self.reply is None and self.operation.ret is None
 
     @property
     def index(self) -> int:
@@ -209,10 +224,6 @@ class Call:
         return type(self.command), self.command
 
     @property
-    def is_query(self) -> bool:
-        return isinstance(self.command, spec.Query)
-
-    @property
     def is_no_op(self) -> bool:
         """Whether the reply reports that the operation was rejected or changed nothing."""
         return isinstance(self.reply, (spec.Rejected, spec.Unchanged))
@@ -221,11 +232,6 @@ class Call:
 def call_order(call: Call) -> tuple[int, int]:
     """Return a key that sorts operations by the time of their call."""
     return call.operation.call, call.operation.index
-
-
-def without_outcome(operation: Operation) -> Operation:
-    """Return the operation as if it had never been answered."""
-    return replace(operation, ret=None, output=UNKNOWN, outcome=Outcome.UNKNOWN)
 
 
 class Decoder:
@@ -240,9 +246,9 @@ class Decoder:
         reply = operation.output
         try:
             command = command_of(*operation.input)
-            if reply is UNKNOWN:
-                return Call(operation, command, None)
-            return Call(operation, command, self._reply(reply))
+            decoded = None if reply is UNKNOWN else self._reply(reply)
+            is_query = operation.input[0] in QUERIES or is_rejected(decoded, CLOSED)
+            return Call(operation, command, decoded, is_query, operation.outcome is OK)
         except DECODE_ERRORS:
             problem, advice = _diagnose(operation)
             place = f"operation {operation.index} of process {operation.process}"

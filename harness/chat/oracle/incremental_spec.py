@@ -1,247 +1,237 @@
-"""Runs ``spec.chat`` on mutable state, so that replaying a long history takes linear time.
+"""Runs ``spec.chat`` in time that does not depend on the length of the history.
 
-``spec.chat.apply`` returns a new state for each command, which copies a chat's log for every message. A replay never
-backtracks. So the specification is given only the users and chats that a command can access, with views of the logs
-that copy no entries, and its changes are then stored in place. A command costs time proportional to its reply.
+The specification copies a chat's log for every message. So it is given an excerpt of the state, with only the users,
+chats and messages that a command names, and its changes are stored in versioned tables. Every reply and every change
+comes from the specification. The tests compare both with those on its whole state.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
-from typing import Any
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
 
-from harness.chat.oracle.commands import BY_TYPE, MEMBERSHIP, Scope, Target, log_of
-from harness.chat.oracle.evidence import ObservedLog
+from harness.chat.oracle.commands import DIRECTORY, Position, Scope
+from harness.chat.oracle.linked_lists import Linked, items_of
+from harness.chat.oracle.versions import Version
 from spec import chat as spec
 
-UNOBSERVED = spec.Message(0, 0, "", 0, "", "")
-"""Placeholder for an entry that no reply shows."""
+
+class _Chat(spec.Chat):
+    """A chat with only some of its messages, among them the last."""
+
+    __slots__ = ()
+
+    @property
+    def as_of(self) -> int:
+        last: spec.Message = tuple.__getitem__(self.messages, -1)
+        return last.seq
 
 
-class _LogView(list[Any]):
-    """A log as the specification sees it: ``len`` counts all entries, but iteration yields only ``visible``."""
+class _Messages(tuple[spec.Message, ...]):
+    """Some messages of a chat. An index or a slice refers to the whole ``log``."""
 
-    __slots__ = ("observed", "visible")
-
-    def __init__(self, observed: ObservedLog | None = None) -> None:
-        self.visible: tuple[Any, ...] = ()
-        self.observed = observed
-
-    def __iter__(self) -> Iterator[Any]:
-        return iter(self.visible)
+    log: dict[int, spec.Message]
 
     def __getitem__(self, part: Any) -> Any:
-        """Return one entry, or a slice of the log as a tuple, decoding messages on demand."""
-        if not isinstance(part, slice):
-            index = range(len(self))[part]  # resolves a negative index, and checks the bounds
-            (entry,) = self[index : index + 1]
-            return entry
-
-        entries = super().__getitem__(part)
-        if self.observed is None or None not in entries:
-            return tuple(entries)
-
-        # None stands for a message that was appended without being decoded.
-        start, _, _ = part.indices(len(self))
-        numbered = enumerate(entries, start + 1)
-        return tuple([entry or self.observed.entry(seq) or UNOBSERVED for seq, entry in numbered])
+        numbers = range(1, len(self.log) + 1)
+        if isinstance(part, slice):
+            return tuple(map(self.log.__getitem__, numbers[part]))
+        return self.log[numbers[part]]
 
 
-class IncrementalSpec:
-    """A chat service that applies commands in place.
+@dataclass(frozen=True)
+class _MessagesOfUser:
+    """The messages by or about one user, of which a prefix can be read backward."""
 
-    ``matches_known_entries`` stays True while every appended message equals the observed entry at its position, if
-    there is one. A read of those entries is then correct if its length is.
-    """
+    messages: Linked[spec.Message]
+    length: int = 0
 
-    def __init__(
-        self, repeated: Collection[Scope] | None = None, observed: Mapping[int, ObservedLog] | None = None
-    ) -> None:
-        """Create a service without users or chats.
+    def __getitem__(self, prefix: slice) -> _MessagesOfUser:
+        return _MessagesOfUser(self.messages, prefix.stop)
 
-        If ``repeated`` is given, responses are stored only for those transactions. ``observed`` holds the logs as the
-        replies show them, for comparison with the messages that commands append.
-        """
-        self._transactions = None if repeated is None else {txn_id for _, _, txn_id in repeated}
-        self._observed: Mapping[int, ObservedLog] = observed or {}
-        self.matches_known_entries = True
+    def __reversed__(self) -> Iterator[spec.Message]:
+        return (message for message in items_of(self.messages) if message.seq <= self.length)
 
-        self._users = _LogView()
-        self._by_id: dict[int, spec.User] = {}
-        self._by_name: dict[str, spec.User] = {}
-        self._chats: dict[int, spec.Chat] = {}  # each with a ``_LogView`` and a mutable member set
-        self._chats_of: dict[int, dict[int, spec.Chat]] = {}  # user -> the chats of which it is a member
-        self._responses: dict[Scope, spec.StoredResponse] = {}
-        self._last_id = 0
-        self._time_ms = 0  # log time
-        self._stamp_ms = 0  # the latest time in any id
 
-    def apply(self, command: spec.Command, proposed_id: int = 0, rules_version: int = spec.RULES_V7) -> spec.Reply:
-        """Apply a command with the id that the leader proposed, and return its reply."""
-        users = self._users_seen_by(command)
-        chats = self._chats_seen_by(command)
-        state = spec.State(users, chats, (), self._last_id, self._time_ms, self._stamp_ms)
-        if isinstance(command, spec.Query):
-            return spec.query(state, command)
+class _Users(tuple[spec.User, ...]):
+    """Some users. The length is that of the whole directory."""
 
-        if self._transactions is not None and command.txn_id not in self._transactions:
-            # The command is never retried, so bypass ``spec.apply``, which would store its response.
-            self._advance(proposed_id)
-            after, reply = spec.write(state, command, max(self._last_id + 1, proposed_id), rules_version)
+    total: int
+
+    def __len__(self) -> int:
+        return self.total
+
+
+@dataclass(slots=True)
+class _Tables:
+    users: dict[int | str, spec.User] = field(default_factory=dict)  # by id, and also by name
+    chats: dict[int, _Chat] = field(default_factory=dict)  # each with only its last message
+    logs: dict[int, dict[int, Any]] = field(default_factory=lambda: defaultdict(dict))  # by position
+    responses: dict[Scope, spec.StoredResponse] = field(default_factory=dict)
+
+    chats_of: dict[int, frozenset[int]] = field(default_factory=dict)  # by member
+    about_message: dict[tuple[int, int], Linked[int]] = field(default_factory=dict)  # by chat and position
+    about_user: dict[tuple[int, int], Linked[spec.Message]] = field(default_factory=dict)  # by chat and user
+
+
+class Effect(NamedTuple):
+    """What the specification did with an excerpt of the state."""
+
+    command: spec.Command
+    reply: spec.Reply
+    before: spec.State
+    after: spec.State
+
+
+class Service:
+    """An immutable state of the chat. Its stored responses expire only if the caller says so."""
+
+    __slots__ = ("_tables", "_version", "last_id")
+
+    def __init__(self, tables: _Tables | None = None, version: Version | None = None, last_id: int = 0) -> None:
+        """Without arguments, create a service that has no users."""
+        self._tables = tables or _Tables()
+        self._version = version or Version()
+        self.last_id = last_id
+
+    def length(self, log: int) -> int:
+        self._version.open()
+        return len(self._tables.logs[log])
+
+    def has_user_or_chat(self, entry_id: int) -> bool:
+        self._version.open()
+        return entry_id in self._tables.users or entry_id in self._tables.chats
+
+    def chats(self) -> list[spec.Chat]:
+        """Return all chats, each with only its last message."""
+        self._version.open()
+        return sorted(self._tables.chats.values())
+
+    def stored_responses(self, scope: Scope) -> tuple[spec.StoredResponse, ...]:
+        """Return the stored response of a transaction, if there is one. Its time is that in the last id back then."""
+        self._version.open()
+        stored = self._tables.responses.get(scope)
+        return () if stored is None else (stored,)
+
+    def query(self, command: Any) -> spec.Reply:
+        return spec.query(self._excerpt(command, ()), command)
+
+    def write(
+        self, command: Any, stamp: int, rules_version: int, responses: tuple[spec.StoredResponse, ...] | None
+    ) -> Effect:
+        """Try a write with the id that its leader proposed. If ``responses`` is None, its response is not stored."""
+        before = self._excerpt(command, responses or ())
+        if responses is None:
+            after, reply = spec.write(before, command, spec.next_id(before, stamp), rules_version)
         else:
-            stored = self._responses.get(spec.scope_of(command))
-            if stored is not None:
-                state = state._replace(responses=(stored,))
-            after, reply = spec.apply(state, command._replace(proposed_id=proposed_id), rules_version)
-            self._responses.update({response.scope: response for response in after.responses})
-            self._time_ms = after.time_ms
-            self._stamp_ms = after.stamp_ms
+            after, reply = spec.apply(before, command._replace(proposed_id=stamp), rules_version)
+        return Effect(command, reply, before, after)
 
-        if after.users is not state.users:
-            self._add_user(after.users[-1])
-        if after.chats is not state.chats:
-            self._store_chats(after.chats)
-        self._last_id = after.last_id
-        return reply
-
-    def _advance(self, proposed_id: int) -> None:
-        """Advance the service's clock to the timestamp in a Snowflake id. This may expire stored responses."""
-        stamp_ms = proposed_id >> spec.TIME_SHIFT
-        if stamp_ms > self._stamp_ms:
-            clock = spec.State((), (), (), 0, self._time_ms, self._stamp_ms)
-            after = spec.advance_time(clock, stamp_ms)
-            self._time_ms = after.time_ms
-            self._stamp_ms = after.stamp_ms
+    def visible_reply(self, command: Any, reply: spec.Reply) -> spec.Reply:
+        """Return the reply without the length of a chat that its caller may not read."""
+        self._version.open()
+        chat = self._tables.chats.get(getattr(command, "chat_id", DIRECTORY))
+        if chat is None:
+            return reply
+        messages: Any = _MessagesOfUser(self._tables.about_user.get((chat.chat_id, command.actor)))
+        return spec.visible_reply(spec.State(chats=(chat._replace(messages=messages),)), command, reply)
 
     # --- the part of the state that a command sees -------------------------------------------------------------
 
-    def _users_seen_by(self, command: spec.Command) -> Any:
-        """Return a view of the directory that has only the users whom the command can look for."""
-        users = [self._by_id.get(getattr(command, "actor", -1))]
-        chat = self._chats.get(log_of(command))
+    def _excerpt(self, command: Any, responses: tuple[spec.StoredResponse, ...]) -> spec.State:
+        self._version.open()
+        tables = self._tables
+        chat = tables.chats.get(getattr(command, "chat_id", DIRECTORY))
         if chat is not None:
-            users.append(self._by_id.get(chat.owner))  # if the owner were missing, another member would take over
-        elif isinstance(command, spec.OpenDirect):
-            users.append(self._by_id.get(command.user_id))
-        elif BY_TYPE[type(command)].target in (Target.DIRECTORY, Target.USERS):
-            users += [self._by_id.get(user_id) for user_id in getattr(command, "user_ids", ())]
-            users.append(self._by_name.get(getattr(command, "username", "")))
-            users = list(dict.fromkeys(users))  # a lookup must list each user once
+            users = tuple(filter(None, (tables.users.get(command.actor), tables.users.get(chat.owner))))
+            return spec.State(users, (self._with_messages(chat, command),), responses, self.last_id)
 
-        self._users.visible = tuple(filter(None, users))
-        return self._users
+        named: list[Any] = [getattr(command, name, None) for name in ("actor", "user_id", "username")]
+        named += getattr(command, "user_ids", ())
+        directory = _Users(dict.fromkeys(filter(None, map(tables.users.get, named))))
+        directory.total = len(tables.logs[DIRECTORY])
 
-    def _chats_seen_by(self, command: spec.Command) -> tuple[spec.Chat, ...]:
-        """Return the chats that a command can access: the chat that it names, or else those of its caller."""
-        if BY_TYPE[type(command)].target is Target.CHAT:
-            chat = self._chats.get(log_of(command))
-            return () if chat is None else (chat,)
+        chats: tuple[spec.Chat, ...] = ()
+        if isinstance(command, spec.ListChats | spec.OpenDirect):
+            chats = tuple([tables.chats[chat_id] for chat_id in tables.chats_of.get(command.actor, ())])
+        return spec.State(directory, chats, responses, self.last_id)
 
-        actor = getattr(command, "actor", 0)
-        return tuple(self._chats_of.get(actor, {}).values())
+    def _with_messages(self, chat: _Chat, command: Any) -> _Chat:
+        """Return the chat with access to earlier messages, if the command names any."""
+        if type(command) not in (spec.ReadMessages, spec.SendAbout):
+            return chat
+
+        log = self._tables.logs[chat.chat_id]
+        if getattr(command, "kind", "") == "delete" and command.seq in log:
+            related = items_of(self._tables.about_message.get((chat.chat_id, command.seq)))
+            messages = _Messages(log[seq] for seq in sorted({command.seq, *related, len(log)}))
+        else:
+            messages = _Messages(chat.messages)
+        messages.log = log
+        return chat._replace(messages=messages)
 
     # --- changes -----------------------------------------------------------------------------------------------
 
-    def _add_user(self, user: spec.User) -> None:
-        self._users.append(user)
-        self._by_id[user.user_id] = user
-        self._by_name[user.username] = user
+    def after(self, effect: Effect) -> tuple[Service, list[Position]]:
+        """Return the state after a write, which is this one if nothing changed, and the entries that it appended."""
+        command, _, before, after = effect
+        has_stored = len(after.responses) > len(before.responses)
+        if after.last_id == before.last_id and not has_stored:
+            return self, []
 
-    def _store_chats(self, chats: tuple[spec.Chat, ...]) -> None:
-        """Merge the chats that the specification returned, each holding only its new message, into the stored chats."""
-        for chat in chats:
-            if not isinstance(chat.messages, tuple):  # appending would have turned the ``_LogView`` into a tuple
-                continue
-            if len(chat.messages) > 1:  # banning a member appends two messages; only the exact search handles that
-                self.matches_known_entries = False
-                continue
+        tables = self._tables
+        changed = Service(tables, self._version.begin(), after.last_id)
+        if has_stored:
+            response = after.responses[-1]._replace(time_ms=after.last_id >> spec.TIME_SHIFT)
+            self._version.put(tables.responses, response.scope, response)
 
-            (message,) = chat.messages
-            stored = self._chats.get(chat.chat_id)
-            observed = self._observed.get(chat.chat_id)
-            if stored is None:
-                log: Any = _LogView(observed)
-                stored = chat._replace(messages=log, members=set())  # type: ignore[arg-type]
-                self._chats[chat.chat_id] = stored
+        if after.users is not before.users:
+            return changed, [self._store_user(after.users[-1])]
+        if after.chats is not before.chats:
+            return changed, self._store_chat(after.chats[-1], command)
+        return changed, []
 
-            stored = self._update_chat(stored, chat)
-            stored.messages.append(message)  # type: ignore[attr-defined]
-            for user in stored.members ^ chat.members:
-                self._toggle_member(stored, user)
-            if observed is not None and observed.known.get(message.seq, message) != message:
-                self.matches_known_entries = False
+    def _store_user(self, user: spec.User) -> Position:
+        put = self._version.put
+        directory = self._tables.logs[DIRECTORY]
+        put(self._tables.users, user.user_id, user)
+        put(self._tables.users, user.username, user)
+        put(directory, len(directory) + 1, user)
+        return Position(DIRECTORY, len(directory), user.user_id)
 
-    def _update_chat(self, chat: spec.Chat, changed: spec.Chat) -> spec.Chat:
-        """Store and return the chat with all fields from ``changed`` except messages and members."""
-        # Copy the guests: the specification may have derived them from the mutable member set.
-        guests = None if changed.guests is None else frozenset(changed.guests)
-        changed = changed._replace(messages=chat.messages, members=chat.members, guests=guests)
-        if changed == chat:
-            return chat
+    def _store_chat(self, chat: spec.Chat, command: spec.Command) -> list[Position]:
+        put = self._version.put
+        tables = self._tables
+        chat_id, name, messages, *others = chat
+        stored = tables.chats.get(chat_id)
+        put(tables.chats, chat_id, _Chat._make((chat_id, name, messages[-1:], *others)))
 
-        self._chats[chat.chat_id] = changed
-        for user in chat.members:
-            self._chats_of[user][chat.chat_id] = changed
-        return changed
+        members = stored.members if stored else frozenset()
+        if members is not chat.members:
+            for user in members ^ chat.members:
+                put(tables.chats_of, user, tables.chats_of.get(user, frozenset()) ^ {chat_id})
 
-    def _toggle_member(self, chat: spec.Chat, user: int) -> None:
-        """Remove the user from the chat if it is a member, and add it otherwise."""
-        members: Any = chat.members
-        if user in members:
-            members.remove(user)
-            del self._chats_of[user][chat.chat_id]
-        else:
-            members.add(user)
-            self._chats_of.setdefault(user, {})[chat.chat_id] = chat
+        log = tables.logs[chat_id]
+        appended = []
+        for message in messages:
+            if message.seq not in log:
+                appended.append(Position(chat_id, message.seq, message.message_id))
+                self._index(chat_id, message, command)
+            if log.get(message.seq) is not message:
+                put(log, message.seq, message)
+        return appended
 
-    # --- undecoded operations -----------------------------------------------------------------------------------
+    def _index(self, chat_id: int, message: spec.Message, command: spec.Command) -> None:
+        """Record the message and the users that a new message is about. A plain text is about none."""
+        if message.kind == "text":
+            return
 
-    def post(self, message_id: int, chat_id: int, seq: int, author: int, kind: str) -> bool:
-        """Apply a send, join or leave directly, without building a command. It must have no retries.
-
-        Return False, and change nothing, if the rules do not let it append a message with this id at ``seq``. Only a
-        placeholder is stored; the message is looked up in the observed log if a later command needs it.
-        """
-        chat = self._chats.get(chat_id)
-        if chat is None or seq != len(chat.messages) + 1 or message_id <= self._last_id:
-            return False
-
-        if kind in MEMBERSHIP:
-            if not self._may_join_or_leave(chat, author, kind):
-                return False
-            self._join_or_leave(chat, author, kind)
-        elif author not in chat.members:
-            return False
-
-        self._advance(message_id)
-        self._last_id = message_id
-        chat.messages.append(None)  # type: ignore[attr-defined]
-        return True
-
-    def _may_join_or_leave(self, chat: spec.Chat, user: int, kind: str) -> bool:
-        if kind == "leave":
-            return user in chat.members and not spec.is_direct(chat)
-        if user not in self._by_id or user in chat.members or user in chat.banned:
-            return False
-        return chat.guests is None or spec.is_admitted(chat, user)
-
-    def _join_or_leave(self, chat: spec.Chat, user: int, kind: str) -> None:
-        """Add or remove a member, and update the chat's invitations, guests and moderators to match."""
-        if kind == "join":
-            changed = spec.without_invitation(chat, user)
-            changed = spec.with_guest(changed, user)
-        else:
-            changed = spec.without_moderator(chat, user)
-        chat = self._update_chat(chat, changed)
-        self._toggle_member(chat, user)
-
-    def length_for(self, reader: int, chat_id: int) -> int | None:
-        """Return the length of a chat, or None if the user may not read it."""
-        chat = self._chats.get(chat_id)
-        if chat is None or reader not in chat.members:
-            return None
-        return len(chat.messages)
-
-    def members(self, chat_id: int) -> tuple[int, ...]:
-        """Return the members of an existing chat in ascending order."""
-        return tuple(sorted(self._chats[chat_id].members))
+        put = self._version.put
+        tables = self._tables
+        if isinstance(command, spec.SendAbout):
+            target = (chat_id, command.seq)
+            put(tables.about_message, target, (message.seq, tables.about_message.get(target)))
+        for user in {message.author, getattr(command, "user_id", message.author)}:
+            put(tables.about_user, (chat_id, user), (message, tables.about_user.get((chat_id, user))))

@@ -1,84 +1,78 @@
-"""Implements the ``Model`` interface of the checker for the chat service.
-
-The input of a partitioned operation is a ``Request`` or ``Existence`` (a step of the specification on one log) or an
-``Assertion`` (one member of a contradiction). All partitions start in the same state, which an assertion treats as the
-empty open world.
-"""
+"""Implements the checker's ``Model`` for the chat. Its step is the specification's, and its input a ``Request``."""
 
 from __future__ import annotations
 
+import time
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
-from typing import Any, NamedTuple, TypeAlias
+from contextlib import suppress
+from typing import Any
 
-from harness.chat.oracle import explanation, single_chat_check
-from harness.chat.oracle.claims import Membership, window_conflicts
-from harness.chat.oracle.commands import QUERIES
-from harness.chat.oracle.contradictions import Assertion, Nogood, Occurred, OpenWorldState, Shows, nogoods
-from harness.chat.oracle.evidence import ObservedLog, collect_evidence
-from harness.chat.oracle.log_partitions import assertion_operations, contradiction_partition, length_claims, partitions
-from harness.chat.oracle.non_log_checks import all_side_contradictions, run_side_checks
-from harness.chat.oracle.search_step import START, Existence, LogState, Request, step
-from harness.chat.oracle.total_order import check_total_order
+from harness.chat.oracle.commands import DIRECTORY, NEW_ID, QUERIES
+from harness.chat.oracle.conflicts import conflicts_of
+from harness.chat.oracle.evidence import NO_POSITION, Evidence, reports_whole_length
+from harness.chat.oracle.explanation import explain_reply
+from harness.chat.oracle.history_records import Decoder
+from harness.chat.oracle.projection import AnyText, with_equal_texts, without_guessed_logs
+from harness.chat.oracle.proposer import Proposal, propose, revise
+from harness.chat.oracle.requests import Request, requests_of
+from harness.chat.oracle.step import State, successors
+from harness.chat.oracle.wording import Anomaly, describe_call
 from harness.chat.replay.run_files import RECORDING_MARK
-from linearizability import Model, Operation, Result, Verdict, check
+from linearizability import Model, Operation, Result, Verdict
+from linearizability.contracts.subclass_overrides import built_in
 from linearizability.fast_check import Contradiction, FastResult
-from linearizability.history import History
-from linearizability.log.claims import Claims
+from linearizability.history import History, validated
+from linearizability.limits import MAX_CONFIGURATIONS, Exhausted, Limits, gc_paused, ticking
+from linearizability.log.claims import NO_BOUND, Append, Claims, Observation
+from linearizability.model import WHOLE
+from linearizability.search.just_in_time import Search
+from linearizability.search.witness import order_error
 
-State: TypeAlias = LogState | OpenWorldState
+METHOD = "chain of all logs"
+"""The method of a history whose proposed order passed its replay."""
+
+SEARCH_METHOD = "search"
+
+MOVES_PER_TICK = 20
+
+MAX_CONFIGURATIONS_WITH_CONFLICT = 2_000
+"""Replies that conflict in every append-only log are hints that no order follows, however many holes there are."""
 
 
+@built_in
 class ChatModel(Model[State]):
     """The checker's model of ``spec.chat``."""
 
     name = "chat"
 
     def init(self) -> State:
-        return START
+        return State()
 
     def step(self, state: State, input: Any, output: Any) -> Iterable[State]:
-        """Return the states that can follow an operation produced by ``partition``; none if it is illegal here."""
-        if isinstance(input, Assertion):
-            if not isinstance(state, OpenWorldState):  # the first step of a contradiction
-                state = OpenWorldState()
-            return input.step(state)
-
-        assert isinstance(state, LogState)
-        if isinstance(input, Existence):
-            return input.step(state)
-        assert isinstance(input, Request)
-        return step(input, state, output)
+        return tuple(successors(state, input))
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
-        """Split a history into one part per log, and an extra part for any replies that contradict each other.
+        """Return one partition, since all chats share their users and their ids. May raise ``HistoryError``."""
+        tick = getattr(operations, "tick", lambda: None)
+        return {WHOLE: [request.operation() for request in ticking(requests_of(Evidence(operations, tick)), tick)]}
 
-        If a check in ``non_log_checks`` fails, return only its contradiction. Raise ``HistoryError`` for a malformed
-        operation.
-        """
-        violation, remaining = run_side_checks(operations)
-        if violation is not None:
-            return contradiction_partition(violation)
-        return partitions(remaining)
-
+    @gc_paused()
     def fast_whole(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-        """Return a verdict on the whole history if a shortcut finds one, otherwise None.
+        """Replay the order that the ids propose. If that fails, search from the end of its forced prefix."""
+        evidence = Evidence(operations, tick)
+        requests = requests_of(evidence)
+        proposal = propose(evidence, requests)
+        if proposal.furthest.stuck and (conflicts := conflicts_of(evidence)):
+            return _decide_conflict(requests, proposal, conflicts[0])
+        proposal = revise(proposal)
+        if proposal.furthest.stuck:
+            return _refute_part(requests, proposal) or _decide(requests, proposal)
 
-        The shortcuts are the checks in ``non_log_checks``, replaying one likely order, and, in a long history, checking
-        one chat at a time.
-        """
-        violation, operations = run_side_checks(operations)
-        if violation is not None:
-            return _confirmed(assertion_operations(violation))
-
-        result = check_total_order(operations, tick)
-        if result is not None or len(operations) < single_chat_check.LONG:
-            return result
-
-        violation = single_chat_check.first_contradiction(operations, tick)
-        if violation is None:
-            return None
-        return _confirmed(assertion_operations(violation))
+        order = [request.call.operation for request in proposal.furthest.order()]
+        if fault := order_error(operations, order):
+            raise Exhausted(f"the proposed order is wrong ({fault}), which is a bug in the checker")
+        return FastResult(Verdict.VALID, METHOD, order, is_replayed=True)
 
     def check_recording(self, history: History, result: Result, deadline_s: float | None) -> Result:
         """If the history's run also stored its requests and its log, check those too."""
@@ -90,155 +84,154 @@ class ChatModel(Model[State]):
         return check_run(self, history, mark.get("run"), result, deadline_s)
 
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
-        _, remaining = run_side_checks(operations)
-        return length_claims(remaining)
+        by_log = _length_claims(Evidence(operations, lambda: None))
+        return {"directory" if log == DIRECTORY else f"chat {log}": claims for log, claims in by_log.items()}
 
     def count_violations(self, operations: Sequence[Operation]) -> Mapping[str, int]:
-        return _count_violations(operations)
+        """Return a lower bound on the number of violations of each class."""
+        tick = getattr(operations, "tick", lambda: None)
+        return Counter(conflict.name for conflict in conflicts_of(Evidence(validated(operations), tick)))
 
     def observes(self, input: Any, output: Any) -> bool:
         return True  # the reply to an update has its position in a log
 
     def is_read_only(self, input: Any) -> bool:
-        if isinstance(input, tuple):  # not partitioned: reports use this to omit queries
-            return input[0] in QUERIES
         if isinstance(input, Request):
-            return input.changes_nothing
-        return isinstance(input, Existence)
+            return input.only_reads
+        return input[0] in QUERIES  # as recorded: reports use this to omit queries
 
     def describe_operation(self, operation: Operation) -> str:
-        return explanation.describe(operation)
+        request = operation.input
+        return describe_call(request.call if isinstance(request, Request) else Decoder().call(operation))
 
     def describe_state(self, state: State) -> str:
-        if isinstance(state, OpenWorldState):
-            return f"a log of {state.length} entries"
-        if not state.spec.chats:
-            return f"{state.length} users" if state.length else "nothing"
-        chat = state.spec.chats[0]
-        return f"chat {chat.chat_id} with {chat.as_of} messages and the members {sorted(chat.members)}"
-
-    def describe_partition(self, label: Hashable) -> str:
-        return str(label)
-
-    def explanation_model(self) -> OpenWorld:
-        return OpenWorld()
+        chats = [f"chat {chat.chat_id} with {chat.as_of} messages" for chat in state.service.chats()]
+        return ", ".join([f"{state.service.length(DIRECTORY)} users", *chats])
 
     def explain(self, core: Sequence[Operation]) -> str | None:
-        return explanation.reason(core)
+        anomaly = _anomaly_around(core)
+        return anomaly.reason if anomaly else None
 
     def classify(self, core: Sequence[Operation]) -> str | None:
-        return explanation.anomaly(core)
+        anomaly = _anomaly_around(core)
+        return anomaly.name if anomaly else "unexplained"
 
 
-def _confirmed(assertions: Sequence[Operation]) -> FastResult | None:
-    """Have the general checker confirm a contradiction. Return an ``invalid`` result if it does, and None otherwise."""
-    result = check(OpenWorld(), assertions)
-    if result.verdict is not Verdict.INVALID:
-        return None
-    reason = explanation.reason(result.core) or result.reason
-    anomaly = explanation.anomaly(result.core)
-    contradiction = Contradiction(result.core, reason, anomaly, result.offending, result.core_is_minimal)
-    return FastResult(Verdict.INVALID, single_chat_check.METHOD, contradiction=contradiction)
+class _Resumed(ChatModel):
+    """The model from some state on, which also takes the inputs of a ``projection``."""
 
+    def __init__(self, state: State) -> None:
+        self._state = state
 
-class OpenWorld(Model[OpenWorldState]):
-    """A permissive model for explaining violations: any step is legal, unless its reply contradicts earlier ones."""
+    def init(self) -> State:
+        return self._state
 
-    name = "chat, open world"
-
-    def init(self) -> OpenWorldState:
-        return OpenWorldState()
-
-    def step(self, state: OpenWorldState, input: Any, output: Any) -> Iterable[OpenWorldState]:
-        if isinstance(input, Assertion):
-            return input.step(state)
-        return (state,)
+    def step(self, state: State, input: Any, output: Any) -> Iterable[State]:
+        requests = input.requests.values() if isinstance(input, AnyText) else [input]
+        return tuple([after for request in requests for after in successors(state, request)])
 
     def is_read_only(self, input: Any) -> bool:
-        return not isinstance(input, Assertion)
-
-    def describe_operation(self, operation: Operation) -> str:
-        return explanation.describe(operation)
+        return isinstance(input, Request) and input.only_reads
 
 
-def _count_violations(operations: Sequence[Operation]) -> Counter[str]:
-    """Return a lower bound on the number of violations of each anomaly class.
-
-    One violation can cause several conflicts: a message stored three times makes three conflicting pairs. So each
-    conflict is blamed on a user's membership, a log position or an operation, and the distinct culprits are counted.
-    Culprits of different kinds may stem from one violation, so only the most frequent kind counts.
-
-    Violations across chats and those that only the search finds are not counted.
-    """
-    violations, remaining = all_side_contradictions(operations)
-    culprits = [_culprit(0, violation.nogood) for violation in violations if violation.nogood is not None]
-
-    evidence = collect_evidence(remaining)
-    order_anomalies: dict[int, str] = {}  # by operation, because a chat list can be stale in several logs
-    for log, observed in evidence.logs.items():
-        replaced = _replaced_positions(observed)
-        for nogood in nogoods(observed, evidence.scopes):
-            if not _is_consequence(nogood, observed, replaced):
-                culprits.append(_culprit(log, nogood))
-
-        undisputed = [claimed for claimed in observed.claimed if claimed.claim.least not in replaced]
-        for earlier, later in window_conflicts(undisputed):
-            order_anomalies.setdefault(later.call.index, explanation.order_anomaly(earlier.call, later.call))
-    culprits += [_Culprit(anomaly, Occurred, index) for index, anomaly in order_anomalies.items()]
-
-    distinct = dict.fromkeys(culprits)
-    by_kind = Counter((culprit.anomaly, culprit.kind) for culprit in distinct)
-    counts: Counter[str] = Counter()
-    for (anomaly, _), count in by_kind.items():
-        counts[anomaly] = max(counts[anomaly], count)
-    return counts
+def _search(
+    proposal: Proposal, operations: Sequence[Operation], max_configurations: int = MAX_CONFIGURATIONS
+) -> Search:
+    """Search from the end of the forced prefix. Raise ``Exhausted`` at a limit."""
+    stuck = proposal.furthest.stuck
+    assert stuck is not None
+    taken = set(proposal.forced.order())
+    rest = [op for op in operations if op.input not in taken]
+    limits = Limits(time.monotonic, max_configurations=max_configurations, max_bytes=None)
+    search = Search(_Resumed(proposal.forced.state), rest, limits)
+    try:
+        while not search.run(MOVES_PER_TICK):
+            stuck.evidence.tick()
+    except Exhausted as exhausted:
+        raise Exhausted(f"{exhausted}, with {describe_call(stuck.call)} as the suspect,") from None
+    return search
 
 
-def _replaced_positions(observed: ObservedLog) -> set[int]:
-    """Return the positions that were shown with different ids. Texts are ignored, because they can be deleted."""
-    positions = set()
-    for position, entries in observed.variants.items():
-        ids = {entry.message_id for entry in entries}
-        if len(ids) > 1:
-            positions.add(position)
-    return positions
+def _decide(requests: Sequence[Request], proposal: Proposal) -> FastResult:
+    search = _search(proposal, [request.operation() for request in requests])
+    return _valid(proposal, search) if search.verdict is Verdict.VALID else _explained(requests, proposal, search)
 
 
-def _is_consequence(nogood: Nogood, observed: ObservedLog, replaced: set[int]) -> bool:
-    """Return whether a conflict is only a side effect of replies that show different entries at one position.
-
-    Such conflicts are not counted as violations of their own. ``replaced`` holds the positions at which even the
-    entries' ids differ.
-    """
-    disputed = _positions_in(nogood) & observed.variants.keys()
-    if not disputed:
-        return False
-    if disputed & replaced:
-        return nogood.anomaly not in ("lost-write", "diverged")
-    return nogood.anomaly != "duplicate"
+def _decide_conflict(requests: Sequence[Request], proposal: Proposal, conflict: Anomaly) -> FastResult:
+    with suppress(Exhausted):
+        search = _search(proposal, [request.operation() for request in requests], MAX_CONFIGURATIONS_WITH_CONFLICT)
+        if search.verdict is Verdict.VALID:
+            return _valid(proposal, search)
+    return _invalid(conflict)
 
 
-def _positions_in(nogood: Nogood) -> set[int]:
-    return {statement.entry.seq for statement in nogood.statements if isinstance(statement, Shows)}
+def _refute_part(requests: Sequence[Request], proposal: Proposal) -> FastResult | None:
+    """Return the violation in the history's ``projection``, or None if that has none."""
+    part = without_guessed_logs(requests, proposal.furthest)
+    if part is None:
+        return None
+
+    requests = requests_of(part)
+    proposal = revise(propose(part, requests))
+    if proposal.furthest.stuck is None:
+        return None
+    search = _search(proposal, with_equal_texts(requests))
+    return _explained(requests, proposal, search) if search.verdict is Verdict.INVALID else None
 
 
-class _Culprit(NamedTuple):
-    """The membership, position or operation to which a violation is attributed."""
-
-    anomaly: str
-    kind: type  # of the statement that names it
-    key: Hashable
+def _valid(proposal: Proposal, search: Search) -> FastResult:
+    """Return the order that a search has completed. The checker replays it from the start."""
+    return FastResult(Verdict.VALID, SEARCH_METHOD, [*map(Request.operation, proposal.forced.order()), *search.order()])
 
 
-def _culprit(log: int, nogood: Nogood) -> _Culprit:
-    """Return what to blame for a conflict: a user's membership, else its last log position, else its last operation."""
-    for statement in nogood.statements:
-        if isinstance(statement, Membership):
-            return _Culprit(nogood.anomaly, Membership, (log, statement.user))
+def _explained(requests: Sequence[Request], proposal: Proposal, search: Search) -> FastResult:
+    """Explain the first reply that an exhaustive search could not."""
+    found = search.furthest()
+    assert found is not None
+    stuck: Request = found.unexplained.input
+    if stuck is proposal.furthest.stuck:
+        return _invalid(explain_reply(requests, proposal.furthest.order(), proposal.furthest.state, stuck))
 
-    positions = _positions_in(nogood)
-    if positions:
-        return _Culprit(nogood.anomaly, Shows, (log, max(positions)))
+    by_index = {request.call.index: request for request in requests}
+    order = proposal.forced.order() + [by_index[op.index] for op in found.order]
+    state: Any = found.states[0]
+    return _invalid(explain_reply(requests, order, state, stuck))
 
-    operations = [statement.operation for statement in nogood.statements if isinstance(statement, Occurred)]
-    return _Culprit(nogood.anomaly, Occurred, max(operations))
+
+def _invalid(anomaly: Anomaly) -> FastResult:
+    core = tuple(call.operation for call in anomaly.calls)
+    offending = max(core, key=lambda op: op.ret or 0)
+    contradiction = Contradiction(core, anomaly.reason, anomaly.name, offending)
+    return FastResult(Verdict.INVALID, SEARCH_METHOD, contradiction=contradiction)
+
+
+def _anomaly_around(core: Sequence[Operation]) -> Anomaly | None:
+    """Return the first anomaly in the history of these requests, which a search without ``fast_whole`` rejected."""
+    evidence = core[0].input.evidence
+    if conflicts := conflicts_of(evidence):
+        return conflicts[0]
+
+    requests = requests_of(evidence)
+    sweep = revise(propose(evidence, requests)).furthest
+    return explain_reply(requests, sweep.order(), sweep.state, sweep.stuck) if sweep.stuck else None
+
+
+def _length_claims(evidence: Evidence) -> dict[int, Claims]:
+    """Return the bounds that the calls put on the length of each log, for the plots in reports."""
+    by_log: dict[int, Claims] = {}
+    for call, lengths in evidence.lengths.items():
+        is_first = evidence.first_call(call) is call
+        for log, length in lengths:
+            claims = by_log.setdefault(log, Claims())
+            if not (is_first and type(call.reply) in NEW_ID):
+                most = length if is_first and reports_whole_length(call) else NO_BOUND
+                claims.observations.append(Observation(call.operation, length, most))
+
+    for entry in evidence.sightings:
+        if entry.seq != NO_POSITION and entry.scope in evidence.transactions:
+            calls = evidence.transactions[entry.scope]
+            author = next((call for call in calls if call is entry.call or not call.is_certain), calls[0])
+            by_log.setdefault(entry.log, Claims()).appends.append(Append(author.operation, entry.seq, entry.seq))
+    for claims in by_log.values():
+        claims.appends.sort(key=lambda append: append.op.call)
+    return {log: claims for log, claims in by_log.items() if claims.appends}

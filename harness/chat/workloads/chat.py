@@ -31,8 +31,7 @@ from typing import Any, Final
 import trio
 
 from harness.chat.oracle.commands import ABOUT, BY_NAME, DESCRIBE, MANAGE
-from harness.chat.oracle.directory_size import OPEN_DIRECTORY
-from harness.chat.oracle.history_records import REQUESTS
+from harness.chat.oracle.history_records import OPEN_DIRECTORY, REQUESTS
 from harness.randomness import substream
 from harness.run.params import RunParams
 from harness.run.recorded_calls import (

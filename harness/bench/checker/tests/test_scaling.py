@@ -21,7 +21,7 @@ from harness.bench.framework import BenchmarkError
 from harness.bench.histories.chat import chat_history
 from harness.bench.histories.concurrent_clients import Shape, history
 from harness.bench.histories.objects import COLLECTIONS, log_history
-from harness.chat.oracle.total_order import METHOD
+from harness.chat.oracle.model import METHOD
 from linearizability import Operation, Outcome, Verdict, check
 from linearizability.models import find
 
@@ -183,7 +183,7 @@ def test_a_verdict_that_is_not_valid_is_an_error(monkeypatch: pytest.MonkeyPatch
 
 @pytest.mark.nightly
 def test_a_fast_path_that_gives_up_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("harness.chat.oracle.model.check_total_order", lambda operations, tick: None)
+    monkeypatch.setattr("harness.chat.oracle.model.ChatModel.fast_whole", lambda self, operations, tick: None)
     with pytest.raises(BenchmarkError, match="valid by search"):
         measure_in_process(Case("chat", 500))
 

@@ -44,9 +44,14 @@ def is_linearizable(operations: Sequence[Operation]) -> bool:
                 if isinstance(command, spec.Write):
                     command = command._replace(proposed_id=stamp)
                 after, reply = spec.apply(state, command, rules_version)
-                if op.ret is None or reply_record(reply) == op.output:
+                if op.ret is None or _is_recorded(op.output, reply, spec.visible_reply(after, command, reply)):
                     stack.append((done | 1 << i, after))
     return False
+
+
+def _is_recorded(output, *replies):
+    ignored = {"as_of": output["as_of"]} if output["type"] == "users" else {}
+    return output in [reply_record(reply) | ignored for reply in replies]
 
 
 def _stamps(op: Operation, ids: tuple[int, ...]) -> tuple[int, ...]:

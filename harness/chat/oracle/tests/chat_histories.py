@@ -12,18 +12,16 @@ from __future__ import annotations
 
 import heapq
 import random
-from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
 from harness.chat.oracle.commands import ABOUT, BY_NAME, DESCRIBE, name_of
 from harness.chat.oracle.history_records import REQUESTS, reply_record
-from harness.chat.oracle.non_log_checks import run_side_checks
 from linearizability import UNKNOWN, Operation, Outcome
 from spec import chat as spec
 
 NS_PER_MS = 1_000_000
-TEXTS = ("text", "txn_id", "name")
+TEXTS = ("text", "txn_id", "name", "username")
 STRANGER = 999_999
 """An id that no user and no chat has."""
 
@@ -237,6 +235,7 @@ class Simulator:
             "text": f"text {self.names}",
             "username": f"user{draw.randrange(self.names)}",
             "name": f"chat{self.names}",
+            "user_ids": (*world.users[1:], STRANGER),
             "after": draw.choice([0, 0, 1, 3]),
             "limit": draw.choice([0, 1, 3, 10_000]),
         }
@@ -271,13 +270,6 @@ def request_record(command: spec.Command) -> tuple[str, dict[str, Any]]:
 def changed(op: Operation, **fields: Any) -> Operation:
     """The operation with other fields in its reply."""
     return replace(op, output={**op.output, **fields})
-
-
-def logged(operations: Sequence[Operation]) -> Sequence[Operation]:
-    """Return the operations that remain after the side checks; see ``test_side_checks``."""
-    while (rest := list(run_side_checks(operations)[1])) != list(operations):
-        operations = rest
-    return operations
 
 
 def perturbed(operations: list[Operation], draw: random.Random, *, replies: int = 1, times: int = 0) -> list[Operation]:

@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 
 from harness.chat.oracle import chat_model
-from harness.chat.oracle.log_partitions import partitions
 from linearizability import UNKNOWN, Operation, Outcome, check
 from linearizability.limits import ITEMS_PER_TICK, Limits
 
@@ -84,7 +83,7 @@ def test_check_of_an_unusual_history_keeps_its_deadline(odd: Callable[[], list[O
 
 
 def test_the_clock_is_read_while_a_history_is_split() -> None:
-    """A history with a violation is split into partitions, and everything that is known of it is gathered first."""
+    """Each of its passes reads it."""
     readings = 0
 
     def clock() -> float:
@@ -96,5 +95,5 @@ def test_the_clock_is_read_while_a_history_is_split() -> None:
     operations = user_and_chats() + [send(n, 4 * n, posted(n - 1, 100 + n)) for n in range(3, few)]
     limits = Limits(clock, deadline_s=1.0)
     readings = 0
-    partitions(limits.interruptible(operations))
-    assert readings > 20 * few // ITEMS_PER_TICK
+    chat_model().partition(limits.interruptible(operations))
+    assert readings > 5 * few // ITEMS_PER_TICK

@@ -1,4 +1,4 @@
-"""``IncrementalSpec`` is ``spec.chat.apply``: the same commands get the same replies, one by one."""
+"""``Service`` is ``spec.chat.apply``: the same commands get the same replies, one by one."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from collections import Counter
 import pytest
 
 from harness.chat.oracle.commands import ABOUT, COMMANDS, DESCRIBE, MANAGE
-from harness.chat.oracle.incremental_spec import IncrementalSpec, _LogView
+from harness.chat.oracle.incremental_spec import Service
 from spec import chat as spec
 
-STEPS_MS = (0, 0, 1, 5, -3, 60_000, spec.LOG_TIME_STEP_MS, 3 * spec.LOG_TIME_STEP_MS, -spec.LOG_TIME_STEP_MS)
+STEPS_MS = (0, 0, 1, 5, -3, 60_000, 1000, 30_000, -1000)
 TEXTS = ("", "a", "b")
 KINDS = {spec.Manage: MANAGE, spec.Describe: DESCRIBE}
 SEEDS, COUNT = 30, 500
@@ -35,7 +35,7 @@ def steps(seed):
     now_ms, ids, state = 1000, [0, 1, 7], spec.initial()
     for command in OPENING if seed == SEEDS - 1 else ():
         state, reply = spec.apply(state, command)
-        yield command, 0, reply
+        yield command, 0, reply, state
     for _ in range(COUNT):
         now_ms = max(0, now_ms + draw.choice(STEPS_MS))
         actor, chat, txn = draw.choice(ids), draw.choice(ids), draw.choice("pqrst")
@@ -55,23 +55,36 @@ def steps(seed):
         }
         made = draw.choice((*COMMANDS, *OFTEN)).command
         fields["kind"] = draw.choice(KINDS.get(made, ABOUT))
-        if fields["kind"] == "ban" and fields["user_id"] in spec.chat_of(state, chat).members:
-            fields["kind"] = "remove"  # histories have no bans of members
         command = made(**{name: fields[name] for name in made._fields if name in fields})
         stamp = draw.choice([0, (now_ms << spec.TIME_SHIFT) + draw.randrange(3)])
         asked = command._replace(proposed_id=stamp) if isinstance(command, spec.Write) else command
         state, reply = spec.apply(state, asked)
         ids += [getattr(reply, name) for name in ("user_id", "chat_id") if hasattr(reply, name)] * 3
-        yield command, stamp, reply
+        yield command, stamp, reply, state
 
 
 def assert_same_replies(made):
-    uses = Counter(spec.scope_of(command) for command, _, _ in made if isinstance(command, spec.Write))
-    used_again = {scope for scope, count in uses.items() if count > 1}
-    for service in (IncrementalSpec(), IncrementalSpec(used_again)):
-        for command, stamp, reply in made:
-            told = service.apply(command, stamp)
-            assert (type(told), told) == (type(reply), reply), command
+    uses = Counter(spec.scope_of(command) for command, *_ in made if isinstance(command, spec.Write))
+    service = Service()
+    versions = []
+    for command, stamp, reply, state in made:
+        if isinstance(command, spec.Query):
+            told = service.query(command)
+        else:
+            scope = spec.scope_of(command)
+            stored = service.stored_responses(scope) if uses[scope] > 1 else None
+            effect = service.write(command, stamp, spec.RULES_V7, stored)
+            service, _ = service.after(effect)
+            told = effect.reply
+        assert (type(told), told) == (type(reply), reply), command
+        assert service.visible_reply(command, told) == spec.visible_reply(state, command, reply), command
+        versions.append((service, state))
+
+    for service, state in random.Random(0).sample(versions, min(len(versions), 30)):  # every earlier one is intact
+        assert service.chats() == [chat._replace(messages=chat.messages[-1:]) for chat in state.chats]
+        for chat in state.chats:
+            read = spec.ReadMessages(min(chat.members, default=0), chat.chat_id, 0, COUNT)
+            assert service.query(read) == spec.query(state, read)
 
 
 def test_replies_equal_those_of_the_specification():
@@ -84,15 +97,17 @@ def test_replies_equal_those_of_the_specification_for_every_reply_in_the_command
     for seed in range(SEEDS):
         made = list(steps(seed))
         assert_same_replies(made)
-        seen |= {(type(command), getattr(reply, "reason", type(reply))) for command, _, reply in made}
+        seen |= {(type(command), getattr(reply, "reason", type(reply))) for command, _, reply, _ in made}
     assert seen == {(kind.command, answer) for kind in COMMANDS for answer in (*kind.replies, *kind.rejections)}
 
 
-def test_log_view_gives_one_message_for_an_index_as_a_tuple_does() -> None:
-    messages = tuple(spec.Message(seq, seq, "text", 1, "", "tea") for seq in (1, 2, 3))
-    view = _LogView()
-    view.extend(messages)
-    for index in range(-3, 3):
-        assert view[index].seq == messages[index].seq
-    with pytest.raises(IndexError):
-        view[3]
+def test_a_deletion_erases_old_edits_and_a_ban_appends_two_messages():
+    state, made = spec.initial(), []
+    for command in (
+        *OPENING[:3],
+        *(spec.Join(2, 3, "a"), spec.Send(2, 3, "b", "tea"), spec.SendAbout(2, 3, "c", "edit", 3, "pie")),
+        *(spec.Manage(1, 3, "d", "ban", 2), spec.SendAbout(1, 3, "e", "delete", 3, ""), spec.Send(2, 3, "f", "hi")),
+    ):
+        state, reply = spec.apply(state, command)
+        made.append((command, 0, reply, state))
+    assert_same_replies(made)

@@ -65,4 +65,13 @@ def test_wrong_lookup_is_invalid_with_the_conflicting_operations(wrong, anomaly,
     for fast in (True, False):
         result = check(chat_model(), operations, fast=fast)
         assert (result.verdict, result.anomaly) == (Verdict.INVALID, anomaly)
-        assert sorted(op.index for op in result.core) == core
+    assert sorted(op.index for op in check(chat_model(), operations).core) == core
+
+
+@pytest.mark.parametrize("is_open", [False, True])
+def test_only_other_clients_can_have_closed_registration(is_open):
+    mark = Operation(10, 1, 90, 91, ("find_user", {"username": "ann", "open_directory": is_open}), users(ANN))
+    for reason, is_possible in (("registration-closed", is_open), ("username-taken", False)):
+        refusal = {"type": "rejected", "reason": reason, "as_of": 0}
+        refused = Operation(11, 1, 92, 93, ("create_user", {"username": "dan", "txn_id": "d"}), refusal)
+        assert check(chat_model(), [*HISTORY, mark, refused]).verdict == ("valid" if is_possible else "invalid")

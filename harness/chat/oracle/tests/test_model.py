@@ -1,8 +1,4 @@
-"""The chat model accepts valid histories, rejects invalid ones, and reports a real contradiction.
-
-Three checkers are compared: the model, brute force over ``spec.chat`` (``chat_brute_force``), and the open-world model,
-which must reject each reported core and accept each proper subset of it.
-"""
+"""The chat model accepts valid histories, rejects invalid ones, and agrees with a brute force."""
 
 from __future__ import annotations
 
@@ -15,6 +11,7 @@ from typing import Any
 import pytest
 
 from harness.chat.oracle import chat_model
+from harness.chat.oracle.commands import BY_NAME, MANAGE
 from harness.chat.oracle.history_records import reply_record
 from harness.chat.oracle.tests.chat_brute_force import is_linearizable
 from harness.chat.oracle.tests.chat_histories import (
@@ -23,7 +20,6 @@ from harness.chat.oracle.tests.chat_histories import (
     WIDE,
     Mix,
     changed,
-    logged,
     perturbed,
     request_record,
     simulate,
@@ -40,6 +36,7 @@ from harness.chat.oracle.tests.chat_script import (
     tiny,
 )
 from linearizability import UNKNOWN, HistoryError, Operation, Outcome, Verdict, check
+from linearizability.tests.support import long_except
 from spec import chat as spec
 
 # --- valid histories ---------------------------------------------------------------------------------------------
@@ -141,10 +138,8 @@ def test_repeated_check_gives_the_same_result() -> None:
 
 
 def disagreements(histories: Iterator[list[Operation]]) -> Counter[tuple[bool, str]]:
-    """Count the pairs of verdicts (brute force, model) on the operations whose replies report a length."""
-    return Counter(
-        (is_linearizable(h), judged(h, explain=False, allow_vacuous=True).verdict.value) for h in map(logged, histories)
-    )
+    """Count the pairs of verdicts (brute force, model)."""
+    return Counter((is_linearizable(h), judged(h, explain=False, allow_vacuous=True).verdict.value) for h in histories)
 
 
 def ambiguous_histories(start: int, stop: int, chats: int) -> Iterator[list[Operation]]:
@@ -167,14 +162,41 @@ def test_one_chat_agrees_with_brute_force(histories: Callable[..., Any]) -> None
 
 @pytest.mark.long
 @pytest.mark.parametrize("histories", [clear_histories, ambiguous_histories])
-def test_two_chats_are_never_wrongly_invalid_and_rarely_wrongly_valid(histories: Callable[..., Any]) -> None:
+def test_two_chats_agree_with_brute_force(histories: Callable[..., Any]) -> None:
     said = disagreements(histories(0, 250, 2))
     assert said[True, "valid"] > 40
     assert said[False, "invalid"] > 40
-    assert said[True, "invalid"] == said[True, "unknown"] == said[False, "unknown"] == 0, said
-    assert said[False, "valid"] <= 2, (
-        said
-    )  # lists without a chat that their asker had joined and left: see ``cross_log_checks``
+    assert set(said) == {(True, "valid"), (False, "invalid")}, said
+
+
+@pytest.mark.parametrize("kind", long_except("read", BY_NAME))
+def test_a_replaced_reply_gets_the_verdict_of_the_brute_force(kind):
+    assert replaced_replies(kind, range(12))[False] >= 4
+
+
+def replaced_replies(kind, seeds):
+    """Replace the reply to one call of this kind in each valid history, compare, and count the verdicts."""
+    weights = ((kind, 8), ("join", 4), ("send", 2), *((name, 1) for name in BY_NAME))
+    verdicts = Counter()
+    for seed in seeds:
+        draw = random.Random(seed)
+        history = simulate(seed, replace(PRIVATE, weights=weights, manage=MANAGE, hides_lengths=seed % 2 == 0))
+        answered = [op for op in history if op.ret is not None]
+        for op in [op for op in answered if op.input[0] == kind][-1:]:
+            rejection = {"type": "rejected", "reason": draw.choice(BY_NAME[kind].rejections or spec.REASONS)}
+            for reply in (
+                rejection | {"as_of": draw.choice((0, op.output["as_of"]))},
+                draw.choice(answered).output,
+                perturbed([op], draw)[0].output,
+            ):
+                replaced = [replace(op, output=reply) if other is op else other for other in history]
+                is_valid = is_linearizable(replaced)
+                assert judged(replaced, allow_vacuous=True).verdict == ("valid" if is_valid else "invalid"), (
+                    seed,
+                    reply,
+                )
+                verdicts[is_valid] += 1
+    return verdicts
 
 
 @pytest.mark.slow
@@ -182,9 +204,7 @@ def test_two_chats_are_never_wrongly_invalid_and_rarely_wrongly_valid(histories:
 def test_one_chat_agrees_with_brute_force_at_length(start: int) -> None:
     for histories in (clear_histories, ambiguous_histories):
         said = disagreements(histories(start, start + 5_000, 1))
-        acquitted = said.pop((False, "valid"), 0)
         assert set(said) == {(True, "valid"), (False, "invalid")}, said
-        assert acquitted <= 1  # see ``log_partitions``: a chat whose id no client learnt, for example
 
 
 # --- expired answers ---------------------------------------------------------------------------------------------
@@ -250,7 +270,7 @@ def test_a_message_can_be_edited_until_it_is_deleted(fast: bool) -> None:
     assert judged(operations, fast=fast).verdict is Verdict.VALID
     late = {"type": "posted", "seq": 5, "message_id": str(1 << 50), "as_of": 5}
     result = judged([*operations[:7], replace(operations[7], output=late)], fast=fast)
-    assert (result.verdict, "edited after its deletion" in result.reason) == (Verdict.INVALID, True)
+    assert (result.verdict, result.anomaly) == (Verdict.INVALID, "deleted-text")
 
 
 def over_a_day(*, again_after_h: int, elsewhere: bool) -> list[Operation]:

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from harness.chat.oracle.tests.chat_brute_force import is_linearizable
-from harness.chat.oracle.tests.chat_histories import PRIVATE, Simulator, changed, logged, perturbed, simulate
+from harness.chat.oracle.tests.chat_histories import PRIVATE, Simulator, changed, perturbed, simulate
 from harness.chat.oracle.tests.chat_script import judged
 from linearizability import Verdict
 from spec import chat as spec
@@ -97,5 +97,5 @@ def test_generated_histories_are_valid(mix, hides_lengths, last_reads):
 @pytest.mark.parametrize("mix", [ADMISSION, BANS], ids=["removals", "bans"])
 def test_falsified_histories_get_the_verdict_of_the_definition(mix):
     for seed in range(SEEDS):
-        history = logged(perturbed(simulate(seed, replace(mix, operations=6)), random.Random(seed)))
+        history = perturbed(simulate(seed, replace(mix, operations=6)), random.Random(seed))
         assert (judged(history).verdict is Verdict.VALID) == is_linearizable(history), seed

@@ -1,11 +1,10 @@
-"""Rejections of callers who may not read a chat report no length, and are verified by the side checks."""
+"""Rejections of callers who may not read a chat report no length, and are still checked."""
 
 from dataclasses import replace
 
 import pytest
 
-from harness.chat.oracle.non_log_checks import opaque_rejections, run_side_checks
-from harness.chat.oracle.tests.chat_histories import WIDE, simulate
+from harness.chat.oracle.tests.chat_histories import WIDE, changed, simulate
 from harness.chat.oracle.tests.chat_script import judged
 from harness.chat.oracle.tests.sequential_histories import ANN, BEN, TEA, sequential_history
 from linearizability import UNKNOWN, Operation, Outcome, Verdict
@@ -22,21 +21,15 @@ def test_rejections_by_the_specification_are_valid(hides_lengths: bool):
     hidden = 0
     for seed in range(30):
         operations = simulate(seed, replace(MANY_LEAVES, hides_lengths=hides_lengths))
-        hidden += len(opaque_rejections(operations))
+        hidden += sum(op.output is not UNKNOWN and op.output["as_of"] == 0 for op in operations)
         assert judged(operations).verdict is Verdict.VALID, seed
-    assert hidden > 100
+    assert hidden > 100 or not hides_lengths
 
 
-def test_rejection_with_a_length_reaches_the_later_stages():
-    operations = simulate(3, replace(MANY_LEAVES, hides_lengths=False, stranger=0))
-    found = opaque_rejections(operations)
-    told = [
-        op
-        for op in operations
-        if op.output is not UNKNOWN and op.output["type"] == "rejected" and op.index not in found
-    ]
-    assert told
-    assert {op.index for op in told} <= {op.index for op in run_side_checks(operations)[1]}
+@pytest.mark.parametrize("reason", spec.REASONS)
+def test_a_read_by_a_former_member_has_only_one_possible_rejection(reason):
+    operations = sequential_history(LEFT, (spec.ReadMessages(BEN, TEA, 0, 10), spec.Rejected(reason, 3)))
+    assert judged(operations).verdict == ("valid" if reason == "not-a-member" else "invalid")
 
 
 NOT_A_MEMBER = spec.Rejected("not-a-member", 0)
@@ -62,9 +55,12 @@ def test_a_rejection_is_checked_against_earlier_replies(last, verdict: str, show
     assert {op.index for op in result.core} == shown
     if verdict == "invalid":  # what was concurrent, or may have followed a leave of unknown outcome, proves nothing
         concurrent = [replace(op, call=0) if op.index == 4 else op for op in operations]
-        assert judged(concurrent).verdict is Verdict.VALID
+        is_creator = operations[-1].input[1]["actor"] == str(ANN)  # who is a member as soon as the chat exists
+        assert (judged(concurrent).verdict is Verdict.VALID) is not is_creator
         member, chat = operations[-1].input[1]["actor"], str(TEA)
         leave = ("leave", {"actor": member, "chat": chat, "txn_id": "lost"})
         lost = Operation(9, 9, 1, None, leave, UNKNOWN, Outcome.UNKNOWN)
         is_about_user = operations[-1].output.get("reason") == "unknown-user"
+        assert judged([*operations, lost]).verdict is Verdict.INVALID  # the caller would learn the leave's position
+        operations[-1] = changed(operations[-1], as_of=3)
         assert (judged([*operations, lost]).verdict is Verdict.VALID) is not is_about_user

@@ -1,0 +1,30 @@
+"""Immutable linked lists, newest item first. Versions of a list share their older items."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TypeAlias, TypeVar
+
+Item = TypeVar("Item")
+
+Linked: TypeAlias = "tuple[Item, Linked[Item]] | None"
+
+
+def items_of(linked: Linked[Item]) -> Iterator[Item]:
+    while linked is not None:
+        item, linked = linked
+        yield item
+
+
+def without(linked: Linked[Item], removed: Item) -> Linked[Item]:
+    """Return the list without one item, in time proportional to the newer ones."""
+    newer = []
+    while linked is not None:
+        item, linked = linked
+        if item is removed:
+            break
+        newer.append(item)
+
+    for item in reversed(newer):
+        linked = (item, linked)
+    return linked

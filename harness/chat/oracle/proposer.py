@@ -1,0 +1,324 @@
+"""Proposes one order of a history in linear time, and replays it on the specification as it goes.
+
+Theory of operation
+-------------------
+The ids in replies order the writes. A *sweep* goes through the returns in time order, and applies the next write only
+while the returning call has not yet taken effect. Every other call takes effect as soon as the specification gives it
+its reply. As long as no free write (see ``requests``) can have happened, this loses no order, so that prefix is
+*forced*.
+
+After that, the sweep guesses: it fills each of the ``holes`` with the most recent free write that fits. If it gets
+stuck, it tries other writes in the last few. If that fails too, the general search takes over at the end of the forced
+prefix.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import Iterable, Iterator, Sequence
+from copy import copy
+from functools import cached_property
+from itertools import islice
+from typing import NamedTuple
+
+from harness.chat.oracle.commands import DIRECTORY, Target, is_reuse, log_of
+from harness.chat.oracle.evidence import Evidence
+from harness.chat.oracle.holes import Hole, schedule_holes
+from harness.chat.oracle.linked_lists import Linked, items_of, without
+from harness.chat.oracle.requests import NEXT_ID, Request
+from harness.chat.oracle.step import State, missing_entry, successors
+from spec import chat as spec
+
+NEW_CHATS = -2
+"""Stands for the log of a write that creates a chat."""
+
+STEPS_PER_TICK = 1_024
+
+# The guesses that a stuck sweep revises: in how many holes, among how many writes, and with how many steps.
+MAX_REVISED_HOLES = 12
+MAX_ALTERNATIVES = 24
+REVISION_STEPS_PER_CALL = 10
+MAX_REVISION_STEPS = 100_000
+
+
+class Proposal(NamedTuple):
+    """The sweep that got ``furthest``, and the one at the end of the ``forced`` prefix."""
+
+    furthest: Sweep
+    forced: Sweep
+
+
+def propose(evidence: Evidence, requests: Sequence[Request]) -> Proposal:
+    plan = _Plan(evidence, requests)
+    forced = Sweep(plan)
+    if not forced.run(until_ns=min((request.not_before_ns for request in plan.free), default=math.inf)):
+        return Proposal(forced, forced)
+
+    furthest = forced.copy()
+    furthest.run()
+    return Proposal(furthest, forced)
+
+
+def revise(proposal: Proposal) -> Proposal:
+    """Try other guesses for as long as that gets a stuck sweep further."""
+    furthest, forced = proposal
+    plan = furthest.plan
+    revisions = deque([furthest.revisions()])
+    budget = min(REVISION_STEPS_PER_CALL * len(plan.calls), MAX_REVISION_STEPS)
+    stuck_since = plan.steps
+    while furthest.stuck and revisions and plan.steps < stuck_since + budget:
+        revised = next(revisions[0], None)
+        if revised is None:
+            revisions.popleft()
+            continue
+
+        revised.run()
+        if revised.returned > furthest.returned:
+            furthest = revised
+            revisions.clear()
+            stuck_since = plan.steps
+        if revised.returned == furthest.returned:  # one reply may need several revisions
+            revisions.append(revised.revisions())
+    return Proposal(furthest, forced)
+
+
+class _Plan:
+    """What all sweeps of one history share."""
+
+    def __init__(self, evidence: Evidence, requests: Sequence[Request]) -> None:
+        self.evidence = evidence
+        self.steps = 0
+        self.free = [request for request in requests if request.is_free]
+
+        # A call that may have happened, but only by some time, is left to the search.
+        self.calls = [one for one in requests if one.call.is_certain or (one.call.is_lost and not one.is_redundant)]
+        self.returns = sorted([one for one in requests if one.call.is_certain], key=lambda one: one.call.end_ns)
+
+        self.authors: dict[float, list[Request]] = {}
+        for request in self.calls:
+            for stamp in request.stamps:
+                if stamp != NEXT_ID:
+                    self.authors.setdefault(stamp, []).append(request)
+
+    @cached_property
+    def holes(self) -> list[Hole]:
+        return schedule_holes(self.evidence)
+
+
+class Sweep:
+    """A prefix of an order, which explains the first ``returned`` returns."""
+
+    def __init__(self, plan: _Plan) -> None:
+        self.state = State()
+        self.returned = 0
+        self.plan = plan
+        self._called = 0
+        self._order: Linked[Request] = None
+
+        self._pending: set[Request] = set()  # called, and not yet in the order
+        self._waiting: dict[tuple[int, int], Linked[Request]] = {}  # those that need a log to reach a length
+        self._refused: list[Request] = []  # those that are tried again after every change
+
+        self._passed_holes = 0
+        self._spare: dict[int, Linked[Request]] = {}  # by log, the free writes that are not in the order
+        self._guesses: Linked[tuple[int, Request, Sweep]] = None  # a log, its new entry's write, and the sweep before
+        self._revised: dict[tuple[int, int], Request] = {}  # by log and length, the write to try first
+
+    def copy(self) -> Sweep:
+        other = copy(self)
+        other._pending = set(self._pending)
+        other._waiting = dict(self._waiting)
+        other._refused = list(self._refused)
+        other._spare = dict(self._spare)
+        return other
+
+    @property
+    def stuck(self) -> Request | None:
+        """The request that returns next, or None if all are explained."""
+        returns = self.plan.returns
+        return returns[self.returned] if self.returned < len(returns) else None
+
+    def next_log(self) -> int:
+        """Return the log of the next entry that a reply shows, or else the directory."""
+        evidence = self.plan.evidence
+        next_id = evidence.next_id(self.state.last_id)
+        return DIRECTORY if next_id == math.inf else evidence.by_id[int(next_id)].log
+
+    def order(self) -> list[Request]:
+        return list(items_of(self._order))[::-1]
+
+    def run(self, until_ns: float = math.inf) -> bool:
+        """Explain the returns before a time, and return whether that succeeded."""
+        calls = self.plan.calls
+        while (returning := self.stuck) and (now_ns := returning.call.end_ns) < until_ns:
+            while self._called < len(calls) and calls[self._called].not_before_ns <= now_ns:
+                self._called += 1
+                self._call(calls[self._called - 1])
+
+            while returning in self._pending:
+                if self._guess_for(returning) or self._write_next():
+                    continue
+                missing = missing_entry(self.state, returning)
+                if missing is None or not self._fill(missing[0]):
+                    return False
+            self.returned += 1
+        return True
+
+    def _successors(self, state: State, request: Request) -> list[State]:
+        plan = self.plan
+        plan.steps += 1
+        if plan.steps % STEPS_PER_TICK == 0:
+            plan.evidence.tick()
+        return successors(state, request)
+
+    def _call(self, request: Request) -> None:
+        if request.is_free and request.call.is_lost:
+            log = _spare_log(request)
+            self._spare[log] = (request, self._spare.get(log))
+            return
+
+        self._pending.add(request)
+        if not request.must_append:
+            self._settle([request])
+
+    def _settle(self, requests: list[Request]) -> None:
+        """Let each request take effect if it can do so without appending. The list grows."""
+        for request in requests:
+            if request not in self._pending:
+                continue
+            if missing := missing_entry(self.state, request):
+                self._waiting[missing] = (request, self._waiting.get(missing))
+                continue
+
+            if request.transaction and is_reuse(request.expected):
+                requests += self._guess_first_use(request)
+            after = self._without_entry(request)
+            if after is None:
+                self._refused.append(request)
+            else:
+                requests += self._take(request, after)
+
+    def _without_entry(self, request: Request) -> State | None:
+        for after in self._successors(self.state, request):
+            if after.last_id == self.state.last_id:
+                return after
+        return None
+
+    def _take(self, request: Request, after: State) -> list[Request]:
+        """Add a request to the order, and return those that may have become possible."""
+        self._order = (request, self._order)
+        if request in self._pending:
+            self._pending.remove(request)
+        else:
+            log = _spare_log(request)
+            self._spare[log] = without(self._spare[log], request)
+        if after is self.state:
+            return []
+
+        self.state = after
+        woken = self._refused
+        self._refused = []
+        for log, seq, _ in after.appended:
+            woken += items_of(self._waiting.pop((log, seq), None))
+        return woken
+
+    def _write_next(self) -> bool:
+        """Apply the write with the next id, or fill a hole before it. Return whether that was possible."""
+        plan = self.plan
+        next_id = plan.evidence.next_id(self.state.last_id)
+        while (
+            self._spare and self._passed_holes < len(plan.holes) and plan.holes[self._passed_holes].before_id <= next_id
+        ):
+            _, log, seq = plan.holes[self._passed_holes]
+            self._passed_holes += 1
+            if self.state.service.length(log) < seq and self._fill(log):
+                return True
+        if next_id == math.inf:
+            return False
+
+        for author in plan.authors.get(next_id, ()):
+            for after in self._successors(self.state, author) if author in self._pending else ():
+                if after.last_id >= next_id:
+                    self._settle(self._take(author, after))
+                    return True
+        return self._fill(self.next_log())
+
+    # --- guesses -----------------------------------------------------------------------------------------------
+
+    def _guess_for(self, request: Request) -> bool:
+        """Apply a free write that the request seems to need, and return whether there is one."""
+        if not self._spare or missing_entry(self.state, request):
+            return False
+
+        for log in self._logs_of(request):
+            for spare in islice(self._spares(log), MAX_ALTERNATIVES):
+                for after in self._successors(self.state, spare):
+                    if self._successors(after, request) and not self._successors(self.state, request):
+                        self._settle(self._take(spare, after))
+                        return True
+        return False
+
+    def _guess_first_use(self, reuse: Request) -> list[Request]:
+        """Apply a free write that only takes the transaction id of ``reuse``. Return what ``_take`` does."""
+        if self.state.service.stored_responses(reuse.call.scope):
+            return []
+
+        for spare in items_of(self._spare.get(_spare_log(reuse))):
+            is_rival = spare.transaction is reuse.transaction and spare.call.request != reuse.call.request
+            if is_rival and (after := self._without_entry(spare)):
+                return self._take(spare, after)
+        return []
+
+    def _fill(self, log: int) -> bool:
+        """Append a free write to a log, and return whether one fits."""
+        length = self.state.service.length(log)
+        revised = self._revised.get((log, length))
+        if revised and revised in islice(self._spares(log), MAX_ALTERNATIVES) and self._append(log, revised):
+            return True
+        return any(self._append(log, spare) for spare in self._spares(log))
+
+    def _append(self, log: int, spare: Request) -> bool:
+        for after in self._successors(self.state, spare):
+            if after.last_id > self.state.last_id and after.appended[0].log == log:
+                self._guesses = ((log, spare, self.copy()), self._guesses)
+                self._settle(self._take(spare, after))
+                return True
+        return False
+
+    def _spares(self, log: int) -> Iterator[Request]:
+        is_new = log != DIRECTORY and not self.state.service.length(log)
+        return items_of(self._spare.get(NEW_CHATS if is_new else log))
+
+    def _logs_of(self, request: Request) -> Iterable[int]:
+        """Return the logs on which the reply to a request is likely to depend."""
+        if type(request.call.command) is spec.ListChats:
+            return [*self._spare, *(log for log, _ in self.plan.evidence.lengths.get(request.call, ()))]
+        return [log_of(request.call.command)]
+
+    def revisions(self) -> Iterator[Sweep]:
+        """Yield earlier sweeps that differ from this stuck one in one guess, the most recent first."""
+        assert self.stuck is not None
+        logs = {*self._logs_of(self.stuck), self.next_log()}
+        guesses = (guess for guess in items_of(self._guesses) if guess[0] in logs)
+        for log, taken, before in islice(guesses, MAX_REVISED_HOLES):
+            hole = (log, before.state.service.length(log))
+            tried = {_likeness(taken)}
+            for spare in islice(before._spares(log), MAX_ALTERNATIVES):
+                if _likeness(spare) in tried:
+                    continue
+
+                revised = before.copy()
+                revised._revised = self._revised | {hole: spare}
+                if revised._append(log, spare):
+                    tried.add(_likeness(spare))
+                    yield revised
+
+
+def _spare_log(request: Request) -> int:
+    return NEW_CHATS if request.call.target is Target.NEW_CHAT else log_of(request.call.command)
+
+
+def _likeness(request: Request) -> object:
+    """Return a key that is equal for writes of which one is as good a guess as another."""
+    return spec.Send if type(request.call.command) is spec.Send and request.must_append else request

@@ -1,0 +1,249 @@
+"""Prepares the calls of a history for the specification, with the hints that the other replies give.
+
+The specification needs the id that the leader proposed for a write, its *stamp*. An answered write has it in its reply.
+A write without a reply takes the reply of a retry, or the id with which a read shows it. That fixes the order of nearly
+all writes. The others are *free*: each may have filled a *hole*, a position that no reply shows, or never have
+happened.
+
+A hint only narrows the orders to try. None excuses a reply.
+"""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from itertools import accumulate
+
+from harness.chat.oracle.commands import (
+    DIRECTORY,
+    Scope,
+    Target,
+    acknowledged_entry,
+    entry_of,
+    is_ban,
+    is_reuse,
+    log_of,
+)
+from harness.chat.oracle.creations import Creations
+from harness.chat.oracle.evidence import Evidence, Sighting, reports_whole_length
+from harness.chat.oracle.history_records import Call
+from linearizability import Operation
+from linearizability.limits import ticking
+from spec import chat as spec
+
+NEXT_ID = 0
+"""The stamp with which a write gets the least unused id."""
+
+
+@dataclass(eq=False, slots=True)
+class Request:
+    """A call, and what the whole history says about it. This is the input of the model's ``step``."""
+
+    call: Call
+    evidence: Evidence
+    expected: spec.Reply | None  # its own reply, or a retry's; None allows any
+    not_before_ns: int
+    stamps: tuple[int, ...] = (NEXT_ID,)
+    transaction: Sequence[Request] = ()  # all calls with its transaction id, if there are several
+    must_append: bool = False  # it has no reply, and matters only if it appends an entry
+    may_expire: bool = False  # the stored response of its transaction may have expired
+    is_free: bool = False  # the hints do not determine its effect
+    is_redundant: bool = False  # it need not have happened, and no order needs it
+
+    @property
+    def only_reads(self) -> bool:
+        return self.is_redundant or self.call.is_query or (self.call.is_no_op and not self.transaction)
+
+    @property
+    def is_unseen_text(self) -> bool:
+        return self.is_free and self.must_append and not self.transaction and type(self.call.command) is spec.Send
+
+    def operation(self) -> Operation:
+        """Return the operation for the search. Its reply is part of this request."""
+        return replace(self.call.operation, call=self.not_before_ns, input=self, output=None)
+
+
+def requests_of(evidence: Evidence) -> list[Request]:
+    """Return a request for each call, in the order of ``not_before_ns``."""
+    requests = {}
+    for call in ticking(evidence.calls, evidence.tick):
+        request = requests[call] = Request(call, evidence, call.reply, call.operation.call)
+        if call.is_query:
+            request.is_redundant = not call.is_certain
+        elif entry := acknowledged_entry(call.command, call.reply):
+            request.stamps = _stamps_for(call, [entry.message_id])
+
+    hints = _Hints(evidence)
+    for calls in ticking(list(evidence.transactions.values()), evidence.tick):
+        if len(calls) > 1 or not calls[0].is_answered:
+            hints.add_transaction([requests[call] for call in calls])
+    free = [request for request in requests.values() if request.is_free]
+    _assign_creators(evidence, free)
+    _delay_until_holes(evidence, [request for request in free if request.is_free and request.must_append])
+    return sorted(requests.values(), key=lambda request: request.not_before_ns)
+
+
+def _stamps_for(call: Call, ids: Sequence[int]) -> tuple[int, ...]:
+    if is_ban(call.command):  # it may append a removal first, which then takes the stamp
+        return (*ids, *[entry_id - 1 for entry_id in ids])
+    return tuple(ids)
+
+
+class _Hints:
+    """Infers what the writes without a reply did."""
+
+    def __init__(self, evidence: Evidence) -> None:
+        self._evidence = evidence
+        self._creations = Creations(evidence)
+        self._read: dict[Scope, list[Sighting]] = defaultdict(list)  # the entries that no reply acknowledges
+        self._anonymous: dict[int, list[int]] = defaultdict(list)  # by log, the ids of entries without a transaction
+        for sighting in evidence.sightings:
+            if sighting.scope is None:
+                self._anonymous[sighting.log].append(sighting.entry_id)
+            elif sighting.message is not None:
+                self._read[sighting.scope].append(sighting)
+
+    def add_transaction(self, requests: Sequence[Request]) -> None:
+        """Set the hints of all requests with one transaction id."""
+        if len(requests) > 1:
+            for request in requests:
+                request.transaction = requests
+
+        calls = [request.call for request in requests]
+        read = self._read.get(calls[0].scope, [])
+        executed = [request for request in requests if request.call.is_answered and not is_reuse(request.expected)]
+        outcomes = {(request.call.request, request.expected) for request in executed}
+        if len(outcomes) + len(read) > 1 or not all(call.is_answered or call.is_lost for call in calls):
+            self._leave_open(requests, read)
+            return
+
+        lost = _first_attempts_without_reply(requests)
+        if executed:
+            _follow_retry(lost, executed[0])
+        elif read:
+            _follow_read(lost, read[0])
+        else:
+            is_reused = any(call.is_answered for call in calls)
+            for request in lost:
+                self._set_free(request, must_append=not is_reused)
+                if len(lost) == 1 and not is_reused:  # nobody needs its stored response
+                    request.transaction = ()
+
+    def _leave_open(self, requests: Sequence[Request], read: Sequence[Sighting]) -> None:
+        """Infer nothing about a transaction with several outcomes, or with calls of which only a part is known."""
+        may_expire = self._evidence.may_expire([request.call for request in requests])
+        ids = {sighting.entry_id for sighting in read}.union(*(request.stamps for request in requests)) - {NEXT_ID}
+        for request in requests:
+            request.is_free = True
+            request.may_expire = may_expire
+            if request.expected is None:
+                request.stamps = (NEXT_ID, *_stamps_for(request.call, sorted(ids)), *self._unclaimed_ids(request.call))
+
+    def _set_free(self, request: Request, *, must_append: bool) -> None:
+        unclaimed = self._unclaimed_ids(request.call)
+        request.must_append = must_append
+        request.stamps = (NEXT_ID, *unclaimed)
+        if must_append and request.call.target is not Target.CHAT:
+            if not unclaimed:
+                request.not_before_ns = self._creations.not_before_ns(request.call)
+            if not self._creations.matters_without_id(request.call):
+                request.stamps = tuple(unclaimed)
+        request.is_redundant = not request.stamps
+        request.is_free = not request.is_redundant
+
+    def _unclaimed_ids(self, call: Call) -> list[int]:
+        """Return the ids in the history that this call may have assigned, although no reply says so."""
+        if call.target is Target.CHAT:
+            return self._anonymous[log_of(call.command)] if is_ban(call.command) else []
+        return self._creations.ids_for(call)
+
+
+def _assign_creators(evidence: Evidence, free: Sequence[Request]) -> None:
+    """Fix the creator of each id that only one call can have assigned. Drop the writes to chats without any."""
+    claimants = defaultdict(list)
+    for request in free:
+        for stamp in request.stamps if request.call.target is not Target.CHAT else ():
+            claimants[stamp].append(request)
+
+    for new_id, (creator, *rivals) in claimants.items():
+        if new_id in evidence.by_id and not rivals and creator.must_append:
+            creator.stamps = (new_id,)
+            creator.is_free = False
+
+    for request in free:
+        log = log_of(request.call.command)
+        if request.must_append and log != DIRECTORY and log not in evidence.by_id and log not in claimants:
+            request.is_free = False
+            request.is_redundant = True
+
+
+def _first_attempts_without_reply(requests: Sequence[Request]) -> list[Request]:
+    """Return the lost calls that repeat no earlier one. The others are redundant: the first can have their effect."""
+    first = {request.call.request: request for request in reversed(requests)}
+    lost = [request for request in requests if request.call.is_lost]
+    for request in lost:
+        request.is_redundant = first[request.call.request] is not request
+    return [request for request in lost if not request.is_redundant]
+
+
+def _follow_retry(lost: Sequence[Request], answered: Request) -> None:
+    for request in lost:
+        if request.call.request == answered.call.request:
+            request.expected = answered.expected
+            request.stamps = answered.stamps
+        else:
+            request.is_redundant = True
+
+
+def _follow_read(lost: Sequence[Request], sighting: Sighting) -> None:
+    message = sighting.message
+    assert message is not None
+    authors = [request for request in lost if entry_of(request.call.command).text == message.text]
+    if not authors or spec.is_deleted(entry_of(authors[0].call.command)):  # the text does not tell
+        authors = list(lost)
+
+    for request in lost:
+        request.is_redundant = True
+    for request in authors:
+        request.is_redundant = False
+        request.must_append = len(authors) == 1
+        request.is_free = len(authors) > 1
+        request.stamps = _stamps_for(request.call, [sighting.entry_id])
+
+
+def _delay_until_holes(evidence: Evidence, free: Sequence[Request]) -> None:
+    """Delay each free write until its log can next have a hole. If reads show everything, that is after them."""
+    delayed = [request for request in free if request.stamps == (NEXT_ID,) or request.call.target is Target.DIRECTORY]
+    holes = {log: _Holes(evidence, log) for log in {log_of(request.call.command) for request in delayed}}
+    if not holes:
+        return
+
+    for call, lengths in ticking(list(evidence.lengths.items()), evidence.tick):
+        for log, length in lengths:
+            if log in holes and reports_whole_length(call):
+                holes[log].observe(length, evidence.first_call(call).operation.call)
+    for request in delayed:
+        request.not_before_ns = holes[log_of(request.call.command)].next_after(request.not_before_ns)
+
+
+class _Holes:
+    """The times at which a log can have got an entry that no reply shows. Adjacent holes count as one."""
+
+    def __init__(self, evidence: Evidence, log: int) -> None:
+        entries = evidence.by_position[log]
+        self._first_positions = sorted(seq + 1 for seq in (0, *entries) if seq + 1 not in entries)
+        self._shorter_at_ns = [-math.inf] * len(self._first_positions)
+
+        following = sorted(seq for seq in entries if seq > 1 and seq - 1 not in entries)
+        self._filled_by_ns = list(accumulate((entries[seq].call.end_ns for seq in following), max))
+
+    def observe(self, length: int, called_ns: int) -> None:
+        hole = bisect_right(self._first_positions, length)
+        if hole < len(self._shorter_at_ns) and called_ns > self._shorter_at_ns[hole]:
+            self._shorter_at_ns[hole] = called_ns
+
+    def next_after(self, time_ns: int) -> int:
+        return int(max(time_ns, self._shorter_at_ns[bisect_left(self._filled_by_ns, time_ns)]))
