@@ -66,7 +66,7 @@ def answer(service: Service, request: Request) -> spec.Reply:
     # Only clients outside the history can have closed registration.
     settings = spec_service.initial()._replace(is_registration_closed=not request.evidence.counts_users)
     _, reply = spec_service.apply(settings, command)
-    return cast(spec.Reply, reply)
+    return cast("spec.Reply", reply)
 
 
 def missing_entry(state: State, request: Request) -> tuple[int, int] | None:
