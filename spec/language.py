@@ -126,7 +126,7 @@ class Eventually(NamedTuple):
     source: str
     after: Callable[[Any, Any], bool]
     holds: Callable[[Any, Any], bool]
-    fair: Callable[[Any, Any], Hashable | None]
+    fair: Callable[[Any, Any], Hashable | None] = _no_class
     assumes: Callable[[Any, Any, Any], bool] = _any_step
     capacities: tuple[str, ...] = ()
     strongly_fair: Callable[[Any, Any], Hashable | None] = _no_class

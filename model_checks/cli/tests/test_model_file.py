@@ -92,6 +92,12 @@ def test_only_an_exhaustive_search_reports_a_situation_as_never_reached():
     assert "not reached before the search ended: full" in check(source, "--max-depth 1").stdout
 
 
+@pytest.mark.parametrize(("fairness", "exit_code"), [("strongly_fair=lambda c, liters: liters", 0), ("", 1)])
+def test_liveness_assumes_only_the_fairness_that_is_given(fairness, exit_code):
+    goal = f"Eventually('fills', '', lambda c, tank: True, lambda c, tank: tank.level >= 3, {fairness})"
+    assert check(TANK.replace("Terminal", "Eventually") + f"def properties(c): yield {goal}").exit_code == exit_code
+
+
 def test_path_file_alone_does_not_run_the_model_file():
     check(TANK, "--save path.json")
     result = run("replay path.json")
