@@ -189,14 +189,19 @@ def _exceeded_bound(specification: Specification, constants: Any, state: State) 
     return str(bound)
 
 
+def all_initial_states(specification: Specification, constants: Any) -> list[State]:
+    """Return the initial states. A lone named tuple is refused, because its fields would be taken for states."""
+    states = specification.initial(constants)
+    if not isinstance(states, Iterable) or hasattr(states, "_fields"):
+        raise ExplorerError(f"initial returned {states!r}; expected a list of states")
+    return list(states)
+
+
 def initial_states(specification: Specification, constants: Any) -> tuple[list[State], Counter[str]]:
     """Return the initial states within the bounds, and how many others exceed each bound."""
     cut: Counter[str] = Counter()
     inside: dict[Hashable, None] = {}
-    states = specification.initial(constants)
-    if not isinstance(states, Iterable) or hasattr(states, "_fields"):
-        raise ExplorerError(f"initial returned {states!r}; expected a list of states")
-    for state in states:
+    for state in all_initial_states(specification, constants):
         bound = _exceeded_bound(specification, constants, state)
         if bound is None:
             inside[state] = None

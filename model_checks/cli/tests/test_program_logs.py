@@ -185,6 +185,29 @@ def test_string_in_another_case_is_invalid_with_a_hint():
     assert "did you mean Decide(abort)?" in result.stdout
 
 
+@pytest.mark.parametrize(("log", "has_hint"), [('{"action": "Fill(5)"}', True), (FILL * 31, False)], ids=["5", "1"])
+def test_only_arguments_that_were_never_offered_point_to_the_constants(log, has_hint):
+    result = trace(log)
+    assert result.exit_code == 1
+    assert ("--constants" in result.stdout) == has_hint
+    assert ("raise Disabled" in result.stdout) != has_hint
+
+
+def test_field_outside_the_state_object_is_reported_as_unchecked():
+    result = trace('{"action": "Fill", "Level": 7, "time": 1}')
+    assert 'ignored keys: Level (to check it, move it into "state"), time\n' in result.stdout
+
+
+def test_indented_json_is_refused_with_its_conversion():
+    assert "`jq -c .`" in trace(json.dumps({"action": "Fill"}, indent=2)).stderr
+
+
+def test_initial_state_that_is_returned_alone_is_refused():
+    result = trace(FILL, addition="def initial(size): return State(0)")
+    assert result.exit_code == 2
+    assert "expected a list of states" in result.stderr
+
+
 def test_constants_replace_those_of_the_model():
     assert trace(FILL * 2, "--constants 1").exit_code == 1
 

@@ -23,6 +23,7 @@ from model_checks.counterexamples.notation import (
 )
 
 UNNAMED_GUARD = "actions() does not offer it here (to name the guard, raise Disabled in step())"
+UNKNOWN_ARGUMENTS = "actions() offers these arguments in no state that was searched (do --constants fit the program?)"
 
 
 class Diagnosis(NamedTuple):
@@ -90,9 +91,13 @@ def _disabled_action(search: Search, step: LoggedStep) -> Diagnosis:
         if explanation.enablement is Enablement.DISABLED:
             guards.setdefault(explanation.reason, candidate)
 
+    hint = _spelling_hint(action, examples)
+    if not guards and not hint and action not in examples:
+        return Diagnosis(f"{action_text(action)} is not enabled: {UNKNOWN_ARGUMENTS}", candidates[0])
+
     guard, shown = next(iter(guards.items()), (UNNAMED_GUARD, candidates[0]))
     reason = f"{action_text(action)} is not enabled; the guard that failed: {guard}"
-    return Diagnosis(reason + _spelling_hint(action, examples), shown, tuple(guards))
+    return Diagnosis(reason + hint, shown, tuple(guards))
 
 
 def _spelling_hint(action: Any, examples: list[Any]) -> str:

@@ -12,7 +12,7 @@ from model_checks.counterexamples.property_results import holds
 from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.explorer.callbacks import strict_properties
 from model_checks.explorer.specification import NamesActions
-from model_checks.explorer.transition_system import ExplorerError
+from model_checks.explorer.transition_system import ExplorerError, all_initial_states
 from spec.language import Always, EachPair, EachServer, EachServerStep, EachStep, Property, Terminal
 
 MAX_TRACE_STATES = 10_000
@@ -32,7 +32,7 @@ class LogModel:
         self.instance = instance
         self._specification = instance.specification
         self._constants = instance.constants
-        self.initial = list(dict.fromkeys(self._specification.initial(self._constants)))
+        self.initial = list(dict.fromkeys(all_initial_states(self._specification, self._constants)))
         if not self.initial:
             raise ExplorerError("the model has no initial state")
 

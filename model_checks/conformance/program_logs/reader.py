@@ -53,6 +53,8 @@ def read_steps(path: Path, vocabulary: Vocabulary) -> Generator[LoggedStep, None
 def _record(text: str) -> dict[str, Any]:
     if text == "[" or text.startswith("[{"):
         raise NotationError("the log is a JSON array, which `jq -c '.[]'` converts")
+    if text == "{":
+        raise NotationError("the object does not end on this line; `jq -c .` converts indented JSON")
     try:
         record = json.loads(text)
     except json.JSONDecodeError as error:

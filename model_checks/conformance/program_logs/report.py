@@ -11,7 +11,9 @@ from linearizability.report.formatting import visible
 from linearizability.verdict import Verdict
 from model_checks.conformance.program_logs.model import SURVEYED_STATES, LogModel
 from model_checks.conformance.program_logs.validation import LogResult
+from model_checks.conformance.program_logs.values import resolve
 from model_checks.counterexamples.annotated_trace import Conclusion, Trace, build_trace
+from model_checks.counterexamples.notation import fields_of
 from model_checks.counterexamples.text import missed_lines
 from model_checks.explorer.result import Path
 from spec.language import Eventually, Sometimes, SometimesStep
@@ -71,7 +73,9 @@ def coverage_lines(model: LogModel, results: Sequence[LogResult]) -> list[str]:
     if (most := max(result.most_states for result in results)) > 1:
         lines.append(f"most states at once: {most:,}, with a limit of {model.max_states:,}")
     if ignored := {key for result in results for key in result.ignored_keys}:
-        lines.append(f"ignored keys: {_listed(sorted(ignored))}")
+        fields = fields_of(model.initial[0]) or {}
+        keys = (f'{key} (to check it, move it into "state")' if resolve(key, fields) else key for key in ignored)
+        lines.append(f"ignored keys: {_listed(sorted(keys))}")
     if unchecked := [each.name for each in model.properties if isinstance(each, NOT_CHECKED)]:
         lines.append(f"properties that a log cannot violate: {_listed(unchecked, '; ')}")
     return lines
