@@ -23,7 +23,7 @@ from spec import chat as spec
 def conflicts_of(evidence: Evidence) -> list[Anomaly]:
     """Return the conflicts among the replies, the one to report first."""
     replaced = _replaced_entries(evidence)
-    contents = [*replaced.values(), *_repeated_entries(evidence)]
+    contents = [*replaced.values(), *_repeated_entries(evidence, set(replaced))]
     contents += _wrong_transactions(evidence) if not contents else ()
     groups = (
         list(_impossible_replies(evidence)),
@@ -76,11 +76,14 @@ def _identify(entry: Sighting) -> str:
     return f"id {entry.entry_id}{transaction}"
 
 
-def _repeated_entries(evidence: Evidence) -> Iterator[Anomaly]:
-    """Yield a conflict for each further use of a transaction or of an id."""
+def _repeated_entries(evidence: Evidence, replaced: set[tuple[int, int]]) -> Iterator[Anomaly]:
+    """Yield a conflict for each further use of a transaction or of an id, unless a replaced entry is the cause."""
     by_scope: dict[Scope | None, Sighting] = {}
     for entry in ticking(sorted(evidence.sightings, key=lambda entry: entry.entry_id), evidence.tick):
         place = (entry.log, entry.seq)
+        if place in replaced:
+            continue
+
         first = by_scope.setdefault(entry.scope, entry)
         twin = evidence.by_id[entry.entry_id]
         if entry.scope and (first.log, first.seq) != place:
@@ -89,7 +92,7 @@ def _repeated_entries(evidence: Evidence) -> Iterator[Anomaly]:
                 continue
             text = f"transaction {entry.scope[-1]!r} was applied twice, as {_both(first, entry)}"
             yield Anomaly.of("duplicate", entry.log, text, first.call, entry.call)
-        elif (twin.log, twin.seq) != place:
+        elif (twin.log, twin.seq) != place and (twin.log, twin.seq) not in replaced:
             text = f"id {entry.entry_id} was assigned twice, as {_both(twin, entry)}"
             yield Anomaly.of("duplicate-id", entry.log, text, twin.call, entry.call)
 

@@ -54,6 +54,11 @@ def lost_write(s: Script) -> set[int]:
     return {6, s.read(20, 21, ANN, shown, 5)}
 
 
+def lost_write_that_is_retried(s: Script) -> set[int]:
+    s.write(20, 21, "send", BOB, "t5", 6)
+    return {6, s.write(20, 22, "send", ANN, "t9", 5, message_id=str(CHAT + (5 << 20) + 1))}
+
+
 def diverged(s: Script) -> set[int]:
     s.lost(20, "send", request("send", ANN, "t6"))
     s.lost(20, "send", request("send", BOB, "b6"))
@@ -168,6 +173,7 @@ INJECTED: list[tuple[str, Callable[[Script], set[int]]]] = [
     ("read-from-the-future", read_an_unknown_send_from_the_future),
     ("order-inverted", order_inverted),
     ("lost-write", lost_write),
+    ("lost-write", lost_write_that_is_retried),
     ("diverged", diverged),
     ("duplicate", duplicate),
     ("duplicate", duplicate_of_two_operations),
