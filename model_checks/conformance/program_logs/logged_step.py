@@ -32,10 +32,13 @@ class LoggedStep(NamedTuple):
         """
         printed = action_parameters(action)
         named = {**self.named, **self.arguments_among_others(action)}
-        if (given := self._bind(printed, named, {})) is not None:
-            yield given, printed
-
         declared = _declared_fields(action)
+
+        # A list of arguments, unlike a printed action, cannot skip a default before them.
+        places = zip(self.positional, printed, declared, strict=False)
+        skips_default = "(" not in self.action and any(name != field and name in declared for _, name, field in places)
+        if not skips_default and (given := self._bind(printed, named, {})) is not None:
+            yield given, printed
         if declared and (given := self._bind(declared, named, defaults_of(type(action)))) is not None:
             yield given, declared
 
