@@ -13,7 +13,16 @@ from collections.abc import Callable, Sequence
 from functools import cached_property
 from typing import NamedTuple, TypeAlias
 
-from harness.chat.oracle.commands import BY_TYPE, DIRECTORY, Scope, acknowledged_entry, log_of, scope_of_entry
+from harness.chat.oracle.commands import (
+    BY_TYPE,
+    CLOSED,
+    DIRECTORY,
+    Scope,
+    acknowledged_entry,
+    is_rejected,
+    log_of,
+    scope_of_entry,
+)
 from harness.chat.oracle.history_records import OPEN_DIRECTORY, Call, Decoder
 from linearizability import Operation
 from linearizability.limits import ticking
@@ -119,7 +128,7 @@ class Evidence:
 
     def checks_length(self, command: spec.Command, reply: spec.Reply) -> bool:
         """Return whether a reply's ``as_of`` counts only what the history has. A lookup's also counts other users."""
-        if type(reply) is spec.Users:
+        if type(reply) is spec.Users or is_rejected(reply, CLOSED):
             return False
         return self.counts_users or type(reply) is spec.ChatCreated or log_of(command) != DIRECTORY
 

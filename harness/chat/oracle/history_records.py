@@ -30,7 +30,8 @@ UNRECORDED = frozenset({"proposed_id", "page", "private"})
 """Command fields that the harness's clients do not set."""
 
 OPEN_DIRECTORY = "open_directory"
-"""A key in a ``find_user`` request, by which a history declares that other clients create users and close accounts."""
+"""A key in a ``find_user`` request, by which a history declares that other clients create users and close accounts.
+Those must not have the names that the history uses."""
 
 Json: TypeAlias = dict[str, Any]
 
@@ -97,6 +98,8 @@ class Codec:
             keys["chat_id"] = "chat"
 
         self.fields = [_field(name, hints[name], key) for name, key in keys.items()]
+        if is_request:
+            self.fields = [_kind_field(field, type_) if field.name == "kind" else field for field in self.fields]
         self._read = [(field.key, field.read) for field in self.fields]
         self._optional = type_._field_defaults.keys()
 
@@ -132,6 +135,12 @@ class Codec:
                     return next(error for error in errors if error)
                 return f"{part}: field {field.key!r} must be {field.expected}, not {literal(recorded)}"
         return None
+
+
+def _kind_field(field: Field, command: type) -> Field:
+    """Restrict a command's ``kind`` to the values for which the specification is defined."""
+    kinds = BY_TYPE[command].kinds
+    return field._replace(read={kind: kind for kind in kinds}.__getitem__, expected=f"one of {', '.join(kinds)}")
 
 
 def _field(name: str, hint: Any, key: str) -> Field:

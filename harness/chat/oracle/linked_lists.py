@@ -24,7 +24,16 @@ def without(linked: Linked[Item], removed: Item) -> Linked[Item]:
         if item is removed:
             break
         newer.append(item)
+    return _prepended(newer, linked)
 
+
+def rotated(linked: Linked[Item], count: int) -> Linked[Item]:
+    """Return the list with its first ``count`` items moved to the end."""
+    items = list(items_of(linked))
+    return _prepended(items[count:] + items[:count], None)
+
+
+def _prepended(newer: list[Item], linked: Linked[Item]) -> Linked[Item]:
     for item in reversed(newer):
         linked = (item, linked)
     return linked

@@ -25,7 +25,7 @@ from typing import NamedTuple
 from harness.chat.oracle.commands import DIRECTORY, Target, is_reuse, log_of
 from harness.chat.oracle.evidence import Evidence
 from harness.chat.oracle.holes import Hole, schedule_holes
-from harness.chat.oracle.linked_lists import Linked, items_of, without
+from harness.chat.oracle.linked_lists import Linked, items_of, rotated, without
 from harness.chat.oracle.requests import NEXT_ID, Request
 from harness.chat.oracle.step import State, missing_entry, successors
 from spec import chat as spec
@@ -276,7 +276,13 @@ class Sweep:
         revised = self._revised.get((log, length))
         if revised and revised in islice(self._spares(log), MAX_ALTERNATIVES) and self._append(log, revised):
             return True
-        return any(self._append(log, spare) for spare in self._spares(log))
+
+        for refused, spare in enumerate(self._spares(log)):
+            if self._append(log, spare):
+                if refused > MAX_ALTERNATIVES:  # they would be tried again for every hole
+                    self._spare[_spare_log(spare)] = rotated(self._spare[_spare_log(spare)], refused)
+                return True
+        return False
 
     def _append(self, log: int, spare: Request) -> bool:
         for after in self._successors(self.state, spare):

@@ -128,7 +128,9 @@ def _agrees_with_replies(request: Request, last_id: int, appended: Sequence[Posi
         if shown is None:
             is_in_place = seq not in evidence.by_position[log]
         else:
-            is_in_place = shown.log == log and shown.seq in (seq, NO_POSITION) and appended[0][2] in request.stamps
+            is_own = shown.scope is None or (shown.scope == request.call.scope and seq == appended[-1].seq)
+            is_stamped = appended[0].message_id in request.stamps
+            is_in_place = is_own and is_stamped and shown.log == log and shown.seq in (seq, NO_POSITION)
         if not is_in_place or entry_id > evidence.next_id(last_id):
             return False
         last_id = entry_id

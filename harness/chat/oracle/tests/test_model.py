@@ -329,6 +329,7 @@ MESSAGE = item(1)
         (("read", {"actor": "1", "chat": "2", "after": True, "limit": 1}), {}, "'after'"),
         (("read", {"actor": 1, "chat": "2", "after": 0, "limit": 1}), {}, "'actor'"),
         (("read", {"actor": "١", "chat": "2", "after": 0, "limit": 1}), {}, "'actor'"),
+        (("manage", {"actor": "1", "chat": "2", "txn_id": "t", "kind": "kick", "user_id": "3"}), {}, "'kind'"),
         (("create_user", {"username": None, "txn_id": "t"}), {}, "'username'"),
         (READ, {"type": "messages", "items": []}, "'as_of'"),
         (READ, {"type": "messages", "items": {}, "as_of": 1}, "'items'"),

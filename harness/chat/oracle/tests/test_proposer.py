@@ -86,3 +86,13 @@ def test_a_false_reply_after_many_holes_is_still_refuted(executed):
     script.ok(32, 33, "list_members", asked, type="members", user_ids=[str(ANN)], as_of=17)
     assert judged(script.operations).anomaly == "wrong-membership"
     assert len(executed) < 10_000
+
+
+def test_lost_calls_that_fill_no_hole_are_not_tried_for_each(executed):
+    script = Script()
+    for time, f in ((20, "send"), (21, "join")):
+        for number in range(100):
+            script.lost(time, f, request(f, ANN, f"{f} {number}"))
+    script.read(30, 31, ANN, [], 105, after=105)
+    assert judged(script.operations).verdict == "valid"
+    assert len(executed) < 400

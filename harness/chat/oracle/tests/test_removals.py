@@ -10,6 +10,7 @@ import pytest
 from harness.chat.oracle.tests.chat_brute_force import is_linearizable
 from harness.chat.oracle.tests.chat_histories import PRIVATE, Simulator, changed, perturbed, simulate
 from harness.chat.oracle.tests.chat_script import judged
+from harness.chat.oracle.tests.sequential_histories import ANN, BEN, TEA, sequential_history
 from linearizability import Verdict
 from spec import chat as spec
 
@@ -99,3 +100,12 @@ def test_falsified_histories_get_the_verdict_of_the_definition(mix):
     for seed in range(SEEDS):
         history = perturbed(simulate(seed, replace(mix, operations=6)), random.Random(seed))
         assert (judged(history).verdict is Verdict.VALID) == is_linearizable(history), seed
+
+
+@pytest.mark.parametrize("fast", [True, False])
+def test_a_ban_does_not_take_the_id_of_the_write_before_it(fast):
+    *before, leave, ban = sequential_history(
+        (spec.Leave(BEN, TEA, "l"), spec.Posted(3, TEA + 2, 3)),
+        (spec.Manage(ANN, TEA, "b", "ban", BEN), spec.Posted(4, TEA + 3, 4)),
+    )
+    assert judged([*before, leave, replace(ban, call=leave.call - 1)], fast=fast).verdict is Verdict.VALID
