@@ -19,7 +19,7 @@ from linearizability.limits import Exhausted
 Item = TypeVar("Item")
 
 FEW_ITEMS = 4
-"""So few items are first removed one by one, which follows the caller's order of preference exactly."""
+"""Up to this many items are removed one by one, which follows the caller's order of preference exactly."""
 
 
 class Shrunk(NamedTuple, Generic[Item]):

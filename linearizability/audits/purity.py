@@ -28,7 +28,7 @@ from linearizability.search.step_cache import Steps
 from linearizability.verdict import Verdict
 
 WATCHED_STEPS = 30
-"""So many steps are watched at each end of an order, and so many of the calls that it leaves out."""
+"""The number of steps to watch at each end of an order, and among the calls that it leaves out."""
 
 MAX_PARTS = 1_000
 """The parts of a state that are compared, the outermost first."""

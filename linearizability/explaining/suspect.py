@@ -20,7 +20,7 @@ from linearizability.values import name_operation
 from linearizability.verdict import Result
 
 MIN_ATTEMPTS = 100
-"""A search that has advanced within so many configurations is not stuck. It only ran out of time."""
+"""A search that has advanced within this many configurations is not stuck. It only ran out of time."""
 
 SHOWN_STEPS = 5
 

@@ -77,7 +77,7 @@ MAX_CARRIED_DEBT = 48
 
 FIRST_DIVE = 128
 DIVE_SHARE = 0.25
-"""A dive begins after so many configurations without progress and at each doubling, and lasts for this share."""
+"""A dive begins after this many configurations without progress and at each doubling, and lasts for this share."""
 
 Move: TypeAlias = tuple[int, int, int, int]
 """An open operation: its slot bit, class, index, and the slots of equal operations that must go first.

@@ -6,6 +6,7 @@ models have only ``init`` and ``step``. Their subclasses add the hooks that the 
 
 from __future__ import annotations
 
+from abc import abstractmethod
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from random import Random
@@ -24,12 +25,13 @@ STALE_READS = 20
 class Versioned(Model[Any]):
     """A deterministic object. Its state and each of its replies start with a version, which every change increments."""
 
+    @abstractmethod
     def request(self, state: Any, rng: Random) -> Request:
-        raise NotImplementedError
+        """Return a random request that a client might send in this state."""
 
+    @abstractmethod
     def execute(self, state: Any, f: str, value: Any) -> tuple[Any, Any]:
         """Return the next state and the reply."""
-        raise NotImplementedError
 
     def step(self, state: Any, input: Any, output: Any) -> list[Any]:
         after, reply = self.execute(state, *input)

@@ -60,7 +60,7 @@ class Evidence:
         self.sightings: list[Sighting] = []  # all that differ
         self.by_position: dict[int, dict[int, Sighting]] = defaultdict(dict)
         self.by_id: dict[int, Sighting] = {}
-        self.lengths: dict[Call, Lengths] = {}  # what each certain reply reports; the logs were at least so long
+        self.lengths: dict[Call, Lengths] = {}  # what each certain reply reports; each is a lower bound
 
         for call in ticking(self.calls, tick):
             self._add_call(call)

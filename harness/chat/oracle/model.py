@@ -37,7 +37,7 @@ SEARCH_METHOD = "search"
 MOVES_PER_TICK = 20
 
 MAX_CONFIGURATIONS_WITH_CONFLICT = 2_000
-"""Replies that conflict in every append-only log are hints that no order follows, however many holes there are."""
+"""The limit of the search if two replies conflict in any append-only log. At the limit, that conflict decides."""
 
 
 @built_in
