@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable
 from enum import Enum
 from typing import Any
 
+from model_checks.conformance.program_logs.values import state_key
 from model_checks.counterexamples.disabled_actions import actions_near
 from model_checks.counterexamples.notation import Vocabulary, action_name, suggestion
 from model_checks.counterexamples.property_results import holds
@@ -32,7 +33,8 @@ class LogModel:
         self.instance = instance
         self._specification = instance.specification
         self._constants = instance.constants
-        self.initial = list(dict.fromkeys(all_initial_states(self._specification, self._constants)))
+        initial = all_initial_states(self._specification, self._constants)
+        self.initial = list({state_key(state): state for state in initial}.values())
         if not self.initial:
             raise ExplorerError("the model has no initial state")
 

@@ -11,12 +11,12 @@ The bounds of ``within`` do not apply. They keep model checking finite, and a re
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Hashable, Iterator
 from typing import Any, NamedTuple
 
 from model_checks.conformance.program_logs.logged_step import LoggedStep
 from model_checks.conformance.program_logs.model import LogModel
-from model_checks.conformance.program_logs.values import matches, resolve
+from model_checks.conformance.program_logs.values import matches, resolve, state_key
 from model_checks.counterexamples.notation import action_name
 from spec.language import Property
 
@@ -44,7 +44,7 @@ class Candidate(NamedTuple):
     trail: tuple[Move, ...]
 
 
-Candidates = dict[tuple[Any, bool], Candidate]
+Candidates = dict[Hashable, Candidate]
 
 
 class Search:
@@ -122,5 +122,5 @@ class Search:
         self.most_states = max(self.most_states, len(found))
 
 
-def _key(candidate: Candidate) -> tuple[Any, bool]:
-    return candidate.state, candidate.violated is None
+def _key(candidate: Candidate) -> Hashable:
+    return state_key(candidate.state), candidate.violated is None

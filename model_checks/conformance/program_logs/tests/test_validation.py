@@ -2,7 +2,7 @@
 
 import json
 import random
-from collections import Counter
+from collections import Counter, namedtuple
 
 import pytest
 
@@ -73,3 +73,17 @@ def test_deterministic_model_takes_one_step_per_line_and_keeps_only_the_last(tmp
     assert (result.verdict, result.most_states) == ("valid", 1)
     assert len(calls) == 500 + 2  # the search for the names of actions takes each edge once
     assert len(result.shown.trail) == SHOWN_STEPS + 1
+
+
+@pytest.mark.parametrize("outcome", ["Yes", "No"])
+def test_states_that_differ_only_in_a_class_are_both_kept(tmp_path, outcome):
+    votes = [namedtuple(name, "round")(1) for name in ("Yes", "No")]
+
+    class Announcement(Walk):
+        def actions(self, constants, state):
+            return [f"{type(state).__name__}(_)"]
+
+        def step(self, constants, state, action):
+            return state
+
+    assert check(Announcement({}, starts=votes), [(outcome, None)], tmp_path).verdict == "valid"
