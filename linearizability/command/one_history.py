@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from linearizability import formats, models
 from linearizability.checker import check
-from linearizability.command.arguments import Arguments, format_options
+from linearizability.command.arguments import DEADLINE_S, Arguments, format_options
 from linearizability.command.heap import Heap
 from linearizability.command.inputs import Input, NothingRecorded, read_history, resolve_input
 from linearizability.command.outcome import Outcome, input_error, no_verdict
@@ -125,10 +125,11 @@ def _check_input(given: Input, heap: Heap, started_s: float, *, is_brief: bool) 
         else:
             # The history of a run may have been put together from several files.
             operations = recorded.operations + recorded.failed if given.run else ReadOperations.of(recorded)
+            deadline_s = _deadline_s(arguments, model, len(recorded.operations))
             result = given.result or check(
-                model, operations, deadline_s=arguments.deadline_s, initial=initial, explain=not is_brief
+                model, operations, deadline_s=deadline_s, initial=initial, explain=not is_brief
             )
-            result = model.check_recording(recorded, result, arguments.deadline_s)
+            result = model.check_recording(recorded, result, deadline_s)
         if (keyed := with_recorded_keys(model, operations)) is not model:
             model = keyed
             given = given._replace(arguments=replace(arguments, partition="key"))
@@ -164,6 +165,13 @@ def _failed_method(error: Exception, model: Model[Any]) -> str:
     lines = {frame.f_code.co_name: line for frame, line in walk_tb(error.__traceback__)}
     own = own_methods(model, [name for name in lines if name in vars(Model)])
     return f" (in {own[-1]}, line {lines[own[-1]]})" if own else ""
+
+
+def _deadline_s(arguments: Arguments, model: Model[Any], operations: int) -> float:
+    """Return the deadline. The default grows for a model whose replay of a valid history could take longer."""
+    if arguments.deadline_s != DEADLINE_S:
+        return arguments.deadline_s
+    return max(DEADLINE_S, operations * getattr(model, "replay_allowance_s", 0.0))
 
 
 def _follow(model: Model[Any], arguments: Arguments, initial: Any) -> tuple[History, Result, StopReason]:

@@ -11,6 +11,7 @@ from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from functools import cached_property
+from itertools import accumulate
 from typing import NamedTuple, TypeAlias
 
 from harness.chat.oracle.commands import (
@@ -79,6 +80,16 @@ class Evidence:
         commands = (call.command for call in self.calls)
         return {(command.chat_id, command.seq) for command in commands if isinstance(command, spec.SendAbout)}
 
+    def may_be_outsider(self, username: str) -> bool:
+        """Return whether a client outside the history may have a user of this name."""
+        return not self.counts_users and username not in self._usernames
+
+    @cached_property
+    def _usernames(self) -> set[str]:
+        """The names of the users that the history may have created."""
+        commands = (call.command for call in self.calls if not call.is_no_op)
+        return {command.username for command in commands if isinstance(command, spec.CreateUser)}
+
     def first_call(self, call: Call) -> Call:
         """Return the first call of the same transaction, whose response a retry may repeat."""
         return call if call.is_query else self.transactions[call.scope][0]
@@ -93,6 +104,19 @@ class Evidence:
         starts, ends = self._write_times
         writes = bisect_right(starts, ended_ns) - bisect_left(ends, began_ns)
         return writes * spec.LOG_TIME_STEP_MS > spec.RETENTION_MS
+
+    def may_be_repeated(self, lost: Call, entry_id: int) -> bool:
+        """Return whether a retry with this id may have come after the stored response of a lost call expired."""
+        if not is_beyond_retention(self.ids[0] >> spec.TIME_SHIFT, entry_id):
+            return False
+
+        earlier = bisect_left(self._shown_by_ns, lost.operation.call)
+        return is_beyond_retention(self.ids[max(earlier - 1, 0)] >> spec.TIME_SHIFT, entry_id)
+
+    @cached_property
+    def _shown_by_ns(self) -> list[int]:
+        """For each id, a time at which it or a later one existed."""
+        return list(accumulate((self.by_id[entry_id].call.end_ns for entry_id in reversed(self.ids)), min))[::-1]
 
     @cached_property
     def _write_times(self) -> tuple[list[int], list[int]]:

@@ -46,6 +46,9 @@ class ChatModel(Model[State]):
 
     name = "chat"
 
+    replay_allowance_s = 0.0005
+    """The least default deadline of ``telegraft check``, per call. It is about three times what the replay takes."""
+
     def init(self) -> State:
         return State()
 
@@ -201,7 +204,7 @@ def _explained(requests: Sequence[Request], proposal: Proposal, search: Search) 
 def _invalid(anomaly: Anomaly) -> FastResult:
     core = tuple(call.operation for call in anomaly.calls)
     offending = max(core, key=lambda op: op.ret or 0)
-    contradiction = Contradiction(core, anomaly.reason, anomaly.name, offending)
+    contradiction = Contradiction(core, anomaly.reason, anomaly.name, offending, is_minimal=len(core) == 1)
     return FastResult(Verdict.INVALID, SEARCH_METHOD, contradiction=contradiction)
 
 

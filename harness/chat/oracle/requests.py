@@ -121,7 +121,11 @@ class _Hints:
             return
 
         lost = _first_attempts_without_reply(requests)
-        if executed:
+        ids = [stamp for request in executed for stamp in request.stamps if stamp != NEXT_ID]
+        ids += [sighting.entry_id for sighting in read]
+        if lost and ids and self._evidence.may_be_repeated(lost[0].call, ids[0]):
+            self._leave_open(requests, read)
+        elif executed:
             _follow_retry(lost, executed[0])
         elif read:
             _follow_read(lost, read[0])

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 from harness.chat.oracle import chat_model
-from linearizability import UNKNOWN, Operation, Outcome, check
+from linearizability import UNKNOWN, Operation, Outcome, check, models
+from linearizability.command import Arguments, one_history
 from linearizability.limits import ITEMS_PER_TICK, Limits
 
 pytestmark = pytest.mark.long
@@ -97,3 +99,11 @@ def test_the_clock_is_read_while_a_history_is_split() -> None:
     readings = 0
     chat_model().partition(limits.interruptible(operations))
     assert readings > 5 * few // ITEMS_PER_TICK
+
+
+def test_only_the_default_deadline_of_a_long_chat_history_grows() -> None:
+    default = Arguments(Path())
+    assert one_history._deadline_s(default, chat_model(), 1_000) == 60
+    assert one_history._deadline_s(default, chat_model(), 1_000_000) == 500
+    assert one_history._deadline_s(default, models.find("register"), 1_000_000) == 60
+    assert one_history._deadline_s(Arguments(Path(), deadline_s=5), chat_model(), 1_000_000) == 5

@@ -33,6 +33,7 @@ from harness.chat.oracle.tests.chat_script import (
     clear_histories,
     item,
     judged,
+    request,
     tiny,
 )
 from linearizability import UNKNOWN, HistoryError, Operation, Outcome, Verdict, check
@@ -310,6 +311,30 @@ def test_an_expired_stored_response_is_not_required(elsewhere: bool, fast: bool)
     assert judged([*operations, twice], fast=fast).verdict is Verdict.VALID
     twice = changed(twice, seq=seq, as_of=seq, message_id=message_id)
     assert judged([*operations, twice], fast=fast).verdict is Verdict.INVALID, "the second answer has not expired"
+
+
+@pytest.mark.parametrize(("hours", "verdict"), [(20, Verdict.INVALID), (28, Verdict.VALID)])
+def test_a_lost_send_that_nobody_read_may_be_repeated_after_a_day(hours, verdict):
+    def id_at(hour):
+        return str(CHAT + (hour * 3_600_000 << spec.TIME_SHIFT))
+
+    script = Script()
+    script.lost(20, "send", request("send", ANN, "x"))
+    for hour in range(1, hours):
+        script.write(20 + 2 * hour, 21 + 2 * hour, "send", ANN, f"h{hour}", 6 + hour, message_id=id_at(hour))
+    script.write(90, 91, "send", ANN, "x", 6 + hours, message_id=id_at(hours))
+
+    assert check(chat_model(), script.operations).verdict is verdict
+
+
+@pytest.mark.parametrize(("is_open", "verdict"), [(False, Verdict.INVALID), (True, Verdict.VALID)])
+def test_only_an_outside_client_explains_that_a_new_name_is_taken(is_open, verdict):
+    script = Script()
+    script.ok(14, 15, "find_user", {"username": "zed", "open_directory": is_open}, type="users", items=[], as_of=2)
+    taken = {"type": "rejected", "reason": "username-taken", "as_of": 2}
+    script.ok(20, 21, "create_user", {"username": "guest", "txn_id": "g"}, **taken)
+
+    assert check(chat_model(), script.operations).verdict is verdict
 
 
 # --- damaged histories -------------------------------------------------------------------------------------------
