@@ -86,4 +86,7 @@ def test_states_that_differ_only_in_a_class_are_both_kept(tmp_path, outcome):
         def step(self, constants, state, action):
             return state
 
+        def within(self, constants, state):
+            return None
+
     assert check(Announcement({}, starts=votes), [(outcome, None)], tmp_path).verdict == "valid"
