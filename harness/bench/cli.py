@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from harness.bench.distance.measurements import Plan
     from harness.bench.load.generator import Stats
     from harness.bench.load.results import Load, LoadRun, Report
-    from harness.cluster.wire import Distance
+    from harness.cluster.network.wire import Distance
     from harness.run.checker_process import HistoryCheck
 
 MAX_TRIALS = 1000
@@ -492,7 +492,7 @@ def is_given(context: typer.Context, parameter: str) -> bool:
 
 def parse_distances(round_trips: str | None, bandwidths: str | None) -> list[Distance]:
     """Return every combination of the comma-separated round trips and bandwidths. Raises ``BadParameter``."""
-    from harness.cluster.wire import Distance
+    from harness.cluster.network.wire import Distance
 
     def numbers(text: str | None, highest: int, option: str) -> list[float]:
         if text is None:

@@ -31,8 +31,8 @@ from harness.bench.load.cluster import THIS_RELEASE, discover, fetch, run_telegr
 from harness.bench.load.generator import Address
 from harness.bench.processes import cpu_time_s, disk_bytes, peak_rss_mb, suspended, total_s, wait_until_idle
 from harness.chat.cluster import Cluster, Node, prepare_direct, prepare_node, url
+from harness.cluster.network.ports import free_ports
 from harness.cluster.node import HOST
-from harness.cluster.ports import free_ports
 from impl.runtime.config import load_config
 
 FIRST_SIZE, TARGET_SIZE = 100_000, 1_000_000

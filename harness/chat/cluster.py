@@ -19,10 +19,10 @@ import tomli_w
 import trio
 
 from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.links import Links
+from harness.cluster.network.links import Links
+from harness.cluster.network.ports import free_ports
+from harness.cluster.network.proxy import Address
 from harness.cluster.node import HOST, SupervisedCluster, SupervisedNode, node_environment
-from harness.cluster.ports import free_ports
-from harness.cluster.proxy import Address
 from impl.cli.init import format_node
 from impl.runtime.config import load_config
 from impl.runtime.supervisor import Process, children_of

@@ -25,7 +25,7 @@ import trio
 from harness.cluster.disk_control import DiskControl
 from harness.cluster.fault_interface import FaultUnsupported, NodeFailed
 from harness.cluster.ld_preload import SteppedClock, merge_environments
-from harness.cluster.links import Links
+from harness.cluster.network.links import Links
 from harness.cluster.process_tree import ProcessTree
 from harness.cluster.traced_disk import TracedDisk
 from impl.runtime.supervisor import (

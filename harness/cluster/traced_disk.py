@@ -1,6 +1,6 @@
 """Gives any program a disk that loses unsynced writes, has slow, hung or failing syncs, and stops at crash points.
 
-This is the harness's side. The work is done by a process for each node (``harness.cluster.tracer_main``).
+This is the harness's side. The work is done by a process for each node (``harness.cluster.tracer.tracer_main``).
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from multiprocessing.connection import Connection, Pipe
 from pathlib import Path
 from typing import TypeVar
 
-from harness.cluster import aimed_calls, ptrace, seccomp, sync_calls
-from harness.cluster.crash_points import CrashPoint
 from harness.cluster.fault_interface import FaultUnsupported
+from harness.cluster.tracer import aimed_calls, ptrace, seccomp, sync_calls
+from harness.cluster.tracer.crash_points import CrashPoint
 from harness.cluster.tracer_messages import (
     Aim,
     Attach,
@@ -112,7 +112,7 @@ class TracedDisk:
         self._connection, theirs = Pipe()
         with theirs:
             self.process = subprocess.Popen(
-                [sys.executable, "-P", "-m", f"{__package__}.tracer_main", str(theirs.fileno())],
+                [sys.executable, "-P", "-m", f"{__package__}.tracer.tracer_main", str(theirs.fileno())],
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
                 pass_fds=[theirs.fileno()],

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal, NamedTuple, TypeAlias
 
-from harness.cluster.crash_points import CrashPoint, DiskCall
+from harness.cluster.tracer.crash_points import CrashPoint, DiskCall
 
 SyncFault: TypeAlias = Literal["slow", "hung", "failed"]
 

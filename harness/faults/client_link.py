@@ -10,7 +10,7 @@ import random
 
 import trio
 
-from harness.cluster.proxy import BOTH, Direction
+from harness.cluster.network.proxy import BOTH, Direction
 from harness.faults.family import Draw, FaultPlan, LinkFamily, Target, Track, format_nodes, require_traffic
 
 KINDS = ("lose-replies", "silence", "reset")

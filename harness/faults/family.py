@@ -19,8 +19,8 @@ from typing import Any, ClassVar, Literal, TypeAlias, get_args
 
 import msgspec
 
-from harness.cluster.crash_points import CrashPoint
 from harness.cluster.fault_interface import FaultableCluster
+from harness.cluster.tracer.crash_points import CrashPoint
 from harness.randomness import substream
 
 Aim: TypeAlias = Literal["leader", "follower", "anyone"]

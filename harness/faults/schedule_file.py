@@ -9,7 +9,7 @@ from typing import Annotated, Any
 
 import msgspec
 
-from harness.cluster.crash_points import CrashPoint
+from harness.cluster.tracer.crash_points import CrashPoint
 from harness.faults.family import TARGETS, Draw, Family, FaultPlan, group_sizes
 from harness.faults.kill import Kill
 from harness.faults.schedule import GAP_S, LEAD_IN_S, ScheduleParams, fault_length_s

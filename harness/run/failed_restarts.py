@@ -23,10 +23,10 @@ from typing import Any
 import trio
 
 from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.lost_files import DATA_DROPPED
+from harness.cluster.network.ports import is_free
 from harness.cluster.node import CRASH_POLL_S, SupervisedCluster, SupervisedNode
-from harness.cluster.ports import is_free
 from harness.cluster.traced_disk import TracedDisk
+from harness.cluster.tracer.lost_files import DATA_DROPPED
 from harness.report.node_logs import ANSI_COLOR, MAX_COLUMNS, NUMBER, format_line
 from harness.run.disk_findings import describe_files, lost_files
 from linearizability.report.formatting import shortened, visible

@@ -11,7 +11,7 @@ from typing import Annotated, Any, ClassVar, Literal, Self
 import msgspec
 from pydantic import BaseModel, ConfigDict, Field, PlainSerializer, PlainValidator, model_validator
 
-from harness.cluster.wire import Distance
+from harness.cluster.network.wire import Distance
 from harness.faults.adapter_fault import AdapterFamily, AdapterFault
 from harness.faults.family import TARGETS, Family, FaultPlan
 from harness.faults.registry import FAMILIES

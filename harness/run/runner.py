@@ -36,8 +36,8 @@ import trio
 from harness import report as reports
 from harness.cluster import log_timestamps
 from harness.cluster.fault_interface import FaultUnsupported, NodeFailed
+from harness.cluster.network.ports import is_free
 from harness.cluster.node import CRASH_POLL_S, NodeState, SupervisedCluster, SupervisedNode
-from harness.cluster.ports import is_free
 from harness.cluster.traced_disk import TracedDisk
 from harness.faults.adapter_fault import AdapterFamily
 from harness.faults.family import FaultPlan, Target

@@ -18,7 +18,7 @@ from typing import Any
 
 import trio
 
-from harness.cluster.proxy import Address
+from harness.cluster.network.proxy import Address
 from harness.systems import socket_owners
 
 MAX_RECENT_SOCKETS = 256

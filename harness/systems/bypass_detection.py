@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from ipaddress import ip_address
 from typing import NamedTuple
 
-from harness.cluster.proxy import Address
+from harness.cluster.network.proxy import Address
 from harness.systems import adapter_connections, socket_owners
 from harness.systems.system import Site
 from impl.runtime.supervisor import with_descendants

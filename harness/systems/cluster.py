@@ -11,9 +11,9 @@ from pathlib import Path
 import trio
 
 from harness.cluster.ld_preload import SteppedClock
-from harness.cluster.links import Links, dedicated_routes
+from harness.cluster.network.links import Links, dedicated_routes
+from harness.cluster.network.ports import free_ports, own_hosts
 from harness.cluster.node import HOST, SupervisedCluster, SupervisedNode
-from harness.cluster.ports import free_ports, own_hosts
 from harness.cluster.traced_disk import TracedDisk
 from harness.cluster.tracer_messages import TracerSettings
 from harness.run.adapter_error import call_method, describe_method, wrong_result

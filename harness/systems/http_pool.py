@@ -16,7 +16,7 @@ import httpx2
 import trio
 
 from harness import http1
-from harness.cluster.direct_stream import DirectStream, connect
+from harness.cluster.network.direct_stream import DirectStream, connect
 
 
 class Response(NamedTuple):

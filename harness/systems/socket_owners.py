@@ -20,7 +20,7 @@ from ipaddress import IPv6Address
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.cluster.proxy import Address
+from harness.cluster.network.proxy import Address
 
 PROC = Path("/proc")
 

@@ -16,7 +16,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from harness.cluster.ports import is_free
+from harness.cluster.network.ports import is_free
 from impl.raft.messages import NodeId
 
 PATIENCE_S = 240.0

@@ -24,7 +24,7 @@ import pytest
 import tomli_w
 import typer.main
 
-from harness.cluster.ports import free_ports
+from harness.cluster.network.ports import free_ports
 from harness.tests.local_cluster import contiguous_ports
 from harness.tests.tutorial_runner import DOCS, is_run_by_a_page
 from impl.cli.app import build

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster.ports import free_ports
+from harness.cluster.network.ports import free_ports
 
 pytestmark = pytest.mark.long
 

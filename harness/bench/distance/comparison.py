@@ -17,7 +17,7 @@ from harness.bench.framework import BenchmarkError, Log, Table, format_number
 from harness.bench.load.cluster import THIS_RELEASE
 from harness.bench.load.results import MAIN_SYSTEM
 from harness.bench.load.systems import baseline_name
-from harness.cluster.wire import Distance
+from harness.cluster.network.wire import Distance
 
 
 class Result(msgspec.Struct, frozen=True):

@@ -24,9 +24,9 @@ from harness.bench.load.generator import Generator, Stats, Workload
 from harness.bench.load.system_comparison import NODES
 from harness.bench.load.workloads import TEXT
 from harness.cluster.fault_interface import NodeFailed
+from harness.cluster.network.ports import free_ports
+from harness.cluster.network.wire import Distance
 from harness.cluster.node import SupervisedCluster
-from harness.cluster.ports import free_ports
-from harness.cluster.wire import Distance
 from harness.systems.system import Site
 
 WORKLOADS = ("lone", "send", "files", "log", "snapshot")

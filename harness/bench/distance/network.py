@@ -15,9 +15,9 @@ import msgspec
 import trio
 
 from harness.bench.framework import BenchmarkError, launch, output_tail, python
-from harness.cluster.links import CLIENTS
+from harness.cluster.network.links import CLIENTS
+from harness.cluster.network.wire import Distance
 from harness.cluster.node import NodeState, SupervisedNode
-from harness.cluster.wire import Distance
 from harness.run.machine_load import process_cpu_s
 from harness.systems.shared_proxies import SharedProxies
 from harness.systems.system import Site

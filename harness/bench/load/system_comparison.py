@@ -39,8 +39,8 @@ from harness.bench.load.targets import net_throughput_ratio
 from harness.bench.load.tls import tls_context
 from harness.bench.load.workloads import PAGE, TEXT
 from harness.cluster.fault_interface import NodeFailed
+from harness.cluster.network.ports import free_ports
 from harness.cluster.node import HOST, SupervisedNode
-from harness.cluster.ports import free_ports
 from harness.http1 import encode_http
 from harness.systems.adapters import executables
 from harness.systems.adapters.etcd import Etcd

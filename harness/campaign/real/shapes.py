@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from pathlib import Path
 
-from harness.cluster.wire import Distance
+from harness.cluster.network.wire import Distance
 from harness.randomness import substream
 from harness.run.params import DEFAULT_CLIENTS, DEFAULT_RATE, RunParams
 from harness.run.workload import Workload

@@ -14,7 +14,7 @@ import trio
 
 from harness.chat.cluster import Cluster, Node, format_address
 from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.ports import is_free
+from harness.cluster.network.ports import is_free
 from impl.chat.subscriptions.subscriber import ChatPresence
 from impl.cli.connection_hints import connection_instructions
 from impl.cli.dev_cluster import node_command

@@ -16,8 +16,8 @@ import msgspec
 import trio
 
 from harness.chat.cluster import Cluster
-from harness.cluster.direct_stream import CHUNK_BYTES
-from harness.cluster.proxy import Link, PrefixedStream
+from harness.cluster.network.direct_stream import CHUNK_BYTES
+from harness.cluster.network.proxy import Link, PrefixedStream
 from harness.run.node_status import StatusObserver
 
 REQUEST: Final = b"GET /page/faults.json HTTP/1.1\r\n"

@@ -16,9 +16,9 @@ import trio.testing
 from harness.chat.cluster import Cluster, Node, is_ready_line, node_command
 from harness.chat.system import prepare
 from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.links import Links, dedicated_routes
+from harness.cluster.network.links import Links, dedicated_routes
+from harness.cluster.network.ports import ephemeral_start, free_ports
 from harness.cluster.node import CRASH_POLL_S, node_environment
-from harness.cluster.ports import ephemeral_start, free_ports
 from impl.runtime.config import load_config
 
 NOWHERE = ("127.0.0.1", 1)

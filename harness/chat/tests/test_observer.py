@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from harness.chat.cluster import Cluster, Node
 from harness.chat.run import Observer
-from harness.cluster.links import Links, dedicated_routes
+from harness.cluster.network.links import Links, dedicated_routes
 from harness.run.recorder import Recorder
 from impl.api.tests.fake_service import STATUS
 

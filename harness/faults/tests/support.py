@@ -10,8 +10,8 @@ import trio.testing
 from harness.chat.cluster import Cluster, Node
 from harness.cluster.disk_control import HEALTHY_DISK, DiskControl
 from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.links import Links, dedicated_routes
-from harness.cluster.proxy import Direction
+from harness.cluster.network.links import Links, dedicated_routes
+from harness.cluster.network.proxy import Direction
 from harness.faults.family import FaultPlan, Target
 from harness.faults.nemesis import Nemesis
 from harness.faults.schedule import Schedule

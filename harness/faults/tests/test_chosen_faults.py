@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from harness.cluster.proxy import Direction
+from harness.cluster.network.proxy import Direction
 from harness.faults.family import Target
 from harness.faults.nemesis import Nemesis
 from harness.faults.schedule import Schedule, draw_schedule

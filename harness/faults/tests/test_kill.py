@@ -7,10 +7,10 @@ import pytest
 from typer.testing import CliRunner
 
 from harness.cli import harness_app
-from harness.cluster.crash_points import CrashPoint
 from harness.cluster.node import SupervisedCluster
-from harness.cluster.tests.test_tracer import node_of
-from harness.cluster.tests.traced_programs import Machine
+from harness.cluster.tracer.crash_points import CrashPoint
+from harness.cluster.tracer.tests.test_tracer import node_of
+from harness.cluster.tracer.tests.traced_programs import Machine
 from harness.faults.adapter_fault import AdapterFault
 from harness.faults.family import Target
 from harness.faults.nemesis import Nemesis

@@ -12,8 +12,8 @@ import pytest
 
 from harness.chat.cluster import Cluster, Node
 from harness.chat.run import ChatRun
-from harness.cluster.links import Links, dedicated_routes
-from harness.cluster.ports import free_ports
+from harness.cluster.network.links import Links, dedicated_routes
+from harness.cluster.network.ports import free_ports
 from harness.faults.schedule import draw_schedule
 from harness.run.checker_process import HistoryCheck
 from harness.run.display import Display

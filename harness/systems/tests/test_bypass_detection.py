@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from harness.cluster.ports import free_ports
+from harness.cluster.network.ports import free_ports
 from harness.systems import bypass_detection, socket_owners
 from harness.systems.bypass_detection import BypassDetector
 from harness.systems.system import HOST, Site

@@ -11,7 +11,7 @@ import pytest
 import trio
 
 from harness import http1
-from harness.cluster.ports import free_ports
+from harness.cluster.network.ports import free_ports
 from harness.systems.adapters.etcd import Etcd
 from harness.systems.http_pool import HttpPool
 from harness.systems.system import HOST, Site

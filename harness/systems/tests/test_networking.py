@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from harness.cluster import ports
+from harness.cluster.network import ports
 from harness.systems import shared_proxies
 from harness.systems.cluster import prepare
 from harness.systems.registry import load

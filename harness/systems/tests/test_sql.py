@@ -11,7 +11,7 @@ import pytest
 import trio
 
 from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.ports import free_ports
+from harness.cluster.network.ports import free_ports
 from harness.systems.adapters import patroni, postgresql, sql
 from harness.systems.adapters.initialized_node import InitializedNode
 from harness.systems.registry import load

@@ -451,7 +451,7 @@ sys.stdin.read()
 
 @pytest.mark.long
 async def test_a_partition_cuts_the_node_that_dials_and_no_other():
-    from harness.cluster.ports import free_ports
+    from harness.cluster.network.ports import free_ports
 
     real, advertised = free_ports(2)
     sites = {1: Site(1, Path(), {"p": real}, {"p": advertised}), 2: Site(2, Path(), {}, {})}

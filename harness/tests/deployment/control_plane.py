@@ -5,7 +5,7 @@ import secrets
 import subprocess
 from contextlib import ExitStack, contextmanager
 
-from harness.cluster.ports import free_ports
+from harness.cluster.network.ports import free_ports
 from harness.tests.deployment.nginx import certify, running, wait_until
 from harness.tests.deployment.programs import program
 

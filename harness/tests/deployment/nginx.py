@@ -12,7 +12,7 @@ from contextlib import ExitStack, contextmanager
 import httpx2
 import tomli_w
 
-from harness.cluster.ports import free_ports
+from harness.cluster.network.ports import free_ports
 from harness.tests.deployment.programs import DEPLOY, program
 
 TELEGRAFT = [sys.executable, "-P", "-m", "impl"]

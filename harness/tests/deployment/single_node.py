@@ -6,7 +6,7 @@ from contextlib import contextmanager
 import httpx2
 import tomli_w
 
-from harness.cluster.ports import free_ports
+from harness.cluster.network.ports import free_ports
 from harness.tests.deployment.nginx import TELEGRAFT, is_listening, running, wait_until
 
 

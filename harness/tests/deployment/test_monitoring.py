@@ -14,7 +14,7 @@ from urllib.request import urlopen
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from harness.cluster.ports import free_ports
+from harness.cluster.network.ports import free_ports
 from harness.tests.deployment.programs import DEPLOY, program
 from harness.tests.local_cluster import PATIENCE_S, Cluster
 from impl.api.metrics import metrics_of

@@ -13,7 +13,7 @@ import pytest
 import trio
 
 from harness.chat.workloads.websocket_client import Socket
-from harness.cluster.ports import free_ports
+from harness.cluster.network.ports import free_ports
 from harness.tests.deployment.nginx import PUBLIC_NAME, Nodes, certify, nginx
 from impl.client.client import SyncClient
 from impl.client.errors import OutcomeUnknown

@@ -6,7 +6,7 @@ from pathlib import Path
 import httpx2
 import pytest
 
-from harness.cluster.ports import free_ports
+from harness.cluster.network.ports import free_ports
 from harness.tests.deployment.nginx import TELEGRAFT, Nodes, is_listening, running, wait_until
 from harness.tests.deployment.programs import output_of, program
 from impl.client.client import SyncClient

@@ -9,7 +9,7 @@ import httpx2
 import pytest
 import tomli_w
 
-from harness.cluster.ports import free_ports
+from harness.cluster.network.ports import free_ports
 from harness.tests.deployment.programs import program
 
 pytestmark = pytest.mark.deploy

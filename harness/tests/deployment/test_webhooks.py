@@ -9,7 +9,7 @@ import httpx2
 import pytest
 import yaml
 
-from harness.cluster.ports import free_ports
+from harness.cluster.network.ports import free_ports
 from harness.tests.deployment.nginx import TELEGRAFT, Nodes, is_listening, nginx, running, wait_until
 from harness.tests.deployment.programs import DEPLOY, program
 from impl.client.client import SyncClient

@@ -19,7 +19,7 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from harness.cluster.ports import free_ports
+from harness.cluster.network.ports import free_ports
 from harness.tools.released_data import chat, embedded
 from harness.tools.released_data.cluster import running_cluster
 from impl.runtime.formats import FORMAT

@@ -15,7 +15,7 @@ from typing import Any
 import httpx2
 import tomli_w
 
-from harness.cluster.ports import free_ports
+from harness.cluster.network.ports import free_ports
 
 NODES = (1, 2, 3)
 PLUGIN = Path(__file__).parents[3] / "docs" / "examples" / "kv.py"

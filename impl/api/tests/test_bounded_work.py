@@ -19,7 +19,7 @@ import pytest
 import trio
 
 from harness.chat.workloads.websocket_client import Socket
-from harness.cluster.ports import free_ports
+from harness.cluster.network.ports import free_ports
 from impl.api import openapi
 from impl.api.auth.passwords import Passwords
 from impl.api.schemas import response_builders

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 import trio
 
-from harness.cluster.ports import free_ports
+from harness.cluster.network.ports import free_ports
 from impl.cli import bootstrap
 from impl.cli.bootstrap import awaited_members, format_if_empty, reason_to_join
 from impl.cli.init import format_node

@@ -7,7 +7,7 @@ from contextlib import closing
 import pytest
 import trio
 
-from harness.cluster.ports import free_ports
+from harness.cluster.network.ports import free_ports
 from impl.cli import dev_cluster
 from impl.cli.connection_hints import ConnectionHints, connection_instructions
 from impl.cli.dev_cluster_layout import bootstrap, node_folder, resume

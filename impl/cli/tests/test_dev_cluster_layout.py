@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from harness.cluster.ports import free_ports
+from harness.cluster.network.ports import free_ports
 from impl.cli import dev_cluster_layout
 from impl.cli.dev_cluster_layout import ClusterError, bootstrap, ephemeral_port_warning, lost_data_advice, resume
 from impl.cli.node_process import https

@@ -9,7 +9,7 @@ import httpx2
 import pytest
 from typer.testing import CliRunner
 
-from harness.cluster.ports import free_ports
+from harness.cluster.network.ports import free_ports
 from impl.cli.app import app
 from telegraft import RequestRejected, SyncClient, Unsendable
 

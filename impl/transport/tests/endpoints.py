@@ -8,7 +8,7 @@ from random import Random
 
 import trio
 
-from harness.cluster.ports import free_ports
+from harness.cluster.network.ports import free_ports
 from impl.raft.messages import AppendEntriesResponse
 from impl.runtime import event_loop
 from impl.transport.framing import WIRE_VERSION, Hello, WireMessage, encode

@@ -17,7 +17,7 @@ from harness.bench.load.cluster import Endpoints
 from harness.bench.load.generator import RawRequest, Workload
 from harness.bench.load.grpc_calls import field, values_of
 from harness.bench.tests.small_server import answer, served
-from harness.cluster.wire import Distance
+from harness.cluster.network.wire import Distance
 from harness.http1 import encode_http
 from harness.systems.adapters import executables
 

@@ -10,7 +10,7 @@ import trio
 from harness.bench.tests.small_server import answer, served
 from harness.chat.demo import web_access
 from harness.chat.demo.web_access import FaultFeed
-from harness.cluster.links import Links, dedicated_routes
+from harness.cluster.network.links import Links, dedicated_routes
 
 PATH = "/page/faults.json"
 

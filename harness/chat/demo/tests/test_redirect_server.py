@@ -7,7 +7,7 @@ import trio
 
 from harness.bench.tests.small_server import answer, served
 from harness.chat.demo.web_access import RedirectServer
-from harness.cluster.links import Links, dedicated_routes
+from harness.cluster.network.links import Links, dedicated_routes
 from harness.run.node_status import NodeView
 
 

@@ -13,7 +13,7 @@ import trio
 import trio.testing
 from msgspec.structs import replace
 
-from harness.cluster.ports import free_ports
+from harness.cluster.network.ports import free_ports
 from impl.node.membership import peer_verification as admission_module
 from impl.node.membership.peer_verification import (
     REMOVE_ADVICE,

@@ -1,0 +1,63 @@
+"""Wraps the system calls for Linux namespaces, which Python 3.11 lacks. All functions raise ``OSError``."""
+
+from __future__ import annotations
+
+import ctypes
+import os
+from enum import IntFlag
+from pathlib import Path
+
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+class Namespace(IntFlag):
+    MOUNT = 0x0002_0000
+    HOST_NAME = 0x0400_0000
+    IPC = 0x0800_0000
+    USER = 0x1000_0000
+    NETWORK = 0x4000_0000
+
+
+class Mount(IntFlag):
+    BIND = 1 << 12
+    RECURSIVE = 1 << 14
+    PRIVATE = 1 << 18
+
+
+def unshare(kinds: Namespace) -> None:
+    """Move the calling thread into new namespaces. Its later mounts stay in them."""
+    if _libc.unshare(int(kinds)):
+        raise _error("unshare")
+    if Namespace.MOUNT in kinds:
+        mount("", "/", flags=Mount.RECURSIVE | Mount.PRIVATE)
+
+
+def join(descriptor: int) -> None:
+    """Move the calling thread into the namespace of an open file in ``/proc/PID/ns``."""
+    if _libc.setns(descriptor, 0):
+        raise _error("setns")
+
+
+def become_only_user(uid: int, gid: int) -> None:
+    """Enter a user namespace in which the caller has these ids, and all capabilities until its next exec.
+
+    The process must have only one thread.
+    """
+    maps = {"setgroups": "deny", "uid_map": f"{uid} {os.geteuid()} 1", "gid_map": f"{gid} {os.getegid()} 1"}
+    unshare(Namespace.USER)
+    for name, line in maps.items():
+        Path("/proc/self", name).write_bytes(line.encode())
+
+
+def mount(source: str | Path, target: str | Path, *, kind: str = "", flags: int = 0, options: str = "") -> None:
+    if _libc.mount(*map(os.fsencode, (source, target, kind)), ctypes.c_ulong(flags), os.fsencode(options)):
+        raise _error(f"mount on {target}")
+
+
+def bind(source: str | Path, target: str | Path) -> None:
+    mount(source, target, flags=Mount.BIND | Mount.RECURSIVE)
+
+
+def _error(call: str) -> OSError:
+    code = ctypes.get_errno()
+    return OSError(code, f"{call}: {os.strerror(code)}")

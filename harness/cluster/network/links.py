@@ -1,0 +1,130 @@
+"""The network of a cluster under test: one proxied link for each route from a node, or the clients, to a node's port.
+
+Only node i connects to node j through the link (i, j). A system may use one connection for both directions or one per
+direction, so messages from i to j travel either forward on (i, j) or backward on (j, i). Blocking traffic from i to j
+closes both paths, so a one-way partition is a single ordered pair. Faults between nodes leave client links alone.
+
+A fault affects all ports, or only those named in its ``ports``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Hashable, Iterable, Mapping
+from typing import TypeAlias
+
+import trio
+
+from harness.cluster.network.proxy import BOTH, Address, Direction, Interceptor, Link
+from harness.cluster.network.wire import Distance, Wire
+
+CLIENTS = 0
+"""The source of a route that clients use; other sources are node ids."""
+
+Route: TypeAlias = tuple[int, int, str]
+"""Source, target node and the name of the target's port."""
+
+
+def dedicated_routes(peers: Mapping[int, Address], clients: Mapping[int, Address]) -> dict[Route, Address]:
+    """Map each route (source, target node, port name) to its address, given each node's peer and client address."""
+    between = {(i, j, "peer"): address for i in peers for j, address in peers.items() if i != j}
+    return between | {(CLIENTS, j, "client"): address for j, address in clients.items()}
+
+
+class Links:
+    """A cluster's TCP proxies, one per route to a node's port. ``routes`` gives each route's real target address."""
+
+    def __init__(self, routes: Mapping[Route, Address]) -> None:
+        self.routes = {route: Link(f"{route[0] or 'clients'}->{route[1]}", real) for route, real in routes.items()}
+        self.addresses: dict[Route, Address] = {}
+        """The listening address of each link that has one of its own, after ``open``."""
+        self.wires: dict[tuple[int, int], Wire] = {}
+        """The wire from one node to another, after ``set_distance``."""
+        self.client: dict[int, Link] = {}
+        """The link from clients to the first port of each node."""
+        for (source, target, _), link in self.routes.items():
+            if source == CLIENTS:
+                self.client.setdefault(target, link)
+
+    @property
+    def client_address(self) -> dict[int, Address]:
+        """The address at which clients reach each node."""
+        return {target: address for (source, target, _), address in self.addresses.items() if source == CLIENTS}
+
+    def _to_ports(self, ports: Collection[str]) -> list[tuple[tuple[int, int], Link]]:
+        """Return the links to these ports (empty: to all), each with its source and target."""
+        if unknown := set(ports) - (names := {port for _, _, port in self.routes}):
+            raise ValueError(f"unknown port {min(unknown)!r}; expected one of {', '.join(sorted(names))}")
+        return [((i, j), link) for (i, j, port), link in self.routes.items() if not ports or port in ports]
+
+    def between_nodes(self, ports: Collection[str] = ()) -> list[tuple[tuple[int, int], Link]]:
+        """Return the links from one node to another, each with its source and target."""
+        return [((i, j), link) for (i, j), link in self._to_ports(ports) if i not in (CLIENTS, j)]
+
+    def from_clients(self, ports: Collection[str] = ()) -> list[tuple[int, Link]]:
+        """Return the links from the clients, each with its target."""
+        return [(j, link) for (i, j), link in self._to_ports(ports) if i == CLIENTS]
+
+    def has_carried(self, ports: Collection[str] = (), *, clients: bool = False) -> bool:
+        """Whether another node, or with ``clients`` a client, has sent anything to these ports of a node."""
+        links = self.from_clients(ports) if clients else self.between_nodes(ports)
+        return any(link.statistics().forward_bytes for _, link in links)
+
+    async def open(self) -> None:
+        """Bind each link to a free port."""
+        for route, link in self.routes.items():
+            self.addresses[route] = await link.open()
+
+    async def serve(self) -> None:
+        """Forward traffic until cancelled, then close every listener."""
+        async with trio.open_nursery() as nursery:
+            for route in self.addresses:
+                nursery.start_soon(self.routes[route].serve)
+
+    def intercept_clients(self, answer_to: Interceptor) -> None:
+        """Let ``answer_to`` answer client requests in place of the nodes. This affects only new connections."""
+        for link in self.client.values():
+            link.interceptor = answer_to
+
+    def set_distance(self, distance: Distance) -> None:
+        """Put all nodes this far apart, before they connect. All traffic from one node to another shares one wire."""
+        for (i, j), link in self.between_nodes():
+            link.wires[Direction.FORWARD] = self.wires.setdefault((i, j), Wire(distance))
+            link.wires[Direction.BACKWARD] = self.wires.setdefault((j, i), Wire(distance))
+
+    def cut(self, holder: Hashable, pairs: Iterable[tuple[int, int]], ports: Collection[str] = ()) -> None:
+        """Block traffic from node i to j, for each pair (i, j), until ``heal`` is called with the key ``holder``."""
+        blocked = set(pairs)
+        for (i, j), link in self.between_nodes(ports):
+            if (i, j) in blocked:
+                link.close(holder, (Direction.FORWARD,))
+            if (j, i) in blocked:
+                link.close(holder, (Direction.BACKWARD,))
+
+    def cut_clients(
+        self,
+        holder: Hashable,
+        nodes: Collection[int],
+        directions: tuple[Direction, ...] = BOTH,
+        ports: Collection[str] = (),
+    ) -> None:
+        """Block these nodes' client traffic in ``directions`` until ``heal`` is called with the key ``holder``."""
+        for target, link in self.from_clients(ports):
+            if target in nodes:
+                link.close(holder, directions)
+
+    def reset_clients(self, nodes: Collection[int], ports: Collection[str] = ()) -> None:
+        """Reset the clients' connections to these ports (default: the first) of these nodes."""
+        for target, link in self.from_clients(ports) if ports else self.client.items():
+            if target in nodes:
+                link.reset_connections()
+
+    def delay(self, nodes: Collection[int], delay_s: float, ports: Collection[str] = ()) -> None:
+        """Delay all traffic between these nodes and any other node; 0 removes the delay."""
+        for (i, j), link in self.between_nodes(ports):
+            if i in nodes or j in nodes:
+                link.delay_s = delay_s
+
+    def heal(self, holder: Hashable, *, reset: bool) -> None:
+        """Unblock the traffic blocked under the key ``holder``. Its connections resume, or are reset if ``reset``."""
+        for link in self.routes.values():
+            link.release(holder, reset=reset)

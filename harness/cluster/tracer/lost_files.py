@@ -1,0 +1,62 @@
+"""Describes what a power loss has changed in a node's directory."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import NamedTuple
+
+from harness.cluster.tracer.file_tree import Content, FileId, Tree
+from harness.cluster.tracer_messages import LostFile
+
+NAME_LOST = "was gone, because its directory was not synced"
+NAME_BACK = "was back, because its directory was not synced"
+OLD_FILE = "was the file that it had replaced, because its directory was not synced"
+DATA_LOST = "lost unsynced data"
+DATA_DROPPED = "lost data that a failed sync had dropped, although a later sync succeeded"
+METADATA_LOST = "lost an unsynced change of its mode, owner or attributes"
+
+
+class Image(NamedTuple):
+    """One state of a directory."""
+
+    tree: Tree
+    contents: Mapping[FileId, Content]
+
+    def content(self, path: Path) -> Content | None:
+        return self.contents.get(self.tree[path].file, Content()) if path in self.tree else None
+
+    def size(self, path: Path) -> int | None:
+        content = self.content(path)
+        return None if content is None else content.size
+
+    def agrees_with(self, other: Image, path: Path) -> bool:
+        mine = self.content(path)
+        theirs = other.content(path)
+        if mine is None or theirs is None:
+            return mine is theirs
+        return self.tree[path] == other.tree[path] and mine.size == theirs.size and not mine.pages_unlike(theirs)
+
+
+def describe(top: Path, before: Image, after: Image, on_ext4: Image, dropped: set[FileId]) -> Iterator[LostFile]:
+    """Yield the differences. A directory that is gone, back or replaced stands for everything below it."""
+    renamed: dict[Path, bool] = {}  # whether ext4 would have kept the change
+    for path in sorted(before.tree | after.tree):
+        if before.agrees_with(after, path):
+            continue
+        if path not in after.tree:
+            what = NAME_LOST
+        elif path not in before.tree:
+            what = NAME_BACK
+        elif before.tree[path].file != after.tree[path].file:
+            what = OLD_FILE
+        elif before.content(path) == after.content(path):
+            what = METADATA_LOST
+        else:
+            what = DATA_DROPPED if after.tree[path].file in dropped else DATA_LOST
+
+        ext4_keeps = not after.agrees_with(on_ext4, path)
+        if what in (NAME_LOST, NAME_BACK, OLD_FILE):
+            renamed[path] = ext4_keeps
+        if path.parent not in renamed or (ext4_keeps and not renamed[path.parent]):
+            yield LostFile(str(path.relative_to(top)), before.size(path), after.size(path), what, ext4_keeps)
