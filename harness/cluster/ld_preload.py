@@ -101,6 +101,11 @@ class SteppedClock:
         """The environment variables that make a node's processes read their time of day from this clock."""
         return {PRELOAD: str(self._library), "STEPPED_CLOCK": str(self._path)}
 
+    @property
+    def files(self) -> tuple[Path, ...]:
+        """The files that a node with a root of its own must see, at the same paths."""
+        return self._path, self._library
+
     def step(self, by_s: int) -> None:
         """Set the clock ahead, or back if ``by_s`` is negative. Steps add up."""
         self._ahead_s += by_s
@@ -116,5 +121,5 @@ class SteppedClock:
 
     def remove(self) -> None:
         """Remove the clock's file and the library, once all nodes have stopped."""
-        for file in (self._path, self._library):
+        for file in self.files:
             file.unlink(missing_ok=True)
