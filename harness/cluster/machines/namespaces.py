@@ -7,6 +7,12 @@ import os
 from enum import IntFlag
 from pathlib import Path
 
+SYS_MOUNT_SETATTR = 442
+AT_FDCWD = -100
+AT_RECURSIVE = 0x8000
+MOUNT_ATTR_RDONLY = 1
+MNT_DETACH = 2
+
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -56,6 +62,22 @@ def mount(source: str | Path, target: str | Path, *, kind: str = "", flags: int 
 
 def bind(source: str | Path, target: str | Path) -> None:
     mount(source, target, flags=Mount.BIND | Mount.RECURSIVE)
+
+
+def make_read_only(target: Path) -> None:
+    """Make a mount and those below it read-only."""
+    attributes = (ctypes.c_uint64 * 4)(MOUNT_ATTR_RDONLY)
+    size = ctypes.c_size_t(ctypes.sizeof(attributes))
+    if _libc.syscall(SYS_MOUNT_SETATTR, AT_FDCWD, bytes(target), AT_RECURSIVE, attributes, size):
+        raise _error(f"mount_setattr (Linux 5.12) on {target}")
+
+
+def change_root(root: Path) -> None:
+    """Make a mount the root, and drop all outside it. After ``chroot``, no user namespace could be created."""
+    os.chdir(root)
+    if _libc.pivot_root(b".", b".") or _libc.umount2(b".", MNT_DETACH):
+        raise _error("pivot_root")
+    os.chdir("/")
 
 
 def _error(call: str) -> OSError:
