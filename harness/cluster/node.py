@@ -157,7 +157,12 @@ class SupervisedNode:
     def data_files(self) -> list[Path]:
         """Return the paths that the faults ``corrupt-file`` and ``rollback`` may change."""
         home = self._directory
-        return [] if home is None else [path for pattern in self._data_patterns for path in home.glob(pattern)]
+        if home is None:
+            return []
+        home = home.resolve()
+        paths = [path for pattern in self._data_patterns for path in home.glob(pattern)]
+        unlinked = [path.parent.resolve() / path.name for path in paths]
+        return [path for path in unlinked if path.is_relative_to(home)]  # a link may lead to the host's files
 
     async def start(self) -> None:
         """Start the processes if the node is down, and wait until it is ready. Raises ``NodeFailed``."""

@@ -48,7 +48,7 @@ class Rollback(DamageFamily):
 
 def save_files(paths: Iterable[Path], folder: Path) -> dict[Path, Path]:
     """Copy a node's files into a folder, and return the copy of each."""
-    copies = {path: folder / str(number) for number, path in enumerate(filter(is_own_file, paths))}
+    copies = {path.resolve(): folder / str(number) for number, path in enumerate(filter(is_own_file, paths))}
     for path, copy in copies.items():
         _copy_with_owner(path, copy)
     return copies
@@ -59,6 +59,10 @@ def restore_files(current: Iterable[Path], copies: dict[Path, Path]) -> None:
     for path in filter(is_own_file, dict.fromkeys(current)):
         path.unlink()
     for path, copy in copies.items():
+        for step in (*reversed(path.parents), path):
+            if step.is_symlink():  # it is newer than the copy, and may lead to the host's files
+                step.unlink()
+        path.unlink(missing_ok=True)  # so may a hard link
         path.parent.mkdir(parents=True, exist_ok=True)
         _copy_with_owner(copy, path)
 
