@@ -181,6 +181,7 @@ class Verdict(BaseModel):
     lost: str = ""  # describes lost acknowledged writes: the count, and the node that acknowledged them
     unsynced_writes_lost: int = 0  # pages and names that power loss rolled back
     power_losses_during_sync: int = 0
+    files_lost: list[str] = Field(default_factory=list)  # those that lost data come first
     beyond_ext4: list[str] | None = None  # paths that lost more than on ext4; None in earlier releases
     startup_names_lost: list[str] = Field(default_factory=list)
     failed_restarts: list[str] = Field(default_factory=list)

@@ -53,14 +53,17 @@ def startup_names_hint(record: Mapping[str, Any]) -> str:
 
 
 def file_system_hint(record: Mapping[str, Any]) -> str:
-    """Say whether a violation may need more than ext4 would lose; "" if nothing was discarded."""
+    """Name the lost files, and say whether ext4 would have lost less; "" if nothing was discarded."""
     paths = record.get("beyond_ext4")
     if paths is None or not record.get("unsynced_writes_lost"):
         return ""
+
+    files = record.get("files_lost")
+    lost = f"Unsynced changes were lost in {', '.join(files)}. " if files else ""
     if not paths:
-        return "Everything that was discarded can also be lost on ext4."
+        return f"{lost}Everything that was discarded can also be lost on ext4."
     return (
-        f"This finding may need more than ext4 would lose: it would have kept changes to {', '.join(paths)}, "
+        f"{lost}This finding may need more than ext4 would lose: it would have kept changes to {', '.join(paths)}, "
         "although fsync(2) does not promise that. To find out, add --file-system ext4 to `harness run`."
     )
 

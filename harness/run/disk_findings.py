@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from harness.cluster.traced_disk import TracedDisk
+from harness.cluster.tracer.lost_files import DATA_DROPPED, DATA_LOST
 from harness.cluster.tracer_messages import LostFile
 from linearizability.report.formatting import plural, visible
 
@@ -26,7 +27,8 @@ def problems(disks: Mapping[int, TracedDisk], *, has_operations: bool) -> list[s
         more = f" and {len(hiding) - FILES_NAMED} more files" if len(hiding) > FILES_NAMED else ""
         found.append(
             f"a power loss could not roll back {', '.join(named)}{more}, which could hide a lost write. Keep the "
-            "nodes' data in `site.directory`, and list files that hold no data in `scratch_files` of the adapter"
+            "nodes' data in `volumes` or an adapter's `site.directory`, and list files that hold no data in "
+            "`scratch_files`"
         )
 
     tracked = [disk for disk in disks.values() if disk.settings.loses_unsynced]
@@ -34,7 +36,7 @@ def problems(disks: Mapping[int, TracedDisk], *, has_operations: bool) -> list[s
         return found
     return [
         f"{tracked[0].feature} had no effect: no write to a file in `site.directory` was seen on any node. "
-        "Keep the nodes' data there"
+        "Keep the nodes' data there, or in the `volumes` of a TOML file"
     ]
 
 
@@ -43,6 +45,7 @@ def power_loss_record(disks: Mapping[int, TracedDisk]) -> dict[str, Any]:
     return {
         "unsynced_writes_lost": sum(disk.status.writes_lost for disk in disks.values()),
         "power_losses_during_sync": sum(disk.status.losses_during_sync for disk in disks.values()),
+        "files_lost": _files_lost(disks),
         "beyond_ext4": _beyond_ext4(disks),
         "startup_names_lost": _startup_names_lost(disks),
         "unjudged_files": _unjudged_files(disks),
@@ -60,8 +63,8 @@ def lost_files(disk: TracedDisk) -> list[LostFile]:
 
 
 def describe_files(files: Iterable[LostFile], log: str = "") -> str:
-    """Name a few files with their sizes, preferring those that a node's ``log`` mentions, and then emptied ones."""
-    ranked = sorted(files, key=lambda file: (os.path.basename(file.path) not in log, file.size_after != 0))
+    """Name a few files with their sizes, preferring those that a node's ``log`` mentions, and then the worst losses."""
+    ranked = sorted(files, key=lambda file: (os.path.basename(file.path) not in log, _rank(file)))
     named = [
         f"{_printable(file.path)} {file.what} ({_size(file.size_before)} before, {_size(file.size_after)} after)"
         for file in ranked[:LOST_FILES_NAMED]
@@ -69,6 +72,13 @@ def describe_files(files: Iterable[LostFile], log: str = "") -> str:
     if more := len(ranked) - len(named):
         named.append(f"and {plural(more, 'more file')}")
     return "; ".join(named)
+
+
+def _rank(file: LostFile) -> tuple[bool, bool, int]:
+    """Order files by how likely they explain a finding: lost data, emptied files, and then the most bytes."""
+    lost_bytes = (file.size_before or 0) - (file.size_after or 0)
+    has_lost_data = lost_bytes > 0 or file.what in (DATA_LOST, DATA_DROPPED)
+    return not has_lost_data, file.size_after != 0, -lost_bytes
 
 
 def _size(size: int | None) -> str:
@@ -97,9 +107,17 @@ def with_lost_files(doubt: str, disks: Mapping[int, TracedDisk]) -> str:
     return ". ".join([doubt, *sentences]) if doubt else ""
 
 
+def _ranked_files(disks: Mapping[int, TracedDisk]) -> list[LostFile]:
+    return sorted((file for disk in disks.values() for loss in disk.status.losses for file in loss.files), key=_rank)
+
+
+def _files_lost(disks: Mapping[int, TracedDisk]) -> list[str]:
+    return list(dict.fromkeys(_printable(file.path) for file in _ranked_files(disks)))[:LOST_FILES_NAMED]
+
+
 def _beyond_ext4(disks: Mapping[int, TracedDisk]) -> list[str]:
     """Return the first few paths at which a power loss discarded something that ext4 would have kept."""
-    files = (file for disk in disks.values() for loss in disk.status.losses for file in loss.files)
+    files = _ranked_files(disks)
     return list(dict.fromkeys(_printable(file.path) for file in files if file.ext4_keeps))[:LOST_FILES_NAMED]
 
 
