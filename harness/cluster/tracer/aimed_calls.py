@@ -9,6 +9,7 @@ from pathlib import Path
 
 from harness.cluster.tracer import sync_calls
 from harness.cluster.tracer.crash_points import DiskCall
+from harness.cluster.tracer.open_file import OpenFile
 from harness.cluster.tracer.ptrace import Call
 from harness.cluster.tracer.seccomp import ALLOW, FOREIGN_CALL, TRACE, Rules
 
@@ -27,22 +28,26 @@ def decode(call: Call, directory: Path) -> DiskCall:
     """Describe a rename or a call that syncs, at which its thread has stopped."""
     path = "a file"
     with suppress(OSError):  # the node may not be inspected, or has been killed
-        path = _path(call) or path
+        path = _path(call, directory) or path
     if path == str(directory):
         path = "the node's directory"
     return DiskCall("rename" if call.name in RENAMES else "sync", path.removeprefix(f"{directory}/"))
 
 
-def _path(call: Call) -> str | None:
+def _path(call: Call, directory: Path) -> str | None:
     if call.name in ("sync", "syncfs"):
         return "all files"
     if call.name == "msync":
         return "a mapped file"
     if names := sync_calls.NAME_CALLS.get(call.name):
         name = sync_calls.name_of(call, names.changed or names.removed)
-        return None if name is None else name.path
+        return None if name is None else os.path.join(_name(name.directory, directory), name.name)
     file = sync_calls.any_file(call, sync_calls.WRITTEN_DESCRIPTOR.get(call.name, 0))
-    return None if file is None else file.name
+    return None if file is None else _name(file, directory)
+
+
+def _name(file: OpenFile, directory: Path) -> str:
+    return file.path_below(directory) or file.name
 
 
 def lacks_privileges(process: int) -> bool:

@@ -56,14 +56,15 @@ class FileCalls:
         match call.name:
             case "creat" | "open" | "openat" | "openat2":
                 flags = sync_calls.open_flags(call)
-                if flags & O_TRUNC and (file := sync_calls.named_file(call)):
-                    power.note_size(file)
                 if flags & (O_CREAT | O_TRUNC):
-                    return Watched(on_success=partial(self._opened, power, call, flags, file_tree.file_clock_ns()))
+                    file = sync_calls.named_file(call)
+                    if flags & O_TRUNC and file is not None:
+                        power.note_size(file)
+                    return Watched(on_success=partial(self._opened, power, call, flags, file))
             case "truncate":
                 if (file := sync_calls.named_file(call)) and stat.S_ISREG(file.mode):
                     power.note_write(file)
-                    return Watched(on_success=lambda _: power.note_truncation(file, call.arguments[1]))
+                    return Watched(on_success=partial(_truncated_by_name, power, file, call.arguments[1]))
             case "setxattr" | "lsetxattr" | "removexattr" | "lremovexattr":
                 return _change_attributes(power, sync_calls.named_file(call))
             case "fsetxattr" | "fremovexattr":
@@ -144,13 +145,13 @@ class FileCalls:
         power.note_truncation(file, call.arguments[1])
         return power.begin_sync({file: []}) if is_synchronous else None
 
-    def _opened(self, power: PowerLoss, call: Call, flags: int, called_ns: int, descriptor: int) -> None:
+    def _opened(self, power: PowerLoss, call: Call, flags: int, earlier: OpenFile | None, descriptor: int) -> None:
         file = self._stored_file(call.thread, descriptor)
         if file is None or not stat.S_ISREG(file.mode):
             return
 
         is_empty = file.status().st_size == 0
-        may_be_new = file.id.born_ns >= called_ns or not file.id.born_ns
+        may_be_new = earlier is None or not os.path.samestat(earlier.status(), file.status())
         is_created = bool(flags & O_CREAT) and is_empty and may_be_new
         if flags & O_TRUNC:
             power.note_truncation(file, 0)
@@ -158,8 +159,10 @@ class FileCalls:
             power.note_write(file, is_synchronous=is_created)  # a new file has no content to lose
         if is_created:
             parent, name = os.path.split(file.name)
-            if directory := sync_calls.file_at(parent) or sync_calls.file_at(f"/proc/{call.thread}/root{parent}"):
-                power.note_names(Name(directory, name), None)
+            for root in (f"/proc/{call.thread}/root", ""):  # after a plain chroot, the name is still the host's
+                if file.is_at(f"{root}{parent}/{name}") and (directory := sync_calls.file_at(f"{root}{parent}")):
+                    power.note_names(Name(directory, name), None)
+                    break
 
     def _change_names(self, call: Call) -> Watched | None:
         if self.power is None:
@@ -174,6 +177,8 @@ class FileCalls:
     def _renamed(
         self, power: PowerLoss, call: Call, changed: Name | None, removed: Name | None, synced: list[OpenFile], _: int
     ) -> Sync | None:
+        for name in filter(None, (changed, removed)):
+            name.directory.identify_again()
         if call.name == "renameat2" and call.arguments[4] & sync_calls.RENAME_EXCHANGE:
             power.note_names(changed, None)
             power.note_names(removed, None)
@@ -206,6 +211,14 @@ class FileCalls:
                 if file.id.inode == inode:
                     files.setdefault(file, []).append(span)
         return Watched(True, self._begin_sync(files, is_data_only=True) if files else None)
+
+
+def _truncated_by_name(power: PowerLoss, file: OpenFile, size: int, _: int) -> None:
+    before = file.id
+    file.identify_again()
+    if file.id != before:
+        power.note_write(file)
+    power.note_truncation(file, size)
 
 
 def _change_attributes(power: PowerLoss, file: OpenFile | None) -> Watched | None:

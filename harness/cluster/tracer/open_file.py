@@ -7,6 +7,7 @@ import fcntl
 import os
 import stat
 import sys
+from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
 
@@ -18,7 +19,10 @@ FS_DIRSYNC_FL = 0x10000
 
 MEMORY_FILE_SYSTEMS = frozenset({0x01021994, 0x858458F6, 0x958458F6})  # tmpfs, ramfs, hugetlbfs
 
-KERNEL_FILE_SYSTEMS = frozenset({0x9FA0, 0x62656572, 0x27E0EB, 0x63677270, 0x64626720, 0x74726163, 0x09041934})
+PROC_FILE_SYSTEM = 0x9FA0
+KERNEL_FILE_SYSTEMS = frozenset(
+    {PROC_FILE_SYSTEM, 0x62656572, 0x27E0EB, 0x63677270, 0x64626720, 0x74726163, 0x09041934}
+)
 """Their files store nothing: proc, sysfs, cgroup, cgroup2, debugfs, tracefs and anonymous inodes."""
 
 
@@ -41,6 +45,10 @@ class OpenFile:
         if self._handle >= 0:
             os.close(self._handle)
 
+    def identify_again(self) -> None:
+        """Call this after a change. An overlay copies a file at its first one, which gives it a new birth time."""
+        self.id = identify(self._handle)
+
     def status(self) -> os.stat_result:
         return os.fstat(self._handle)
 
@@ -53,7 +61,7 @@ class OpenFile:
 
     @property
     def name(self) -> str:
-        """The current absolute path, without symbolic links."""
+        """The current absolute path, without symbolic links, in the mount namespace in which it was opened."""
         return os.readlink(self.link)
 
     @cached_property
@@ -62,12 +70,25 @@ class OpenFile:
 
     def is_below(self, directory: Path) -> bool:
         """Return whether the file was opened as ``directory`` or by a name that it still has below it."""
+        return self.path_below(directory) is not None
+
+    def path_below(self, directory: Path) -> str | None:
+        """Return the tracer's path for such a name. A node's volume ``/data`` is ``data`` in its directory."""
         name = self.name
-        if not f"{name}/".startswith(f"{directory}/"):
-            return False
+        if f"{name}/".startswith(f"{directory}/"):
+            return name if self.is_at(name) else None
+
+        in_volume = f"{directory}{name}"
+        with suppress(FileNotFoundError, NotADirectoryError):  # another thread has renamed it
+            if self.is_at(in_volume) and OpenFile(in_volume).name == in_volume:  # not by a link that leads outside
+                return in_volume
+        return None
+
+    def is_at(self, path: str) -> bool:
+        """Return whether the tracer finds this file at a path. Another mount namespace has other files there."""
         try:
-            return os.path.samestat(os.lstat(name), self.status())  # another mount namespace has other files there
-        except (FileNotFoundError, NotADirectoryError):
+            return os.path.samestat(os.lstat(path), self.status())
+        except OSError:
             return False
 
     def has_sync_attribute(self) -> bool:

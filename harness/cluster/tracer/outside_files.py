@@ -4,6 +4,10 @@ Such files are not the harness's to roll back, so a power loss spares their unsy
 there were none, or if nothing reads them afterwards, as with a log file. A change of names is different: a program can
 notice it without reading, so it counts at once, unless it only gave a name to a file with content. So does
 emptying a file, because a read that returns nothing cannot be seen.
+
+Content also counts as unsynced if the file is mapped for writing, or is on tmpfs, where no sync saves a name either.
+It counts without a read if the node has synced no file at all. A new file also counts once the node lists its
+directory, but ``stat`` is no read. Changes of modes and times, and reflinks, are not traced.
 """
 
 from __future__ import annotations
@@ -30,6 +34,12 @@ FIRST_PRUNING = 64
 
 CACHES = ("*/__pycache__", "*/__pycache__/*", "/tmp/hsperfdata_*")
 """Python's compiled modules and Java's performance counters. A program runs the same without them."""
+
+RUNTIME_FILES = (
+    "/dev/shm/*",
+    *(f"{run}/{name}" for run in ("/run", "/var/run") for name in ("*.pid", "*.lock", "lock/*")),
+)
+"""Scratch files of a node with its own mounts. Its /dev/shm is empty at each start, as after a real power loss."""
 
 READ_ONCE = 0x80000001  # IN_ACCESS and IN_ONESHOT
 
@@ -66,7 +76,7 @@ class OutsideFiles:
         moved_caches = [sys.pycache_prefix, f"{sys.pycache_prefix}/*"] if sys.pycache_prefix else []  # nodes inherit it
         self._scratch_patterns = (*CACHES, *moved_caches, *scratch_patterns)
         self._written: dict[FileId, OpenFile] = {}
-        self._had_content: set[FileId] = set()  # at some time since the last power loss
+        self._had_content: set[tuple[int, int]] = set()  # at some time since the last power loss
         self._prune_at = FIRST_PRUNING
         self._names: dict[str, NameChange] = {}
         self._attributes: dict[str, NameChange] = {}
@@ -74,21 +84,31 @@ class OutsideFiles:
         self._suspects: dict[FileId, Suspect] = {}
         self._reads = Inotify()
         self._judged: dict[str, UnjudgedFile] = {}
+        self._namespaces: list[OpenFile] = []
 
     # --- while the node runs ---
+
+    def note_command(self, process: int) -> None:
+        """Note the process of one of the node's commands, before its exec."""
+        namespace = OpenFile(f"/proc/{process}/ns/mnt")
+        if os.path.samefile(namespace.link, "/proc/self/ns/mnt"):
+            return
+        if not self._namespaces:
+            self._scratch_patterns += RUNTIME_FILES
+        self._namespaces.append(namespace)  # when one ends, the names of its files lose their mount points
 
     def note_write(self, file: OpenFile) -> None:
         self._written[file.id] = file
         self.note_size(file)
         if len(self._written) >= self._prune_at:
             self._written = {one.id: one for one in self._written.values() if one.status().st_nlink}
-            self._had_content &= self._written.keys()
+            self._had_content &= set(map(_inode, self._written.values()))
             self._prune_at = max(FIRST_PRUNING, 2 * len(self._written))
         self._check_size()
 
     def note_size(self, file: OpenFile) -> None:
         if file.status().st_size:
-            self._had_content.add(file.id)
+            self._had_content.add(_inode(file))
 
     def note_read(self, file: FileId) -> None:
         """Note that the node maps a file or lists a directory. Inotify reports every other way to read."""
@@ -159,7 +179,7 @@ class OutsideFiles:
             is_in_memory = file.file_system in MEMORY_FILE_SYSTEMS
             if not is_in_memory and not is_unsynced(file.id):
                 self._judge(file.name, SYNCED)
-            elif not is_in_memory and file.id in self._had_content and not file.status().st_size:
+            elif not is_in_memory and _inode(file) in self._had_content and not file.status().st_size:
                 self._judge(file.name, EMPTIED, could_hide_loss=True)
             elif has_synced_file:
                 self._suspect(file)
@@ -169,7 +189,7 @@ class OutsideFiles:
         self._had_content.clear()
 
         for path, change in self._names.items():
-            named = _file_with_content(path)
+            named = _file_with_content(Name(change.file, os.path.basename(path)).link)
             if named is None:
                 self._judge(path, NAME_KEPT, could_hide_loss=True)
             elif named.id not in inside and not self._is_scratch(path):
@@ -219,6 +239,11 @@ class OutsideFiles:
 
     def close(self) -> None:
         self._reads.close()
+
+
+def _inode(file: OpenFile) -> tuple[int, int]:
+    """Identify an open file without its birth time, which changes when an overlay copies it."""
+    return file.id.device, file.id.inode
 
 
 def _file_with_content(path: str) -> OpenFile | None:

@@ -4,7 +4,12 @@ When a sync begins, the content that it covers is copied into memory. The copy b
 returns, and so do the earlier changes of names in a synced directory. A power loss restores what is durable.
 
 Wherever the harness cannot tell whether something is durable, it keeps it and reports the file.
-``docs/faults/power_loss.md`` has the model.
+``docs/faults/power_loss.md`` says what each call makes durable. In addition:
+
+- A sync of a file covers its writes through any descriptor, mapping or process. The ``sync`` mount option is ignored.
+- A file that is moved in from outside keeps its content if it was synced there, or is older than the node's start. If
+  it had unsynced content, and was not synced since, it could hide a loss.
+- In a partial loss, pages do not tear, and a file that has shrunk is entirely old or entirely new.
 """
 
 from __future__ import annotations
@@ -229,6 +234,7 @@ class PowerLoss:
 
     def note_attributes(self, file: OpenFile) -> None:
         if not file.is_below(self._directory) and file.status().st_nlink:
+            file.identify_again()
             self._outside.note_attributes(file, next(self._numbers))
 
     def note_names(self, changed: Name | None, removed: Name | None) -> None:
@@ -249,7 +255,7 @@ class PowerLoss:
         self._note_unsynced_below(changed)  # it may have come from inside
 
     def _note_unsynced_below(self, name: Name) -> None:
-        top = Path(name.directory.link, name.name)
+        top = Path(name.link)
         below = top.rglob("*") if top.is_dir() and not top.is_symlink() else ()
         for path in (top, *below):
             with suppress(FileNotFoundError):
@@ -621,9 +627,11 @@ class PowerLoss:
         """Undo the unsynced moves into the directory. A rename is atomic, so a file must not lose both of its names."""
         paths = {entry.file: path for path, entry in current.items()}
         for change, file, source in reversed(self._arrivals):
-            if change in undone and file in paths and os.path.lexists(paths[file]) and not os.path.lexists(source.path):
+            if change in undone and file in paths and os.path.lexists(paths[file]) and not os.path.lexists(source.link):
+                # The node may have its own copies of the mounts, and a rename cannot cross from one to another.
+                is_on_host = source.directory.is_at(source.directory.name)
                 with suppress(FileNotFoundError):  # the source's directory has been removed
-                    paths[file].rename(Path(source.directory.link, source.name))
+                    paths[file].rename(source.path if is_on_host else source.link)
                     self._note_unsynced_below(source)
 
     def _wait_for_writers(self) -> None:

@@ -5,13 +5,13 @@ from __future__ import annotations
 import ctypes
 import errno
 import os
-import re
 import stat
 import sys
 from collections.abc import Iterator
 from typing import NamedTuple
 
 from harness.cluster.tracer.open_file import KERNEL_FILE_SYSTEMS, OpenFile
+from harness.cluster.tracer.path_lookup import open_as
 from harness.cluster.tracer.ptrace import Call
 from harness.cluster.tracer.seccomp import ALLOW, NOT_IMPLEMENTED, NUMBERS, TRACE, ByFlags, Rules
 
@@ -99,9 +99,14 @@ class Name(NamedTuple):
     def path(self) -> str:
         return os.path.join(self.directory.name, self.name)
 
+    @property
+    def link(self) -> str:
+        """A path by which the tracer reaches it. ``path`` is the node's."""
+        return f"{self.directory.link}/{self.name}"
+
     def is_socket(self) -> bool:
         try:
-            return stat.S_ISSOCK(os.lstat(f"{self.directory.link}/{self.name}").st_mode)
+            return stat.S_ISSOCK(os.lstat(self.link).st_mode)
         except OSError:  # the traced call will fail too
             return False
 
@@ -177,28 +182,26 @@ def _word(call: Call, address: int) -> int:
 
 
 def _path(call: Call, argument: PathArgument) -> str:
-    """Return a path by which this process reaches what a path argument means to the caller."""
-    path = os.fsdecode(_memory(call, call.arguments[argument.path], PATH_MAX).partition(b"\0")[0])
-    if own := re.match(r"/(proc/self|proc/thread-self|dev(?=/fd))/", path):
-        return f"/proc/{call.thread}/{path[own.end() :]}"
-    if path.startswith("/"):
-        return f"/proc/{call.thread}/root{path}"
-    base = f"/proc/{call.thread}/cwd" if argument.directory is None else _link(call, argument.directory)
-    return f"{base}/{path}"
+    return os.fsdecode(_memory(call, call.arguments[argument.path], PATH_MAX).partition(b"\0")[0])
 
 
-def _look_up(path: str) -> OpenFile | None:
+def _look_up(call: Call, argument: PathArgument, path: str) -> OpenFile | None:
     """Return the file at a result of ``_path``, which has shown that the caller may be inspected."""
+    start = f"/proc/{call.thread}/cwd" if argument.directory is None else _link(call, argument.directory)
     try:
-        return file_at(path)
+        return open_as(call.thread, start, path)
     except PermissionError:  # the caller may not search the directory either
+        return None
+    except OSError as error:
+        if error.errno not in BAD_ARGUMENT:
+            raise
         return None
 
 
 def named_file(call: Call) -> OpenFile | None:
     """Return the file that the only path among the arguments names, or None if there is none."""
     argument = PathArgument(1, 0) if call.name in ("openat", "openat2") else PathArgument(0)
-    return _look_up(_path(call, argument))
+    return _look_up(call, argument, _path(call, argument))
 
 
 def name_of(call: Call, argument: PathArgument | None) -> Name | None:
@@ -206,7 +209,7 @@ def name_of(call: Call, argument: PathArgument | None) -> Name | None:
     if argument is None:
         return None
     parent, name = os.path.split(_path(call, argument).rstrip("/"))
-    directory = _look_up(parent)
+    directory = _look_up(call, argument, parent)
     return None if directory is None else Name(directory, name)
 
 
@@ -225,6 +228,8 @@ def open_flags(call: Call) -> int:
 def write_flags(call: Call, descriptor_flags: int) -> int:
     """Return the flags of a descriptor as they apply to one write, which may have flags of its own."""
     flags = descriptor_flags
+    if call.name in ("ftruncate", "fallocate"):  # O_SYNC and O_DSYNC cover only writes
+        flags &= ~os.O_SYNC
     own = call.arguments[5] if call.name == "pwritev2" else 0
     if own & (RWF_DSYNC | RWF_SYNC):
         flags |= O_DSYNC

@@ -128,6 +128,8 @@ class NodeTracer:
                     self._begin(harness_files)
                 case Attach(process):
                     self._tracer.attach(process)
+                    if self._outside is not None:
+                        self._outside.note_command(process)
                 case BeginWorkload():
                     self._counts = CallCounts()
                     if self._power is not None:

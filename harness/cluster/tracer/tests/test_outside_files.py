@@ -163,6 +163,22 @@ def test_a_file_that_is_moved_in_with_unsynced_changes_is_named_until_it_is_sync
     assert machine.unjudged() == unjudged
 
 
+def test_opening_an_empty_file_within_the_clock_tick_of_its_birth_does_not_create_it_again(machine, home):
+    for number in range(50):
+        (home.parent / str(number)).mkdir()
+    machine.lose(
+        "for n in range(50): os.mknod(f'../{n}/f'); sync_directory(f'../{n}'); os.open(f'../{n}/f', os.O_CREAT)"
+    )
+    assert machine.unjudged() == {}
+
+
+def test_a_link_that_looks_like_a_volume_does_not_bring_a_file_inside(machine, home):
+    (home / home.parts[1]).symlink_to(home.parents[-2])
+    machine.lose(f"put('../f', b'new'); {SYNCS}")
+    machine.run(READS)
+    assert machine.unjudged() == {"../f": True}
+
+
 def test_writes_after_a_file_was_moved_in_are_lost(machine):
     machine.lose("f = put('../f', b'synced'); os.fsync(f); os.rename('../f', 'f'); os.write(f, b'!'); sync_directory()")
     assert (machine.files(), machine.unjudged()) == ({"f": b"synced"}, {})

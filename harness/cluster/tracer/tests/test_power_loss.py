@@ -72,7 +72,6 @@ IOVEC = "d = ctypes.create_string_buffer(b'data'); v = struct.pack('PN', ctypes.
         "os.sendfile(put('f', b'', os.O_DSYNC), put('../g', b'data'), 0, 4)",
         "os.copy_file_range(put('../g', b'data'), put('f', b'', os.O_DSYNC), 4, 0, 0)",
         "r, w = os.pipe(); os.write(w, b'data'); os.splice(r, put('f', b'', os.O_DSYNC), 4)",
-        "os.ftruncate(put('f', b'data and more', os.O_SYNC), 4)",
         "f = os.open('.', os.O_TMPFILE | os.O_RDWR | os.O_DSYNC); os.write(f, b'data'); "
         "raw('linkat', -100, b'/proc/self/fd/%d' % f, -100, b'f', 0x400); sync_directory()",
         "os.fsync(put('f', b'old')); os.fsync(put('g', b'data')); raw('renameat2', -100, b'f', -100, b'g', 2); "
@@ -83,6 +82,13 @@ IOVEC = "d = ctypes.create_string_buffer(b'data'); v = struct.pack('PN', ctypes.
 def test_synced_data_stays(body, machine, home):
     assert machine.lose(f"{body}\nsync_directory()") == 0
     assert (machine.files(), machine.disk.status.problem) == ({"f": b"data"}, "")
+
+
+@pytest.mark.parametrize("flag", ["os.O_SYNC", "os.O_DSYNC"])
+@pytest.mark.parametrize("resize", ["os.ftruncate(f, 2)", "os.posix_fallocate(f, 0, PAGE)"])
+def test_resizing_a_file_that_is_open_for_synchronous_writes_is_no_sync(resize, flag, machine):
+    machine.lose(f"f = put('f', b'data', {flag}); sync_directory(); {resize}")
+    assert machine.files() == {"f": b"data"}
 
 
 @pytest.mark.parametrize(
