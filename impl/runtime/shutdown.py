@@ -23,9 +23,16 @@ PARENT_POLL_S = 0.5
 """How often the watchdog thread checks for the parent, on systems where the kernel does not report its exit."""
 
 
+def termination_signals() -> list[signal.Signals]:
+    """Return SIGTERM, and SIGHUP unless it is already handled or is ignored, as under ``nohup``."""
+    if hasattr(signal, "SIGHUP") and signal.getsignal(signal.SIGHUP) is signal.SIG_DFL:
+        return [signal.SIGTERM, signal.SIGHUP]
+    return [signal.SIGTERM]
+
+
 @contextmanager
 def sigterm_as_interrupt() -> Iterator[None]:
-    """Handle SIGTERM like Ctrl-C within this block. Main thread only.
+    """Handle the ``termination_signals`` like Ctrl-C within this block. Main thread only.
 
     A command that a shell script starts in the background inherits an ignored SIGINT. Because trio unwinds its tasks
     cleanly only with Python's default SIGINT handler, that handler is then installed, and SIGINT is blocked instead of
@@ -41,11 +48,12 @@ def sigterm_as_interrupt() -> Iterator[None]:
         signal.pthread_sigmask(signal.SIG_UNBLOCK, interrupts)
         signal.raise_signal(signal.SIGINT)
 
-    before = signal.signal(signal.SIGTERM, interrupt)
+    before = {number: signal.signal(number, interrupt) for number in termination_signals()}
     try:
         yield
     finally:
-        signal.signal(signal.SIGTERM, before)
+        for number, handler in before.items():
+            signal.signal(number, handler)
         if is_ignored:
             signal.signal(signal.SIGINT, signal.SIG_IGN)
             signal.pthread_sigmask(signal.SIG_UNBLOCK, interrupts)
