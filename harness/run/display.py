@@ -192,16 +192,18 @@ class LiveDisplay(Display):
 
     def _nodes(self, view: View) -> Table:
         table = Table(box=None, pad_edge=False)
-        for column in ("node", "state", "role", "term", "applied", ""):
-            table.add_column(column, justify="right" if column in {"term", "applied"} else "left")
+        counters = ("term", "applied") if view.observer is None or view.observer.has_terms else ()
+        for column in ("node", "state", "role", *counters, ""):
+            table.add_column(column, justify="right" if column in counters else "left")
         faults = () if view.nemesis is None else view.nemesis.active.values()
         for number, node in sorted(view.cluster.nodes.items()) if view.cluster is not None else ():
             hit = Text(", ".join(fault.description for fault in faults if number in fault.nodes), FAULT_COLOR)
             seen = view.observer and view.observer.views[number]
             if node.state == "up" and seen and seen.responsive:
                 style = "bold green" if seen.role == "leader" else ""
-                table.add_row(str(number), "up", seen.role, str(seen.term), str(seen.applied_index), hit, style=style)
+                values = (str(seen.term), str(seen.applied_index)) if counters else ()
+                table.add_row(str(number), "up", seen.role, *values, hit, style=style)
             else:
                 state = "no response" if node.state == "up" else node.state
-                table.add_row(str(number), state, "", "", "", hit, style="red")
+                table.add_row(str(number), state, "", *[""] * len(counters), hit, style="red")
         return table

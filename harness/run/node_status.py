@@ -27,6 +27,9 @@ class NodeView:
 class StatusObserver(ABC):
     """Base class for polling the nodes' status during a run, to track which nodes respond and which one leads."""
 
+    has_terms = True
+    """Whether the nodes report their terms and indexes."""
+
     def __init__(self, nodes: Iterable[int], recorder: Recorder) -> None:
         self._recorder = recorder
         self.views = {node: NodeView() for node in nodes}
@@ -63,4 +66,4 @@ class StatusObserver(ABC):
         seen = self.leaders.setdefault(term, set())
         if node not in seen:
             seen.add(node)
-            self._recorder.leader(node, term)
+            self._recorder.leader(node, term, has_terms=self.has_terms)

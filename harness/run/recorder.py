@@ -146,9 +146,10 @@ class Recorder:
         """Record that the run is over, so that a program that follows the history stops waiting."""
         return self.observe(END_OF_RUN, {})
 
-    def leader(self, node: int, term: int) -> int:
-        """Record that ``node`` was observed as the leader of ``term``."""
-        return self.observe("leader", {"node": node, "term": term})
+    def leader(self, node: int, term: int, *, has_terms: bool = True) -> int:
+        """Record that ``node`` was observed as the leader of ``term``, which without ``has_terms`` is only a count."""
+        mark = {} if has_terms else {"has_terms": False}
+        return self.observe("leader", {"node": node, "term": term, **mark})
 
     def observe(self, name: str, value: Value) -> int:
         """Record something about the run that is neither an operation nor a fault."""

@@ -50,13 +50,13 @@ class Leadership:
     """An interval in which one node was the last observed leader, in one term."""
 
     node: str
-    term: int
+    term: int | None  # None if the system reports no terms
     start: int
     end: int
 
     @property
     def label(self) -> str:
-        return f"leader: node {self.node}, term {self.term}"
+        return f"leader: node {self.node}" + ("" if self.term is None else f", term {self.term}")
 
 
 class FaultPairing:
@@ -113,9 +113,9 @@ class FaultPairing:
         return tuple(sorted([*self._faults, *unclosed, *never_stopped], key=lambda fault: fault.start))
 
 
-def leaderships(observations: Iterable[tuple[int, str, int]], history_end: int) -> tuple[Leadership, ...]:
+def leaderships(observations: Iterable[tuple[int, str, int | None]], history_end: int) -> tuple[Leadership, ...]:
     """Merge chronological leader observations ``(time, node, term)`` into one interval per leader and term."""
-    changes: list[tuple[int, str, int]] = []
+    changes: list[tuple[int, str, int | None]] = []
     for at, node, term in observations:
         if not changes or changes[-1][1:] != (node, term):
             changes.append((at, node, term))

@@ -188,7 +188,8 @@ class HistoryView:
             value = record.value
             if record.f == "leader" and isinstance(value, dict) and isinstance(value.get("term"), int):
                 node = value.get("node")
-                seen += [] if node is None else [(self.ticks(record.time), str(node), value["term"])]
+                term = value["term"] if value.get("has_terms", True) else None
+                seen += [] if node is None else [(self.ticks(record.time), str(node), term)]
         return leaderships(seen, self.ticks(self.end))
 
     @cached_property

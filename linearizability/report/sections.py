@@ -271,8 +271,8 @@ def legend(view: HistoryView, logs: Sequence[LogPlot], has_core: bool) -> str:
         "client waited.</p></div>"
         f"<div><h3>Faults</h3>{families}<p>Each fault has a strip "
         "above the lanes and shades every chart while it lasts. A strip that fades out was never healed.</p></div>"
-        f"<div><h3>Leaders</h3>{nodes}<p>The strip names node and term as "
-        "last observed; a dotted line crosses every chart where they change, and alternate terms are lightly shaded."
+        f"<div><h3>Leaders</h3>{nodes}<p>The strip names the leader as "
+        "last observed; a dotted line crosses every chart at each change, and alternate periods are lightly shaded."
         f"</p></div>{about_logs}</div>"
     )
 

@@ -13,8 +13,11 @@ const stripRows = []; // {name, blocks: [{start, end, source, text, tip, open}]}
       blocks: data.leaders.map((leader) => ({
         start: leader.start, end: leader.end, open: false,
         source: leader,
-        text: `node ${leader.node} · term ${leader.term}`,
-        tip: [`Leader: node ${leader.node}, term ${leader.term}`, `observed from ${instant(leader.start)} to ${instant(leader.end)}`],
+        text: `node ${leader.node}` + (leader.term === null ? "" : ` · term ${leader.term}`),
+        tip: [
+          `Leader: node ${leader.node}` + (leader.term === null ? "" : `, term ${leader.term}`),
+          `observed from ${instant(leader.start)} to ${instant(leader.end)}`,
+        ],
       })),
     });
   }
