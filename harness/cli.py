@@ -597,7 +597,7 @@ def new_system_command(
     run = f"telegraft harness run --system {shlex.quote(str(path))}"
     typer.echo(
         f"Implement the five methods in {path}, then test the adapter: {run} --duration 5 --faults none\n"
-        f"Then run with all faults: {run}"
+        f"Then run with the default faults: {run}"
     )
 
 

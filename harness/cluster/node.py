@@ -11,6 +11,7 @@ every process that the command has started. Output goes to one log file: unlike 
 from __future__ import annotations
 
 import contextlib
+import copy
 import os
 import signal
 import subprocess
@@ -18,7 +19,7 @@ import sys
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Generic, Literal, TypeAlias, TypeVar
+from typing import Generic, Literal, Self, TypeAlias, TypeVar
 
 import trio
 
@@ -88,6 +89,7 @@ class SupervisedNode:
         self.on_state_change: Callable[[NodeState], None] = lambda state: None
         self.start_advice = ""  # ends the message about a command that cannot be started
         self.starts = 0
+        self.first_commands: Sequence[Sequence[str]] = ()  # the command lines of the first start
         self.crashed = ""  # why it exited by itself since the last start, or failed to start
         self.awaits_restart = False  # a tracer that only aimed kills has withdrawn, and taken the node with it
         self.failures: list[str] = []
@@ -105,6 +107,19 @@ class SupervisedNode:
         self._files = trio.Lock()  # keeps a start from overlapping the rollback of unsynced writes
         self._trees: list[ProcessTree] = []  # one for each command of the last start
         self._log_offset = 0  # where the log of the last start begins
+
+    def as_new(self, log_path: Path) -> Self:
+        """Return a copy of this stopped node that has never started, and has no faults, proxies or observers."""
+        new = copy.copy(self)
+        new.log_path = log_path
+        new.starts = 0
+        new.failures = []
+        new.clock = None
+        new.traced_disk = None
+        new.on_state_change = lambda state: None
+        new.on_spawn = new.on_kill = lambda: None
+        new._is_ready_line = None  # without its peers, it may never be ready
+        return new
 
     @property
     def processes(self) -> list[Process]:
@@ -124,6 +139,10 @@ class SupervisedNode:
     def all_pids(self) -> list[int]:
         """Return the PIDs of the running commands and of all processes that they have started."""
         return [pid for tree in self._trees for pid in tree.members()]
+
+    def server_pids(self) -> list[int]:
+        """Return those of ``all_pids`` that a pause stops."""
+        return [pid for tree in self._trees[:1] for pid in tree.members()]
 
     @property
     def state(self) -> NodeState:
@@ -194,6 +213,7 @@ class SupervisedNode:
         self.crashed = ""
 
         commands = self.commands()
+        self.first_commands = self.first_commands or commands
         environment = node_environment()
         if self.traced_disk is not None:
             try:
@@ -250,7 +270,7 @@ class SupervisedNode:
         self.note_crash()
         if self.state == "down":
             return
-        self.state = "down"
+        self.state = "down"  # before the signal, so that ``on_state_change`` can examine the processes
         self._signal(signal.SIGKILL)
         await self._reap()
         has_exited_before = self._returncode not in (None, -signal.SIGKILL)

@@ -152,6 +152,8 @@ class Family(ABC):
     """Whether its faults must not overlap other faults that take nodes out of the quorum, or hit a majority."""
     kills: bool = False
     """Whether its faults kill nodes, which ``--lose-unsynced`` turns into a power loss."""
+    pauses: ClassVar[bool] = False
+    """Whether its faults pause nodes."""
     variants: ClassVar[tuple[str, ...]] = ()
     """The values of ``FaultPlan.kind``, if the kind selects what the fault does."""
 

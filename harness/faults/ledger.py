@@ -1,7 +1,7 @@
 """Decides which faults of a run count.
 
 A fault is *tested* if it took effect, acknowledged updates were at stake, and they were read afterwards. It is *missed*
-if it took no effect, and otherwise *untested*.
+if it took no effect, and otherwise *untested*. So is a kill or a pause that did not reach the server of each victim.
 
 An update is at stake from its acknowledgment until it is overwritten or removed. It tests a fault if it was
 acknowledged before the fault's *exposure* ended, and was still at stake for a read that was invoked after the exposure
@@ -26,6 +26,14 @@ FaultOutcome: TypeAlias = Literal["tested", "untested", "missed"]
 OUTCOMES: tuple[FaultOutcome, ...] = ("tested", "untested", "missed")
 
 
+@dataclass(frozen=True)
+class Unreached:
+    """Why a kill or a pause left the owner of a node's ports running."""
+
+    reason: str
+    doubt: str = ""  # set if the run cannot be valid, whatever its other faults have tested
+
+
 @dataclass(eq=False)
 class Entry:
     """A fault that has started."""
@@ -39,6 +47,8 @@ class Entry:
     is_down: bool = False
     took_effect: bool = False
     had_stake: bool = False
+    pauses: tuple[int, ...] = ()  # the nodes that it pauses
+    unreached: Unreached | None = None
 
 
 class FaultLedger:
@@ -101,9 +111,9 @@ class FaultLedger:
 
     # --- faults ---
 
-    def start(self, family: str, description: str, kills: tuple[int, ...] = ()) -> Entry:
+    def start(self, family: str, description: str, kills: tuple[int, ...] = (), pauses: tuple[int, ...] = ()) -> Entry:
         """Take note of a fault that is about to start. The caller sets ``took_effect``."""
-        entry = Entry(family, description, kills, self.tick())
+        entry = Entry(family, description, kills, self.tick(), pauses=pauses)
         self.entries.append(entry)
         self._exposed.add(entry)
         self._unread.add(entry)
@@ -119,6 +129,13 @@ class FaultLedger:
             elif entry.is_down:
                 self._end_exposure(entry)
                 self._killed_at = self.tick()  # a reply may have arrived after its node went down
+
+    def not_reached(self, node: int, unreached: Unreached, *, is_pause: bool) -> None:
+        """Take note that the active pauses, or else kills, of this node have left its server running."""
+        for entry in self.entries:
+            victims = entry.pauses if is_pause else entry.kills
+            if node in victims and entry.healed_at == math.inf:
+                entry.unreached = unreached
 
     def healed(self, entry: Entry) -> None:
         if entry in self._exposed:
@@ -139,6 +156,8 @@ class FaultLedger:
         return "untested" if self._why_untested(entry) else "tested"
 
     def _why_untested(self, entry: Entry) -> str:
+        if entry.unreached:
+            return entry.unreached.reason
         is_unread = entry in self._unread
         if is_unread and not entry.had_stake:
             return "no acknowledged update was at stake"
@@ -153,6 +172,14 @@ class FaultLedger:
             row = counts.setdefault(entry.family, dict.fromkeys(OUTCOMES, 0))
             row[self.outcome(entry)] += 1
         return counts
+
+    def unreached(self) -> dict[str, list[Unreached]]:
+        """Return, by family, why faults are untested for not reaching a server."""
+        found: dict[str, list[Unreached]] = {}
+        for entry in self.entries:
+            if entry.took_effect and entry.unreached:
+                found.setdefault(entry.family, []).append(entry.unreached)
+        return found
 
     def untested(self) -> list[str]:
         """Describe each untested fault, with the reason."""

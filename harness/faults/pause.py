@@ -10,6 +10,7 @@ from harness.faults.family import FaultPlan, NodeFamily, Target, format_nodes
 
 class Pause(NodeFamily):
     name = "pause"
+    pauses = True
     by_default = True
     kinds = ("one", "minority", "majority", "some")
     leader_share = 0.6  # a paused follower disturbs little

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from linearizability.report.formatting import plural
@@ -41,6 +41,16 @@ def with_outcomes(text: str, outcomes: Mapping[str, int]) -> str:
     """Append to a count of faults how many of them were tested, unless all were: ``3 (1 tested, 2 missed)``."""
     others = [f"{outcomes[name]:,} {name}" for name in ("untested", "missed") if outcomes.get(name)]
     return f"{text} ({outcomes.get('tested', 0):,} tested, {', '.join(others)})" if others else text
+
+
+def not_tried_sentence(families: Sequence[str]) -> str:
+    """Return the sentence that limits a valid verdict to the faults that were requested, or "" if all were."""
+    if not families:
+        return ""
+    text = f"Faults that were not tried: {', '.join(families)}."
+    if "power-loss" in families:
+        text += " A missing fsync shows only in a power loss, which `all` omits; use --faults all,power-loss."
+    return text
 
 
 def operation_outcomes(totals: Mapping[str, int]) -> str:

@@ -7,7 +7,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from harness.report import violation_headline
-from harness.report.counts import OPERATION_LABELS, fault_totals, operation_totals, with_outcomes
+from harness.report.configuration import configuration
+from harness.report.counts import OPERATION_LABELS, fault_totals, not_tried_sentence, operation_totals, with_outcomes
 from harness.report.next_steps import next_steps
 from harness.report.node_logs import node_logs
 from harness.report.recorded_run import RecordedRun, as_text
@@ -20,7 +21,7 @@ from linearizability.report.cycle import cycle_lines
 from linearizability.report.formatting import count, duration, escaped, plural
 from linearizability.report.headline import faults_at
 from linearizability.report.history_view import DISPLAY_OUTCOMES
-from linearizability.report.html_document import Column, Html, note, section, table
+from linearizability.report.html_document import Column, Html, note, section, sentence, table
 from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.verdict import AnomalyExample
 
@@ -41,6 +42,7 @@ def render(run: RecordedRun) -> str:
         evidence(run),
         node_logs(run),
         next_steps(run),
+        configuration(run),
         section("timeline", "Timeline", sections.timeline(run, logs, has_core)),
         section("operations", "Operations", operations(run)),
         section("faults", "Faults", sections.faults_table(run) + fault_notes(run)),
@@ -51,7 +53,7 @@ def render(run: RecordedRun) -> str:
     ]
     title = f"{run.verdict.verdict} – {run.name} – Telegraft"
     footer = "Generated from the run’s history.jsonl, verdict.json, params.json and node logs."
-    data = pack(run, [op.index for op in run.core], logs, run.columns()) | run.script_data()
+    data = pack(run, [op.index for op in run.pictured], logs, run.columns()) | run.script_data()
     return sections.page(title, "Telegraft, fault-injection run", run.name, main, footer, data)
 
 
@@ -120,7 +122,7 @@ def banner(run: RecordedRun) -> str:
     replay = sections.copyable("replay", "replay", verdict.replay) if verdict.replay else ""
     if verdict.adapter.go_on:
         next_run = sections.copyable("", "go-on", verdict.adapter.go_on)  # on a phone captions are hidden
-        replay = f"{sections.statement('Next, run with all faults')}{next_run}{replay}"
+        replay = f"{sections.statement('Next, run with the default faults')}{next_run}{replay}"
     sentences = [run.with_names(text) for text in statements(run)]
     return sections.banner(verdict.verdict, headline(run), sentences, facts, replay, verdict.warnings)
 
@@ -132,7 +134,8 @@ def statements(run: RecordedRun) -> list[str]:
     causes = [as_text(x) for x in (verdict.liveness, *verdict.crashes, *verdict.problems, verdict.progress) if x]
     busy = verdict.machine.busy if verdict.verdict == "unknown" else ""
     reasons = violation_headline.statements(_verdict_record(run)) if verdict.verdict == "invalid" else [verdict.reason]
-    for text in (*reasons, *verdict.adapter.hints, busy, *causes, verdict.rate.harness_limit):
+    not_tried = not_tried_sentence(verdict.faults_not_tried) if verdict.verdict == "valid" else ""
+    for text in (*reasons, not_tried, *verdict.adapter.hints, busy, *causes):
         if text and not any(text in earlier for earlier in kept):
             kept.append(text)
     return kept
@@ -190,9 +193,9 @@ def checked_commands(run: RecordedRun) -> str:
 
 
 def contradiction_rows(run: RecordedRun) -> list[Row]:
-    """Return a display row for each of the operations that prove the violation."""
+    """Return a display row for each of the operations that prove the violation, and each write that they saw."""
     notes = run.core_notes()
-    return labeled([_row(run, op, notes.get(op.index, "")) for op in run.core], run.verdict.labels)
+    return labeled([_row(run, op, notes.get(op.index, "")) for op in run.pictured], run.verdict.labels)
 
 
 def _row(run: RecordedRun, op: Operation, remark: str) -> Row:
@@ -233,7 +236,10 @@ def operations(run: RecordedRun) -> str:
     """Render operations by type and outcome with their latencies, and faults by family."""
     warning = COUNTS_DIFFER if differs_from_verdict(run) else ""
     counts = sections.operations_table(run)
-    return f'{warning}<div class="side-by-side"><div>{counts}</div><div>{families(run)}</div></div>{coverage(run)}'
+    tables = f'<div class="side-by-side"><div>{counts}</div><div>{families(run)}</div></div>'
+    limit = run.verdict.rate.harness_limit
+    rate = note(sentence(limit)) if limit else ""
+    return warning + tables + rate + coverage(run)
 
 
 def differs_from_verdict(run: RecordedRun) -> bool:

@@ -162,6 +162,8 @@ class Verdict(BaseModel):
     faults: dict[str, int] = Field(default_factory=dict)
     fault_outcomes: dict[str, dict[str, int]] = Field(default_factory=dict)
     faults_missed: list[str] = Field(default_factory=list)
+    faults_not_tried: list[str] = Field(default_factory=list)
+    command_lines: dict[str, list[list[str]]] = Field(default_factory=dict)  # by node
     fault_notes: list[str] = Field(default_factory=list)
     guarantee: str = ""  # what was checked, if not linearizability
     cycle: list[Dependency] = Field(default_factory=list)  # among the transactions of ``core``
@@ -191,6 +193,7 @@ class Verdict(BaseModel):
     violations: dict[str, int] = Field(default_factory=dict)  # lower bounds, by class
     history_verdict: str | None = None  # on the client history alone
     core: list[int] = Field(default_factory=list)
+    sources: list[int] = Field(default_factory=list)  # the writes outside ``core`` that its replies saw
     evidence: list[str] = Field(default_factory=list)  # requests outside the history that show the violation
     fault_context: str = ""
     coverage: dict[str, CheckedCounts] = Field(default_factory=dict)
@@ -212,6 +215,7 @@ class RecordedRun(HistoryView):
 
     ``ends``  the record that ended each operation, by the operation's index; absent if it is pending.
     ``core``  the operations that an invalid verdict names, in the order of their calls.
+    ``pictured``  those, and the writes that they saw.
     """
 
     outcomes = tuple(DisplayOutcome)
@@ -239,6 +243,8 @@ class RecordedRun(HistoryView):
             self._separate_pinned_writers(known)
         named = set(verdict.core) if verdict.verdict == "invalid" else set()  # only an invalid verdict has a core
         self.core = [op for op in self.operations if op.index in named]
+        pictured = named | set(verdict.sources) if named else named
+        self.pictured = [op for op in self.operations if op.index in pictured]
 
     def _separate_pinned_writers(self, clients: int) -> None:
         """Give each pinned writer a lane after the clients', because its operations overlap those of its client."""

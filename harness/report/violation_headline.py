@@ -20,6 +20,8 @@ FAILED_SYNCS = "disk-failing"
 
 def title(record: Mapping[str, Any]) -> str:
     """Return the lower-case name of the violation in a verdict.json, also if an earlier release wrote the file."""
+    if record.get("anomaly") == FAILED_RESTART and not record.get("unsynced_writes_lost"):
+        return "a node cannot restart after a kill"
     return headline.title("lost-write" if record.get("lost") else record.get("anomaly") or record.get("class") or "")
 
 

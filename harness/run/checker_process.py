@@ -63,6 +63,7 @@ class HistoryCheck(msgspec.Struct):
     examples: list[dict[str, object]] = []
     cases: list[tuple[str, tuple[tuple[int, int, str, str], ...]]] = []
     labels: dict[int, str] = {}
+    sources: list[int] = []  # the recorded writes outside ``core`` that its replies saw
 
 
 async def check_in_subprocess(
@@ -124,6 +125,7 @@ def check_history(
     """Check the history file against ``model``, in the calling process."""
     from linearizability import HistoryError, Verdict, check
     from linearizability.formats import jsonl
+    from linearizability.model import INITIAL
     from linearizability.report.headline import further_examples
 
     try:
@@ -140,6 +142,7 @@ def check_history(
         check_s=round(result.seconds, 3),
         operations=result.operations,
         core=[operation.index for operation in result.core],
+        sources=[operation.index for operation in result.sources if operation.process is not INITIAL],
         anomaly=result.anomaly or "",
         progress=result.progress,
         guarantee=result.guarantee,

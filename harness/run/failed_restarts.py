@@ -1,13 +1,16 @@
-"""Finds the nodes that cannot restart because of a power loss.
+"""Finds the nodes that cannot restart because of a kill or a power loss.
 
 A crash alone is only a doubt. It becomes a violation on this evidence:
 
-1. A power loss has discarded something on the node, and no other fault has damaged its files or failed its syncs.
+1. The node was killed, with or without a power loss, and no other fault has damaged its files or failed its syncs.
    Failed syncs are no excuse if the node went on syncing the file without writing the dropped pages again.
 2. The node exited before it had served a client again, and its ports are free.
 3. It exits again when it is started once more.
 4. In a control, it starts in an empty directory, is killed without any loss, and restarts. The same error there shows
    that the cause is the adapter or the machine, such as a command that works only once.
+
+If nothing was discarded, there is less evidence against the files. The control must then have no error at all, and the
+run no clock steps, after which a node may rightly refuse files from the future.
 """
 
 from __future__ import annotations
@@ -27,6 +30,7 @@ from harness.cluster.network.ports import is_free
 from harness.cluster.node import CRASH_POLL_S, SupervisedCluster, SupervisedNode
 from harness.cluster.traced_disk import TracedDisk
 from harness.cluster.tracer.lost_files import DATA_DROPPED
+from harness.cluster.tracer_messages import LostFile
 from harness.report.node_logs import ANSI_COLOR, MAX_COLUMNS, NUMBER, format_line
 from harness.run.disk_findings import describe_files, lost_files
 from linearizability.report.formatting import shortened, visible
@@ -55,7 +59,7 @@ def error_line(log: str) -> str:
 @dataclass
 class _Failure:
     node: SupervisedNode
-    disk: TracedDisk
+    lost: list[LostFile]  # empty after plain kills
     error: str
 
 
@@ -72,6 +76,7 @@ class RestartCheck:
         self._started: dict[int, tuple[float, int]] = {}  # the time and the replies so far, while a node runs
         self._watch_s: dict[int, float] = {}
         self._crashed_in_service: set[int] = set()
+        self._killed: set[int] = set()
         self._failures: list[_Failure] = []
 
     def node_changed(self, node: SupervisedNode) -> None:
@@ -82,6 +87,8 @@ class RestartCheck:
         elif number in self._started:
             started_s, replies = self._started.pop(number)
             self._watch_s[number] = min(SLACK * (trio.current_time() - started_s), MAX_WATCH_S)
+            if not node.has_exited:
+                self._killed.add(number)
             if self._replies[number] > replies:
                 self._crashed_in_service.discard(number)
                 if node.has_exited:
@@ -91,41 +98,55 @@ class RestartCheck:
         """Start each suspect once more, while its peers still run."""
         for number, node in cluster.nodes.items():
             disk = node.traced_disk
-            if not node.crashed or disk is None or not lost_files(disk):
+            lost = [] if disk is None else lost_files(disk)
+            was_only_killed = number in self._killed and node.clock is None
+            if not node.crashed or not (lost or was_only_killed):
                 continue
-            has_trusted_retry = any(file.what == DATA_DROPPED for loss in disk.status.losses for file in loss.files)
-            has_failed_disk = disk.status.affected_syncs["failed"] and not has_trusted_retry
+            has_failed_disk = disk is not None and _has_failed(disk)
             has_other_damage = node.may_exit or has_failed_disk or number in excused
             if has_other_damage or number in self._crashed_in_service:
                 continue
 
-            self._enter(f"checking whether a power loss keeps node {number} from starting")
+            self._enter(f"checking whether a {'power loss' if lost else 'kill'} keeps node {number} from starting")
             error = await _start(node, self._watch_s.get(number, 0.0))
-            if error is None or disk.status.problem:
+            has_failed_tracer = disk is not None and disk.status.problem and not disk.settings.only_aims
+            if error is None or has_failed_tracer:
                 continue
             if all(is_free(port, host) for host, port in cluster.listen_addresses(number)):
-                self._failures.append(_Failure(node, disk, error))
+                self._failures.append(_Failure(node, lost, error))
             else:
                 self.notes.append(f"node {number} cannot restart while another program has one of its ports")
 
-    async def conclude(self, *, with_control: bool) -> None:
-        """Set ``found``. The cluster must have stopped, so that the control cannot affect it."""
+    async def conclude(self, *, control_in: Path | None) -> None:
+        """Set ``found``. The cluster must have stopped, so that the control cannot affect it.
+
+        ``control_in`` is the folder with the nodes' directories, or None to run no control.
+        """
         for failure in self._failures:
             number = failure.node.node_id
-            if with_control and await self._fails_without_loss(failure):
-                self.notes.append(f"node {number} fails in the same way without a power loss; check the adapter")
+            if control_in and (excuse := await self._excuse(failure, control_in / str(number))):
+                self.notes.append(f"node {number} {excuse}, so the cause may be its command or the adapter")
                 continue
-            files = describe_files(lost_files(failure.disk), failure.node.log_tail(LINES_SEARCHED))
+            if not failure.lost:
+                self.found.append(f"node {number} cannot restart after kill -9. Its error: {failure.error}")
+                continue
+            files = describe_files(failure.lost, failure.node.log_tail(LINES_SEARCHED))
             self.found.append(f"node {number} cannot restart after a power loss: {files}. Its error: {failure.error}")
 
-    async def _fails_without_loss(self, failure: _Failure) -> bool:
-        node = failure.node
-        directory = failure.disk.settings.directory
-        control = SupervisedNode(
-            node.node_id, directory.with_suffix(".control.txt"), node.commands, directory=directory
-        )
-        control.move_on_after = node.move_on_after
+    async def _excuse(self, failure: _Failure, directory: Path) -> str:
+        """Run the control, and return why the failure is no violation, or ""."""
+        if not await trio.Path(directory).is_dir():
+            return "has no directory"
+        error = await self._control_error(failure.node, directory)
+        if error is None:
+            return ""
+        if not failure.lost:
+            return f"also fails to start or restart in an empty directory ({error})"
+        is_same = NUMBER.sub("", error) == NUMBER.sub("", failure.error)
+        return "fails in the same way without a power loss" if is_same else ""
 
+    async def _control_error(self, node: SupervisedNode, directory: Path) -> str | None:
+        control = node.as_new(directory.with_suffix(".control.txt"))
         with _emptied(directory):
             for _ in ("start", "restart"):
                 try:
@@ -134,8 +155,13 @@ class RestartCheck:
                     with trio.CancelScope(shield=True):
                         await control.kill()
                 if error is not None:
-                    return NUMBER.sub("", error) == NUMBER.sub("", failure.error)
-        return False
+                    return error
+        return None if control.starts else "its program cannot be started"
+
+
+def _has_failed(disk: TracedDisk) -> bool:
+    has_trusted_retry = any(file.what == DATA_DROPPED for loss in disk.status.losses for file in loss.files)
+    return bool(disk.status.affected_syncs["failed"]) and not has_trusted_retry
 
 
 async def _start(node: SupervisedNode, watch_s: float) -> str | None:

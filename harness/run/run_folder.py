@@ -8,6 +8,8 @@
           replay.txt      the replay command, on the first line
           params.json     parameters and software versions
           code.json       with a user's adapter or plug-in: how to find it
+          adapter.txt     a copy of the user's adapter or TOML file
+          client.log      what the adapter and its client library have logged, if anything
           schedule.json   the fault schedule drawn from the seed
           history.jsonl   operations, faults and leader changes
           requests.jsonl  of a chat run: every HTTP request and its response
@@ -27,6 +29,7 @@ import contextlib
 import os
 import platform
 import shlex
+import shutil
 from datetime import UTC, datetime
 from importlib import metadata
 from pathlib import Path
@@ -36,6 +39,7 @@ from typing import Any
 import msgspec
 
 from harness.faults.schedule import Schedule, draw_schedule
+from harness.report.configuration import ADAPTER_COPY
 from harness.run.params import RunParams, SystemParams
 from harness.run.user_code import save_code
 from impl.cli.portable_paths import portable
@@ -69,6 +73,7 @@ class RunFolder:
         self.params = path / "params.json"
         self.verdict = path / "verdict.json"
         self.report = path / "report.html"
+        self.client_log = path / "client.log"
         self.traces = path / "traces"  # only with ``RunParams.trace``
         self.error = path / "harness-error.txt"  # the traceback, only if the harness or the adapter failed
 
@@ -110,6 +115,8 @@ def create(out: Path, params: RunParams, schedule: Schedule, now: datetime | Non
     folder.write_json(folder.params, params.saved() | environment)
     adapter_options = params.options if isinstance(params, SystemParams) else {}
     save_code(path, params.user_file, params.workdir, adapter_options.values())
+    if isinstance(params, SystemParams) and os.path.isfile(params.user_file):
+        shutil.copyfile(params.user_file, path / ADAPTER_COPY)
     folder.schedule.write_bytes(schedule.encode())
     mark_latest(folder)
     return folder

@@ -6,13 +6,13 @@
     heal        all faults end, and nodes that are down restart
     progress    a write and a read through each node (liveness)
     final reads everything that was written
-    stop        the nodes, and examine those that did not restart after a power loss
+    stop        the nodes, and examine those that did not restart after a kill or a power loss
     check       the history against the model, in a separate process
     report      verdict.json and report.html
 
 If every node exits during the work, the faults stop and the nodes restart, since they may reveal lost data. In any
-other phase that ends the run. After a failure, SIGINT or SIGTERM, the nodes are stopped and the verdict names the
-cause; a second signal kills them at once. A signal while the report is written loses only the report.
+other phase that ends the run. After a failure, SIGINT, SIGTERM or SIGHUP, the nodes are stopped and the verdict names
+the cause; a second signal kills them at once. A signal while the report is written loses only the report.
 
 Subclasses supply the workload and any further checks. ``harness.systems.system_run`` has the generic ones, and a system
 may bring its own (``Capabilities.runs``).
@@ -26,6 +26,7 @@ import signal
 import traceback
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -40,8 +41,8 @@ from harness.cluster.network.ports import is_free
 from harness.cluster.node import CRASH_POLL_S, NodeState, SupervisedCluster, SupervisedNode
 from harness.cluster.traced_disk import TracedDisk
 from harness.faults.adapter_fault import AdapterFamily
-from harness.faults.family import FaultPlan, Target
-from harness.faults.kill import longest_aiming_s
+from harness.faults.family import Family, FaultPlan, Target
+from harness.faults.kill import PowerCut, longest_aiming_s
 from harness.faults.nemesis import POLL_S, Nemesis
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.run import disk_findings
@@ -60,6 +61,7 @@ from harness.run.summary import headline
 from harness.run.verdict import MIN_SUCCEEDED, MIN_UPDATES, Findings, verdict_record
 from impl.runtime import event_loop
 from impl.runtime.output import EXIT_INTERRUPTED, leaf_exceptions
+from impl.runtime.shutdown import termination_signals
 from linearizability.verdict import EXIT_CODES
 
 START_ATTEMPTS = 2
@@ -115,19 +117,29 @@ async def run(
     with folder.history.open("wb") as stream:
         recorder = Recorder(stream, lanes=params.clients)
         running = kind(params, schedule, folder, recorder, display)
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(running.refresh_display)
-            nursery.start_soon(running.handle_signals)
-            nursery.start_soon(running.machine.watch)
-            await running.run_phases()
-            recorder.end()
-            history_check = await running.check()
-            nursery.cancel_scope.cancel()
+        with running.resources:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(running.refresh_display)
+                nursery.start_soon(running.handle_signals)
+                nursery.start_soon(running.machine.watch)
+                await running.run_phases()
+                recorder.end()
+                history_check = await running.check()
+                nursery.cancel_scope.cancel()
+            result = _conclude(running, history_check, report=report)
+    display.close()
+    return result
 
+
+def _conclude(running: Run[Any], history_check: HistoryCheck, *, report: bool) -> RunResult:
+    """Write the verdict and the report."""
+    folder = running.folder
+    params = running.params
     findings = running.findings(history_check)
-    replay = replay_command(folder, params, schedule)
+    replay = replay_command(folder, params, running.schedule)
     record = verdict_record(params, findings, run_dir=str(folder.path), replay=replay, duration_s=running.duration_s)
     record |= running.verdict_extras()
+    record["command_lines"] = running.command_lines()
     record["headline"] = headline(record)
     folder.write_json(folder.verdict, record)
 
@@ -136,7 +148,6 @@ async def run(
     if report:
         interrupted |= not write_report(folder, record, running.enter)
         folder.write_json(folder.verdict, record)
-    display.close()
     return RunResult(folder, record, interrupted)
 
 
@@ -172,6 +183,8 @@ class Run(ABC, Generic[C]):
         self.liveness = ""
         self.all_exited = ""  # the reason, if the run ended early because no node was left
         self.interrupted = False
+        self.obstacle = ""  # why the run is waiting, if it is
+        self.resources = ExitStack()  # closed after the report
         self.duration_s = 0.0
         self.machine = LoadMonitor(self.processes)
         self.rate = RateMonitor(params.clients * params.rate_per_client * params.shape.mean_rate_factor)
@@ -221,6 +234,10 @@ class Run(ABC, Generic[C]):
             if self.params.in_campaign:  # with some shapes, few operations succeed
                 while 0 < self.recorder.operations_succeeded < MIN_SUCCEEDED:  # noqa: ASYNC110
                     await trio.sleep(CRASH_POLL_S)
+
+    def supports(self, family: Family) -> bool:
+        """Return whether faults of this family could be requested for this cluster."""
+        return self.params.nodes >= family.min_nodes
 
     def verdict_extras(self) -> dict[str, Any]:
         """Return additional keys for verdict.json."""
@@ -326,6 +343,7 @@ class Run(ABC, Generic[C]):
             else:
                 self._note("a port is in use; restarting the nodes on other ports")
             self.crashes.clear()
+            self.restarts = RestartCheck(self.recorder.replies_by_node, self.enter)
             self.all_exited = ""
 
     def _tracing_obstacle(self) -> str:
@@ -367,7 +385,8 @@ class Run(ABC, Generic[C]):
             await self.restarts.start_again(cluster, excused)
         finally:
             await cluster.stop()
-        await self.restarts.conclude(with_control=isinstance(self.params, SystemParams))
+        has_adapter = isinstance(self.params, SystemParams)
+        await self.restarts.conclude(control_in=self.folder.path / "nodes" if has_adapter else None)
 
     async def _with_nodes(self, cluster: C) -> None:
         self.observer = self.view.observer = self.create_observer(cluster)
@@ -458,6 +477,8 @@ class Run(ABC, Generic[C]):
             faults=fired,
             fault_outcomes=outcomes,
             untested=ledger.untested(),
+            unreached=ledger.unreached(),
+            faults_not_tried=self._faults_not_tried(),
             updates_until_healed=ledger.updates_until_healed,
             fault_notes=self.restarts.notes + nemesis_notes + loss_notes,
             failed_restarts=self.restarts.found,
@@ -469,9 +490,29 @@ class Run(ABC, Generic[C]):
             problems=self.problems + nemesis_problems + disk_problems,
             liveness=disk_findings.with_lost_files(self.liveness, self._traced_disks),
             interrupted=self.interrupted,
+            obstacle=self.obstacle,
             machine=self.machine.record(),
             rate=self.rate.record(),
         )
+
+    def _faults_not_tried(self) -> list[str]:
+        params = self.params
+        if params.planned_s is None:  # a scripted scenario has its own faults
+            return []
+        tried = set(params.faults)
+        if params.lose_unsynced and params.kills_nodes:
+            tried.add(PowerCut.name)
+        return [name for name, family in params.families.items() if name not in tried and self.supports(family)]
+
+    def command_lines(self) -> dict[str, list[list[str]]]:
+        """Return the commands of each node's first start. Bytes that JSON cannot hold are escaped."""
+        nodes = self.cluster.nodes if self.cluster is not None else {}
+        return {
+            str(number): [
+                [os.fsencode(word).decode(errors="backslashreplace") for word in line] for line in node.first_commands
+            ]
+            for number, node in nodes.items()
+        }
 
     def processes(self) -> list[int]:
         """Return the PIDs of the harness, its tracers and the started nodes."""
@@ -494,9 +535,11 @@ class Run(ABC, Generic[C]):
             await trio.sleep(REFRESH_S)
 
     async def handle_signals(self) -> None:
-        """Cancel the current phase on SIGINT or SIGTERM. On a second signal, also kill the nodes."""
-        with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
-            async for _ in signals:
+        """Cancel the current phase on SIGINT, SIGTERM or SIGHUP. On a second signal, also kill the nodes."""
+        with trio.open_signal_receiver(signal.SIGINT, *termination_signals()) as signals:
+            async for number in signals:
+                if number == signal.SIGHUP:
+                    self.display = Display()  # the terminal is gone, and writing to it would fail
                 if self.interrupted and self.cluster is not None:
                     self.cluster.kill_now()
                 self.interrupted = True

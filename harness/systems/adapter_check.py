@@ -76,7 +76,7 @@ def format_successes(tallies: Mapping[str, Tally]) -> str:
 
 
 def next_command(params: SystemParams, system: System, root: Path) -> str:
-    """Return the shortest command that tests the same system with all faults."""
+    """Return the shortest command that tests the same system with the default faults."""
     adapter = portable(params.adapter, params.workdir)
     if adapter.endswith(".py"):
         adapter = os.path.join(os.curdir, adapter)

@@ -14,6 +14,7 @@ import os
 import re
 import socket
 import struct
+import sys
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, suppress
 from ipaddress import IPv6Address
@@ -85,6 +86,15 @@ def is_listening(address: Address) -> bool:
     return any(end.port == port and end.host in (host, *WILDCARDS) for end in tcp_sockets(LISTENING))
 
 
+def listeners(member: int | None, *, with_udp: bool) -> list[Endpoint]:
+    """Return the listening sockets in the network namespace of the process ``member``, or else of this process."""
+    if sys.platform != "linux":
+        return []
+    tables = "net" if member is None else f"{member}/net"
+    found = tcp_sockets(LISTENING) if member is None else _read(LISTENING, "tcp", tables)
+    return found + _read(UNCONNECTED, "udp", tables) if with_udp else found
+
+
 def inode_of(near: Address, far: Address) -> int:
     """Return the inode of the IPv4 TCP socket with local address ``near`` and remote ``far``, or 0 if it is closed."""
     ends = _ENDS.pack(near[1], far[1], socket.inet_aton(near[0]), socket.inet_aton(far[0]))
@@ -138,14 +148,14 @@ def _host(packed: bytes) -> str:
     return str(address.ipv4_mapped or address)
 
 
-def _read(state: int, protocol: str = "tcp") -> list[Endpoint]:
+def _read(state: int, protocol: str = "tcp", tables: str = "net") -> list[Endpoint]:
     def host(digits: str) -> str:  # 32-bit words in host byte order
         return _host(b"".join(_INODE.pack(int(digits[at : at + 8], 16)) for at in range(0, len(digits), 8)))
 
     table = ""
     for name in (protocol, f"{protocol}6"):
         with suppress(OSError):
-            table += (PROC / "net" / name).read_text()
+            table += (PROC / tables / name).read_text()
     return [
         Endpoint(host(near), int(port, 16), host(far), int(far_port, 16), int(inode))
         for near, port, far, far_port, found, inode in ROW.findall(table)
@@ -216,3 +226,17 @@ def descriptors(processes: Iterable[int]) -> dict[int, tuple[int, int]]:
                     if target.startswith("socket:["):
                         found[int(target[len("socket:[") : -1])] = pid, int(descriptor)
     return found
+
+
+def hides_descriptors(pid: int) -> bool:
+    """Return whether ``descriptors`` may miss sockets of this process, because it is protected or is exiting."""
+    folder = f"{PROC}/{pid}/fd/"
+    try:
+        os.readlink(folder + os.listdir(folder)[0])
+    except (OSError, IndexError):
+        return True
+    return False
+
+
+def all_processes() -> set[int]:
+    return {int(name) for name in os.listdir(PROC) if name.isdigit()}

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import cached_property, partial
 from pathlib import Path
@@ -17,10 +17,12 @@ from typing import Any, cast
 import msgspec
 import trio
 
-from harness.faults.family import FaultMissed, Target
+from harness.cluster.node import NodeState, SupervisedNode
+from harness.faults.family import Family, FaultMissed, Target
 from harness.run.adapter_error import call_method, describe_method, wrong_result
 from harness.run.built_in_workloads import ListAppend, Mix
 from harness.run.checker_process import UNREADABLE, HistoryCheck
+from harness.run.client_log import logging_to
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.node_status import StatusObserver
 from harness.run.params import DEFAULT_CLIENTS, RunParams, SystemParams
@@ -47,6 +49,7 @@ from harness.systems.bypass_detection import udp_socket
 from harness.systems.cluster import SystemCluster, prepare
 from harness.systems.damaged_leader import needs_promotion, promote_damaged_node
 from harness.systems.shared_proxies import SharedProxies
+from harness.systems.signal_reach import ReachCheck
 from harness.systems.system import Site, System
 from harness.systems.violation_text import can_lose_writes, contradiction_lines, lost_writes
 from linearizability.explaining.explanation import MAX_CORE_SIZE
@@ -72,7 +75,9 @@ UNSETTLED = ("lost-write", "undercount")
 
 
 class SystemObserver(StatusObserver):
-    """Polls the adapter for the leader. Adapters report no terms, so each leader change counts as a new term."""
+    """Polls the adapter for the leader. Adapters report no terms, so the leaders are only numbered."""
+
+    has_terms = False
 
     def __init__(self, cluster: SystemCluster, system: System, run: SystemRun) -> None:
         super().__init__(cluster.node_ids, run.recorder)
@@ -141,6 +146,10 @@ class SystemRun(Run[SystemCluster]):
     smoke_test: SmokeTestResult | None = None  # set for a run without faults
     _was_set_up_again = _has_read_everything = False
     _version = ""
+    _has_disk_faults = False
+    _shown_obstacle = ""
+    _quiet_until_s = 0.0  # no obstacle is shown before then
+    _reach: Mapping[int, ReachCheck] = {}
     _promotion_note = ""
     _scheduled_leader_changes = 0  # those before the promotion
     _check_details: Mapping[str, Any] = {}  # keys of verdict.json
@@ -154,7 +163,10 @@ class SystemRun(Run[SystemCluster]):
 
     async def prepare_cluster(self) -> SystemCluster:
         self._version = str(call_method(self.system.version) or "")  # here, an error still leads to a verdict
-        if self.cluster is not None:  # a port was taken, and the files of that attempt may hold its addresses
+        self._has_disk_faults = self.system.capabilities.disk_faults
+        if self.cluster is None:  # the adapter has been loaded by now, and has set up its loggers
+            self.resources.enter_context(logging_to(self.folder.client_log))
+        else:  # a port was taken, and the files of that attempt may hold its addresses
             (self.folder.path / "nodes").rename(self.folder.path / "nodes-first-attempt")
             for site in self.cluster.sites.values():
                 if site.trace is not None:
@@ -163,6 +175,23 @@ class SystemRun(Run[SystemCluster]):
 
     def create_observer(self, cluster: SystemCluster) -> StatusObserver:
         return SystemObserver(cluster, self.system, self)
+
+    def supports(self, family: Family) -> bool:
+        return super().supports(family) and (family.requires != "disk" or self._has_disk_faults)
+
+    def _reach_check(self, cluster: SystemCluster, number: int) -> ReachCheck:
+        return ReachCheck(
+            cluster.nodes[number],
+            cluster.listen_addresses(number),
+            with_udp=bool(self.system.udp_ports),
+            own_network=getattr(self.system, "own_network", False),
+        )
+
+    def _node_changed(self, node: SupervisedNode, state: NodeState) -> None:
+        super()._node_changed(node, state)
+        check = self._reach.get(node.node_id)
+        if check and (unreached := check.state_changed()):
+            self.recorder.ledger.not_reached(node.node_id, unreached, is_pause=state == "paused")
 
     def fault_target(self, cluster: SystemCluster, observer: StatusObserver) -> Target:
         return replace(super().fault_target(cluster, observer), call_adapter=partial(self._call_fault_method, cluster))
@@ -189,6 +218,7 @@ class SystemRun(Run[SystemCluster]):
             raise SetUpFailed(f"the cluster did not become healthy{why}; {_log_tails(cluster)}")
         if not self.system.set_up_first:
             await self._set_up(cluster)
+        self._reach = {number: self._reach_check(cluster, number) for number in cluster.nodes}
         generator = self.system.workload()
         callers: list[SystemCaller] = []
 
@@ -214,11 +244,32 @@ class SystemRun(Run[SystemCluster]):
             with trio.CancelScope(shield=True):
                 await _close(callers)
 
+    @contextmanager
+    def _waiting(self, obstacle: str, *, quiet_s: float) -> Iterator[None]:
+        """Limit a wait to the adapter's patience. If the run is interrupted, its verdict names the last obstacle."""
+        self.obstacle = obstacle
+        self._shown_obstacle = ""
+        self._quiet_until_s = trio.current_time() + quiet_s
+        try:
+            with self.machine.move_on_after(self.system.patience_s):
+                yield
+        finally:
+            if not self.interrupted:
+                self.obstacle = ""
+
+    def _note_obstacle(self, obstacle: str, prefix: str) -> None:
+        self.obstacle = obstacle
+        if obstacle != self._shown_obstacle and trio.current_time() >= self._quiet_until_s:
+            self._shown_obstacle = obstacle
+            self._quiet_until_s = trio.current_time() + STATUS_INTERVAL_S
+            self._note(prefix + obstacle)
+
     async def _set_up(self, cluster: SystemCluster, *, retry: bool = False) -> None:
         """Call the adapter's ``set_up``; with ``retry``, until it succeeds or a node exits. Raises ``SetUpFailed``."""
         last = f"; {PATIENCE_ADVICE}"
-        with self.machine.move_on_after(self.system.patience_s):
+        with self._waiting("`set_up` of the adapter has not returned", quiet_s=0):
             while error := (await _query(self.system.set_up, cluster.sites))[1]:
+                self._note_obstacle(_describe_call("set_up", None, error), "trying again: " if retry else "")
                 if not retry or any(node.crashed for node in cluster.nodes.values()):
                     raise SetUpFailed(_describe_call("set_up", None, error)) from error
                 last = f". Its last attempt failed: {describe_error(error)}; {_log_tails(cluster)}"
@@ -287,10 +338,9 @@ class SystemRun(Run[SystemCluster]):
         """
         timed_out = f"`is_healthy` of the adapter timed out; {PATIENCE_ADVICE}"
         message = timed_out
-        shown = ""
         limit = AdaptiveLimit()
-        began_s = shown_s = trio.current_time()
-        with self.machine.move_on_after(self.system.patience_s):
+        began_s = trio.current_time()
+        with self._waiting("`is_healthy` of the adapter has not returned", quiet_s=STATUS_INTERVAL_S):
             while True:
                 answer = None
                 error = None
@@ -306,10 +356,7 @@ class SystemRun(Run[SystemCluster]):
                     return f": {message}"
                 if ended := [str(number) for number in sorted(cluster.serving) if cluster.nodes[number].crashed]:
                     return f": node {' and node '.join(ended)} exited unexpectedly"
-                if message != shown and trio.current_time() - shown_s >= STATUS_INTERVAL_S:
-                    shown = message
-                    shown_s = trio.current_time()
-                    self._note(f"after {shown_s - began_s:.0f} s: {message}", "")
+                self._note_obstacle(message, f"after {trio.current_time() - began_s:.0f} s: ")
                 await trio.sleep(POLL_S)
         return f" within {self.system.patience_s:g} s. {message}"
 
@@ -317,7 +364,7 @@ class SystemRun(Run[SystemCluster]):
         if history_check.anomaly in UNSETTLED and not self._has_read_everything and self.system.workload().settle_s:
             reason = "the last reads lack acknowledged writes, but the final reads did not finish, so they may be stale"
             history_check = msgspec.structs.replace(
-                history_check, verdict="unknown", reason=reason, core=[], violations={}
+                history_check, verdict="unknown", reason=reason, core=[], sources=[], violations={}
             )
         if history_check.reason.startswith(UNREADABLE):
             reason = f"{history_check.reason}. The replies come from {describe_method(self.system.ask)}"

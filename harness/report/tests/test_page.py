@@ -272,4 +272,5 @@ def test_limit_of_the_harness_is_reported_in_a_valid_run(tmp_path: Path) -> None
     history = History()
     history.call(1, 2, 0, "write", {"key": "a", "value": 1}, None)
     history.write(tmp_path, verdict="valid", system={"name": "etcd"}, rate={"harness_limit": "the harness was slow"})
-    assert "The harness was slow" in write_report(tmp_path).read_text()
+    page = write_report(tmp_path).read_text()
+    assert page.index("The harness was slow") > page.index('id="operations"'), "it is no part of the verdict"

@@ -1,4 +1,4 @@
-"""A node that cannot restart after a power loss is a violation, unless something else explains it."""
+"""A node that cannot restart after a kill or a power loss is a violation, unless something else explains it."""
 
 import io
 import socket
@@ -76,11 +76,34 @@ async def test_an_exit_after_a_loss_is_a_violation_only_without_another_cause(ex
         cluster.listen_addresses = lambda number: {other.getsockname()} if excuse == "port" else set()
         await check.start_again(cluster, {1} if excuse == "own fault" else ())
     await cluster.stop()
-    await check.conclude(with_control=True)
+    await check.conclude(control_in=tmp_path)
 
     assert check.found == ([] if excuse else [FOUND])
     if not excuse:
         assert (directory / "manifest").read_text() == "", "the evidence is kept"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("excuse", ["", "starts only once", "needs its peers", "clock"])
+async def test_an_exit_after_a_plain_kill_is_a_violation_only_if_the_control_works(excuse, tmp_path):
+    directory = tmp_path / "1"
+    directory.mkdir()
+    (directory / "manifest").touch()
+    command = ["sh", "-c", "exec sleep 60"]
+    node = SupervisedNode(1, tmp_path / "1.log", lambda: [command], directory=directory)
+    check = RestartCheck(Counter(), lambda phase: None)
+    node.on_state_change = lambda state: check.node_changed(node)
+    await node.start()
+    await node.kill()
+
+    command[2] = (SCRIPTS | {"needs its peers": "ls; exit 1"}).get(excuse, STORE)
+    await node.start()
+    while not node.note_crash():
+        await trio.sleep(0.01)
+    node.clock = object() if excuse == "clock" else None
+    await check.start_again(SupervisedCluster({1: node}), ())
+    await check.conclude(control_in=tmp_path)
+    assert check.found == ([] if excuse else ["node 1 cannot restart after kill -9. Its error: bad header"])
 
 
 @pytest.mark.parametrize(("ext4_keeps", "hint"), [(False, "also be lost on ext4"), (True, "more than ext4 would lose")])

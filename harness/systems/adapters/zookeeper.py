@@ -6,7 +6,6 @@ omits it.
 
 from __future__ import annotations
 
-import logging
 import socket
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -25,11 +24,6 @@ TIMEOUT_S = 1.2
 STATUS_TIMEOUT_S = 0.5
 
 LEADING_MODES = ("leader", "standalone")
-
-QUIET = logging.getLogger(__name__)
-QUIET.addHandler(logging.NullHandler())
-QUIET.propagate = False
-"""For the client library, which logs each connection that it loses."""
 
 
 class ZooKeeper(System):
@@ -74,7 +68,7 @@ class ZooKeeper(System):
         from kazoo.client import KazooClient
 
         address = f"{HOST}:{site.advertise['client']}"
-        connection = KazooClient(address, timeout=SESSION_TIMEOUT_S, logger=QUIET)
+        connection = KazooClient(address, timeout=SESSION_TIMEOUT_S)
         try:
             connection.start(CONNECT_TIMEOUT_S)
         except BaseException:

@@ -1,0 +1,101 @@
+"""Checks that a kill or a pause reaches the processes that listen on a node's ports (Linux).
+
+A command such as ``docker start -a`` only asks an engine to start the server, so signals to it and its descendants
+leave the server running. Such a fault is *unreached*. A port on which nothing listens yet is no evidence either way.
+
+The sockets of a process are hidden if it has another user or is exiting. If a node has such a process, a listener is
+foreign only if another process is seen to hold it, or if it outlives a kill.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+
+from harness.cluster.network.proxy import Address
+from harness.cluster.node import SupervisedNode
+from harness.faults.ledger import Unreached
+from harness.systems import socket_owners
+
+ADVICE = "The node's command must run the server itself, and not ask an engine such as Docker or systemd to start it"
+
+
+class ReachCheck:
+    """Follows one node that binds ``addresses``; with ``own_network``, in a network namespace of its own."""
+
+    def __init__(
+        self, node: SupervisedNode, addresses: Collection[Address], *, with_udp: bool = False, own_network: bool = False
+    ) -> None:
+        self._node = node
+        self._addresses = addresses
+        self._with_udp = with_udp
+        self._own_network = own_network
+        self._killed: set[int] = set()  # the listeners without a known owner at the last kill
+
+    def state_changed(self) -> Unreached | None:
+        """Examine the node just before a kill, or just after a pause or a start."""
+        node = self._node
+        if not node.pids or node.has_exited:
+            return None
+        if node.state == "up":
+            return self._survivor()
+
+        listeners = self._listeners()
+        unowned = _not_held(listeners, node.all_pids())
+        if foreign := self._foreign(unowned):
+            return self._outside(listeners[min(foreign)])
+        if node.state == "down":
+            self._killed = unowned
+        elif not unowned and self._are_all_in_other_commands(listeners):
+            reason = f"only the first command of node {node.node_id} is paused, and it has none of the node's ports"
+            return Unreached(reason)
+        return None
+
+    def _listeners(self) -> dict[int, int]:
+        """Map the inode of each socket that listens on an address of the node to its port."""
+        member = self._node.pids[0] if self._own_network else None
+        return {
+            end.inode: port
+            for end in socket_owners.listeners(member, with_udp=self._with_udp)
+            for host, port in self._addresses
+            if end.port == port and end.host in (host, *socket_owners.WILDCARDS)
+        }
+
+    def _foreign(self, unowned: set[int]) -> set[int]:
+        """Return those of the listeners that certainly belong to no process of the node."""
+        if not unowned:
+            return set()
+
+        # The node still runs, so it may have passed a socket to a new child, or closed it.
+        pids = self._node.all_pids()
+        foreign = _not_held(unowned, pids)
+        if any(map(socket_owners.hides_descriptors, pids)):
+            others = socket_owners.all_processes()
+            others -= {*pids, *self._node.all_pids()}
+            foreign -= _not_held(foreign, others)
+        return foreign & self._listeners().keys()
+
+    def _survivor(self) -> Unreached | None:
+        killed = self._killed
+        self._killed = set()
+        if not killed:
+            return None
+        return next((self._outside(port) for inode, port in self._listeners().items() if inode in killed), None)
+
+    def _are_all_in_other_commands(self, listeners: dict[int, int]) -> bool:
+        if not listeners or set(listeners.values()) != {port for _, port in self._addresses}:
+            return False  # the server may not have bound its port yet
+        return _not_held(listeners, self._node.server_pids()) == listeners.keys()
+
+    def _outside(self, port: int) -> Unreached:
+        reason = f"port {port} of node {self._node.node_id} belongs to a process that its commands did not start"
+        return Unreached(reason, doubt=f"kills and pauses do not reach the server: {reason}. {ADVICE}")
+
+
+def _not_held(inodes: Iterable[int], pids: Iterable[int]) -> set[int]:
+    """Return the sockets that none of these processes is seen to hold."""
+    left = set(inodes)
+    for pid in pids:
+        if not left:  # a kill is waiting, and the first process usually has them all
+            break
+        left -= socket_owners.descriptors([pid]).keys()
+    return left

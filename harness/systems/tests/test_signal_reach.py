@@ -1,0 +1,143 @@
+"""A kill or a pause counts only if it reaches the owner of the node's ports."""
+
+import io
+import socket
+import subprocess
+import sys
+from contextlib import asynccontextmanager
+
+import pytest
+import trio
+
+from harness.cluster.network.ports import free_ports
+from harness.cluster.node import HOST, SupervisedNode
+from harness.faults.ledger import Unreached
+from harness.faults.nemesis import Nemesis
+from harness.faults.schedule import Schedule
+from harness.faults.tests.support import plan, target
+from harness.run.checker_process import HistoryCheck
+from harness.run.tests.sample_findings import PARAMS, findings
+from harness.run.verdict import verdict_record
+from harness.systems import socket_owners
+from harness.systems.signal_reach import ReachCheck
+from harness.systems.tests.table_system import VALID, Table, system_run
+
+pytestmark = [pytest.mark.long, pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")]
+
+SERVER = """
+import socket, sys, time
+listener = socket.create_server((sys.argv[1], int(sys.argv[2])))
+print("ready", flush=True)
+time.sleep(600)
+"""
+IDLE = ["sleep", "600"]
+ATTACH = ["sh", "-c", "echo ready; exec sleep 600"]
+UNSHARE = ["unshare", "--user", "--map-root-user", "--net"]
+
+
+def server(port, host=HOST):
+    return [sys.executable, "-P", "-S", "-c", SERVER, host, str(port)]
+
+
+@asynccontextmanager
+async def started(folder, commands):
+    node = SupervisedNode(1, folder / "1.log", lambda: commands, is_ready_line=lambda line: line == b"ready\n")
+    try:
+        await node.start()
+        yield node
+    finally:
+        await node.stop()
+
+
+async def unreached_states(folder, commands, ports, **options):
+    """Pause, kill and restart a node. Return the states in which the check objected, and whether with a doubt."""
+    found = {}
+    async with started(folder, commands) as node:
+        check = ReachCheck(node, {(HOST, port) for port in ports}, **options)
+
+        def examine(state):
+            if unreached := check.state_changed():
+                found[state] = bool(unreached.doubt)
+
+        node.on_state_change = examine
+        node.pause()
+        node.resume()
+        await node.kill()
+        await node.start()
+    return found
+
+
+def hide_sockets(monkeypatch):
+    monkeypatch.setattr(socket_owners, "descriptors", lambda pids: {})
+    monkeypatch.setattr(socket_owners, "hides_descriptors", lambda pid: True)
+
+
+@pytest.mark.parametrize("kind", ["daemon", "not bound", "only its helper is bound", "other user"])
+async def test_a_server_that_the_command_started_is_reached(kind, tmp_path, monkeypatch):
+    ports = free_ports(2)
+    commands = {
+        "daemon": [["sh", "-c", '(setsid "$@" &); exec sleep 600', "sh", *server(ports[0])]],
+        "not bound": [ATTACH],
+        "only its helper is bound": [IDLE, server(ports[1])],
+        "other user": [server(ports[0])],
+    }
+    if kind == "other user":
+        hide_sockets(monkeypatch)
+    assert await unreached_states(tmp_path, commands[kind], ports) == {}
+
+
+@pytest.mark.parametrize("kind", [socket.SOCK_STREAM, socket.SOCK_DGRAM])
+async def test_the_server_of_an_engine_is_not_reached(kind, tmp_path):
+    with socket.socket(type=kind) as engine:
+        engine.bind((HOST, 0))
+        if kind == socket.SOCK_STREAM:
+            engine.listen()
+        found = await unreached_states(tmp_path, [ATTACH], engine.getsockname()[1:], with_udp=True)
+    assert found == {"paused": True, "down": True}
+
+
+async def test_a_listener_with_a_hidden_owner_is_foreign_if_it_outlives_a_kill(tmp_path, monkeypatch):
+    hide_sockets(monkeypatch)
+    with socket.create_server((HOST, 0)) as engine:
+        assert await unreached_states(tmp_path, [ATTACH], engine.getsockname()[1:]) == {"up": True}
+
+
+@pytest.mark.parametrize("own_network", [False, True])
+async def test_a_server_in_the_second_command_is_killed_but_not_paused(own_network, tmp_path):
+    ports = free_ports(1)
+    found = await unreached_states(tmp_path, [IDLE, server(ports[0])], ports, own_network=own_network)
+    assert found == {"paused": False}
+
+
+def test_the_same_port_outside_the_network_of_a_node_is_not_its_port(tmp_path):
+    if subprocess.run(["env", *UNSHARE, "true"], check=False).returncode:
+        pytest.skip("needs user namespaces")
+    with socket.create_server((HOST, 0)) as other:
+        port = other.getsockname()[1]
+        commands = [[*UNSHARE, *server(port, "0.0.0.0")]]
+        assert trio.run(lambda: unreached_states(tmp_path, commands, [port], own_network=True)) == {}
+
+
+@pytest.mark.parametrize("family", ["kill", "pause", "power-loss", "rolling-restart"])
+async def test_an_unreached_fault_prevents_valid_but_not_invalid(family, tmp_path, autojump_clock):
+    class Engine:
+        def state_changed(self):
+            return Unreached("the reason", "the doubt")
+
+    run = system_run(Table(), tmp_path, io.BytesIO())
+    run._reach = {2: Engine()}
+    faulted = target()
+    node = faulted.cluster.nodes[2]
+    node.on_state_change = lambda state: run._node_changed(node, state)
+    ledger = run.recorder.ledger
+    ledger.acknowledge([("add", "x")], ledger.tick())
+    await Nemesis(Schedule(seed=1, duration_s=5, faults=(plan(family, "one"),)), faulted, run.recorder).run()
+    ledger.acknowledge([("read", "x")], ledger.tick())
+
+    for check, expected in [(VALID, ("unknown", "the doubt")), (HistoryCheck("invalid", "lost"), ("invalid", "lost"))]:
+        found = findings(history_check=check, unreached=ledger.unreached(), untested=ledger.untested())
+        found.fault_outcomes |= ledger.outcomes()
+        record = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1)
+        assert (record["verdict"], record["reason"]) == expected
+        assert record["fault_outcomes"][family] == {"tested": 0, "untested": 1, "missed": 0}
+        assert "untested: the reason" in record["fault_notes"][0]
