@@ -34,14 +34,15 @@ from harness.campaign.real.shrink import RunShrinker, faults_of
 from harness.campaign.real.suspects import read_timeline, suspects
 from harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, run_seeds
 from harness.faults.ledger import OUTCOMES
-from harness.report.counts import fault_totals, operation_totals, with_outcomes
+from harness.report.counts import fault_totals, not_tried_sentence, operation_totals, with_outcomes
 from harness.report.violation_headline import file_system_hint, startup_names_hint
 from harness.run.options import schedule_command
 from harness.run.params import RunParams
-from harness.run.run_folder import COUNTEREXAMPLE, RunFolder, update_symlink
+from harness.run.run_folder import COUNTEREXAMPLE, NotARunFolder, RunFolder, load_params, update_symlink
 from harness.run.summary import headline
 from impl.cli.portable_paths import portable
 from linearizability.report.formatting import plural
+from linearizability.verdict import Verdict
 
 WRAP_UP_S = 15.0
 """The part of the budget that is left for starting this program, stopping canceled runs and writing the reports."""
@@ -88,6 +89,10 @@ class Summary(BaseSummary, kw_only=True):
     folders: dict[int, str] = msgspec.field(default_factory=dict)
     """The run folders that are kept, by seed."""
     fault_outcomes: dict[str, int] = msgspec.field(default_factory=Counter)
+    faults_not_tried: list[str] = msgspec.field(default_factory=list)
+    """The families that no run requested."""
+    unfinished: list[int] = msgspec.field(default_factory=list)
+    """The seeds among ``folders`` whose runs were canceled or died."""
 
     @property
     def faults_tested(self) -> int:
@@ -142,6 +147,8 @@ class CampaignRun:
         recorded = campaign.recorded
         results = ((plan, recorded) for plan in self._plans()) if recorded else self._run(self._plans())
         run_seeds(summary, results, self._add, self.folder, keep_going=campaign.keep_going)
+        if summary.verdict is Verdict.VALID and summary.faults_not_tried:
+            summary.reason += f". {not_tried_sentence(summary.faults_not_tried)}"
         summary.replay = campaign.command(range(campaign.seeds[0], max(self._last_seed, campaign.seeds[0]) + 1))
         self.folder.write_json(self.folder.verdict, summary)
 
@@ -190,6 +197,9 @@ class CampaignRun:
         record = result.record
         kind = next(iter(result.violations), result.record["verdict"])
         summary.count_work(record["faults"], operation_totals(record)["all"], result.cpu_s)
+        summary.faults_not_tried = [
+            name for name in record.get("faults_not_tried", []) if name not in summary.faults_by_kind
+        ]
         faults = fault_totals(record)
         for outcome in OUTCOMES:
             summary.fault_outcomes[outcome] += faults[outcome]
@@ -256,8 +266,23 @@ class CampaignRun:
         with suppress(ValueError):  # a recorded run is elsewhere
             update_symlink(self.folder.path / COUNTEREXAMPLE, str(Path(example.folder).relative_to(self.folder.path)))
 
+    def _keep_unfinished_runs(self) -> None:
+        """Keep the logs of the runs without a result, unless they were canceled because of another's violation."""
+        summary = self.summary
+        unknown = {lost.seed for lost in summary.without_result}
+        for path in sorted((self.folder.path / self._name).glob("*")):
+            if path.is_symlink() or str(path) in summary.folders.values():
+                continue
+            with suppress(NotARunFolder):  # it was canceled before it began
+                seed = load_params(path).seed
+                if seed in unknown or summary.interrupted or not summary.failures:
+                    summary.folders[seed] = str(path)
+                    summary.unfinished.append(seed)
+                    _prune(path, keep_files=True)
+
     def remove_other_runs(self) -> None:
-        """Remove the folders of canceled runs, and those of all trials but the counterexample."""
+        """Once all runs have ended, remove those that are not kept, such as all trials but the counterexample."""
+        self._keep_unfinished_runs()
         example = self.summary.counterexample
         kept = {*self.summary.folders.values(), example.folder if example else ""}
         for out in (self.folder.path, self.folder.path / "shrink"):

@@ -81,9 +81,8 @@ def _supervise(plan: RunPlan, caller: Connection) -> RunOutcome | NoResult:
     kill_descendants()
     if isinstance(result, NoResult):
         is_late = time.time() >= plan.deadline
-        return (
-            NoResult("it was canceled at the time limit; use a shorter --duration or more time") if is_late else result
-        )
+        late = NoResult(f"it was canceled at the time limit; use a shorter --duration or more time ({result.reason})")
+        return late if is_late else result
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)
     return replace(result, cpu_s=usage.ru_utime + usage.ru_stime)
 
@@ -93,7 +92,7 @@ def _execute(plan: RunPlan) -> RunOutcome | NoResult:
     display = PlainLines(Console(quiet=True))
     result = trio.run(partial(run, plan.params, plan.out, display, run_class(plan.params), report=plan.report))
     if result.interrupted and result.record["verdict"] != "invalid":
-        return NoResult(f"it was stopped after {time.monotonic() - started:.0f} s")
+        return NoResult(f"after {time.monotonic() - started:.0f} s, {result.record['reason']}")
     folder = result.folder.path
     files = {}
     if plan.is_remote:  # everything but the nodes' data

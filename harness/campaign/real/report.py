@@ -39,6 +39,8 @@ def detail_lines(summary: Summary, *, report: bool) -> Iterator[str]:
     yield from failure_lines(summary)
     for lost in summary.without_result:
         yield f"unknown: seed {lost.seed}: {lost.reason}\n  replay: {lost.replay}\n"
+    for seed in summary.unfinished:
+        yield f"Seed {seed} did not finish. Its logs are in {portable(summary.folders[seed])}/nodes\n"
     unknown = len(summary.without_result)
     verdicts = f"{summary.seeds - summary.failed - unknown:,} valid, {summary.failed:,} invalid, {unknown} unknown"
     rows = {

@@ -1,5 +1,6 @@
-"""A run that is canceled, for example because its cluster never recovers, still reports a violation."""
+"""A run that is canceled, for example because its cluster never recovers, keeps its logs and any violation."""
 
+import os
 import subprocess
 import sys
 from types import SimpleNamespace
@@ -8,7 +9,11 @@ import pytest
 
 from harness.campaign.processes import NoResult
 from harness.campaign.real import processes
+from harness.campaign.real.report import detail_lines
+from harness.campaign.tests.fake_system import FakeSystem
+from harness.faults.schedule import draw_schedule
 from harness.run.params import RunParams
+from harness.run.run_folder import create
 
 pytestmark = pytest.mark.long
 
@@ -37,7 +42,24 @@ def test_the_result_that_a_child_sends_after_sigterm_counts():
 @pytest.mark.parametrize(("verdict", "expected"), [("invalid", processes.RunOutcome), ("unknown", NoResult)])
 def test_an_interrupted_run_has_a_result_only_if_it_found_a_violation(verdict, expected, monkeypatch, tmp_path):
     async def interrupted_run(*arguments, report):
-        return SimpleNamespace(folder=SimpleNamespace(path=tmp_path), record={"verdict": verdict}, interrupted=True)
+        return SimpleNamespace(
+            folder=SimpleNamespace(path=tmp_path), record={"verdict": verdict, "reason": "why"}, interrupted=True
+        )
 
     monkeypatch.setattr(processes, "run", interrupted_run)
     assert isinstance(processes._execute(processes.RunPlan(RunParams(seed=1), tmp_path)), expected)
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_a_campaign_keeps_the_logs_but_not_the_data_of_an_unfinished_run(is_interrupted, tmp_path):
+    def rule(plan, rng):
+        nodes = create(plan.out, plan.params, draw_schedule(plan.params)).path / "nodes"
+        (nodes / "1").mkdir()
+        (nodes / "1.log").touch()
+        if is_interrupted:
+            raise KeyboardInterrupt
+        return "crash"
+
+    summary = FakeSystem(rule).campaign(tmp_path, range(1, 2))
+    assert os.listdir(f"{summary.folders[1]}/nodes") == ["1.log"]
+    assert f"{summary.folders[1]}/nodes" in "".join(detail_lines(summary, report=False))
