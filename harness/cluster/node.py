@@ -440,8 +440,7 @@ class SupervisedCluster(Generic[N]):
             disk = node.traced_disk
             if disk is not None and not disk.settings.only_aims and (await trio.to_thread.run_sync(disk.query)).problem:
                 raise FaultUnsupported(f"node {number}: {disk.describe_problem()}")
-            processes = node.all_pids()
-            if node.clock and (reason := await trio.to_thread.run_sync(node.clock.bypass_reason, processes)):
+            if reason := await trio.to_thread.run_sync(_clock_problem, node, node.all_pids()):
                 raise FaultUnsupported(
                     f"--faults clock-step is not supported for this program: node {number}: {reason}"
                 )
@@ -468,6 +467,19 @@ class SupervisedCluster(Generic[N]):
         for node in self.nodes.values():
             node.failures.clear()
         return taken
+
+
+def _clock_problem(node: SupervisedNode, processes: list[int]) -> str:
+    """Return why clock steps do not reach all of a node's programs, or ""."""
+    if node.clock is None:
+        return ""
+    reason = node.clock.bypass_reason(processes)
+    if node.traced_disk is None:
+        return reason
+    status = node.traced_disk.query()
+    if reason and status.problem:
+        return f"{reason}; the node cannot be traced: {status.problem}"
+    return status.clock_problem or reason
 
 
 def node_environment() -> dict[str, str]:

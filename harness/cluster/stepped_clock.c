@@ -6,11 +6,14 @@ extends nor ends a wait in progress. */
 
 #define _GNU_SOURCE
 #include <dlfcn.h>
+#include <elf.h>
 #include <fcntl.h>
 #include <pthread.h>
 #include <semaphore.h>
 #include <stdint.h>
 #include <stdlib.h>
+#include <string.h>
+#include <sys/auxv.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
 #include <sys/time.h>
@@ -21,6 +24,7 @@ extends nor ends a wait in progress. */
 enum { YEAR_2001_S = 1000000000 };
 
 static const volatile int64_t *ahead_s;
+static int is_vdso_patched; /* in a Go program, libc's readings already have the offset; see vdso.py */
 static int (*real_gettime)(clockid_t, struct timespec *);
 
 __attribute__((constructor)) static void init(void) {
@@ -31,6 +35,8 @@ __attribute__((constructor)) static void init(void) {
     void *page = mmap(NULL, sizeof *ahead_s, PROT_READ, MAP_SHARED, fd, 0);
     close(fd);
     real_gettime = dlsym(RTLD_NEXT, "clock_gettime");
+    const char *vdso = (const char *)getauxval(AT_SYSINFO_EHDR);
+    is_vdso_patched = vdso && memcmp(vdso + EI_PAD, "stepped", EI_NIDENT - EI_PAD) == 0;
     if (page != MAP_FAILED)
         ahead_s = page;
 }
@@ -38,7 +44,8 @@ __attribute__((constructor)) static void init(void) {
 /* Memory allocators call this before the constructor has run. */
 int clock_gettime(clockid_t clock, struct timespec *now) {
     int failed = real_gettime ? real_gettime(clock, now) : (int)syscall(SYS_clock_gettime, clock, now);
-    if (!failed && ahead_s && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE || clock == CLOCK_TAI))
+    int is_wall_clock = clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE || clock == CLOCK_TAI;
+    if (!failed && ahead_s && is_wall_clock && !is_vdso_patched)
         now->tv_sec += *ahead_s;
     return failed;
 }

@@ -147,7 +147,8 @@ class TracedDisk:
         ptrace.allow_tracer(self.process.pid)
         if problem := self._exchange(Attach(os.getpid())).problem:
             raise OSError(problem)
-        seccomp.install_filter(aimed_calls.RULES if self.settings.only_aims else sync_calls.RULES)
+        rules = aimed_calls.RULES if self.settings.only_aims else sync_calls.RULES
+        seccomp.install_filter(rules if self.settings.stops_at_syncs else aimed_calls.MINIMAL_RULES)
 
     def begin_workload(self) -> None:
         self.has_workload_begun = True

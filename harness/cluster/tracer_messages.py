@@ -57,6 +57,8 @@ class TracerSettings:
     only_aims: bool = False  # no fault needs the tracer, so the node runs without it after any problem
     follows_ext4: bool = False  # a power loss keeps what ext4 would, beyond the promises of fsync(2)
     keeps_startup_names: bool = False  # the names from before the workload count as written back
+    clock_file: Path | None = None  # has the offset for Go programs; see ``harness.cluster.vdso``
+    stops_at_syncs: bool = True  # False if the node is traced only for its clock
 
 
 @dataclass(frozen=True)
@@ -108,6 +110,7 @@ class TracerStatus:
     """The reply to every request. The counters cover all starts of the node."""
 
     problem: str = ""  # why the node's syncs cannot be tracked; once set, nothing is discarded
+    clock_problem: str = ""  # why the clock of a Go program could not be shifted
     has_seen_writes: bool = False
     writes_lost: int = 0  # pages and names
     losses: list[Loss] = field(default_factory=list)  # one for each power loss

@@ -191,7 +191,7 @@ class Run(ABC, Generic[C]):
         self.time_scale = min(self.machine.slowdown, MAX_TIME_SCALE)
         planned_s = None if params.planned_s is None else params.planned_s * self.time_scale
         self.view = View(params, recorder, planned_s)
-        self._aims_kills = any(plan.crashes for plan in schedule.faults)
+        self._avoids_tracer = False
         self._scope = trio.CancelScope()  # the phase that a signal cancels
         self._faults_scope: trio.CancelScope | None = None  # set from the first fault until the nodes are restarted
 
@@ -259,7 +259,8 @@ class Run(ABC, Generic[C]):
         return {
             "lose_unsynced": self.params.lose_unsynced,
             "lose_power": "power" in required,
-            "aim_kills": self._aims_kills,
+            "aim_kills": any(plan.crashes for plan in self.schedule.faults),
+            "avoid_tracer": self._avoids_tracer,
             "delay_syncs": "delayed-syncs" in required,
             "fail_syncs": "failed-syncs" in required,
             "step_clocks": "clock" in required,
@@ -338,7 +339,7 @@ class Run(ABC, Generic[C]):
                 if attempt == START_ATTEMPTS or not (obstacle or self._is_port_conflict(error, cluster)):
                     raise
             if obstacle:
-                self._aims_kills = False
+                self._avoids_tracer = True
                 self._note(f"restarting the nodes untraced, so kills are not aimed: {obstacle}")
             else:
                 self._note("a port is in use; restarting the nodes on other ports")

@@ -40,6 +40,7 @@ async def prepare(
     delay_syncs: bool = False,
     fail_syncs: bool = False,
     step_clocks: bool = False,
+    avoid_tracer: bool = False,
     traces: Path | None = None,
     dedicated_proxies: bool = False,
 ) -> SystemCluster:
@@ -48,7 +49,8 @@ async def prepare(
     With ``lose_unsynced`` every kill discards unsynced writes, and with ``lose_power`` those that cut the power do.
     ``aim_kills`` traces the nodes where that is possible. With ``delay_syncs`` faults can make syncs slow or hung,
     and with ``fail_syncs`` they can make them fail. With ``step_clocks`` faults can step the nodes' clocks, and
-    a missing compiler raises ``FaultUnsupported``. ``traces`` is the folder for the nodes' traces.
+    a missing compiler raises ``FaultUnsupported``. That too traces the nodes, for the sake of Go programs, unless
+    ``avoid_tracer`` limits tracing to the disk faults. ``traces`` is the folder for the nodes' traces.
 
     ``dedicated_proxies`` gives each link its own address (``Site.peer_proxies``), which works on every platform. It
     suits systems that have one client port and one peer port, and take a separate peer list on each node.
@@ -73,7 +75,8 @@ async def prepare(
         if isinstance(links, SharedProxies):
             node.on_spawn = partial(links.listen, number)
             node.on_kill = partial(links.stop_listening, number)
-        if needs_tracer or aim_kills:
+        clock_file = home / f"{number}.clock"
+        if needs_tracer or ((aim_kills or step_clocks) and not avoid_tracer):
             scratch = tuple(system.scratch_files)
             settings = TracerSettings(
                 site.directory.resolve(),
@@ -83,10 +86,12 @@ async def prepare(
                 scratch,
                 only_aims=not needs_tracer,
                 keeps_startup_names=system.keeps_startup_names,
+                clock_file=clock_file if step_clocks else None,
+                stops_at_syncs=needs_tracer or aim_kills,
             )
             node.traced_disk = TracedDisk(settings)
             node.traced_disk.kills_cut_power = lose_unsynced
-        node.clock = None if for_clocks is None else SteppedClock(home / f"{number}.clock", for_clocks)
+        node.clock = None if for_clocks is None else SteppedClock(clock_file, for_clocks, node.all_pids)
     return SystemCluster(made, links, sites)
 
 

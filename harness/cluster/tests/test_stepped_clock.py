@@ -12,8 +12,9 @@ import pytest
 import trio
 
 from harness.cluster.fault_interface import FaultUnsupported
-from harness.cluster.ld_preload import GO_MARK, SteppedClock, merge_environments
+from harness.cluster.ld_preload import SteppedClock, merge_environments
 from harness.cluster.node import SupervisedCluster
+from harness.cluster.vdso import GO_MARK
 from harness.faults.clock_step import STEPS_S
 from harness.faults.family import FaultPlan, Target
 from harness.faults.registry import FAMILIES
@@ -106,6 +107,7 @@ def test_libraries_of_several_faults_are_all_loaded():
     assert merge_environments({"x": "1"}, {"y": "2"}) == {"x": "1", "y": "2"}
 
 
+@pytest.mark.long
 async def test_a_run_refuses_to_step_clocks_that_its_system_does_not_read(tmp_path):
     clock = SteppedClock(tmp_path / "1.clock", tmp_path / "none.so")
     without_library = SimpleNamespace(pid=os.getpid())

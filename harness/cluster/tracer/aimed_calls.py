@@ -16,11 +16,13 @@ from harness.cluster.tracer.seccomp import ALLOW, FOREIGN_CALL, TRACE, Rules
 SYNCS = ("fsync", "fdatasync", "msync", "sync", "syncfs")
 RENAMES = ("rename", "renameat", "renameat2")
 
-RULES: Rules = {
-    **{name: sync_calls.RULES[name] for name in (*SYNCS, *RENAMES)},
+MINIMAL_RULES: Rules = {
     "ptrace": TRACE,  # a process can have only one tracer
     FOREIGN_CALL: ALLOW,
 }
+"""The filter of a node that is traced only for its clock."""
+
+RULES: Rules = {**{name: sync_calls.RULES[name] for name in (*SYNCS, *RENAMES)}, **MINIMAL_RULES}
 """The filter of a node that is traced only to aim kills."""
 
 

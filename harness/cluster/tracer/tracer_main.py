@@ -17,9 +17,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from multiprocessing.connection import Connection
+from pathlib import Path
 
 import msgspec
 
+from harness.cluster import vdso
 from harness.cluster.disk_control import DiskState, read_state
 from harness.cluster.tracer import aimed_calls
 from harness.cluster.tracer.crash_points import CallCounts, CrashPoint, DiskCall, Trigger
@@ -227,7 +229,20 @@ class NodeTracer:
                 self._forget(thread)
                 if self._settings.only_aims and aimed_calls.lacks_privileges(thread):
                     self._withdraw("it runs a program that needs privileges, or that the harness may not inspect")
+                elif self._settings.clock_file is not None:
+                    self._shift_clock(thread, self._settings.clock_file)
                 self._tracer.resume(thread)
+
+    def _shift_clock(self, process: int, clock_file: Path) -> None:
+        program = Path(f"/proc/{process}/exe")
+        name = f"process {process}"
+        try:
+            name = program.readlink().name
+            if vdso.has_go_code(program):
+                vdso.patch(process, clock_file)
+        except OSError as error:
+            if self._tracer.is_stopped(process):
+                self._status.clock_problem = f"the clock of {name} cannot be shifted: {error}"
 
     def _withdraw(self, problem: str) -> None:
         """Kill a node that tracing would break, so that the harness starts it untraced. A filter cannot be removed."""
