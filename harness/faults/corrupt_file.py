@@ -2,6 +2,9 @@
 
 Damage may be permanent, so a whole run confines it to a minority of the nodes. A damaged node may refuse to start
 or exit later (``may_exit``); it must not serve wrong data.
+
+The seed selects the file and the byte, and long runs of zeros are skipped. Replays and shrunk schedules make the same
+draws, which hit the same byte if the files are the same.
 """
 
 from __future__ import annotations

@@ -20,7 +20,7 @@ from typing import Any, ClassVar, Literal, TypeAlias, get_args
 import msgspec
 
 from harness.cluster.fault_interface import FaultableCluster
-from harness.cluster.tracer.crash_points import CrashPoint
+from harness.cluster.tracer.crash_points import Count, CrashPoint
 from harness.randomness import substream
 
 Aim: TypeAlias = Literal["leader", "follower", "anyone"]
@@ -30,12 +30,23 @@ TargetName: TypeAlias = Literal["leader", "follower", "minority", "majority", "a
 TARGETS: tuple[str, ...] = get_args(TargetName)
 """The choices of ``--targets``."""
 
+ChainFault: TypeAlias = Literal["kill", "pause", "partition"]
+
 PLAIN_KILL = "kill -9"
 POWER_LOSS = "power loss"
 
 
 class FaultMissed(Exception):
     """A fault did not take effect. The message says why."""
+
+
+class Chain(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """What follows the kill of one node; see ``harness.faults.chain``."""
+
+    source: ChainFault = "kill"  # what happens to the peer from which the node was copying
+    after_bytes: Count = 512  # the node is killed again once one peer has sent it this much more than any other
+    bare_majority: bool = False  # until then, the peers that a majority can spare get the fault of ``source``
+    crash: CrashPoint | None = None  # makes that kill wait for a sync or a rename
 
 
 class FaultPlan(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -53,6 +64,12 @@ class FaultPlan(msgspec.Struct, frozen=True, omit_defaults=True):
     seed: int | None = None  # of the choices that can be made only during the run; None in schedules before 0.6
     strength_offset: int = 0  # see ``select``
     crashes: tuple[CrashPoint, ...] = ()  # see ``harness.faults.kill``
+    chain: Chain | None = None
+
+    @property
+    def is_aimed(self) -> bool:
+        """Whether it waits for a sync or a rename, which only a tracer sees."""
+        return bool(self.crashes or (self.chain and self.chain.crash))
 
     @property
     def end_ms(self) -> int:

@@ -89,7 +89,7 @@ class Kill(NodeFamily):
         deadline_s = trio.current_time() + limit_s * time_scale
         for point in plan.crashes[1:]:
             async with _aiming(point, hit, target) as disks, trio.open_nursery() as nursery:
-                nursery.start_soon(_restart, hit, target)
+                nursery.start_soon(restart, hit, target)
                 moment = await _reach(point, disks, target)
                 await self._kill(point, hit, target)
             if any(target.cluster.nodes[number].crashed for number in hit):
@@ -163,7 +163,7 @@ def _describe_repeats(crashes: list[str]) -> str:
     return f"then {len(crashes)} more crashes during recovery; the last: {crashes[-1]}"
 
 
-async def _restart(hit: tuple[int, ...], target: Target) -> None:
+async def restart(hit: tuple[int, ...], target: Target) -> None:
     with suppress(NodeFailed):  # healing starts the nodes again, and reports that
         await target.cluster.start(hit)
 

@@ -9,19 +9,21 @@ In a short run, slots and windows shrink until each requested family has one, bu
 minimum. The verdict names the families that did not fit.
 
 With ``--system``, one slot kills all nodes, which exposes writes that were acknowledged before they were durable.
-If the run has the family ``power-loss``, that slot is one of its faults.
+If the run has the family ``power-loss``, that slot is one of its faults. Some kills of one node begin a chain
+(``harness.faults.chain``).
 """
 
 from __future__ import annotations
 
 import itertools
 import random
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass, replace
 from typing import Protocol
 
 import msgspec
 
+from harness.faults.chain import draw_chain
 from harness.faults.family import Draw, Family, FaultPlan, Track
 from harness.faults.kill import Kill, draw_crashes
 from harness.randomness import substream
@@ -46,6 +48,12 @@ TOTAL_KILL_SHARE = 0.75
 
 UNAIMED_EVERY = 5
 """Seeds that are multiples of this do not trace nodes only to aim kills, and so keep the timing of untraced nodes."""
+
+CHAIN_SHARE = 0.5
+"""The share of the kills of one node that begin a chain, instead of further crashes during the node's recovery."""
+
+RUN_PER_CHAIN_S = 15.0
+"""A run has at most one chain for each full interval of this length, since the schedule stops for a chain."""
 
 LEADER_FAMILIES: tuple[str, ...] = ("kill", "partition", "pause")
 """Families that must hit the leader once; if there are few slots, the kill takes precedence."""
@@ -77,6 +85,9 @@ class ScheduleParams(Protocol):
 
     @property
     def aims_kills(self) -> bool: ...
+
+    @property
+    def chains_faults(self) -> bool: ...
 
     @property
     def loses_power(self) -> bool: ...
@@ -167,7 +178,30 @@ def draw_schedule(params: ScheduleParams) -> Schedule:
         )
         for index, fault in enumerate(placed)
     )
-    return Schedule(params.seed, params.duration_s, tuple(_with_crashes(plan, params) for plan in faults))
+    faults = tuple(_with_crashes(plan, params) for plan in faults)
+    return Schedule(params.seed, params.duration_s, _with_chains(faults, params))
+
+
+def _with_chains(plans: tuple[FaultPlan, ...], params: ScheduleParams) -> tuple[FaultPlan, ...]:
+    """Return the plans with a chain after some kills. Every other choice of the seed stays as it is."""
+    if not params.chains_faults:
+        return plans
+    rng = substream(params.seed, "schedule", "chains")
+    kills = [plan for plan in plans if plan.family == "kill" and plan.count == 1]
+    chosen = [plan for plan in kills if not _overlaps(plan, plans, params) and rng.random() < CHAIN_SHARE]
+    rng.shuffle(chosen)
+
+    chained = {}
+    for plan in chosen[: int(params.duration_s // RUN_PER_CHAIN_S)]:
+        chain = draw_chain(rng, params.faults, is_aimed=bool(plan.crashes))
+        chained[plan.index] = msgspec.structs.replace(plan, chain=chain, crashes=plan.crashes[:1])
+    return tuple(chained.get(plan.index, plan) for plan in plans)
+
+
+def _overlaps(plan: FaultPlan, plans: Iterable[FaultPlan], params: ScheduleParams) -> bool:
+    """Return whether another of these faults takes nodes out of the quorum while this one lasts."""
+    others = (other for other in plans if other is not plan and params.families[other.family].removes_nodes)
+    return any(other.start_ms < plan.end_ms and plan.start_ms < other.end_ms for other in others)
 
 
 def _with_crashes(plan: FaultPlan, params: ScheduleParams) -> FaultPlan:

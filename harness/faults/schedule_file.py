@@ -10,7 +10,7 @@ from typing import Annotated, Any
 import msgspec
 
 from harness.cluster.tracer.crash_points import CrashPoint
-from harness.faults.family import TARGETS, Draw, Family, FaultPlan, group_sizes
+from harness.faults.family import TARGETS, Chain, Draw, Family, FaultPlan, group_sizes
 from harness.faults.kill import Kill
 from harness.faults.schedule import GAP_S, LEAD_IN_S, ScheduleParams, fault_length_s
 from harness.randomness import substream
@@ -38,6 +38,7 @@ class Entry(msgspec.Struct):
     kind: str = ""  # one of ``Family.variants``; default: the first
     reset: bool = False
     crashes: tuple[CrashPoint, ...] = ()
+    chain: Chain | None = None
 
 
 def read_schedule(path: Path, params: ScheduleParams) -> tuple[FaultPlan, ...]:
@@ -126,6 +127,7 @@ def _plan(entry: Entry, index: int, after_s: float, params: ScheduleParams) -> F
         reset=entry.reset or kind == "lose-replies",
         seed=params.seed,
         crashes=entry.crashes,
+        chain=entry.chain,
     )
 
 
@@ -138,6 +140,8 @@ def _check(plan: FaultPlan, params: ScheduleParams) -> None:
         raise ValueError(f"{plan.family} cannot be aimed at a sync or a rename; remove `crashes`")
     if plan.crashes and plan.crashes[-1].keeps_power:
         raise ValueError("the last of its `crashes` has `keeps_power`; for a plain kill, use the family kill")
+    if plan.chain and (not isinstance(family, Kill) or plan.count != 1 or params.nodes == 1):
+        raise ValueError("a chain must begin with the kill of one node that has peers; remove `chain`")
     if len(plan.order) != params.nodes:
         raise ValueError(f"it is for {len(plan.order)} nodes, not {params.nodes}; pass --nodes {len(plan.order)}")
     if sorted(plan.order) != list(range(1, params.nodes + 1)) or not 1 <= plan.count <= params.nodes:

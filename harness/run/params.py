@@ -197,6 +197,11 @@ class RunParams(BaseModel):
         return False
 
     @property
+    def chains_faults(self) -> bool:
+        """Whether some kills of a drawn schedule begin a chain of faults."""
+        return False
+
+    @property
     def planned_s(self) -> float | None:
         """The workload's duration in seconds, or None if the run follows a scripted scenario."""
         return self.duration_s
@@ -432,6 +437,11 @@ class SystemParams(RunParams):
     @property
     def aims_kills(self) -> bool:
         return True
+
+    @property
+    def chains_faults(self) -> bool:
+        # A chain chooses its own victims and durations, and leaves all disks intact.
+        return self.nodes > 2 and not (self.targets or self.fault_duration_s or self.lose_unsynced)
 
     @property
     def kills_all_nodes(self) -> bool:

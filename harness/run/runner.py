@@ -41,6 +41,7 @@ from harness.cluster.network.ports import is_free
 from harness.cluster.node import CRASH_POLL_S, NodeState, SupervisedCluster, SupervisedNode
 from harness.cluster.traced_disk import TracedDisk
 from harness.faults.adapter_fault import AdapterFamily
+from harness.faults.chain import longest_chain_s
 from harness.faults.family import Family, FaultPlan, Target
 from harness.faults.kill import PowerCut, longest_aiming_s
 from harness.faults.nemesis import POLL_S, Nemesis
@@ -222,7 +223,7 @@ class Run(ABC, Generic[C]):
         """Execute the fault schedule. The workload stops when this returns."""
         if self.schedule.faults:
             await self._wait_for_updates()
-        aiming_s = sum(map(longest_aiming_s, self.schedule.faults))
+        aiming_s = sum(longest_aiming_s(plan) + longest_chain_s(plan) for plan in self.schedule.faults)
         with self.machine.move_on_after(self.params.duration_s * (self.time_scale + MAX_WAITING) + aiming_s):
             target = self.fault_target(cluster, observer)
             limit = partial(self.machine.move_on_after, max(MAX_WAITING * self.params.duration_s, WARM_UP_S))
@@ -259,7 +260,7 @@ class Run(ABC, Generic[C]):
         return {
             "lose_unsynced": self.params.lose_unsynced,
             "lose_power": "power" in required,
-            "aim_kills": any(plan.crashes for plan in self.schedule.faults),
+            "aim_kills": any(plan.is_aimed for plan in self.schedule.faults),
             "avoid_tracer": self._avoids_tracer,
             "delay_syncs": "delayed-syncs" in required,
             "fail_syncs": "failed-syncs" in required,

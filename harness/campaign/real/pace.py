@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from statistics import mean, median
 
 from harness.campaign.real.processes import RunOutcome, RunPlan
+from harness.faults.chain import longest_chain_s
 from harness.faults.kill import REPEAT_S, longest_aiming_s
 from harness.faults.schedule import draw_schedule
 
@@ -88,9 +89,10 @@ def _rate(plan: RunPlan) -> float:
 
 
 def _aiming_s(plan: RunPlan) -> float:
-    """Return about how long the schedule may stop for aimed kills."""
+    """Return about how long the schedule may stop for aimed kills and chains."""
     faults = draw_schedule(plan.params).faults
-    return min(plan.params.duration_s, sum(min(longest_aiming_s(fault), 2 * REPEAT_S) for fault in faults))
+    crashes_s = sum(min(longest_aiming_s(fault), 2 * REPEAT_S) for fault in faults)
+    return min(plan.params.duration_s, crashes_s) + sum(map(longest_chain_s, faults))
 
 
 def _shape_overhead_s(plan: RunPlan) -> float:
