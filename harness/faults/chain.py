@@ -44,10 +44,13 @@ CONTACT_S = 10.0
 COPY_S = 3.0
 """How long it then has to receive ``Chain.after_bytes``. It may have missed less than that."""
 
-ABSENCE_DURATIONS = 1.5
-"""How long the source stays away, in units of the kill's duration: time for a start and an election."""
+RETURN_S = 10.0
+"""How long the other nodes have to become ready without the source."""
 
-AFTER_BYTES = (512, 2048, 8192)
+ABSENCE_DURATIONS = 1.5
+"""How long the source then stays away, in units of the kill's duration: time for a recovery and an election."""
+
+AFTER_BYTES = (2048, 4096, 8192)
 """More than a greeting, which every peer sends."""
 
 AFTER_BYTES_IN_BARE_MAJORITY = (1, 512, 2048)
@@ -71,7 +74,7 @@ def longest_chain_s(plan: FaultPlan) -> float:
         return 0.0
     point = plan.chain.crash
     aiming_s = 0.0 if point is None else (point.wait_ms + point.hold_ms) / 1000 + 2 * GRACE_S
-    return CONTACT_S + COPY_S + aiming_s + ABSENCE_DURATIONS * plan.duration_ms / 1000
+    return CONTACT_S + COPY_S + aiming_s + RETURN_S + ABSENCE_DURATIONS * plan.duration_ms / 1000
 
 
 def received_bytes(links: Links, node: int) -> Counter[int]:
@@ -100,6 +103,7 @@ class ChainRun:
         self._record = record
         self._indices = count(-1, -1)  # unlike those of the schedule
         self._active: dict[FaultPlan, Fault] = {}
+        self._healed: set[FaultPlan] = set()
         self.problems: list[str] = []
 
     async def run(self, time_scale: float) -> str:
@@ -140,6 +144,9 @@ class ChainRun:
         fault = await self._start(self._step(self._chain.source, (source,)), f", after node {victim} copied from it")
         for step in earlier:
             starts.start_soon(self._heal, step)
+        with self._node.move_on_after(RETURN_S):
+            while not self._healed.issuperset(earlier):  # noqa: ASYNC110
+                await trio.sleep(POLL_S)
         return f"then killed again after {size:,} bytes from node {source}; then {fault.description}"
 
     def _beyond_majority(self, peers: list[int]) -> tuple[int, ...]:
@@ -199,6 +206,7 @@ class ChainRun:
                 await fault.heal()
             except NodeFailed as failure:
                 self.problems.append(str(failure))
+        self._healed.add(step)
         self._record(step, fault, "end")
 
     @contextmanager

@@ -44,7 +44,7 @@ class Chain(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """What follows the kill of one node; see ``harness.faults.chain``."""
 
     source: ChainFault = "kill"  # what happens to the peer from which the node was copying
-    after_bytes: Count = 512  # the node is killed again once one peer has sent it this much more than any other
+    after_bytes: Count = 2048  # the node is killed again once one peer has sent it this much more than any other
     bare_majority: bool = False  # until then, the peers that a majority can spare get the fault of ``source``
     crash: CrashPoint | None = None  # makes that kill wait for a sync or a rename
 

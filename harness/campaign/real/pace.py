@@ -92,7 +92,7 @@ def _aiming_s(plan: RunPlan) -> float:
     """Return about how long the schedule may stop for aimed kills and chains."""
     faults = draw_schedule(plan.params).faults
     crashes_s = sum(min(longest_aiming_s(fault), 2 * REPEAT_S) for fault in faults)
-    return min(plan.params.duration_s, crashes_s) + sum(map(longest_chain_s, faults))
+    return min(plan.params.duration_s, crashes_s) + sum(min(longest_chain_s(fault), 2 * REPEAT_S) for fault in faults)
 
 
 def _shape_overhead_s(plan: RunPlan) -> float:

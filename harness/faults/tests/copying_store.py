@@ -13,7 +13,7 @@ from pathlib import Path
 
 LOG = Path("log")
 PARTIAL = Path("partial")
-PADDING = " " * 200
+PADDING = " " * 600
 CHUNKS = 20
 
 lock = threading.Lock()

@@ -38,7 +38,7 @@ async def run_chain(here, chain, flow, limit_s=60):
             if now not in seen[-1:]:
                 seen.append(now)
             if flow and here.cluster.nodes[3].state == "up":
-                links[flow[0]].admit_datagram(flow[1], 100)
+                links[flow[0]].admit_datagram(flow[1], 400)
                 links[2, 3].admit_datagram(Direction.FORWARD, 10)
                 links[3, 2].admit_datagram(Direction.FORWARD, 1000)
             await trio.sleep(0.013)
@@ -64,7 +64,7 @@ async def test_the_peer_that_sent_the_most_is_away_when_the_node_restarts(source
     seen, [note] = await run_chain(target(), Chain(source), flow)
     assert [states for states, _ in seen[:3]] == ["up up up", "up up down", "up up up"]
     assert seen[3:5] == [(f"{becomes} up down", cut), (f"{becomes} up up", cut)]
-    assert "after 600 bytes from node 1" in note
+    assert "after 2,400 bytes from node 1" in note
 
 
 async def test_in_a_bare_majority_the_spare_peer_returns_as_the_source_leaves(autojump_clock):
