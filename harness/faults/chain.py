@@ -8,16 +8,16 @@ A node that takes half a copy for a whole one now serves it, or wins an election
 hide that, so some chains keep all but a bare majority away during the first two steps. The cluster then depends on what
 the node acknowledges.
 
-No step loses unsynced writes. A correct system may be unavailable, and the node may exit for want of its peers, as long
-as it starts once they are back. Each step is a fault of an ordinary family; the schedule stops meanwhile.
+No step loses unsynced writes. A correct system may be unavailable, and a restarted node may exit for want of its
+peers, if it starts once they are back. Each step is a fault of an ordinary family. The schedule stops meanwhile.
 """
 
 from __future__ import annotations
 
 import random
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Callable, Collection, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import replace
 from itertools import count
 from typing import get_args
@@ -100,6 +100,8 @@ class ChainRun:
         self._victim = victim
         self._node = target.cluster.nodes[victim]
         self._target = target
+        self._peers = [number for number in plan.order if target.cluster.nodes[number].state == "up"]
+        self._spare = self._beyond_majority() if plan.chain.bare_majority else ()
         self._record = record
         self._indices = count(-1, -1)  # unlike those of the schedule
         self._active: dict[FaultPlan, Fault] = {}
@@ -107,25 +109,24 @@ class ChainRun:
         self.problems: list[str] = []
 
     async def run(self, time_scale: float) -> str:
-        """Return a note on what happened. Every step is healed, but the caller must start the victim if it is down."""
-        with self._excusing_exits():
-            async with trio.open_nursery() as starts:  # a node may not become ready before its peers are back
-                try:
-                    note = await self._strike(starts)
-                    await trio.sleep(ABSENCE_DURATIONS * self._plan.duration_ms / 1000 * time_scale)
-                except FaultMissed as reason:
-                    note = f"its chain ended early: {reason}"
-                finally:
-                    for step in list(self._active):
-                        starts.start_soon(self._heal, step)
+        """Return a note on what happened. Every step is healed, even after a cancellation."""
+        # Starts run in the background, because a node may not become ready before its peers are back.
+        async with self._excusing_exits(), trio.open_nursery() as starts:
+            try:
+                note = await self._strike(starts)
+                await trio.sleep(ABSENCE_DURATIONS * self._plan.duration_ms / 1000 * time_scale)
+            except FaultMissed as reason:
+                note = f"its chain ended early: {reason}"
+            finally:
+                for step in list(self._active):
+                    starts.start_soon(self._heal, step)
         return note
 
     async def _strike(self, starts: trio.Nursery) -> str:
         victim = self._victim
-        peers = [number for number in self._plan.order if self._target.cluster.nodes[number].state == "up"]
-        if self._chain.bare_majority and (spare := self._beyond_majority(peers)):
-            await self._start(self._step(self._chain.source, spare), f", so that a majority needs node {victim}")
-            peers = [number for number in peers if number not in spare]
+        if self._spare:
+            await self._start(self._step(self._chain.source, self._spare), f", so that a majority needs node {victim}")
+        peers = set(self._peers).difference(self._spare)
 
         links = self._target.cluster.links
         before = received_bytes(links, victim)
@@ -149,11 +150,11 @@ class ChainRun:
                 await trio.sleep(POLL_S)
         return f"then killed again after {size:,} bytes from node {source}; then {fault.description}"
 
-    def _beyond_majority(self, peers: list[int]) -> tuple[int, ...]:
+    def _beyond_majority(self) -> tuple[int, ...]:
         """Return the peers that a majority with the victim and the leader can do without."""
         leader = self._target.leader()
         needed = group_sizes(len(self._plan.order))["majority"] - 1
-        return tuple(sorted(peers, key=lambda number: number != leader)[needed:])
+        return tuple(sorted(self._peers, key=lambda number: number != leader)[needed:])
 
     async def _wait_for_copy(self, copied: Callable[[], Counter[int]]) -> None:
         with self._node.move_on_after(CONTACT_S):
@@ -201,11 +202,8 @@ class ChainRun:
     async def _heal(self, step: FaultPlan) -> None:
         if (fault := self._active.pop(step, None)) is None:
             return
-        with trio.CancelScope(shield=True):  # the start of a node has a time limit of its own
-            try:
-                await fault.heal()
-            except NodeFailed as failure:
-                self.problems.append(str(failure))
+        with self._restoring():
+            await fault.heal()
         self._healed.add(step)
         self._record(step, fault, "end")
 
@@ -223,15 +221,30 @@ class ChainRun:
                 if link.delay_s == LINK_DELAY_S:
                     link.delay_s = 0.0
 
-    @contextmanager
-    def _excusing_exits(self) -> Iterator[None]:
-        could_exit = self._node.may_exit
-        self._node.may_exit = True
+    @asynccontextmanager
+    async def _excusing_exits(self) -> AsyncIterator[None]:
+        """Let the nodes exit that restart without the source, and start them again afterwards."""
+        nodes = self._target.cluster.nodes
+        restarted = (self._victim, *self._spare) if self._chain.source == "kill" else (self._victim,)
+        excused = [number for number in restarted if not nodes[number].may_exit]
+        for number in excused:
+            nodes[number].may_exit = True
         try:
             yield
         finally:
-            self._node.note_crash()
-            self._node.may_exit = could_exit
+            for number in excused:
+                nodes[number].note_crash()
+                nodes[number].may_exit = False
+            with self._restoring():
+                await self._target.cluster.start(excused)
+
+    @contextmanager
+    def _restoring(self) -> Iterator[None]:
+        with trio.CancelScope(shield=True):  # the start of a node has a time limit of its own
+            try:
+                yield
+            except NodeFailed as failure:
+                self.problems.append(str(failure))
 
 
 def _lead(sizes: Counter[int]) -> int:

@@ -4,11 +4,13 @@ import io
 import json
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 import pytest
 import trio
 
+from harness.cluster.fault_interface import NodeFailed
 from harness.cluster.network.proxy import Direction
 from harness.faults.family import Chain
 from harness.faults.nemesis import Nemesis
@@ -51,6 +53,7 @@ async def run_chain(here, chain, flow, limit_s=60):
 
     assert state(here) == HEALED
     assert not any(link.delay_s for link in links.values())
+    assert nemesis.problems == []
     assert not here.cluster.nodes[3].may_exit
     return seen, nemesis.notes
 
@@ -70,6 +73,23 @@ async def test_the_peer_that_sent_the_most_is_away_when_the_node_restarts(source
 async def test_in_a_bare_majority_the_spare_peer_returns_as_the_source_leaves(autojump_clock):
     seen, _ = await run_chain(target(), Chain("pause", bare_majority=True), FROM_LEADER)
     assert [states for states, _ in seen[2:6]] == ["paused up down", "paused up up", "up paused down", "up paused up"]
+
+
+async def test_nodes_may_refuse_to_start_while_the_source_is_away(autojump_clock):
+    here = target()
+    nodes = here.cluster.nodes
+    refused = set()
+
+    async def start(number):
+        if nodes[2].state == "down":
+            refused.add(number)
+            raise NodeFailed("no peer")
+        nodes[number].state = "up"
+
+    for number in (1, 3):
+        nodes[number].start = partial(start, number)
+    await run_chain(here, Chain(bare_majority=True), FROM_LEADER)
+    assert refused == {1, 3}
 
 
 @pytest.mark.long
