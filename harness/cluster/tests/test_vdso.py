@@ -6,14 +6,21 @@ import shutil
 import subprocess
 import sys
 import time
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
+from functools import partial
 
 import pytest
 import trio
 
 from harness.cluster import vdso
 from harness.cluster.fault_interface import FaultUnsupported
+from harness.cluster.ld_preload import SteppedClock
+from harness.cluster.machines.image import unpack
+from harness.cluster.machines.tests.local_images import programs, save_image
+from harness.cluster.machines.tests.test_node_root import Node, as_ordinary_user
 from harness.cluster.tests.test_stepped_clock import Clocks
+from harness.cluster.traced_disk import TracedDisk
+from harness.cluster.tracer_messages import TracerSettings
 from harness.systems.cluster import prepare
 
 pytestmark = [pytest.mark.long, pytest.mark.skipif(platform.machine() != "x86_64", reason="needs x86-64")]
@@ -94,7 +101,11 @@ async def fresh_line(node):
 
 
 async def hours_ahead(node):
-    monotonic, *walls = map(int, (await fresh_line(node)).split())
+    return hours_in(await fresh_line(node))
+
+
+def hours_in(line):
+    monotonic, *walls = map(int, line.split())
     assert abs(monotonic - time.monotonic()) < HOUR_S / 2
     return {round((wall - time.time()) / HOUR_S) for wall in walls}
 
@@ -128,6 +139,29 @@ async def test_a_go_program_is_shifted_once(cgo, tmp_path):
     (tmp_path / "main.go").write_text(GO % parts)
     await trio.run_process(["go", "build", "main.go"], cwd=tmp_path, env=os.environ | {"CGO_ENABLED": cgo})
     await check_steps(tmp_path, [tmp_path / "main", time.monotonic()])
+
+
+@pytest.mark.parametrize("flag", ["-static", "-pie"])
+@as_ordinary_user
+def test_a_program_is_shifted_in_an_image_and_a_nested_user_namespace(flag, tmp_path):
+    program = compile_marked(tmp_path, flag)
+    image = unpack(save_image(tmp_path / "image.tar", [programs("sh")]), tmp_path / "image")
+    pids = []
+    clock = SteppedClock(tmp_path / "clock", SteppedClock.compile_library(tmp_path), lambda: pids)
+    node = Node(tmp_path, image, user="70", shared=[program, *clock.files])
+    node.root.environment |= clock.environment
+    settings = TracerSettings(node.home, tmp_path / "disk", clock_file=tmp_path / "clock")
+
+    clock.step(HOUR_S)
+    with closing(TracedDisk(settings)) as disk:
+        disk.begin()
+        process = disk.spawn(partial(node.start, f"exec {program}"))
+        pids.append(process.pid)
+        assert hours_in(process.stdout.readline()) == {1}
+        clock.step(HOUR_S)
+        assert any(hours_in(process.stdout.readline()) == {2} for _ in range(2000))
+        assert clock.bypass_reason(pids) == ""
+    process.communicate()
 
 
 async def test_an_untraced_go_program_is_reported(tmp_path):
