@@ -1,6 +1,10 @@
 """Tracks the pages that a failed sync has dropped.
 
 Linux marks such pages clean. Reads still see them, but no later sync writes them, unless the program writes them again.
+
+A store through a mapping that repeats a page's bytes shows only in the file's modification time. If that time has
+changed at the next sync, but a dropped page has not, the page is kept and the run is unknown. On tmpfs not even the
+time changes, so any retry on a mapped file has that result.
 """
 
 from __future__ import annotations

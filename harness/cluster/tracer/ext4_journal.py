@@ -3,6 +3,8 @@
 A sync that has metadata to write commits the journal. That saves all earlier changes of names, metadata and explicit
 sizes, and the data of files that have replaced others by a rename or a truncation. Timers are left out: they shorten
 the time in which a power loss does harm, but do not prevent the harm.
+
+An ``fdatasync``, ``msync`` or ``O_DSYNC`` write that only overwrites existing data commits nothing.
 """
 
 from __future__ import annotations
