@@ -8,8 +8,10 @@ import pytest
 from msgspec.structs import replace
 
 from harness.cluster.fault_interface import NodeFailed
+from harness.cluster.node import SupervisedNode
 from harness.faults.corrupt_file import BLOCK_BYTES, CorruptFile, damage_one
 from harness.faults.nemesis import Nemesis
+from harness.faults.rollback import restore_files, save_files
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.faults.schedule_file import read_schedule
 from harness.faults.tests.support import plan, system, target
@@ -135,6 +137,21 @@ async def test_a_node_without_data_is_missed_and_must_come_back(autojump_clock):
     here.cluster.nodes[2].data_files, here.cluster.nodes[2].comes_back = list, False
     nemesis = await executed(here, plan("corrupt-file", "truncate"))
     assert (nemesis.effective, nemesis.problems) == (set(), ["node 2 does not come back"])
+
+
+@pytest.mark.parametrize("replaced", ["data", "data/f"])
+def test_damage_follows_no_link_out_of_the_directory(replaced, tmp_path):
+    for owner in ("node", "host"):
+        (tmp_path / owner / "data").mkdir(parents=True)
+        (tmp_path / owner / "data/f").write_text(owner)
+    node = SupervisedNode(1, tmp_path / "log", list, directory=tmp_path / "node", data_patterns=["data/*"])
+    copies = save_files(node.data_files(), tmp_path)
+    (tmp_path / "node" / replaced).rename(tmp_path / "old")
+    (tmp_path / "node" / replaced).symlink_to(tmp_path / "host" / replaced)
+
+    assert damage_one(node.data_files(), "truncate", random.Random(1)) == ""
+    restore_files(node.data_files(), copies)
+    assert [(tmp_path / owner / "data/f").read_text() for owner in ("node", "host")] == ["node", "host"]
 
 
 async def test_a_rollback_undoes_what_the_node_wrote_after_the_copy(tmp_path, autojump_clock):

@@ -13,6 +13,7 @@ from harness.cluster.tracer_messages import Loss, LostFile, TracerSettings
 from harness.faults.tests.support import target
 from harness.report import write_report
 from harness.report.tests.fixtures import History
+from harness.report.violation_headline import file_system_hint
 from harness.run.disk_findings import LOSSES_NOTED, loss_notes, power_loss_record
 from harness.run.failed_restarts import RestartCheck, error_line
 from harness.run.runner import Run
@@ -119,6 +120,14 @@ def test_a_failed_restart_heads_the_summary_and_the_report(ext4_keeps, hint, tmp
         assert "node cannot restart after a power loss." in text
         assert text.count(FOUND[1:]) == 1
         assert hint in text
+
+
+def test_the_file_that_lost_data_is_named_before_those_that_ext4_would_have_kept(tmp_path):
+    replaced = LostFile("a-status", 2, 2, "was the file that it had replaced", ext4_keeps=True)
+    disk = RecordedDisk(tmp_path, replaced, EMPTIED._replace(size_after=4))
+    assert file_system_hint(power_loss_record({1: disk})).startswith(
+        "Unsynced changes were lost in manifest, a-status."
+    )
 
 
 def test_a_node_that_never_serves_again_is_unknown_with_its_lost_files(tmp_path):

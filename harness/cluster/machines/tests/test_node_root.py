@@ -182,6 +182,15 @@ def test_a_power_loss_rolls_back_a_volume(has_image, image, tmp_path):
 
 
 @as_ordinary_user
+def test_a_power_loss_restores_a_folder_without_following_the_link_that_replaced_it(image, tmp_path):
+    node = Node(tmp_path, image)
+    node.root.write_file("/data/d/f", "text")
+    node.lose("mv /data/d /data/e; mv /out /data/d")
+    assert node.run("cat /data/d/f") == "text"
+    assert not any((image.root / "out").iterdir())
+
+
+@as_ordinary_user
 def test_a_crash_point_names_a_file_of_a_volume_by_its_place_in_the_directory(image, tmp_path):
     node = Node(tmp_path, image)
     with closing(node.disk):
