@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from harness.cluster.machines.image_archive import Budget, ImageArchive, ImageError
+from harness.cluster.machines.image_archive import Budget, ImageArchive, ImageError, TarReader
 from harness.cluster.machines.image_layers import Layer
 
 __all__ = ["Image", "ImageConfig", "ImageError", "host_architecture", "read_config", "unpack"]
@@ -119,15 +119,25 @@ def unpack(source: Path, folder: Path) -> Image:
         spool = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=folder)))
         archive = ImageArchive(source, stack, spool)
         parts = _choose(archive)
+        _check_layers(archive, parts)
 
         budget = Budget()
-        for name, size in parts.layers:
+        for name, _ in parts.layers:
             with archive.open(name) as file:
-                if file.seek(0, os.SEEK_END) < size:
-                    raise EOFError(f"{name} is too short")
-                file.seek(0)
                 Layer(file, root, budget).apply()
         return Image(root, _config_of(archive, parts))
+
+
+def _check_layers(archive: ImageArchive, parts: _Parts) -> None:
+    """Read all headers first, so that an image that is damaged or too large is refused before it fills the disk."""
+    budget = Budget()
+    for name, size in parts.layers:
+        with archive.open(name) as file:
+            if file.seek(0, os.SEEK_END) < size:
+                raise EOFError(f"{name} is too short")
+            file.seek(0)
+            for _ in TarReader(file, budget).members():
+                pass
 
 
 @contextmanager

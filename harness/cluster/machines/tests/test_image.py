@@ -152,3 +152,9 @@ def test_an_unusable_archive_is_refused(files, message, source):
     source.write_bytes(tar_of(files))
     with pytest.raises(ImageError, match=message):
         read_config(source)
+
+
+def test_an_image_that_is_too_large_is_refused_before_a_layer_is_unpacked(source, tmp_path):
+    with pytest.raises(ImageError, match="limit"):
+        files_of(save_image(source, [{"f": ""}, header(2**40)]))
+    assert not any((tmp_path / "unpacked/root").iterdir())
