@@ -179,6 +179,7 @@ def test_a_power_loss_rolls_back_a_volume(has_image, image, tmp_path):
     node = Node(tmp_path, image if has_image else None)
     assert node.lose(f"{SYNCS}; cd {VOLUME}; echo 2 >> own; mkdir new; : > /dev/shm/f", f"cat {VOLUME}/own") == []
     assert node.run(f"cd {VOLUME}; cat own; echo n*") == "1\nn*\n"
+    assert [file.path for file in node.disk.unjudged] == ["/dev/shm/f"]
 
 
 @as_ordinary_user
