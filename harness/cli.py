@@ -352,7 +352,7 @@ def run_command(
     system: Annotated[
         str,
         typer.Option(
-            "--system", metavar="NAME|FILE", help="The system to test: its name, or the path of an adapter (.py)."
+            "--system", metavar="NAME|FILE", help="The system to test: its name, a TOML file, or an adapter (.py)."
         ),
     ] = "",
     option: Annotated[
@@ -752,13 +752,14 @@ def execute_run(
     from harness.run.runner import run
     from harness.run.summary import headline_text, show
     from harness.systems.registry import SystemUnusable
-    from harness.systems.run_setup import run_class
+    from harness.systems.run_setup import enter_network, run_class
     from linearizability.display.output import OutputLost, writing_to
 
     started = time.monotonic()
     console = Console(stderr=True)
     display = LiveDisplay(console) if console.is_terminal and not console.is_dumb_terminal else PlainLines(console)
     try:
+        enter_network(params)
         outcome = trio.run(lambda: run(params, out, display, run_class(params), report=report, schedule=schedule))
     except KeyboardInterrupt:
         typer.echo("telegraft: interrupted before the run's verdict was written", err=True)

@@ -8,7 +8,7 @@ _LENGTH = re.compile(rb"\r\nContent-Length:[ \t]*([0-9]+)", re.IGNORECASE)
 _RETRY_AFTER = re.compile(rb"\r\nRetry-After:[ \t]*([0-9]+)", re.IGNORECASE)
 _CHUNKED = re.compile(rb"\r\nTransfer-Encoding:[ \t]*chunked", re.IGNORECASE)
 _CLOSE = re.compile(rb"\r\nConnection:[ \t]*close", re.IGNORECASE)
-_WITHOUT_BODY = (b"HTTP/1.1 204", b"HTTP/1.1 304")
+_WITHOUT_BODY = (b"HTTP/1.1 204", b"HTTP/1.1 304", b"HTTP/1.0 204", b"HTTP/1.0 304")
 
 
 class InvalidHttp(ValueError):
@@ -55,7 +55,7 @@ def response_status(response: bytes) -> int:
 
 def ends_connection(response: bytes) -> bool:
     """Return whether the server closes the connection after this response."""
-    return _CLOSE.search(response, 0, response.find(b"\r\n\r\n")) is not None
+    return response.startswith(b"HTTP/1.0") or _CLOSE.search(response, 0, response.find(b"\r\n\r\n")) is not None
 
 
 def message_headers(response: bytes) -> dict[str, str]:
@@ -74,7 +74,7 @@ def retry_after_s(response: bytes) -> int:
 def message_body(response: bytes) -> bytes:
     """Return the body of a complete HTTP message, decoding chunks."""
     head, _, body = response.partition(b"\r\n\r\n")
-    if not body or _LENGTH.search(head):
+    if not body or _LENGTH.search(head) or not _CHUNKED.search(head):
         return body
     parts = []
     at = 0

@@ -654,7 +654,8 @@ def harness_command(
 ) -> None:
     """Measure the rate that the fault harness reaches, and its CPU time per operation.
 
-    32 clients load three nodes through the proxies, without faults. Every run must be valid.
+    32 clients load three nodes through the proxies, without faults. etcd also runs with a network for each node.
+    Every run must be valid.
 
     Examples:
         telegraft bench harness --system chat

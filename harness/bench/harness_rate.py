@@ -14,11 +14,17 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from harness.bench import etcd_machines
 from harness.bench.framework import OUTPUT_TAIL, BenchmarkError, Figure, InputError, Log, interleave, launch, python
+from harness.cluster.machines.private_network import describe_obstacle
 from harness.run.machine_load import process_cpu_s
 
 OURS = "ours"
 BASELINE = "baseline"
+FORWARDER = "forwarder"
+
+FORWARDER_TARGET = 1.2
+"""The most CPU time per operation with a network for each node, relative to that with proxies."""
 
 TARGETS = {"etcd": 2.0, "chat": None}
 """By system: our minimum rate relative to a baseline whose adapters use httpx2, such as release 0.5."""
@@ -50,13 +56,20 @@ def figures(
         programs[BASELINE] = ["env", "-u", "PYTHONPATH", str(baseline.absolute())]  # it may lead to our code
 
     def run_once(system: str, program: str) -> Sample:
+        adapter = etcd_machines.__file__ if program == FORWARDER else system
         with tempfile.TemporaryDirectory(prefix="telegraft-bench-", dir=directory) as folder:
-            sample = measure(programs[program], system, Path(folder), seconds)
+            sample = measure(programs.get(program, programs[OURS]), adapter, Path(folder), seconds)
         log(f"{system}, {program}: {sample.per_s:,.0f} operations/s, {sample.cpu_us:,.0f} µs of CPU time each")
         return sample
 
     for system in systems:
-        yield from comparison(system, interleave(programs, partial(run_once, system), rounds))
+        compared = list(programs)
+        if system == "etcd":
+            if obstacle := describe_obstacle():
+                log(f"the forwarder is not measured: {obstacle}")
+            else:
+                compared.append(FORWARDER)
+        yield from comparison(system, interleave(compared, partial(run_once, system), rounds))
 
 
 def measure(program: Sequence[str], system: str, folder: Path, seconds: float) -> Sample:
@@ -100,6 +113,10 @@ def comparison(system: str, samples: Mapping[str, Sequence[Sample]]) -> Iterator
 
     yield Figure(f"{system}, rate", per_s[OURS], "operations/s", "at least")
     yield Figure(f"{system}, harness CPU time per operation", cpu_us[OURS], "µs")
+    if FORWARDER in samples:
+        detail = f"{FORWARDER}: {cpu_us[FORWARDER]:,.0f} µs, {per_s[FORWARDER]:,.0f} operations/s"
+        ratio = cpu_us[FORWARDER] / cpu_us[OURS]
+        yield Figure(f"{system}, CPU time, {FORWARDER} / proxies", ratio, "", target=FORWARDER_TARGET, detail=detail)
     if BASELINE in samples:
         detail = f"{BASELINE}: {per_s[BASELINE]:,.0f} operations/s"
         ratio = per_s[OURS] / per_s[BASELINE]

@@ -17,9 +17,10 @@ import signal
 import subprocess
 import sys
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Generic, Literal, Self, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Generic, Literal, Self, TypeAlias, TypeVar
 
 import trio
 
@@ -27,6 +28,7 @@ from harness.cluster.disk_control import DiskControl
 from harness.cluster.fault_interface import FaultUnsupported, NodeFailed
 from harness.cluster.ld_preload import SteppedClock, merge_environments
 from harness.cluster.network.links import Links
+from harness.cluster.network.ports import is_free
 from harness.cluster.process_tree import ProcessTree
 from harness.cluster.traced_disk import TracedDisk
 from impl.runtime.supervisor import (
@@ -40,6 +42,9 @@ from impl.runtime.supervisor import (
     terminate,
     wait_for_exit,
 )
+
+if TYPE_CHECKING:
+    from harness.cluster.machines.machine import Machine
 
 HOST = "127.0.0.1"
 
@@ -98,6 +103,7 @@ class SupervisedNode:
         self.disk = DiskControl(log_path.with_suffix(".disk"))
         self.clock: SteppedClock | None = None  # set if faults step the clock
         self.traced_disk: TracedDisk | None = None  # set if faults need to see the node's syncs
+        self.machine: Machine | None = None  # set if the node has a network of its own
         self.on_spawn: Callable[[], None] = lambda: None  # called just before the processes start
         self.on_kill: Callable[[], None] = lambda: None  # called just before SIGKILL, also after a crash
         self._directory = directory
@@ -115,6 +121,7 @@ class SupervisedNode:
         new.starts = 0
         new.failures = []
         new.clock = None
+        new.machine = self.machine and replace(self.machine)  # which sets up its files again
         new.traced_disk = None
         new.on_state_change = lambda state: None
         new.on_spawn = new.on_kill = lambda: None
@@ -215,6 +222,8 @@ class SupervisedNode:
         commands = self.commands()
         self.first_commands = self.first_commands or commands
         environment = node_environment()
+        if self.machine is not None:
+            environment = await trio.to_thread.run_sync(self.machine.prepare, environment)
         if self.traced_disk is not None:
             try:
                 await trio.to_thread.run_sync(self.traced_disk.begin, self.harness_files())
@@ -227,6 +236,8 @@ class SupervisedNode:
         for command in commands:
             launch = partial(spawn, command, self.log_path, environment=environment, directory=self._directory)
             start = partial(ProcessTree.start, launch, with_reaper=sys.platform == "linux" and not self._graceful)
+            if self.machine is not None:
+                start = partial(start, enter_machine=self.machine.enter)
             try:
                 tree = start() if self.traced_disk is None else self.traced_disk.spawn(start)
             except (OSError, FaultUnsupported) as error:
@@ -343,6 +354,8 @@ class SupervisedNode:
     def _note(self, failure: str) -> str:
         how = "" if self._returncode is None else f" ({describe_exit(self._returncode)})"
         message = f"node {self.node_id} {failure}{how}; its log ends:\n{self.log_tail()}"
+        if self.machine is not None and (advice := self.machine.advice(self.log_tail())):
+            message += f"\n{advice}"
         if not self.may_exit:
             self.failures.append(message)
         return message
@@ -403,6 +416,12 @@ class SupervisedCluster(Generic[N]):
     def listen_addresses(self, node_id: int) -> set[tuple[str, int]]:
         """Return the addresses that a node binds."""
         return {link.target for (_, target, _), link in self.links.routes.items() if target == node_id}
+
+    def has_taken_port(self, node_id: int) -> bool:
+        """Return whether another program has a port of this node, which is down."""
+        if self.nodes[node_id].machine is not None:
+            return False
+        return not all(is_free(port, host) for host, port in self.listen_addresses(node_id))
 
     async def start(self, node_ids: Iterable[int] | None = None) -> None:
         """Start those of these nodes (default: all) that are down, and wait for them. Raises ``NodeFailed``."""

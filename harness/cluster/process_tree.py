@@ -40,10 +40,15 @@ class ProcessTree:
 
     @classmethod
     def start(
-        cls, spawn: Callable[..., Process], *, with_reaper: bool, before_exec: Callable[[], None] | None = None
+        cls,
+        spawn: Callable[..., Process],
+        *,
+        with_reaper: bool,
+        enter_machine: Callable[[], None] | None = None,
+        before_exec: Callable[[], None] | None = None,
     ) -> ProcessTree:
         """Start the command through ``spawn``, which takes ``before_exec``. Raises ``OSError``."""
-        if not with_reaper:
+        if not with_reaper and enter_machine is None:
             process = spawn(before_exec=before_exec)
             return cls(process, process.pid)
 
@@ -53,6 +58,8 @@ class ProcessTree:
         def prepare() -> None:
             fork_below_reaper(harness)
             os.write(writer, b"%d\n" % os.getpid())
+            if enter_machine is not None:
+                enter_machine()
             if before_exec is not None:
                 before_exec()
 

@@ -26,7 +26,6 @@ from typing import Any
 import trio
 
 from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.network.ports import is_free
 from harness.cluster.node import CRASH_POLL_S, SupervisedCluster, SupervisedNode
 from harness.cluster.traced_disk import TracedDisk
 from harness.cluster.tracer.lost_files import DATA_DROPPED
@@ -112,7 +111,7 @@ class RestartCheck:
             has_failed_tracer = disk is not None and disk.status.problem and not disk.settings.only_aims
             if error is None or has_failed_tracer:
                 continue
-            if all(is_free(port, host) for host, port in cluster.listen_addresses(number)):
+            if not cluster.has_taken_port(number):
                 self._failures.append(_Failure(node, lost, error))
             else:
                 self.notes.append(f"node {number} cannot restart while another program has one of its ports")

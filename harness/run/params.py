@@ -43,6 +43,9 @@ MAX_DURATION_S = 3600.0
 MAX_NODES = 9
 """Links grow with the square of the nodes: nine nodes are 72 peer links, each with its own listener."""
 
+SYSTEM_FILES = (".py", ".toml")
+"""The endings with which ``--system`` is a path: an adapter, and the description of a service."""
+
 DEFAULT_CLIENTS = 8
 DEFAULT_CHATS = 4
 DEFAULT_RATE = 25.0
@@ -158,7 +161,7 @@ class RunParams(BaseModel):
     @property
     def user_file(self) -> str:
         """The path of the user's adapter or plug-in, or ""."""
-        return self.system_name if self.system_name.endswith(".py") else ""
+        return self.system_name if self.system_name.endswith(SYSTEM_FILES) else ""
 
     def saved(self) -> dict[str, Any]:
         """Return the fields for params.json, with paths that hold in another checkout."""

@@ -37,7 +37,6 @@ import trio
 from harness import report as reports
 from harness.cluster import log_timestamps
 from harness.cluster.fault_interface import FaultUnsupported, NodeFailed
-from harness.cluster.network.ports import is_free
 from harness.cluster.node import CRASH_POLL_S, NodeState, SupervisedCluster, SupervisedNode
 from harness.cluster.traced_disk import TracedDisk
 from harness.faults.adapter_fault import AdapterFamily
@@ -363,8 +362,7 @@ class Run(ABC, Generic[C]):
         is_failed_start = all(isinstance(leaf, NodeFailed | SetUpFailed) for leaf in leaf_exceptions(error))
         if not is_failed_start or self.recorder.tallies:
             return False
-        crashed = [node_id for node_id, node in cluster.nodes.items() if node.crashed]
-        return any(not is_free(port, host) for node_id in crashed for host, port in cluster.listen_addresses(node_id))
+        return any(cluster.has_taken_port(node_id) for node_id, node in cluster.nodes.items() if node.crashed)
 
     async def _start_and_run(self, cluster: C) -> None:
         async with trio.open_nursery() as links:

@@ -21,7 +21,7 @@ import trio
 
 from harness.randomness import substream
 from harness.run.checked_workload import CheckedWorkload
-from harness.run.params import RUNS, RunParams, SystemParams
+from harness.run.params import RUNS, SYSTEM_FILES, RunParams, SystemParams
 from harness.run.recorded_calls import PROGRESS_TIMEOUT_S, RETRY_PAUSE_S, Completion
 from harness.run.recorder import Tally
 from harness.run.verdict import Findings
@@ -78,7 +78,7 @@ def format_successes(tallies: Mapping[str, Tally]) -> str:
 def next_command(params: SystemParams, system: System, root: Path) -> str:
     """Return the shortest command that tests the same system with the default faults."""
     adapter = portable(params.adapter, params.workdir)
-    if adapter.endswith(".py"):
+    if adapter.endswith(SYSTEM_FILES):
         adapter = os.path.join(os.curdir, adapter)
     parts = ["telegraft", "harness", "run", "--system", adapter]
     if params.model != system.models[0]:

@@ -45,6 +45,7 @@ OF_CLASS = {
     "option_ranges": DICTIONARY,
     "campaign_option_ranges": DICTIONARY,
     "fault_s": Form("(shortest, longest) in seconds", _is_range),
+    "own_network": Form("True or False", lambda value: value in (True, False)),
     "has_leader": Form("True or False", lambda value: value in (True, False)),
     "max_value_bytes": Form("a number of bytes", lambda value: isinstance(value, int) and value >= 0),
     "operation_timeout_s": Form(

@@ -15,6 +15,7 @@ from typing import Annotated, TypeVar
 
 import msgspec
 
+from harness.run.params import SYSTEM_FILES
 from impl.cli.portable_paths import portable
 from impl.runtime.config import ConfigError, read_toml
 
@@ -128,7 +129,7 @@ def load_catalog(path: Path) -> Catalog:
             shlex.split(control.flags)
         except ValueError as error:
             raise ConfigError(f"{path}: the flags of {name} cannot be split: {error}") from None
-        if bug.system.endswith(".py"):
+        if bug.system.endswith(SYSTEM_FILES):
             adapter = path.parent / bug.system
             if not adapter.is_file():
                 raise ConfigError(f"{path}: {adapter} does not exist; `system` of {name} is relative to this file")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable
+from contextlib import ExitStack
 from functools import partial, update_wrapper
 from itertools import cycle
 from pathlib import Path
@@ -43,6 +44,7 @@ async def prepare(
     avoid_tracer: bool = False,
     traces: Path | None = None,
     dedicated_proxies: bool = False,
+    resources: ExitStack | None = None,
 ) -> SystemCluster:
     """Create a cluster in ``directory``/nodes and open its links, without starting it.
 
@@ -54,13 +56,22 @@ async def prepare(
 
     ``dedicated_proxies`` gives each link its own address (``Site.peer_proxies``), which works on every platform. It
     suits systems that have one client port and one peer port, and take a separate peer list on each node.
+
+    With ``System.own_network``, closing ``resources`` removes the network and the unpacked image.
     """
     home = (directory / "nodes").resolve()
     home.mkdir(parents=True, exist_ok=True)
     for_clocks = await trio.to_thread.run_sync(SteppedClock.compile_library, home) if step_clocks else None
     sites = _create_sites(system, home, nodes, traces)
     made: dict[int, SupervisedNode] = {}
-    if dedicated_proxies:
+    network = None
+    links: Links
+    if system.own_network:
+        from harness.systems.own_network import OwnNetwork  # only Linux has what it imports
+
+        network = OwnNetwork(system, home, resources or ExitStack())
+        links = await network.open(sites)
+    elif dedicated_proxies:
         links = await _open_dedicated_proxies(sites, *system.ports)
     else:
         links = SharedProxies(sites, lambda number: made[number].root_pids, system.udp_ports)
@@ -92,7 +103,9 @@ async def prepare(
             node.traced_disk = TracedDisk(settings)
             node.traced_disk.kills_cut_power = lose_unsynced
         node.clock = None if for_clocks is None else SteppedClock(clock_file, for_clocks, node.all_pids)
-    return SystemCluster(made, links, sites)
+        if network is not None:
+            node.machine = network.machine(site, node.clock.files if node.clock else ())
+    return SystemCluster(made, links, sites if network is None else network.direct_sites)
 
 
 def _create_sites(system: System, home: Path, nodes: int, traces: Path | None) -> dict[int, Site]:

@@ -22,6 +22,7 @@ from harness.cluster.network.direct_stream import DirectStream, connect
 class Response(NamedTuple):
     status: int
     message: bytes  # with its head
+    has_length: bool = True  # if not, it ended with its connection, and may be incomplete
 
     @property
     def headers(self) -> dict[str, str]:
@@ -99,7 +100,14 @@ async def _exchange(stream: DirectStream, request: bytes, deadline: float) -> Re
             message = b""
             while chunk := await stream.receive_some():
                 message += chunk
-                if length := http1.message_length(message):
+                try:
+                    length = http1.message_length(message)
+                except http1.InvalidHttp:
+                    if not http1.ends_connection(message):
+                        raise
+                    message += b"".join([rest async for rest in stream])
+                    return Response(http1.response_status(message), message, has_length=False)
+                if length:
                     return Response(http1.response_status(message), message[:length])
         except trio.BrokenResourceError as error:
             raise httpx2.ReadError(str(error)) from error

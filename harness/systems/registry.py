@@ -23,7 +23,15 @@ from harness.run.adapter_error import MODULE, AdapterError, call_method, is_inte
 from harness.run.built_in_workloads import WORKLOADS
 from harness.run.checker_process import load_model
 from harness.run.options import describe_invalid_part
-from harness.run.params import DEFAULT_FAULTS, OPTIONAL_FAULTS, SYSTEM_FAULTS, Checker, RunParams, SystemParams
+from harness.run.params import (
+    DEFAULT_FAULTS,
+    OPTIONAL_FAULTS,
+    SYSTEM_FAULTS,
+    SYSTEM_FILES,
+    Checker,
+    RunParams,
+    SystemParams,
+)
 from harness.run.workload import Workload
 from harness.shape import Shape
 from harness.systems import attributes
@@ -92,10 +100,12 @@ def load(system: str) -> type[System]:
     """Return the adapter class for a name or a file path. Raises ``SystemUnusable``."""
     if system.endswith(".py"):
         return _from_file(Path(system))
+    if system.endswith(".toml"):
+        return _from_description(Path(system))
     point = _entry_points().get(system)
     if point is None:
         raise SystemUnusable(
-            f"unknown system {system!r}; expected one of {', '.join(names())}, or the path of an adapter (.py)"
+            f"unknown system {system!r}; expected one of {', '.join(names())}, or the path of a .toml or .py file"
         )
     with _reporting_errors(f"cannot load the adapter {point.value} of {system}"):
         found = point.load()
@@ -110,9 +120,23 @@ def create(system: str, model: str = "", chosen: Mapping[str, str] | None = None
     with _reporting_errors(f"the adapter of {display_name(system)} failed"):
         instance = adapter(model, chosen)
         problem = attributes.describe_wrong_attribute(instance, attributes.OF_INSTANCE) or call_method(instance.missing)
+    if not problem and adapter.own_network:
+        from harness.cluster.machines.private_network import describe_obstacle
+
+        problem = describe_obstacle()
     if problem:
         raise SystemUnusable(str(problem))
     return instance
+
+
+def _from_description(path: Path) -> type[System]:
+    from harness.systems.service.adapter import adapter_for
+    from impl.runtime.config import ConfigError
+
+    try:
+        return adapter_for(path)
+    except ConfigError as error:
+        raise SystemUnusable(str(error)) from error
 
 
 def _from_file(path: Path) -> type[System]:
@@ -136,8 +160,8 @@ def _from_file(path: Path) -> type[System]:
 
 
 def display_name(system: str) -> str:
-    """Return the name to show for a system: the file's stem if ``system`` is a .py path, else ``system`` itself."""
-    return Path(system).stem if system.endswith(".py") else system
+    """Return the name to show for a system: the file's stem if ``system`` is a path, else ``system`` itself."""
+    return Path(system).stem if system.endswith(SYSTEM_FILES) else system
 
 
 def params_for(
@@ -156,7 +180,7 @@ def params_for(
     """
     if sys.platform != "linux":
         raise SystemUnusable("--system requires Linux, to attribute connections to processes")
-    if system.endswith(".py"):
+    if system.endswith(SYSTEM_FILES):
         path = Path(system).resolve()
         if not path.is_file():
             raise SystemUnusable(f"{system} does not exist")

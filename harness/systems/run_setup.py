@@ -120,3 +120,20 @@ def run_class(params: RunParams) -> type[Run[Any]]:
     runs = load(params.system_name).capabilities.runs
     run: type[Run[Any]] = resolve_name(runs.get(params.kind, "harness.systems.system_run:SystemRun"))
     return run
+
+
+def enter_network(params: RunParams) -> None:
+    """If the nodes have networks of their own, move this process out of the host's. Raises ``SystemUnusable``.
+
+    Call this before the run starts any thread.
+    """
+    if not isinstance(params, SystemParams) or not load(params.adapter).own_network:
+        return
+    from harness.cluster.machines.private_network import describe_obstacle, leave_host_network
+
+    if obstacle := describe_obstacle():
+        raise SystemUnusable(obstacle)
+    try:
+        leave_host_network()
+    except OSError as error:
+        raise SystemUnusable(f"the harness cannot enter the nodes' network: {error}") from error

@@ -79,17 +79,6 @@ class SharedProxies(Links):
         self.bypasses: set[Bypass] = set()
         """Traffic that was seen outside all links."""
 
-    @property
-    def has_blocked_peer_traffic(self) -> bool:
-        """Whether a partition has blocked any traffic between nodes."""
-        counts = (link.statistics() for _, link in self.between_nodes())
-        return any(count.chunks_held or count.connections_held or count.datagrams_dropped for count in counts)
-
-    @property
-    def has_client_traffic(self) -> bool:
-        """Whether any client has sent anything through a proxy."""
-        return self.has_carried(clients=True)
-
     async def open(self) -> None:
         """Listen for datagrams."""
         for node, site in self._sites.items():

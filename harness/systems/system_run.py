@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from functools import cached_property, partial
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 
 import msgspec
 import trio
@@ -161,17 +161,24 @@ class SystemRun(Run[SystemCluster]):
             system.value_bytes = self.params.shape.value_bytes
         return system
 
+    @cached_property
+    def _cluster_resources(self) -> ExitStack:
+        return self.resources.enter_context(ExitStack())
+
     async def prepare_cluster(self) -> SystemCluster:
         self._version = str(call_method(self.system.version) or "")  # here, an error still leads to a verdict
         self._has_disk_faults = self.system.capabilities.disk_faults
         if self.cluster is None:  # the adapter has been loaded by now, and has set up its loggers
             self.resources.enter_context(logging_to(self.folder.client_log))
         else:  # a port was taken, and the files of that attempt may hold its addresses
+            self._cluster_resources.close()
             (self.folder.path / "nodes").rename(self.folder.path / "nodes-first-attempt")
             for site in self.cluster.sites.values():
                 if site.trace is not None:
                     site.trace.unlink(missing_ok=True)
-        return await prepare(self.system, self.folder.path, self.params.nodes, **self.cluster_options)
+        return await prepare(
+            self.system, self.folder.path, self.params.nodes, resources=self._cluster_resources, **self.cluster_options
+        )
 
     def create_observer(self, cluster: SystemCluster) -> StatusObserver:
         return SystemObserver(cluster, self.system, self)
@@ -184,7 +191,7 @@ class SystemRun(Run[SystemCluster]):
             cluster.nodes[number],
             cluster.listen_addresses(number),
             with_udp=bool(self.system.udp_ports),
-            own_network=getattr(self.system, "own_network", False),
+            own_network=self.system.own_network,
         )
 
     def _node_changed(self, node: SupervisedNode, state: NodeState) -> None:
@@ -425,9 +432,9 @@ class SystemRun(Run[SystemCluster]):
 
     def _bypass_problems(self, cluster: SystemCluster, findings: Findings) -> Iterator[str]:
         """Describe the traffic that bypassed the proxies."""
-        links = cast("SharedProxies", cluster.links)
+        links = cluster.links
         advice = "Configure each node with its peers' `advertise` ports, and never publish the `bind` ports"
-        named = self._bypasses(cluster, links)
+        named = self._bypasses(cluster, links) if isinstance(links, SharedProxies) else []
         if named:
             more = f" and {len(named) - BYPASSES_SHOWN} more" if len(named) > BYPASSES_SHOWN else ""
             yield (
@@ -436,12 +443,15 @@ class SystemRun(Run[SystemCluster]):
                 f"`udp_ports` can be cut. {advice}. List a port that carries no data in `ports` and in `uncut`"
             )
         elif findings.faults.get("partition") and self.params.nodes > 1 and not links.has_blocked_peer_traffic:
-            yield f"no partition blocked any traffic, so the nodes bypass the proxies. {advice}"
+            if self.system.own_network:
+                yield "no partition blocked any traffic. Check that the nodes form a cluster, and share no files"
+            else:
+                yield f"no partition blocked any traffic, so the nodes bypass the proxies. {advice}"
 
         if any(tally.ok for tally in findings.operations.values()) and not links.has_client_traffic:
             yield (
                 "clients bypassed the proxies, so client-link faults did not affect them. Make `connect` use the "
-                "ports in `advertise`"
+                "ports in `advertise`, at `advertise_host`"
             )
 
     def verdict_extras(self) -> dict[str, Any]:

@@ -397,6 +397,12 @@ def decode_text(content: bytes) -> str:
 
 def read_toml(path: Path, flag: str) -> dict[str, Any]:
     """Parse the TOML file that ``flag`` names. Raises ``ConfigError``."""
+    _, content = read_toml_text(path, flag)
+    return content
+
+
+def read_toml_text(path: Path, flag: str) -> tuple[str, dict[str, Any]]:
+    """Like ``read_toml``, but return the file's text before its content."""
     try:
         with path.open("rb") as file:
             content = file.read(MAX_FILE_BYTES + 1)
@@ -406,7 +412,7 @@ def read_toml(path: Path, flag: str) -> dict[str, Any]:
         raise ConfigError(f"{path}: larger than {MAX_FILE_BYTES:,} bytes: pass a TOML file with {flag}")
     try:
         text = decode_text(content)
-        return tomllib.loads(text)
+        return text, tomllib.loads(text)
     except UnicodeDecodeError as error:
         line = content.count(b"\n", 0, error.start) + 1
         raise ConfigError(f"{path}: line {line} is not valid {error.encoding}: save the file as UTF-8") from error

@@ -24,7 +24,7 @@ from harness.cluster.reaper import adopt_orphans, kill_descendants
 from harness.run.display import PlainLines
 from harness.run.params import RunParams
 from harness.run.runner import run
-from harness.systems.run_setup import run_class
+from harness.systems.run_setup import enter_network, run_class
 
 TIMEOUT_S = 900.0
 TIMEOUT_PER_DURATION = 60
@@ -90,6 +90,7 @@ def _supervise(plan: RunPlan, caller: Connection) -> RunOutcome | NoResult:
 def _execute(plan: RunPlan) -> RunOutcome | NoResult:
     started = time.monotonic()
     display = PlainLines(Console(quiet=True))
+    enter_network(plan.params)
     result = trio.run(partial(run, plan.params, plan.out, display, run_class(plan.params), report=plan.report))
     if result.interrupted and result.record["verdict"] != "invalid":
         return NoResult(f"after {time.monotonic() - started:.0f} s, {result.record['reason']}")

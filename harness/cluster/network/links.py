@@ -69,6 +69,17 @@ class Links:
         links = self.from_clients(ports) if clients else self.between_nodes(ports)
         return any(link.statistics().forward_bytes for _, link in links)
 
+    @property
+    def has_blocked_peer_traffic(self) -> bool:
+        """Whether a partition has blocked any traffic between nodes."""
+        counts = (link.statistics() for _, link in self.between_nodes())
+        return any(count.chunks_held or count.connections_held or count.datagrams_dropped for count in counts)
+
+    @property
+    def has_client_traffic(self) -> bool:
+        """Whether any client has sent anything through a link."""
+        return self.has_carried(clients=True)
+
     async def open(self) -> None:
         """Bind each link to a free port."""
         for route, link in self.routes.items():

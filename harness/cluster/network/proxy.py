@@ -150,9 +150,10 @@ class Link:
         self.wires: dict[Direction, Wire] = {}  # for both directions or none; open connections keep theirs
         self.interceptor: Interceptor | None = None  # answers some requests in place of the target
         self.valves = {direction: Valve() for direction in BOTH}
+        self.on_reset: Callable[[], None] = lambda: None  # resets the connections that a forwarder carries instead
         self._connections: set[Connection] = set()
         self._listeners: list[trio.SocketListener] = []
-        self._counts = LinkStatistics()
+        self.counts = LinkStatistics()
 
     async def open(self, address: Address = ("127.0.0.1", 0)) -> Address:
         """Bind to ``address``, by default a free loopback port, and return the bound address."""
@@ -180,40 +181,41 @@ class Link:
     def reset_connections(self) -> None:
         for connection in self._connections:
             connection.abort()
+        self.on_reset()
 
     def statistics(self) -> LinkStatistics:
-        return replace(self._counts, connections_open=len(self._connections))
+        return replace(self.counts, connections_open=len(self._connections))
 
     def admit_datagram(self, direction: Direction, size: int) -> bool:
-        """Count a datagram (see ``datagram_proxy``), and return whether it may pass."""
+        """Count a datagram, and return whether it may pass."""
         is_open = self.valves[direction].is_open
         if is_open:
-            self._count_bytes(direction, size)
+            self.count_bytes(direction, size)
         else:
-            self._counts.datagrams_dropped += 1
+            self.counts.datagrams_dropped += 1
         return is_open
 
-    def _count_bytes(self, direction: Direction, size: int) -> None:
+    def count_bytes(self, direction: Direction, size: int) -> None:
         if direction is Direction.FORWARD:
-            self._counts.forward_bytes += size
+            self.counts.forward_bytes += size
         else:
-            self._counts.backward_bytes += size
+            self.counts.backward_bytes += size
 
     async def handle_connection(self, near: trio.abc.HalfCloseableStream) -> None:
         """Forward a connection until both directions end. Peer errors are not raised."""
         if len(self._connections) >= MAX_CONNECTIONS:
-            self._counts.connections_refused += 1
+            self.counts.connections_refused += 1
             await close_with_reset(near)
             return
         connection = Connection(DirectStream(near) if isinstance(near, trio.SocketStream) else near)
         self._connections.add(connection)
-        self._counts.connections_accepted += 1
+        self.counts.connections_accepted += 1
         try:
             with connection.scope:
                 await self._connect_and_pump(connection)
         finally:
             self._connections.discard(connection)
-            self._counts.connections_reset += connection.reset
+            self.counts.connections_reset += connection.reset
             with trio.CancelScope(shield=True):  # never blocks; cancellation would leak the second stream
                 for stream in filter(None, (connection.near, connection.far)):
                     if connection.reset:
@@ -233,7 +235,7 @@ class Link:
         if self.wires:  # TCP's handshake
             await trio.sleep(self.wires[Direction.FORWARD].distance.round_trip_s)
         if any(valve.holders for valve in self.valves.values()):
-            self._counts.connections_held += 1
+            self.counts.connections_held += 1
         while closed := [valve for valve in self.valves.values() if not valve.is_open]:
             await closed[0].wait_open()
 
@@ -286,7 +288,7 @@ class Link:
             while True:
                 chunk = await receive()
                 if valve.holders:
-                    self._counts.chunks_held += 1
+                    self.counts.chunks_held += 1
                     await valve.wait_open()
                 if self.delay_s:
                     await trio.sleep(self.delay_s)
@@ -294,7 +296,7 @@ class Link:
                     await sink.send_eof()
                     return
                 await sink.send_all(chunk)
-                self._count_bytes(direction, len(chunk))
+                self.count_bytes(direction, len(chunk))
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError):
             connection.abort()  # busy: a pipelining client caused two concurrent sends
 

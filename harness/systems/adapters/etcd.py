@@ -21,7 +21,7 @@ import trio
 from harness.faults.adapter_fault import AdapterFault
 from harness.systems.adapters import executables
 from harness.systems.http_pool import HttpPool
-from harness.systems.system import HOST, Site, System
+from harness.systems.system import Site, System
 
 REQUEST_TIMEOUT_S = 2.0
 STATUS_TIMEOUT_S = 0.5
@@ -117,16 +117,18 @@ class Etcd(System):
     max_value_bytes = 16 * 1024  # etcd keeps every revision, within a quota of 2 GiB
 
     def commands(self, site: Site) -> Sequence[Sequence[str]]:
-        group = ",".join(f"n{node}={_url(other.advertise['peer'])}" for node, other in site.sites.items())
+        group = ",".join(
+            f"n{node}={_url(other.advertise_host, other.advertise['peer'])}" for node, other in site.sites.items()
+        )
         options = {
             "name": f"n{site.node}",
             "data-dir": str(site.directory / "data"),
             "initial-cluster": group,
             "initial-cluster-state": "existing" if (site.directory / JOINED).exists() else "new",
-            "listen-peer-urls": _url(site.bind["peer"]),
-            "initial-advertise-peer-urls": _url(site.advertise["peer"]),
-            "listen-client-urls": _url(site.bind["client"]),
-            "advertise-client-urls": _url(site.advertise["client"]),
+            "listen-peer-urls": _url(site.bind_host, site.bind["peer"]),
+            "initial-advertise-peer-urls": _url(site.advertise_host, site.advertise["peer"]),
+            "listen-client-urls": _url(site.bind_host, site.bind["client"]),
+            "advertise-client-urls": _url(site.advertise_host, site.advertise["client"]),
         }
         options |= {name: self.chosen[name] for name in TUNING_FLAGS if name in self.chosen}
         return [[executables.find("etcd"), *(f"--{name}={value}" for name, value in options.items())]]
@@ -150,13 +152,13 @@ class Etcd(System):
             for node, site in sites.items():
                 with suppress(httpx2.HTTPError):
                     status = await _call(
-                        pool, _url(site.bind["client"]), "/v3/maintenance/status", {}, STATUS_TIMEOUT_S
+                        pool, _url(site.bind_host, site.bind["client"]), "/v3/maintenance/status", {}, STATUS_TIMEOUT_S
                     )
                     found[node] = {"leader": "0"} | status
         return found
 
     async def connect(self, site: Site) -> httpx2.AsyncClient:
-        gateway = Gateway(_url(site.advertise["client"]))
+        gateway = Gateway(_url(site.advertise_host, site.advertise["client"]))
         try:
             await _call(gateway.pool, gateway.url, "/version")  # opens the connection that the requests then use
         except BaseException:
@@ -238,8 +240,8 @@ class Etcd(System):
         return executables.version(executables.find("etcd"), "--version")
 
 
-def _url(port: int) -> str:
-    return f"http://{HOST}:{port}"
+def _url(host: str, port: int) -> str:
+    return f"http://{host}:{port}"
 
 
 async def _call(pool: HttpPool, url: str, path: str, body: object = None, timeout_s: float = REQUEST_TIMEOUT_S) -> Any:
@@ -259,12 +261,12 @@ async def _call(pool: HttpPool, url: str, path: str, body: object = None, timeou
 async def _administer(site: Site, method: str, timeout_s: float = REQUEST_TIMEOUT_S, **body: Any) -> Any:
     """Send a request directly to the node, and return the response."""
     with closing(HttpPool()) as pool:
-        return await _call(pool, _url(site.bind["client"]), f"/v3/{method}", body, timeout_s)
+        return await _call(pool, _url(site.bind_host, site.bind["client"]), f"/v3/{method}", body, timeout_s)
 
 
 async def _set_membership(site: Site, *, is_member: bool) -> bool:
     """Add or remove the node through the other nodes. Return False if there was nothing to change."""
-    url = _url(site.advertise["peer"])
+    url = _url(site.advertise_host, site.advertise["peer"])
     has_differed = False
     others = cycle(other for other in site.sites.values() if other is not site)
     deadline_s = trio.current_time() + RECONFIGURATION_S

@@ -1,0 +1,46 @@
+"""What a node keeps through its restarts, if it has a network of its own."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from functools import cached_property
+
+from harness.cluster.fault_interface import NodeFailed
+from harness.cluster.machines import namespaces
+from harness.cluster.machines.image import ImageError
+from harness.cluster.machines.namespaces import Namespace
+from harness.cluster.machines.node_root import NodeRoot
+
+
+@dataclass
+class Machine:
+    host_name: str
+    network: int  # a descriptor of its network namespace
+    install: Callable[[], NodeRoot]  # sets up the files for a first start
+    variables: Mapping[str, str] = field(default_factory=dict)
+    explain: Callable[[str], str] = lambda log_tail: ""
+
+    @cached_property
+    def root(self) -> NodeRoot:
+        return self.install()
+
+    def prepare(self, host_environment: Mapping[str, str]) -> dict[str, str]:
+        """Set up the files unless that is done, and return the node's environment. Raises ``NodeFailed``."""
+        try:
+            inherited = self.root.environment or host_environment
+        except ImageError as error:
+            raise NodeFailed(f"{self.host_name}: {error}") from error
+        return {**inherited, "HOSTNAME": self.host_name, **self.variables}
+
+    def enter(self) -> None:
+        """Move a newly forked process to this machine."""
+        namespaces.join(self.network)
+        namespaces.unshare(Namespace.HOST_NAME | Namespace.IPC)
+        socket.sethostname(self.host_name)
+        self.root.enter()
+
+    def advice(self, log_tail: str) -> str:
+        """Return what to do about the error with which the node has exited, or ""."""
+        return self.root.advice(log_tail) or self.explain(log_tail)

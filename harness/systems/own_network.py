@@ -1,0 +1,100 @@
+"""Builds the sites, the links and the machines of a system whose nodes each have a network of their own."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from dataclasses import replace
+from itertools import count
+from pathlib import Path
+
+import trio
+
+from harness.cluster.fault_interface import NodeFailed
+from harness.cluster.machines.image import Image, ImageError, unpack
+from harness.cluster.machines.machine import Machine
+from harness.cluster.machines.node_root import NodeRoot, remove_tree
+from harness.cluster.machines.private_network import create_interface, new_network, publish_host_names
+from harness.cluster.network.forwarder import Forwarder
+from harness.cluster.network.links import CLIENTS
+from harness.cluster.network.packets import MAX_PACKET_BYTES, NETMASK, address_of
+from harness.systems.service.adapter import DescribedService
+from harness.systems.system import Site, System
+
+FIRST_PORT = 17_001
+"""Of the ports that an adapter names. They stay below the ephemeral ones, and away from well-known defaults."""
+
+
+class OwnNetwork:
+    """``home`` is the folder of the nodes. Closing ``resources`` removes the network and the unpacked image."""
+
+    def __init__(self, system: System, home: Path, resources: ExitStack) -> None:
+        self._system = system
+        self._home = home
+        self._resources = resources
+        self._scratch = home / "machines"
+        self._networks: dict[int, int] = {}
+        self._image: Image | None = None
+
+        self.direct_sites: dict[int, Site] = {}
+        """The sites as the harness sees them. As with proxies, ``bind_host`` leads past all link faults."""
+
+        self._ports = dict(zip(system.ports, count(FIRST_PORT)))
+        if isinstance(system, DescribedService):
+            self._ports = dict.fromkeys(system.ports, system.description.port)
+            resources.callback(system.stop_clients)
+
+    async def open(self, sites: Mapping[int, Site]) -> Forwarder:
+        """Give the sites their addresses, and connect them. Raises ``NodeFailed``."""
+        for number, site in sites.items():
+            site.host_name = f"node{number}"
+            site.bind_host = site.advertise_host = address_of(number)
+            site.bind = site.advertise = self._ports
+            direct_host = address_of(number, direct=True)
+            self.direct_sites[number] = replace(site, bind_host=direct_host, sites=self.direct_sites)
+        publish_host_names({site.host_name: site.advertise_host for site in sites.values()}, self._home / "hosts")
+
+        self._scratch.mkdir()
+        self._resources.callback(remove_tree, self._scratch)
+        if isinstance(self._system, DescribedService) and self._system.image:
+            try:
+                self._image = await trio.to_thread.run_sync(unpack, self._system.image, self._scratch / "image")
+            except ImageError as error:
+                raise NodeFailed(str(error)) from error
+
+        devices = {CLIENTS: self._create_interface(CLIENTS)}
+        for number in sites:
+            with new_network() as self._networks[number]:
+                self._resources.callback(os.close, self._networks[number])
+                devices[number] = self._create_interface(number)
+        return Forwarder(devices, self._ports)
+
+    def _create_interface(self, node: int) -> int:
+        device = create_interface(address_of(node), NETMASK, MAX_PACKET_BYTES)
+        self._resources.callback(os.close, device)
+        return device
+
+    def machine(self, site: Site, shared: Sequence[Path]) -> Machine:
+        """Return a node's machine, which sees the files ``shared`` even if it runs an image."""
+        system = self._system
+        machine = Machine(site.host_name, self._networks[site.node], lambda: self._install(site, shared))
+        if isinstance(system, DescribedService):
+            variables = system.description.environment
+            machine.variables = {name: system.expand(value, site) for name, value in variables.items()}
+            machine.explain = system.advice
+        return machine
+
+    def _install(self, site: Site, shared: Sequence[Path]) -> NodeRoot:
+        system = self._system
+        scratch = Path(tempfile.mkdtemp(prefix=f"{site.node}-", dir=self._scratch))
+        if not isinstance(system, DescribedService):
+            return NodeRoot(site.directory, scratch, image=None, volumes=(), user="", shared=shared)
+
+        service = system.description
+        volumes = [*service.volumes, *(self._image.config.volumes if self._image else ())]
+        root = NodeRoot(site.directory, scratch, image=self._image, volumes=volumes, user=service.user, shared=shared)
+        for path, text in service.files.items():
+            root.write_file(system.expand(path, site), system.expand(text, site))
+        return root

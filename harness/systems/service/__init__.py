@@ -1,0 +1,1 @@
+"""Tests a service that a TOML file describes, without an adapter in Python."""

@@ -1,0 +1,151 @@
+"""Executes operations through a user's program, which answers each line of JSON with one line.
+
+A program may take seconds to start, so it outlives errors and timeouts. It never has two requests at once: a late
+answer is read and discarded before the next request, so it cannot be taken for that one's.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import subprocess
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import trio
+
+from harness.cluster.process_tree import ProcessTree
+from harness.run.adapter_error import AdapterError
+from harness.systems.service.replies import UnknownOutcome
+from harness.systems.system import NotDone
+from impl.runtime.supervisor import Process
+
+MAX_LINE_BYTES = 16 * 1024 * 1024
+
+QUOTED_CHARS = 120
+
+ONE_LINE = 'Write one line such as {"type": "ok", "value": 1} for each request, and all other output to stderr'
+
+
+class ProgramSettings(NamedTuple):
+    command: Sequence[str]
+    directory: Path
+    environment: Mapping[str, str]
+    log: Path  # for its stderr
+    first_answer_s: float  # after this time without an answer, the program is replaced
+    answer_s: float  # the same, once it has answered
+
+
+class ClientProgram:
+    """A client of one node."""
+
+    def __init__(self, settings: ProgramSettings, host: str) -> None:
+        self.host = host
+        self._settings = settings
+        self._tree: ProcessTree | None = None
+        self._requests: trio.lowlevel.FdStream
+        self._answers: trio.lowlevel.FdStream
+        self._received = bytearray()
+        self._has_answered = False
+        self._due_s: float | None = None  # set while an answer is outstanding
+
+    async def prepare(self) -> None:
+        """Wait until the program can take a request. Start or replace it if necessary."""
+        if self._due_s is not None:
+            with trio.move_on_at(self._due_s), suppress(UnknownOutcome):
+                await self._receive()
+        if self._due_s is not None or self._tree is None or self._tree.process.poll() is not None:
+            self.close()
+            self._start()
+
+    async def ask(self, f: str, key: str | None, value: Any) -> Any:
+        with suppress(BlockingIOError):
+            self._received += os.read(self._answers.fileno(), QUOTED_CHARS)
+        if self._received.strip():
+            raise AdapterError(f"the client wrote {_quoted(self._received)} without a request. {ONE_LINE}")
+
+        limit_s = self._settings.answer_s if self._has_answered else self._settings.first_answer_s
+        self._due_s = trio.current_time() + limit_s
+        with suppress(trio.BrokenResourceError):  # it has exited, which the answer will show
+            await self._requests.send_all(json.dumps({"f": f, "key": key, "value": value}).encode() + b"\n")
+
+        answer = await self._receive()
+        if answer["type"] == "ok":
+            return answer.get("value")
+        error = NotDone if answer["type"] == "fail" else UnknownOutcome
+        raise error(str(answer.get("error") or f"the client answered {json.dumps(answer)}"))
+
+    async def _receive(self) -> dict[str, Any]:
+        while not (line := (await self._receive_line()).strip()):
+            pass
+
+        answer = None
+        with suppress(ValueError, RecursionError):
+            answer = json.loads(line)
+        if not isinstance(answer, dict) or "type" not in answer:
+            raise AdapterError(f"the client wrote {_quoted(line)}. {ONE_LINE}")
+
+        self._due_s = None
+        self._has_answered = True
+        return answer
+
+    async def _receive_line(self) -> bytearray:
+        searched = 0
+        while self._received.find(b"\n", searched) < 0:
+            searched = len(self._received)
+            if searched > MAX_LINE_BYTES:
+                raise AdapterError(f"the client wrote a line of more than {MAX_LINE_BYTES:,} bytes")
+            chunk = await self._answers.receive_some()
+            if not chunk:
+                raise UnknownOutcome(f"the client exited without an answer; see {self._settings.log}")
+            self._received += chunk
+
+        line, _, self._received = self._received.partition(b"\n")
+        return line
+
+    def _start(self) -> None:
+        settings = self._settings
+        their_input, requests = os.pipe()
+        answers, their_output = os.pipe()
+        self._requests = trio.lowlevel.FdStream(requests)
+        self._answers = trio.lowlevel.FdStream(answers)
+        self._received = bytearray()
+        self._has_answered = False
+
+        def spawn(before_exec: Callable[[], None]) -> Process:
+            with settings.log.open("ab") as log:
+                return subprocess.Popen(
+                    settings.command,
+                    cwd=settings.directory,
+                    env=settings.environment,
+                    stdin=their_input,
+                    stdout=their_output,
+                    stderr=log,
+                    process_group=0,
+                    preexec_fn=before_exec,
+                )
+
+        try:
+            self._tree = ProcessTree.start(spawn, with_reaper=True)
+        except OSError as error:
+            raise AdapterError(f"the client {settings.command[0]} cannot be started: {error}") from error
+        finally:
+            os.close(their_input)
+            os.close(their_output)
+
+    def close(self) -> None:
+        """Kill the program, and all that it has started."""
+        self._due_s = None
+        if self._tree is not None:
+            self._tree.send_signal(signal.SIGKILL)
+            self._tree.process.wait()
+            self._tree = None
+            self._requests.close()
+            self._answers.close()
+
+
+def _quoted(output: bytearray) -> str:
+    return repr(output[:QUOTED_CHARS].decode(errors="replace").strip())

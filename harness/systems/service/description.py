@@ -1,0 +1,201 @@
+"""Reads the TOML file that describes a service. Each error names its line."""
+
+from __future__ import annotations
+
+import re
+import shlex
+import tomllib
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from difflib import get_close_matches
+from itertools import islice
+from pathlib import Path
+from string import Template
+from typing import Annotated, Any
+
+from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, ValidationError
+
+from harness.run.built_in_workloads import MIXES, WORKLOADS
+from harness.run.params import MAX_OPERATION_TIMEOUT_S
+from harness.systems.system import System
+from impl.runtime.config import ConfigError, read_toml_text
+
+HEALTHY = "healthy"
+LEADER = "leader"
+
+HTTP_OPERATIONS = sorted({HEALTHY, LEADER}.union(*(mix.operations for mix in MIXES.values())))
+
+REQUEST_VARIABLES = {
+    **dict.fromkeys((HEALTHY, LEADER), ()),
+    **dict.fromkeys(("read", "get", "dequeue"), ("key",)),
+    **dict.fromkeys(("write", "put", "add", "enqueue"), ("key", "value")),
+    "cas": ("key", "value", "old"),
+}
+"""By operation. A request that left one out would make a correct service look wrong."""
+
+MAX_OCCURRENCES = 50
+"""How many places with a key's name are examined to find its line."""
+
+Location = Sequence[str | int]
+
+
+def _split(command: object) -> object:
+    if isinstance(command, str):
+        return shlex.split(command.replace("\\\n", ""))
+    return [_as_text(word) for word in command] if isinstance(command, list) else command
+
+
+def _as_text(value: object) -> object:
+    return str(value).lower() if isinstance(value, int | float) else value
+
+
+def _matching(pattern: str, expected: str) -> AfterValidator:
+    def validate(text: str) -> str:
+        if not re.fullmatch(pattern, text):
+            raise ValueError(f"expected {expected}, not {text!r}")
+        return text
+
+    return AfterValidator(validate)
+
+
+Text = Annotated[str, BeforeValidator(_as_text), _matching(r"[^\0]*", "text without a null character")]
+Words = Annotated[list[Text], BeforeValidator(_split)]
+Seconds = Annotated[float, Field(gt=0, allow_inf_nan=False)]
+
+
+class _Table(BaseModel):
+    model_config = ConfigDict(extra="forbid", frozen=True)
+
+
+class HttpOperation(_Table):
+    request: Annotated[str, _matching(r"[A-Z]+ /[!-~]*", 'a method and a path, as in "GET /keys/$key"')]
+    reply: str = ""
+    equals: str | bool | int | None = None
+    null: list[int] = []
+    false: list[int] = []
+
+
+class Description(_Table):
+    """The content of the file. The manual explains each key."""
+
+    command: Words = []
+    environment: dict[Annotated[str, _matching(r"[^=\0]+", "the name of a variable")], Text] = {}
+    files: dict[Text, Text] = {}
+    volumes: list[Annotated[str, _matching(r"/[^\0]+", "an absolute path")]] = []
+    user: Text = ""
+    image: Text = ""
+    entrypoint: Words | None = None
+    peer: Text = "$name"
+    peer_separator: Text = ","
+
+    port: int = Field(ge=1, le=65_535)
+    model: str = System.models[0]
+    http: dict[str, HttpOperation] = {}
+    client: Words = []
+
+    # Attributes of ``System``.
+    has_leader: bool | None = None
+    keeps_startup_names: bool = System.keeps_startup_names
+    scratch_files: tuple[str, ...] = System.scratch_files
+    fault_s: tuple[Seconds, Seconds] = System.fault_s
+    operation_timeout_s: Seconds = Field(System.operation_timeout_s, le=MAX_OPERATION_TIMEOUT_S)
+    patience_s: Seconds = System.patience_s
+
+    def missing_requests(self, model: str) -> list[str]:
+        needed = [HEALTHY, *WORKLOADS[model].operations, *([LEADER] if self.has_leader else [])]
+        return [] if self.client else [name for name in needed if name not in self.http]
+
+
+def read_description(path: Path) -> Description:
+    """Raise ``ConfigError`` for the file's first mistake."""
+    text, content = read_toml_text(path, "--system")
+    mistake = next(_unknown_keys(content), None)
+    if mistake is None:
+        try:
+            description = Description.model_validate(content)
+        except ValidationError as invalid:
+            mistake = _wrong_value(invalid)
+        else:
+            mistake = next(_contradictions(description), None)
+            if mistake is None:
+                return description
+
+    location, message = mistake
+    line = _line_of(location, text)
+    raise ConfigError(f"{path}, line {line}: {message}" if line else f"{path}: {message}")
+
+
+def _unknown_keys(content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
+    for table in ("http", "environment", "files"):
+        for key in _keys(content, [table]):
+            if key in Description.model_fields and key not in content:
+                yield (table, key), f"`{key}` must come before [{table}], or it belongs to that table"
+
+    expected = {(): list(Description.model_fields), ("http",): HTTP_OPERATIONS}
+    expected |= {("http", name): list(HttpOperation.model_fields) for name in HTTP_OPERATIONS}
+    for location, known in expected.items():
+        for key in _keys(content, location):
+            if key not in known:
+                similar = get_close_matches(key, known, 1, 0.75)
+                advice = f"did you mean `{similar[0]}`?" if similar else f"expected any of {', '.join(known)}"
+                yield (*location, key), f"unknown key {key!r}; {advice}"
+
+
+def _wrong_value(invalid: ValidationError) -> tuple[Location, str]:
+    error = invalid.errors()[0]
+    name = ".".join(part for part in error["loc"] if isinstance(part, str))
+    reason = error["msg"].removeprefix("Value error, ").replace("tuple", "list")
+    if error["type"] == "model_type":
+        reason = 'expected a table, as in { request = "GET /keys/$key" }'
+    elif error["type"] == "missing":
+        reason = "a value is required"
+    return error["loc"], f"`{name}`: {reason[0].lower()}{reason[1:]}"
+
+
+def _contradictions(service: Description) -> Iterator[tuple[Location, str]]:
+    if not service.command and not service.image:
+        yield ["command"], "give a `command` or an `image`"
+    if bool(service.client) == bool(service.http):
+        yield ["client"], "give either a `client` program or an [http] table"
+    if service.fault_s[0] > service.fault_s[1]:
+        yield ["fault_s"], "`fault_s` must be [shortest, longest]"
+
+    if service.model not in WORKLOADS:
+        yield ["model"], f"unknown model {service.model!r}; expected one of {', '.join(WORKLOADS)}"
+    elif missing := service.missing_requests(service.model):
+        needed = f"{', '.join(missing)} in [http]" if set(missing) <= set(HTTP_OPERATIONS) else "a `client` program"
+        yield ["http"], f"the model {service.model} needs {needed}"
+
+    for name, operation in service.http.items():
+        request = Template(operation.request)
+        if not request.is_valid() or set(request.get_identifiers()) != set(REQUEST_VARIABLES[name]):
+            variables = " and ".join(f"${variable}" for variable in REQUEST_VARIABLES[name])
+            rule = f"must use {variables}, and no other variable" if variables else "has no variables"
+            yield ("http", name), f"the request for `{name}` {rule}. A request with a body needs a `client` program"
+        if REQUEST_VARIABLES[name] == ("key",):
+            if operation.false or operation.equals is not None:
+                yield ("http", name), f"`{name}` returns a value, so it takes neither `false` nor `equals`"
+        elif operation.null:
+            yield ("http", name), f"`null` is only for reads, not for `{name}`"
+
+
+def _keys(content: Any, table: Location) -> list[str]:
+    for part in table:
+        content = content.get(part) if isinstance(content, dict) else None
+    return list(content) if isinstance(content, dict) else []
+
+
+def _line_of(location: Location, text: str) -> int | None:
+    """Return the line of a key, or else that of its table.
+
+    The parser reports no positions. So each occurrence of the name is renamed in turn, until the table shows it.
+    """
+    if not location:
+        return None
+
+    *table, key = location
+    for match in islice(re.finditer(rf"{re.escape(str(key))}(?=['\"]?[ \t]*[=.\]])", text), MAX_OCCURRENCES):
+        with suppress(tomllib.TOMLDecodeError):
+            if f"{key}--" in _keys(tomllib.loads(f"{text[: match.end()]}--{text[match.end() :]}"), table):
+                return text.count("\n", 0, match.start()) + 1
+    return _line_of(table, text)

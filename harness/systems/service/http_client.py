@@ -1,0 +1,92 @@
+"""Executes operations with the requests of a file's ``[http]`` table."""
+
+from __future__ import annotations
+
+import json
+import math
+from collections.abc import Mapping
+from string import Template
+from typing import Any
+from urllib.parse import quote
+
+import httpx2
+
+from harness.systems.http_pool import HttpPool, Response
+from harness.systems.service.description import HEALTHY, LEADER, HttpOperation
+from harness.systems.service.replies import READS, UnknownOutcome, parsed
+from harness.systems.system import NotDone
+
+QUOTED_CHARS = 120
+
+
+class HttpClient:
+    """A client of one node. It follows no redirects."""
+
+    def __init__(self, operations: Mapping[str, HttpOperation], host: str, port: int) -> None:
+        self.host = host
+        self._operations = operations
+        self._url = f"http://{host}:{port}"
+        self._pool = HttpPool()
+
+    async def prepare(self) -> None:
+        """Do nothing: the pool connects when it must."""
+
+    async def ask(self, f: str, key: str | None, value: Any) -> Any:
+        operation = self._operations[f]
+        old, new = value if f == "cas" else (None, value)
+        variables = {name: quote(str(part), safe="") for name, part in (("key", key), ("old", old), ("value", new))}
+        method, path = Template(operation.request).substitute(variables).split()
+        body = None if method == "GET" else b""
+
+        try:
+            response = await self._pool.request(method, self._url, path, {}, body, deadline=math.inf)
+        except httpx2.ConnectError as error:
+            raise NotDone(str(error)) from error
+        except httpx2.TransportError as error:
+            raise UnknownOutcome(str(error)) from error
+        return interpret(f, operation, response)
+
+    def close(self) -> None:
+        self._pool.close()
+
+
+def interpret(f: str, operation: HttpOperation, response: Response) -> Any:
+    """Return the reply in a response. Raises ``NotDone`` or ``UnknownOutcome``."""
+    is_question = f in ("cas", HEALTHY, LEADER)
+    if response.status in operation.null:
+        return None
+    if response.status in operation.false:
+        if is_question:
+            return False
+        raise NotDone(f"status {response.status}")
+
+    text = response.body.decode(errors="replace").strip()
+    if not 200 <= response.status < 300:
+        raise UnknownOutcome(f"status {response.status} {text[:QUOTED_CHARS]}")
+    needs_body = f in READS or f == "cas" or operation.equals is not None
+    if needs_body and not text and not response.has_length:
+        raise UnknownOutcome("the response has no body and no Content-Length, so a crash may have cut it off")
+
+    reply = _field(text, operation.reply) if operation.reply else parsed(text)
+    if f in READS:
+        return reply
+
+    if operation.equals is not None:
+        is_true = parsed(reply) == parsed(operation.equals)
+    elif operation.reply and is_question:
+        return parsed(reply)
+    else:
+        is_true = reply is not False
+    if not is_true and not is_question:
+        raise UnknownOutcome(f"the response is {text[:QUOTED_CHARS]}")
+    return is_true
+
+
+def _field(text: str, path: str) -> Any:
+    try:
+        found = json.loads(text)
+        for name in path.split("."):
+            found = found[int(name) if isinstance(found, list) else name]
+    except (ValueError, LookupError, TypeError):
+        raise UnknownOutcome(f"the response has no `{path}`: {text[:QUOTED_CHARS]}") from None
+    return found

@@ -1,0 +1,39 @@
+"""Gives a service's replies the types that the models expect, since many stores return every value as text."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from harness.run.adapter_error import AdapterError
+from harness.systems.service.description import HEALTHY, LEADER
+
+READS = ("read", "get", "dequeue")
+
+
+class UnknownOutcome(ConnectionError):
+    """An operation may or may not have taken effect."""
+
+
+def parsed(value: Any) -> Any:
+    """Return what a text denotes in JSON. Anything else stays as it is, so that the checker sees a damaged value."""
+    try:
+        return json.loads(value, parse_constant=str) if isinstance(value, str) else value
+    except ValueError:
+        return value
+
+
+def typed_reply(model: str, f: str, reply: Any) -> Any:
+    """Raise ``AdapterError`` for a reply whose meaning would have to be guessed."""
+    if f in ("cas", HEALTHY, LEADER):
+        if not isinstance(reply, bool):
+            raise AdapterError(f"the reply to `{f}` must be true or false, not {json.dumps(reply)[:80]}")
+        return reply
+    if f == "get":
+        return "" if reply is None else reply
+    if f not in READS:
+        return reply if f == "txn" else None
+
+    if reply is None or reply == "":
+        return {"set": [], "eventual-set": [], "eventual-counter": 0}.get(model)
+    return list(map(parsed, reply)) if isinstance(reply, list) else parsed(reply)

@@ -1,0 +1,95 @@
+"""Neither kind of client turns a doubtful response into a certain one, or gives a reply to the wrong request."""
+
+import os
+from contextlib import closing
+
+import pytest
+import trio
+
+from harness.run.adapter_error import AdapterError
+from harness.systems.http_pool import Response
+from harness.systems.service.client_program import ClientProgram, ProgramSettings
+from harness.systems.service.description import HttpOperation
+from harness.systems.service.http_client import interpret
+from harness.systems.service.replies import UnknownOutcome, typed_reply
+from harness.systems.system import NotDone
+
+
+@pytest.mark.parametrize(
+    ("f", "settings", "status", "body", "expected"),
+    [
+        ("read", {}, 200, "7\n", 7),
+        ("read", {}, 200, "7x", "7x"),
+        ("read", {}, 200, "", UnknownOutcome),
+        ("read", {}, 404, "", UnknownOutcome),
+        ("read", {"null": [404]}, 404, "", None),
+        ("get", {"null": [404]}, 404, "", ""),
+        ("read", {"reply": "a.0"}, 200, '{"a": ["7"]}', 7),
+        ("read", {"reply": "a.0"}, 200, '{"error": "no leader"}', UnknownOutcome),
+        ("write", {}, 201, "", None),
+        ("write", {}, 307, "", UnknownOutcome),
+        ("write", {}, 200, "false", UnknownOutcome),
+        ("write", {"false": [503]}, 503, "", NotDone),
+        ("write", {"reply": "status", "equals": "ok"}, 200, '{"status": "timeout"}', UnknownOutcome),
+        ("cas", {}, 200, "done", True),
+        ("cas", {}, 200, "false", False),
+        ("cas", {"false": [412]}, 412, "", False),
+        ("cas", {"reply": "n"}, 200, '{"n": 0}', AdapterError),
+        ("leader", {"reply": "role", "equals": "leader"}, 200, '{"role": "follower"}', False),
+    ],
+)
+def test_meaning_of_a_response(f, settings, status, body, expected):
+    response = Response(status, f"HTTP/1.0 {status} X\r\n\r\n{body}".encode(), has_length=False)
+    try:
+        found = typed_reply("register", f, interpret(f, HttpOperation(request="GET /", **settings), response))
+    except (NotDone, UnknownOutcome, AdapterError) as error:
+        found = type(error)
+    assert repr(found) == repr(expected)
+
+
+def program(folder, script, limit_s=60):
+    helpers = """ok() { echo '{"type": "ok", "value": '"$1}"; }; """
+    settings = ProgramSettings(["sh", "-c", helpers + script], folder, os.environ, folder / "log", limit_s, limit_s)
+    return closing(ClientProgram(settings, "node1"))
+
+
+async def ask(client):
+    await client.prepare()
+    return await client.ask("read", "k", None)
+
+
+async def test_program_outlives_its_errors(tmp_path):
+    script = """read r; echo '{"type": "fail"}'; read r; echo '{"type": "oops"}'; read r; echo hi >&2; ok "$r" """
+    with program(tmp_path, script) as client:
+        for error in (NotDone, UnknownOutcome):
+            with pytest.raises(error):
+                await ask(client)
+        assert await ask(client) == {"f": "read", "key": "k", "value": None}
+    assert (tmp_path / "log").read_text() == "hi\n"
+
+
+@pytest.mark.parametrize(("limit_s", "expected"), [(60, 2), (0, 1)])
+async def test_late_answer_is_discarded_and_a_silent_program_is_replaced(tmp_path, limit_s, expected):
+    with program(tmp_path, "read r; until [ -e go ]; do sleep 0.01; done; ok 1; read r; ok 2", limit_s) as client:
+        await client.prepare()
+        with trio.move_on_after(0.3):
+            await ask(client)
+        (tmp_path / "go").touch()
+        assert await ask(client) == expected
+
+
+async def test_program_that_exits_leaves_an_unknown_outcome_and_is_started_again(tmp_path):
+    with program(tmp_path, "read r; mkdir once && exit; ok 1") as client:
+        with pytest.raises(UnknownOutcome, match="exited"):
+            await ask(client)
+        assert await ask(client) == 1
+
+
+async def test_stray_output_ends_the_run(tmp_path):
+    with program(tmp_path, "echo connected; cat") as client, pytest.raises(AdapterError, match="'connected'"):
+        await ask(client)
+
+    with program(tmp_path, 'read r; echo "$(ok 1; ok 2)"; cat') as client:
+        assert await ask(client) == 1
+        with pytest.raises(AdapterError, match="without a request"):
+            await ask(client)

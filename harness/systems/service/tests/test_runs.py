@@ -1,0 +1,110 @@
+"""Whole runs of a service that a file describes."""
+
+import json
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+
+from harness.cluster.machines import namespaces, private_network
+from harness.cluster.machines.tests.local_images import programs, save_image
+from harness.systems.harness_process import run_harness
+from impl.runtime.supervisor import with_descendants
+
+pytestmark = pytest.mark.long
+
+COMMAND = [sys.executable, "-P", "-m", "impl", "harness", "run"]
+
+SERVICE = f"""
+command = {json.dumps([sys.executable, "-P", str(Path(__file__).with_name("relay_store.py"))])}
+port = 8000
+volumes = ["/relay_store"]
+fault_s = [0.5, 0.8]
+environment.DATA = "/relay_store"
+files."/etc/relay_store.conf" = "correct"
+
+[http]
+healthy.request = "GET /health/"
+read.request = "GET /$key/"
+write.request = "GET /$key/$value"
+"""
+
+
+@pytest.fixture
+def flags(tmp_path):
+    if obstacle := private_network.describe_obstacle():
+        pytest.skip(obstacle)
+
+    def flags(text, *more):
+        (tmp_path / "store.toml").write_text(text)
+        return [f"--system={tmp_path}/store.toml", f"--out={tmp_path}", "--seed=1", "--nodes=2", "--no-report", *more]
+
+    return flags
+
+
+def test_partitions_cut_an_undeclared_port_and_a_volume_survives_kills(flags, tmp_path):
+    record = run_harness(flags(SERVICE, "--faults=partition,kill", "--duration=6"))
+    assert record["verdict"] == "valid", record["reason"]
+    assert (tmp_path / "latest/nodes/1/relay_store/health").exists()
+    assert not (tmp_path / "latest/nodes/machines").exists()
+    assert not Path("/relay_store").exists()
+
+
+def test_campaign_finds_stale_reads(flags):
+    options = ["--faults=slow-link", "--duration=2", "--seeds=1", "--no-shrink", "--fixed-shape"]
+    arguments = [flag for flag in flags(SERVICE.replace("correct", "stale"), *options) if flag != "--seed=1"]
+    assert run_harness(arguments)["verdict"] == "invalid"
+
+
+def test_image_supplies_the_entry_point_and_the_file_adds_to_it(flags, tmp_path):
+    entry = '#!/bin/sh\necho "$HOSTNAME $A $B $1" > /data/seen; echo "chown: Invalid argument"; exit 1'
+    layer = {**programs("sh"), "entry": entry}
+    save_image(tmp_path / "i.tar", [layer], Entrypoint=["/entry"], Env=["A=a", "B=b"], Volumes={"/data": {}})
+    text = 'image = "i.tar"\ncommand = "$peers"\nport = 1\nclient = "cat"\nhas_leader = false\nenvironment.B = "$id"'
+
+    record = run_harness(flags(text, "--faults=none", "--nodes=1"))
+    assert (tmp_path / "latest/nodes/1/data/seen").read_text() == "node1 a 1 node1\n"
+    assert record["verdict"] == "unknown"
+    assert 'user = "' in record["reason"]
+
+
+def is_running(pid):
+    try:
+        return bool(Path(f"/proc/{pid}/cmdline").read_bytes())
+    except OSError:
+        return False
+
+
+def wait_until(condition):
+    deadline = time.monotonic() + 60
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.05)
+
+
+def test_nothing_outlives_a_killed_harness(flags, tmp_path):
+    daemon = "sh -c '(setsid sleep 90 &); touch \"$here/$0.started\"; sleep 90'"
+    text = f'command = """{daemon} $name"""\nclient = """{daemon} client$id"""\nport = 1'
+
+    with subprocess.Popen([*COMMAND, *flags(text)]) as harness:
+        try:
+            wait_until(lambda: len(list(tmp_path.glob("*.started"))) == 4)
+            started = with_descendants([harness.pid])
+        finally:
+            harness.send_signal(signal.SIGKILL)
+    assert len(started) > 12
+    wait_until(lambda: not any(map(is_running, started)))
+    assert str(tmp_path) not in Path("/proc/self/mountinfo").read_text()
+
+
+def test_refused_namespaces_are_a_usage_error_with_the_remedy(flags):
+    def refuse():  # the limit belongs to the new namespace, not to the host
+        namespaces.become_only_user(1000, 1000)
+        Path("/proc/sys/user/max_user_namespaces").write_text("0")
+
+    done = subprocess.run([*COMMAND, *flags(SERVICE)], preexec_fn=refuse, capture_output=True, text=True, check=False)
+    assert done.returncode == 2
+    assert "sudo sysctl -w user.max_user_namespaces=10000" in done.stderr
