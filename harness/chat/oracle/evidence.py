@@ -80,16 +80,6 @@ class Evidence:
         commands = (call.command for call in self.calls)
         return {(command.chat_id, command.seq) for command in commands if isinstance(command, spec.SendAbout)}
 
-    def may_be_outsider(self, username: str) -> bool:
-        """Return whether a client outside the history may have a user of this name."""
-        return not self.counts_users and username not in self._usernames
-
-    @cached_property
-    def _usernames(self) -> set[str]:
-        """The names of the users that the history may have created."""
-        commands = (call.command for call in self.calls if not call.is_no_op)
-        return {command.username for command in commands if isinstance(command, spec.CreateUser)}
-
     def first_call(self, call: Call) -> Call:
         """Return the first call of the same transaction, whose response a retry may repeat."""
         return call if call.is_query else self.transactions[call.scope][0]

@@ -31,7 +31,7 @@ UNRECORDED = frozenset({"proposed_id", "page", "private"})
 
 OPEN_DIRECTORY = "open_directory"
 """A key in a ``find_user`` request, by which a history declares that other clients create users and close accounts.
-Those must not have the names that the history creates or looks up."""
+Those must not have the names that the history uses."""
 
 Json: TypeAlias = dict[str, Any]
 

@@ -204,7 +204,7 @@ def _explained(requests: Sequence[Request], proposal: Proposal, search: Search) 
 def _invalid(anomaly: Anomaly) -> FastResult:
     core = tuple(call.operation for call in anomaly.calls)
     offending = max(core, key=lambda op: op.ret or 0)
-    contradiction = Contradiction(core, anomaly.reason, anomaly.name, offending, is_minimal=len(core) == 1)
+    contradiction = Contradiction(core, anomaly.reason, anomaly.name, offending)
     return FastResult(Verdict.INVALID, SEARCH_METHOD, contradiction=contradiction)
 
 

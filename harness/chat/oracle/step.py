@@ -41,11 +41,6 @@ def successors(state: State, request: Request) -> list[State]:
     if call.is_query:
         return [state] if fits(request, service, answer(service, request)) else []
 
-    if type(call.command) is spec.CreateUser and request.evidence.may_be_outsider(call.command.username):
-        _, reply = spec.apply(spec.State(users=(spec.User(0, call.command.username),)), call.command)
-        if fits(request, service, reply):
-            return [state]
-
     found = []
     for effect in _attempts(state, request):
         if not fits(request, service, effect.reply):

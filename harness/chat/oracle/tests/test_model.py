@@ -327,16 +327,6 @@ def test_a_lost_send_that_nobody_read_may_be_repeated_after_a_day(hours, verdict
     assert check(chat_model(), script.operations).verdict is verdict
 
 
-@pytest.mark.parametrize(("is_open", "verdict"), [(False, Verdict.INVALID), (True, Verdict.VALID)])
-def test_only_an_outside_client_explains_that_a_new_name_is_taken(is_open, verdict):
-    script = Script()
-    script.ok(14, 15, "find_user", {"username": "zed", "open_directory": is_open}, type="users", items=[], as_of=2)
-    taken = {"type": "rejected", "reason": "username-taken", "as_of": 2}
-    script.ok(20, 21, "create_user", {"username": "guest", "txn_id": "g"}, **taken)
-
-    assert check(chat_model(), script.operations).verdict is verdict
-
-
 # --- damaged histories -------------------------------------------------------------------------------------------
 
 READ = ("read", {"actor": "1", "chat": "2", "after": 0, "limit": 5})
