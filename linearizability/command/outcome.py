@@ -44,7 +44,7 @@ def no_verdict(history: Path, why: str) -> Outcome:
 def input_error(error: CheckError | OSError, history: Path, notes: Sequence[str] = ()) -> Outcome:
     """Return the outcome of unusable input. ``notes`` describe the choices that may have led to the error."""
     if isinstance(error, OSError):
-        error = HistoryError(f"cannot be read: {error.strerror}", source=str(error.filename or history))
+        error = HistoryError(f"cannot be read: {error.strerror or error}", source=str(error.filename or history))
     source, line = (error.source, error.line) if isinstance(error, HistoryError) else ("", 0)
     message = str(error)
     if isinstance(error, HistoryError) and not source:
