@@ -21,8 +21,8 @@ def configuration(run: RecordedRun) -> str:
 
 
 def _commands(run: RecordedRun) -> str:
-    rows = [[node, shlex.join(line)] for node, lines in run.verdict.command_lines.items() for line in lines]
-    return table([Column("node"), Column("command line at its first start", "words mono")], rows) if rows else ""
+    rows = [[f"node {node}", shlex.join(line)] for node, lines in run.verdict.command_lines.items() for line in lines]
+    return table([Column("", "nowrap"), Column("command line at its first start", "words mono")], rows) if rows else ""
 
 
 def _adapter(run: RecordedRun) -> str:

@@ -51,6 +51,7 @@ class FakeSystem:
             "class": violation,
             "violations": {violation: 1} if violation else {},
             "core": [7],
+            "faults_not_tried": ["power-loss"],
             "operations": {"add": {"ok": 5, "fail": 0, "unknown": 0}},
             "faults": {"kill": len(faults_of(plan))},
         }

@@ -155,3 +155,8 @@ def test_light_runs_share_a_core_unless_the_jobs_were_given(cpu_s, adapts, jobs)
     assert pace.jobs() == 2
     pace.add(RunPlan(params_of(1), Path()), RunOutcome(Path(), {}, elapsed_s=100, cpu_s=cpu_s))
     assert pace.jobs() == jobs
+
+
+def test_a_valid_campaign_names_the_faults_that_it_did_not_try(tmp_path):
+    summary = FakeSystem(lambda plan, rng: "valid").campaign(tmp_path, SEED)
+    assert summary.reason.startswith("1 seed passed. Faults that were not tried: power-loss.")
