@@ -160,6 +160,6 @@ def test_terminal_ui_describes_every_kind_of_event():
 
 
 def test_web_ui_describes_every_kind_of_event():
-    file = "impl/ui/web/assets/message_row.js"
+    file = "impl/ui/web/assets/messages/message_row.js"
     (table,) = re.findall(r"const EVENTS = \{(.*?)\n\};", (ROOT / file).read_text(encoding="utf-8"), re.DOTALL)
     require(file, "add to EVENTS", EVENT_KINDS - set(re.findall(r'^  "?([\w-]+)"?:', table, re.MULTILINE)))

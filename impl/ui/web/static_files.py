@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterable
 from functools import cache
 from importlib.resources import files
+from importlib.resources.abc import Traversable
 from typing import NamedTuple
 
 from impl.http.application import Response
@@ -38,6 +39,7 @@ WORKER_HEADERS = {
 }
 
 _IMPORT = re.compile(rb'^import \{.*\} from "\./(.+)";', re.MULTILINE)
+_IMPORTED_FOLDER = re.compile(rb' from "\.[\w./]*/')
 _EXPORT = re.compile(rb"^export ", re.MULTILINE)
 _LABEL = re.compile(r"[a-z0-9-]+")
 
@@ -56,19 +58,25 @@ class Asset(NamedTuple):
 
 @cache
 def assets() -> dict[str, Asset]:
-    """Return the static files by name."""
+    """Return the static files by name. Their URLs have no folders, because a node of release 0.6 serves none."""
     emoji = emoji_module()
     found = {"emoji_table.js": Asset(emoji, MEDIA_TYPES[".js"], etag_of(emoji))}
-    for file in files("impl.ui.web").joinpath("assets").iterdir():
+    for file in _files_in(files("impl.ui.web").joinpath("assets")):
         media_type = MEDIA_TYPES.get(file.name[file.name.rfind(".") :])
         if media_type:
             content = file.read_bytes()
+            if file.name.endswith(".js"):
+                content = _IMPORTED_FOLDER.sub(b' from "./', content)
             found[file.name] = Asset(content, media_type, etag_of(content))
 
     # Not every browser runs a module as a service worker, so the worker's imports are inlined.
     worker = _IMPORT.sub(lambda line: _EXPORT.sub(b"", found[line[1].decode()].content), found[SERVICE_WORKER].content)
     found[SERVICE_WORKER] = Asset(worker, MEDIA_TYPES[".js"], etag_of(worker))
     return found
+
+
+def _files_in(folder: Traversable) -> list[Traversable]:
+    return [file for entry in folder.iterdir() for file in (_files_in(entry) if entry.is_dir() else [entry])]
 
 
 def exists(path: str) -> bool:

@@ -1,19 +1,19 @@
 // Entry point: keeps the session and shows the login form, the join page, the chats or the cluster view (#nodes).
 
-import { Cluster, NoResponse, RequestRejected, isChatLost, sleep } from "./cluster.js";
-import { ChatList } from "./chat_list.js";
-import { ClusterView } from "./cluster_view.js";
-import { discardDrafts } from "./drafts.js";
-import { acceptFiles } from "./file_input.js";
-import { hasUnsavedFiles } from "./file_store.js";
-import { ignoreInputMethodKeys } from "./input_method.js";
-import { JOIN_PAGE, joinPage, takeJoinSecret } from "./join_page.js";
-import { loginPage } from "./login.js";
-import { sweepDraftFiles } from "./outbox.js";
-import { Push, endNotifications } from "./push.js";
-import { RegistrationNotice } from "./registration_notice.js";
-import { h, showActionToast, showToast } from "./dom.js";
-import { startWorker } from "./worker_registration.js";
+import { Cluster, NoResponse, RequestRejected, isChatLost, sleep } from "./cluster/cluster.js";
+import { ChatList } from "./navigation/chat_list.js";
+import { ClusterView } from "./cluster/cluster_view.js";
+import { discardDrafts } from "./composing/drafts.js";
+import { acceptFiles } from "./files/file_input.js";
+import { hasUnsavedFiles } from "./files/file_store.js";
+import { ignoreInputMethodKeys } from "./widgets/input_method.js";
+import { JOIN_PAGE, joinPage, takeJoinSecret } from "./accounts/join_page.js";
+import { loginPage } from "./accounts/login.js";
+import { sweepDraftFiles } from "./composing/outbox.js";
+import { Push, endNotifications } from "./notifications/push.js";
+import { RegistrationNotice } from "./accounts/registration_notice.js";
+import { h, showActionToast, showToast } from "./widgets/dom.js";
+import { startWorker } from "./notifications/worker_registration.js";
 
 const SESSION = "telegraft.session";
 const DISCOVERY_TIMEOUT_MS = 3000; // timeout for discovering the other nodes

@@ -1,0 +1,134 @@
+// The page behind a join link: it shows who invites to which chats, creates an account and logs in.
+//
+// The link's secret moves from the URL to sessionStorage at once, so it survives a reload but is neither on screen nor
+// in the tab's history.
+
+import { newTransactionId } from "../cluster/cluster.js";
+import { PASSWORD_ADVICE, createUser, passwordField, usernameField } from "./credentials.js";
+import { h, isolate, showToast } from "../widgets/dom.js";
+import { actionButton, actionForm, field } from "../widgets/forms.js";
+import { heading, openSession } from "./login.js";
+import { oneLine } from "../settings/settings_account.js";
+
+export const JOIN_PAGE = "#join";
+const SECRET = "telegraft.join.secret";
+const ATTEMPT = "telegraft.join.attempt"; // {username, transaction}
+const SECRET_LENGTH = 43;
+
+/** If the URL is a join link, move its secret into storage. Punctuation that was copied with it is ignored. */
+export function takeJoinSecret() {
+  const [, secret] = /^#join\/([\w-]*)/.exec(location.hash) ?? [];
+  if (secret === undefined) return;
+  sessionStorage.setItem(SECRET, secret.slice(0, SECRET_LENGTH));
+  history.replaceState(null, "", JOIN_PAGE);
+}
+
+/** Return the page. ``onJoin`` receives the new session, once the URL names the first chat. */
+export function joinPage(cluster, session, { onJoin, logOut }) {
+  const page = h("main", { className: "log-in" });
+  const secret = sessionStorage.getItem(SECRET) ?? "";
+  const wayOut = () => h("a", { href: "#" }, session ? "Go to your chats" : "Log in with an existing account");
+
+  function explain(title, text, ...controls) {
+    page.replaceChildren(h("div", { className: "explanation" }, ...heading(title), h("p", { role: "status" }, text), ...controls, wayOut()));
+  }
+
+  function explainEnd() {
+    explain("This link does not work", "It has expired, was revoked, or was not copied correctly. Ask the person who sent it for a new one.");
+  }
+
+  async function load() {
+    if (secret.length < SECRET_LENGTH) return explain("This link is incomplete", "Open the whole link from your invitation, or ask its sender for a new one.");
+    explain("Telegraft", "Opening your invitation …");
+
+    let offer;
+    try {
+      offer = await cluster.request("POST", "/v1/join-offers", { body: { secret }, isNewRoute: true });
+    } catch (error) {
+      if (error.kind === "invalid-join-link") return explainEnd();
+      return explain("The link could not be checked", error.message, h("button", { onclick: load }, "Try again"));
+    }
+
+    if (session) return explainLoggedIn(offer);
+    page.replaceChildren(joinForm(offer));
+    page.querySelector("[autofocus]").focus();
+  }
+
+  function explainLoggedIn({ invited_by, chats }) {
+    async function startOver() {
+      await logOut(); // clears the tab's storage
+      sessionStorage.setItem(SECRET, secret);
+      location.replace(JOIN_PAGE);
+    }
+
+    const text = `You are logged in as ${session.username}. This link from ${invited_by} creates a new account. To enter a private chat with this one, ask ${invited_by} for an invitation.`;
+    const links = chats.map(({ chat_id, name }) => h("a", { href: `#${chat_id}` }, `Open ${isolate(name)}`));
+    explain("You already have an account", text, ...links, actionButton("Log out and create another", startOver));
+  }
+
+  function joinForm({ invited_by, chats }) {
+    const name = h("input", { name: "name", dir: "auto", autocomplete: "name", autofocus: true });
+    const username = usernameField({ autocomplete: "username", value: lastAttempt()?.username });
+    const password = passwordField("Password", { isNew: true });
+    const firstChat = `#${chats[0]?.chat_id ?? ""}`;
+
+    async function submit() {
+      let created;
+      try {
+        created = await register(cluster, secret, username.read(), password.read());
+      } catch (error) {
+        if (error.kind === "invalid-join-link") return explainEnd();
+        throw error;
+      }
+      await saveName(cluster, created, oneLine(name.value));
+
+      sessionStorage.removeItem(SECRET);
+      sessionStorage.removeItem(ATTEMPT);
+      history.replaceState(null, "", firstChat);
+      onJoin(created);
+    }
+
+    const places = new Intl.ListFormat("en").format(chats.map((chat) => isolate(chat.name)));
+    const form = actionForm(
+      { action: "Join", submit },
+      ...heading("Join your team"),
+      h("p", { className: "invitation" }, `${invited_by} invites you to ${places || "Telegraft"}.`),
+      field("Your name", name, 64),
+      username,
+      password,
+      h("p", { className: "note" }, `Others mention you by your username. Choose ${PASSWORD_ADVICE}.`),
+    );
+    form.append(h("a", { href: firstChat }, "Log in with an existing account"));
+    return form;
+  }
+
+  load();
+  return page;
+}
+
+const lastAttempt = () => JSON.parse(sessionStorage.getItem(ATTEMPT));
+
+/**
+ * Create the account, and return its session. Attempts with one username share a transaction id, even across a reload:
+ * otherwise, after a lost response, the user would be told that their own username is taken.
+ */
+async function register(cluster, secret, username, password) {
+  const earlier = lastAttempt();
+  const transaction = earlier?.username === username ? earlier.transaction : newTransactionId();
+  sessionStorage.setItem(ATTEMPT, JSON.stringify({ username, transaction }));
+  await createUser(cluster, username, password, { join_secret: secret, transaction });
+
+  try {
+    return await openSession(cluster, username, password);
+  } catch (error) {
+    if (error.kind === "wrong-credentials") throw new Error("Your earlier attempt has created this account. Enter the password that you chose then.");
+    throw error;
+  }
+}
+
+async function saveName(cluster, { token }, name) {
+  if (!name) return;
+  cluster.token = token;
+  const saving = cluster.request("PUT", "/v1/users/me/profile", { body: { name, about: "" } });
+  await saving.catch(() => showToast("Your name could not be saved. Enter it in the settings."));
+}

@@ -1,0 +1,88 @@
+// The login page: log in, create an account, or set a password with a reset code.
+
+import { PASSWORD_ADVICE, createUser, newPasswordFields, passwordField, usernameField, verbatimField } from "./credentials.js";
+import { actionForm } from "../widgets/forms.js";
+import { h } from "../widgets/dom.js";
+
+const CLOSED = "Registration is closed. If you need an account, ask an administrator for a join link.";
+
+/** Names by the pattern in a user agent. The first match counts, because browsers also name their ancestors. */
+const BROWSERS = { Edge: /Edg/, Opera: /OPR/, Firefox: /Firefox|FxiOS/, Chrome: /Chrome|CriOS/, Safari: /Safari/ };
+const SYSTEMS = { Android: /Android/, iOS: /iPhone|iPad/, Windows: /Windows/, macOS: /Mac OS/, ChromeOS: /CrOS/, Linux: /Linux/ };
+
+/** Return a label by which users can tell their sessions apart. */
+function sessionLabel() {
+  const find = (patterns) => Object.keys(patterns).find((name) => patterns[name].test(navigator.userAgent));
+  return [find(BROWSERS) ?? "Browser", find(SYSTEMS)].filter(Boolean).join(" on ");
+}
+
+export async function openSession(cluster, username, password) {
+  const created = await cluster.request("POST", "/v1/sessions", { body: { username, password, label: sessionLabel() } });
+  return { ...created, username };
+}
+
+export function heading(title) {
+  return [h("img", { src: "/page/icon.svg", alt: "", width: 48, height: 48 }), h("h1", null, title)];
+}
+
+/** Return the page. ``onLogin`` receives the new session, and ``farewell`` says why the previous one ended. */
+export function loginPage(cluster, onLogin, farewell) {
+  const page = h("main", { className: "log-in" });
+
+  async function logIn(username, password) {
+    onLogin(await openSession(cluster, username, password));
+  }
+
+  function show(form) {
+    page.replaceChildren(form);
+    form.querySelector("[autofocus]")?.focus();
+  }
+
+  function loginForm() {
+    const [username, password] = [usernameField({ autocomplete: "username", autofocus: true }), passwordField("Password")];
+    const note = h("p", { className: "note" }, `New here? Choose a username, and ${PASSWORD_ADVICE}.`);
+    let isNew = false;
+
+    async function submit() {
+      if (isNew) await createUser(cluster, username.read(), password.read());
+      await logIn(username.read(), password.read());
+    }
+
+    function submitAsNew() {
+      isNew = true;
+      form.requestSubmit(); // calls ``submit`` at once if the fields are valid
+      isNew = false;
+    }
+
+    const register = h("button", { type: "button", className: "plain", onclick: submitAsNew }, "Create an account"); // Enter logs in
+    const form = actionForm({ action: "Log in", submit }, ...heading("Telegraft"), farewell && h("p", { className: "farewell", role: "status" }, farewell), username, password, note);
+    form.lastChild.prepend(register);
+    const forgot = h("button", { type: "button", className: "plain", onclick: () => show(resetForm(username.read())) }, "Forgot your password?");
+    form.append(h("p", { className: "links" }, forgot, h("a", { href: "#nodes" }, "Cluster status")));
+    const showRegistration = ({ open }) => open || (register.remove(), (note.textContent = CLOSED));
+    cluster.request("GET", "/v1/registration").then(showRegistration, () => {}); // if unknown, the attempt will tell
+    return form;
+  }
+
+  function resetForm(typed) {
+    const [username, code] = [usernameField({ autocomplete: "username", value: typed, autofocus: true }), verbatimField("Reset code", { name: "code", autocomplete: "one-time-code" })];
+    const password = newPasswordFields();
+
+    async function submit() {
+      const body = { username: username.read(), code: code.read(), password: password.read() };
+      try {
+        await cluster.request("POST", "/v1/password-resets", { body });
+      } catch (error) {
+        if (!error.isAfterRetry) throw error;
+        return logIn(body.username, body.password).catch(() => Promise.reject(error)); // a lost attempt may have used the code
+      }
+      await logIn(body.username, body.password);
+    }
+
+    const note = h("p", { className: "note" }, "Ask an administrator for a reset code. Using it logs you out everywhere and revokes your API tokens.");
+    return actionForm({ action: "Set password", submit, cancel: () => show(loginForm()) }, ...heading("Reset your password"), note, username, code, ...password.elements);
+  }
+
+  show(loginForm());
+  return page;
+}

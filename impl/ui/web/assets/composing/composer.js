@@ -1,0 +1,182 @@
+// A chat's input field, for new messages, replies and edits.
+
+import { h } from "../widgets/dom.js";
+import { DraftFiles } from "../files/draft_files.js";
+import { draftOf, saveDraft } from "./drafts.js";
+import { MentionCompletion } from "./mention_completion.js";
+import { defaultTextOf, isOwn, isText, writtenTextOf } from "../messages/message_kinds.js";
+import { directionOf, previewOf } from "../messages/message_text.js";
+import { limitLength } from "../widgets/text_limit.js";
+
+const TYPING_MS = 3000; // interval between typing notifications
+const MAX_CHARACTERS = 4000; // of a message
+const TEXT_FILE_NAME = "message.txt";
+
+export class Composer {
+  constructor(chat) {
+    this.chat = chat;
+    this.subject = null; // the message being replied to or edited: {kind, message}
+    this.typedAt = 0;
+
+    this.about = h("div", { className: "about", hidden: true });
+    this.text = h("textarea", { rows: 1, value: draftOf(chat), "aria-label": "Message", onkeydown: (event) => this.key(event) });
+    this.text.addEventListener("input", () => {
+      this.inputChanged();
+      this.reportTyping();
+    });
+    this.counter = limitLength(this.text, MAX_CHARACTERS);
+    this.completion = new MentionCompletion(this.text, chat, () => this.inputChanged());
+    this.sendButton = h("button", null, "Send");
+    this.files = new DraftFiles(chat, this);
+    this.offer = h("button", { type: "button", className: "attach-text", hidden: true, onclick: () => this.attachText() }, "Attach the text as a file");
+    const { list, notice, status, picker, button } = this.files;
+    this.element = h("form", { noValidate: true }, this.completion.element, this.about, list, notice, status, picker, this.text, button, this.sendButton, this.counter, this.offer);
+    this.element.addEventListener("submit", (event) => {
+      event.preventDefault();
+      if (document.activeElement === this.sendButton) this.text.focus();
+      this.send();
+    });
+  }
+
+  get isEditing() {
+    return this.subject?.kind === "edit";
+  }
+
+  /** Make presses in ``element`` leave the focus in the field, because an on-screen keyboard closes without it. */
+  keepFocusOver(element) {
+    element.addEventListener("mousedown", (event) => {
+      const isSelectable = event.target.closest("textarea, .text");
+      if (document.activeElement === this.text && !isSelectable) event.preventDefault();
+    });
+  }
+
+  draw() {
+    const { isReadOnly } = this.chat;
+    this.text.disabled = isReadOnly;
+    this.sendButton.disabled = isReadOnly;
+    this.files.button.disabled = isReadOnly;
+    this.text.placeholder = isReadOnly ? "This account was closed" : "Write a message";
+  }
+
+  compose(kind, message) {
+    const cancel = () => {
+      this.cancelSubject();
+      this.text.focus();
+    };
+    this.cancelSubject();
+    this.subject = { kind, message };
+    this.about.replaceChildren(
+      h("p", { className: "preview" }, kind === "edit" ? "Editing" : [h("b", null, "Replying to "), ...previewOf(this.chat, message)]),
+      h("button", { type: "button", className: "plain", onclick: cancel }, "Cancel"),
+    );
+    this.about.hidden = false;
+
+    if (kind === "edit") this.text.value = writtenTextOf(message);
+    this.inputChanged();
+    this.text.focus();
+  }
+
+  cancelSubject() {
+    if (this.isEditing) this.text.value = draftOf(this.chat);
+    this.subject = null;
+    this.about.hidden = true;
+    this.files.warn("");
+    this.inputChanged();
+  }
+
+  attach(files) {
+    if (this.chat.isReadOnly) this.files.warn("This account was closed, and cannot receive files.");
+    else if (this.isEditing) this.files.warn("An edit cannot add files. Finish or cancel it, and attach them to a new message.");
+    else this.files.add(files);
+    this.text.focus();
+  }
+
+  attachText() {
+    const isAttached = this.files.add([new File([this.text.value], TEXT_FILE_NAME)], { isTyped: true });
+    if (isAttached) this.text.value = "";
+    this.inputChanged();
+    this.text.focus();
+  }
+
+  /** Put a text back, before what was typed since. */
+  restoreText(text) {
+    this.text.value = [text, this.text.value].filter(Boolean).join("\n");
+    this.inputChanged();
+  }
+
+  /** Turn a message with files from the outbox into the draft again. */
+  takeBack(unsent) {
+    if (this.isEditing) return this.files.warn("Finish or cancel your edit first.");
+    const { chats, list } = this.chat;
+    const { text, files, about } = unsent.message;
+    const quoted = list.timeline.items.find((item) => item.seq === about && !item.deleted);
+    chats.outbox.withdraw(unsent);
+    if (quoted) this.compose("reply", quoted);
+    this.files.adopt(files);
+    this.restoreText(text);
+    this.text.focus();
+  }
+
+  reportTyping() {
+    if (!this.text.value || Date.now() - this.typedAt < TYPING_MS) return;
+    this.typedAt = Date.now();
+    this.chat.request("PUT", "/typing", { timeout_ms: 0 }).catch(() => {});
+  }
+
+  send() {
+    const { chat, subject, isEditing } = this;
+    const typed = this.text.value.replace(/^\s*\n/, "").trimEnd(); // pasted code keeps its indentation
+    const text = isEditing && !typed ? defaultTextOf(subject.message) : typed;
+    const hasFiles = !isEditing && this.files.uploads.length > 0;
+    if (!text && !hasFiles) return;
+    if (!this.offer.hidden) return this.files.warn("Nothing was sent. Shorten the text, or attach it as a file."); // the browser's own complaint would cover the offer
+    if (!this.text.reportValidity() || (hasFiles && !this.files.reportValidity())) return;
+
+    this.text.value = "";
+    this.typedAt = 0;
+    this.cancelSubject();
+    this.completion.update();
+
+    const message = subject ? { text, kind: subject.kind, about: subject.message.seq } : { text };
+    if (hasFiles) message.files = this.files.take();
+    chat.chats.outbox.add(chat.id, message);
+    if (!isEditing) chat.list.showEnd();
+  }
+
+  key(event) {
+    if (this.completion.key(event)) return;
+    const addsLine = event.shiftKey || matchMedia("(pointer: coarse)").matches; // on-screen keyboards have no Shift+Enter
+    const hasModifier = event.altKey || event.ctrlKey || event.metaKey || event.shiftKey;
+    if (event.key === "Enter" && !addsLine) this.send();
+    else if (event.key === "Escape" && this.subject) this.cancelSubject();
+    else if (event.key === "ArrowUp" && !hasModifier && !this.text.value && !this.subject) this.editLast();
+    else return;
+    event.preventDefault();
+  }
+
+  /** Edit the user's last message, unless a later one may be missing from the list. */
+  editLast() {
+    const { chats, id, list } = this.chat;
+    if (list.timeline.hasNewer || list.timeline.jump || chats.outbox.of(id).length) return;
+    const last = list.timeline.items.findLast((item) => isOwn(item, chats.me) && isText(item) && !item.deleted);
+    if (last) this.compose("edit", last);
+  }
+
+  inputChanged() {
+    const { element, text } = this;
+    if (!this.isEditing) saveDraft(this.chat, text.value);
+    this.counter.update();
+    if (!this.offer.hidden && !text.validationMessage) this.files.warn(""); // it is short enough now
+    this.offer.hidden = this.isEditing || !text.validationMessage;
+    this.files.list.hidden = this.isEditing;
+    text.dir = directionOf(text.value);
+
+    // Measuring must not enlarge the list, which would scroll it. ``offsetHeight`` may be rounded down.
+    element.style.minHeight = `${element.offsetHeight + 1}px`;
+    text.style.height = "auto";
+    const borders = text.offsetHeight - text.clientHeight; // height includes borders, scrollHeight does not
+    text.style.height = `${text.scrollHeight + borders}px`; // the style sheet sets the maximum
+    element.style.minHeight = "";
+    this.chat.list.followScrolling(); // a form that shrinks scrolls the list, and may grow again before the scroll event
+  }
+}

@@ -1,0 +1,256 @@
+// The user's chats: the sidebar, and the chat or page that is open beside it.
+
+import { Chat } from "../chat/chat.js";
+import { EventStream } from "../cluster/event_stream.js";
+import { Invitations } from "./invitations.js";
+import { ListRefresher, POLL_MS } from "./list_refresher.js";
+import { Notifications, countNotifications, titleOf } from "../notifications/notifications.js";
+import { Outbox } from "../composing/outbox.js";
+import { PAGES, outsiderPage, pageOf, startPage } from "./pages.js";
+import { Sidebar } from "./sidebar.js";
+import { UserNames } from "../accounts/user_names.js";
+import { NoResponse, isChatLost } from "../cluster/cluster.js";
+import { h, isolate, showToast } from "../widgets/dom.js";
+import { drawBackLink, drawDialogSigns } from "../notifications/news_signs.js";
+import { withdrawNotification } from "../notifications/notification_display.js";
+import { currentRoute } from "./routes.js";
+import { showNewChat } from "../chat/new_chat_dialog.js";
+
+const MAX_RECENT = 8; // chats that keep their messages, so that they open at once and also offline
+
+export class ChatList {
+  constructor(cluster, session, { logOut, restored, push }) {
+    this.cluster = cluster;
+    this.me = session;
+    this.push = push;
+    this.chats = new Map(); // by id
+    this.recent = []; // the chats opened last, newest first
+    this.followed = null; // the URL fragment that the open chat has acted on
+    this.isLoaded = false;
+    this.isDisconnected = false;
+    this.newsCount = 0; // notifications and invitations, as last drawn
+    this.presence = new Map(); // present and typing users, by chat id
+    this.stream = new EventStream(cluster, {
+      chats: (items) => this.updateList(items),
+      summaries: (items) => this.updateChats(items),
+      message: (item) => this.onMessage(item),
+      people: (presence) => {
+        this.presence.set(presence.chat_id, presence);
+        const chat = this.chats.get(presence.chat_id);
+        chat?.drawPresence();
+        if (chat?.other) this.draw();
+        if (!presence.here.length) this.stream.refresh(); // not even this user: the chat may be deleted
+      },
+      invitations: () => this.invitations.refresh(),
+      connected: (isConnected) => this.setConnected(isConnected),
+      polled: () => this.forgetPresence(),
+      restored,
+    });
+    const { signal } = this.stream.ended;
+    this.names = new UserNames(cluster, signal, () => (this.open?.redraw(), this.draw()));
+    this.refresher = new ListRefresher(this);
+    this.invitations = new Invitations(this);
+    this.notifications = new Notifications(this, signal);
+    this.sidebar = new Sidebar(this, logOut);
+    this.pane = h("section", { className: "pane" });
+    this.element = h("main", { className: "chats" }, this.sidebar.element, this.pane);
+    const changed = (chatId, refusal) => {
+      const chat = this.chats.get(chatId);
+      chat?.list.draw();
+      if (isChatLost(refusal)) this.stream.refresh();
+      else if (refusal && !chat?.isShown) showToast(refusal.message); // its row is off screen
+    };
+    this.outbox = new Outbox(cluster, session.user_id, changed, this.stream);
+    addEventListener("keydown", (event) => this.sidebar.key(event), { signal });
+    addEventListener("popstate", () => location.hash === this.followed && this.goTo(location.hash), { signal }); // the same URL again
+    addEventListener("focus", () => this.draw(), { signal });
+    const viewChanged = () => this.open?.list.viewChanged();
+    addEventListener("focus", viewChanged, { signal });
+    document.addEventListener("visibilitychange", viewChanged, { signal });
+    document.addEventListener("close", viewChanged, { signal, capture: true }); // of a dialog
+    for (const name of ["resize", "scroll"]) visualViewport.addEventListener(name, viewChanged, { signal });
+    this.polling = setInterval(() => document.visibilityState === "visible" && this.open?.poll(), POLL_MS);
+    this.stream.start();
+  }
+
+  stop() {
+    for (const part of [this.stream, this.outbox, this.refresher, this.notifications, this.sidebar, this.pageList]) part?.stop();
+    this.recent[0]?.close();
+    clearInterval(this.polling);
+    document.title = titleOf([], 0);
+  }
+
+  get open() {
+    return this.chats.get(currentRoute().name);
+  }
+
+  setConnected(isConnected) {
+    if (this.isDisconnected === !isConnected) return;
+    this.isDisconnected = !isConnected;
+    this.sidebar.setConnected(isConnected);
+    this.open?.list.drawStatus(); // a narrow screen hides the sidebar
+  }
+
+  /** A tab that polls is not told who is online or typing. */
+  forgetPresence() {
+    if (!this.presence.size) return;
+    this.presence.clear();
+    this.open?.drawPresence();
+    this.draw();
+  }
+
+  /** Update the list of the user's chats. */
+  updateList(items) {
+    const ids = new Set(items.map((item) => item.chat_id));
+    for (const chat of this.chats.values()) if (!ids.has(chat.id)) this.removeIfLost(chat);
+    this.sidebar.setLoaded();
+    this.updateChats(items);
+    this.isLoaded = true;
+    this.route();
+  }
+
+  /** Take the summaries of some chats. */
+  updateChats(items) {
+    if (this.shown === "mentions" && items.some((item) => this.mayChangeMentions(item))) this.pageList.refresh();
+    for (const item of items) {
+      if (this.chats.has(item.chat_id)) this.chats.get(item.chat_id).update(item);
+      else this.chats.set(item.chat_id, new Chat(this, item));
+
+      const chat = this.chats.get(item.chat_id);
+      this.notifications.receive(chat, { isBacklog: !this.isLoaded });
+      if (chat.marker.needsNewerThan(item)) this.refresher.reread(chat);
+    }
+    this.draw();
+  }
+
+  /** Whether a new summary outdates the list of mentions. It does not count one that another device has read at once. */
+  mayChangeMentions({ chat_id, as_of, read, mentions }) {
+    const before = this.chats.get(chat_id)?.item;
+    return read !== before?.read || (mentions > 0 && as_of > before.as_of);
+  }
+
+  /** Handle a chat missing from the list: it was deleted, or the user is no longer a member. */
+  async removeIfLost(chat) {
+    const options = { timeout_ms: Infinity, signal: this.stream.ended.signal };
+    const why = await this.cluster.request("GET", `/v1/chats/${chat.id}/roles`, options).then(() => null, (error) => error);
+    if (!isChatLost(why) || !this.chats.delete(chat.id)) return; // or the list is stale
+    withdrawNotification(chat.id);
+    this.outbox.of(chat.id).forEach((one) => this.outbox.drop(one));
+    for (const upload of chat.composer.files.take()) upload.release();
+    showToast(why.kind === "unknown-chat" ? `${isolate(chat.name)} was deleted.` : `You are no longer a member of ${isolate(chat.name)}.`);
+    if (this.shown === chat) {
+      document.querySelectorAll("dialog.panel, dialog.menu").forEach((dialog) => dialog.close());
+      location.replace("#"); // going back to its link would join it again
+    }
+    this.draw();
+  }
+
+  onMessage(item) {
+    const chat = this.chats.get(item.chat_id);
+    chat?.receive(item);
+    this.names.receive(item);
+    const isDeletion = item.kind === "delete";
+    if (chat?.marker.unread && (isDeletion || chat.marker.counts(item))) this.refresher.recount(chat);
+    if (this.shown === "mentions" && (isDeletion || item.kind === "edit")) this.pageList.refresh();
+    // This may have changed the members or the name of a chat.
+    if (!chat || !["text", "reply", "edit", "delete", "react"].includes(item.kind)) this.stream.refresh();
+  }
+
+  draw() {
+    if (this.stream.ended.signal.aborted) return;
+    const chats = [...this.chats.values()];
+    this.sidebar.draw();
+    document.title = titleOf(chats, this.invitations.items.length);
+    if (chats.some((chat) => chat.marker.unread || chat.marker.mentions)) this.refresher.poll();
+    for (const chat of chats) this.notifications.withdrawIfOutdated(chat);
+
+    const count = countNotifications(chats) + this.invitations.items.length;
+    drawBackLink(count - (this.open?.marker.notifications ?? 0));
+    drawDialogSigns(count, { hasGrown: count > this.newsCount });
+    this.newsCount = count;
+  }
+
+  // --- Navigation ---
+
+  /** Follow a link such as ``messageLink`` returns, even if it is the current URL. */
+  goTo(fragment) {
+    this.followed = null;
+    if (location.hash === fragment) this.route();
+    else location.hash = fragment;
+  }
+
+  /** Show the message, chat or page named in the URL, joining the chat if needed. */
+  async route() {
+    const { name, seq } = currentRoute();
+    const chat = this.open;
+    if (chat && this.followed !== location.hash) {
+      if (seq) chat.find(seq);
+      else if (this.shown === chat && chat.list.target) chat.list.showEnd(); // back from a message to its chat
+    }
+    this.followed = chat ? location.hash : null;
+
+    if (this.shown === (chat ?? name)) return;
+    this.shown = chat ?? name;
+    this.pageList?.stop();
+    this.recent[0]?.close();
+    if (chat) {
+      this.recent = [chat, ...this.recent.filter((other) => other !== chat)];
+      for (const other of this.recent.splice(MAX_RECENT)) other.discard();
+      this.setPane(chat.element);
+      chat.open();
+    } else if (Object.hasOwn(PAGES, name)) {
+      const { title, intro, list } = PAGES[name];
+      this.pageList = list(this);
+      this.setPane(pageOf(title, intro?.(this), this.pageList.element));
+      await this.pageList.reload();
+    } else if (/^\d+$/.test(name)) {
+      this.setPane(pageOf("Opening the chat …"));
+      await this.followLink(name);
+    } else this.setPane(startPage(this), { isOpen: false });
+  }
+
+  /** ``isOpen``: whether the pane replaces the sidebar on a narrow screen. */
+  setPane(pane, { isOpen = true } = {}) {
+    this.element.classList.toggle("is-open", isOpen);
+    this.pane.replaceWith((this.pane = pane));
+    this.draw();
+  }
+
+  /** Join the chat that the URL names. Keep trying while no node responds and the user waits. */
+  async followLink(id) {
+    while (this.shown === id && !this.stream.ended.signal.aborted) {
+      try {
+        return await this.enter(id);
+      } catch (error) {
+        if (this.shown === id) this.setPane(outsiderPage(this, id, error));
+        if (!(error instanceof NoResponse)) return;
+      }
+    }
+  }
+
+  async enter(id) {
+    await this.cluster.request("PUT", `/v1/chats/${id}/members/me`);
+    await this.stream.refresh();
+  }
+
+  /** Become a member of a chat, and open it. */
+  async join(id) {
+    await this.enter(id);
+    if (currentRoute().name !== id) location.hash = id; // keeps a link to a message
+  }
+
+  async openDirect(userId) {
+    const { chat_id: id } = await this.cluster.request("PUT", `/v1/users/${userId}/chat`);
+    await this.stream.refresh();
+    location.hash = id;
+  }
+
+  create() {
+    return showNewChat(this);
+  }
+
+  /** Return a user's name. Chats are redrawn when missing names arrive. */
+  nameOf(id) {
+    return this.names.get(id);
+  }
+}

@@ -1,0 +1,142 @@
+// The settings page for administrators: registration, join links, files and accounts. Until there is an administrator, it offers to become one.
+
+import { PASSWORD_ADVICE, USERNAME, createUser, passwordField, showSecret, usernameField, verbatimField } from "../accounts/credentials.js";
+import { PagedList, filterField, listRow } from "../widgets/paged_list.js";
+import { actionButton, actionForm, confirmAction, field, formDialog } from "../widgets/forms.js";
+import { formatDay, formatTime, h, isolate } from "../widgets/dom.js";
+import { filesSection } from "./settings_files.js";
+import { createJoinLink, joinLinksSection } from "./settings_join_links.js";
+
+export const ERASURE = { timeout_ms: 60_000 }; // for requests that erase in steps; a retry continues
+const PAGE = 50;
+
+export function listAdministrators(chats) {
+  return chats.stream.readAll("/v1/administrators");
+}
+
+export async function isAdministrator(chats) {
+  return (await listAdministrators(chats)).includes(chats.me.user_id);
+}
+
+/** Return a button that creates a join link. It appears once the user is known to be an administrator. */
+export function joinLinkButton(chats) {
+  const button = actionButton("Invite by link", () => createJoinLink(chats), { className: "plain join-link", hidden: true });
+  isAdministrator(chats).then((mayInvite) => (button.hidden = !mayInvite), () => {});
+  return button;
+}
+
+export async function hasAdministrationPage(chats) {
+  const ids = await listAdministrators(chats).catch(() => null); // the other pages report the problem
+  return ids !== null && (!ids.length || ids.includes(chats.me.user_id));
+}
+
+export async function administrationPage(context) {
+  const { chats, cluster, me, reload } = context;
+  const administrators = new Set(await listAdministrators(chats));
+  if (!administrators.size) return firstAdministrator(context);
+  if (!administrators.has(me.user_id)) return [h("p", { className: "empty" }, "You are not an administrator.")];
+  const { open } = await cluster.request("GET", "/v1/registration");
+
+  async function submit() {
+    await cluster.request(open ? "PUT" : "DELETE", "/v1/registration/closed");
+    await reload(open ? "Registration is closed." : "Registration is open.");
+  }
+
+  const state = open ? "Open: anyone who can reach this page can create an account." : "Closed: a new account needs a join link or an administrator.";
+  return [
+    actionForm({ action: open ? "Close registration" : "Open registration", submit }, h("h3", null, "Registration"), h("p", { className: "note" }, state)),
+    await joinLinksSection(context),
+    await filesSection(context),
+    h("header", null, h("h3", null, "Accounts"), h("button", { onclick: () => createAccount(context) }, "New account")),
+    ...(await accountList(context, administrators)),
+  ];
+}
+
+async function firstAdministrator({ chats, cluster, me, reload }) {
+  const { needs_sessions } = await cluster.request("GET", "/v1/status");
+  const title = h("h3", null, "This cluster has no administrator");
+  const action = "Become administrator";
+  const done = () => reload("You are the first administrator.");
+  if (needs_sessions) {
+    const secret = verbatimField("Claim secret", { type: "password" }, 200);
+    const note = "Paste the contents of the file first-administrator. It is in the data directory of each node, whose log names it.";
+    const submit = async () => {
+      const claim = cluster.request("POST", "/v1/administrators", { body: { claim: secret.read() } });
+      await claim.catch(async (error) => (await isAdministrator(chats)) || Promise.reject(error)); // a lost attempt may have used it
+      await done();
+    };
+    return [actionForm({ action, submit }, title, h("p", { className: "note" }, note), secret)];
+  }
+  const note = "Once there is one, every user and program must log in, and accounts without a password are locked out. This cannot be undone.";
+  const submit = () => cluster.request("PUT", `/v1/administrators/${me.user_id}`);
+  const onclick = async () => (await confirmAction("Become the first administrator?", { note, action, submit })) && done();
+  return [title, h("p", { className: "note" }, note), h("button", { onclick }, action)];
+}
+
+async function createAccount({ cluster, reload }) {
+  const [username, password] = [usernameField(), passwordField("Initial password", { isNew: true })];
+  const note = h("p", { className: "note" }, `Choose ${PASSWORD_ADVICE}, and pass it on privately. Its owner can change it.`);
+  const submit = () => createUser(cluster, username.read(), password.read());
+  if (await formDialog("New account", { action: "Create account", submit }, username, password, note)) await reload(`The account ${username.read()} is created.`);
+}
+
+async function accountList(context, administrators) {
+  async function read(after, signal) {
+    const prefix = filter.value.trim().toLowerCase();
+    if (prefix && !USERNAME.test(prefix)) return { rows: [], next: null };
+    const query = new URLSearchParams({ limit: PAGE, ...(prefix && { prefix }), ...(after && { after }) });
+    const { items, next } = await context.cluster.request("GET", `/v1/directory/users?${query}`, { signal });
+    return { rows: items.map((user) => accountRow(context, user, administrators.has(user.user_id))), next };
+  }
+
+  const list = new PagedList(read, { empty: "No username starts like that." });
+  const filter = filterField("Find a username", list);
+  await list.reload();
+  return [filter, list.element];
+}
+
+function accountRow({ cluster, me, reload }, { user_id, username, name }, hasRole) {
+  const isMe = user_id === me.user_id;
+
+  async function changeRole() {
+    const [question, note, action, method, notice] = hasRole
+      ? [`Take the administrator role from ${username}?`, "Their join links and backup tokens stop working. So do their unused reset codes, unless a node still runs version 0.2. Only an administrator can give the role back.", "Remove role", "DELETE", "is no longer an administrator"]
+      : [`Make ${username} an administrator?`, "Administrators can reset any password, close any account and delete any chat.", "Make administrator", "PUT", "is an administrator"];
+    const submit = () => cluster.request(method, `/v1/administrators/${user_id}`);
+    if (await confirmAction(question, { note, action, submit })) await reload(`${username} ${notice}.`);
+  }
+
+  function resetPassword() {
+    const submit = async () => {
+      const { code, expires_at } = await cluster.request("POST", `/v1/users/${user_id}/password-reset`);
+      const expiry = new Date(expires_at);
+      const note = `Pass it to ${username} privately, to enter under “Forgot your password?” on the login page. It works once. Expires: ${formatDay(expiry)}, ${formatTime(expiry)}.`;
+      showSecret(`Reset code for ${username}`, { name: "Reset code", secret: code, note });
+    };
+    const note = h("p", { className: "note" }, "You get a one-time code. Anyone with it can choose a new password, which ends the account's sessions and revokes its API tokens and webhooks.");
+    return formDialog(`Reset the password of ${username}?`, { action: "Create code", submit }, note);
+  }
+
+  async function close() {
+    const deletesMessages = h("input", { type: "checkbox" });
+    let isClosed = false; // also if deleting the messages then fails
+    const submit = async () => {
+      const erase = () => deletesMessages.checked && cluster.request("DELETE", `/v1/users/${user_id}/messages`, ERASURE);
+      await erase(); // first, because open pages look for erased messages when their author leaves
+      await cluster.request("PUT", `/v1/users/${user_id}/closed`, ERASURE);
+      isClosed = true;
+      await erase(); // those posted in between
+    };
+    const note = "The account is logged out and leaves all chats, and its username cannot be used again. This cannot be undone.";
+    await confirmAction(`Close the account ${username}?`, { note, action: "Close account", submit }, field("Also delete all its messages", deletesMessages));
+    if (isClosed) await reload(`The account ${username} is closed.`);
+  }
+
+  const details = [name && isolate(name), hasRole && "Administrator", isMe && "You"].filter(Boolean).join(" · ");
+  const buttons = [
+    h("button", { className: "plain", onclick: changeRole }, hasRole ? "Remove role" : "Make administrator"),
+    !isMe && h("button", { className: "plain", onclick: resetPassword }, "Reset password"),
+    !isMe && h("button", { className: "plain danger", onclick: close }, "Close account"),
+  ];
+  return listRow(username, details, h("span", { role: "group", "aria-label": username }, buttons));
+}

@@ -1,0 +1,106 @@
+// Join links, for administrators: their section of the settings, and the dialog that creates one.
+
+import { showSecret } from "../accounts/credentials.js";
+import { formatDay, formatTime, h, isolate, plural } from "../widgets/dom.js";
+import { confirmAction, field, formDialog } from "../widgets/forms.js";
+import { listRow } from "../widgets/paged_list.js";
+
+const LINKS = "/v1/join-links";
+const MAX_LINK_CHATS = 20;
+const DAY_S = 86_400;
+const LIFETIMES_S = { "In an hour": 3600, "In a day": DAY_S, "In 7 days": 7 * DAY_S, "In 30 days": 30 * DAY_S };
+const LOOPBACK = /^(localhost|127\.[\d.]+|\[::1\])$/;
+
+function expiryOf({ expires_at }) {
+  const date = new Date(expires_at);
+  return `Expires: ${formatDay(date)}, ${formatTime(date)}`;
+}
+
+export async function joinLinksSection(context) {
+  const { chats, reload } = context;
+  const create = async () => (await createJoinLink(chats)) && reload("");
+  const header = h("header", null, h("h3", null, "Join links"), h("button", { onclick: create }, "New join link"));
+  const note = h("p", { className: "note" }, "Anyone with a link can create an account and starts in its chats, also while registration is closed.");
+  return h("section", { className: "join-links", "aria-label": "Join links" }, header, note, await linkList(context));
+}
+
+async function linkList(context) {
+  let links;
+  try {
+    links = (await context.cluster.request("GET", LINKS, { timeout_ms: 2000 })).items;
+  } catch (error) {
+    if (error.kind === "unauthenticated") throw error;
+    return h("p", { className: "problem" }, error.message); // the rest of the page must work during an upgrade
+  }
+  if (!links.length) return h("p", { className: "empty" }, "There are no join links.");
+
+  await context.chats.names.load(links.map((link) => link.issuer));
+  return h("ul", { className: "rows" }, links.map((link) => linkRow(context, link)));
+}
+
+function linkRow({ chats, cluster, reload }, link) {
+  const label = isolate(link.label || "Join link");
+  const names = link.chat_ids.map((id) => isolate(chats.chats.get(id)?.name ?? "a chat that you are not in"));
+  const details = [names.join(", ") || "No chats", `By ${chats.nameOf(link.issuer)}`, `Used ${plural(link.uses, "time")}`, expiryOf(link)];
+
+  async function revoke() {
+    const submit = () => cluster.request("DELETE", `${LINKS}/${link.link_id}`);
+    const note = "It stops working at once. People who have used it keep their accounts.";
+    if (await confirmAction(`Revoke ${label}?`, { note, action: "Revoke", submit })) await reload("The link is revoked.");
+  }
+
+  return listRow(label, details.join(" · "), h("button", { className: "plain danger", onclick: revoke }, "Revoke"));
+}
+
+/** Ask for a link's chats and lifetime, create it and show it. Return whether it was created. */
+export function createJoinLink(chats) {
+  const { cluster } = chats;
+  const label = h("input", { dir: "auto", autocomplete: "off", placeholder: "New colleagues" });
+  const options = Object.entries(LIFETIMES_S).map(([text, seconds]) => h("option", { value: String(seconds), selected: seconds === 7 * DAY_S }, text));
+  const lifetime = h("select", null, options);
+  const choices = chatChoices(chats);
+  let earlier = null; // the links before the first attempt
+  let hasFailed = false;
+
+  async function submit() {
+    const body = { chat_ids: choices.read(), label: label.value.trim(), lasts_s: Number(lifetime.value) };
+    earlier ??= (await cluster.request("GET", LINKS)).items;
+    const created = await cluster.request("POST", LINKS, { body, isNewRoute: true, onFailure: () => (hasFailed = true) });
+    if (hasFailed) await revokeTwins(chats, [...earlier, created], body).catch(() => {}); // the list shows any that remain
+    showLink(created);
+  }
+
+  return formDialog("New join link", { action: "Create link", submit }, choices, field("Expires", lifetime), field("Label (optional)", label, 100));
+}
+
+/** Return a checkbox for each of the user's group chats. The open one is first and checked. */
+function chatChoices(chats) {
+  const groups = [...chats.chats.values()].filter((chat) => !chat.other);
+  const first = groups.length === 1 ? groups[0] : chats.open;
+  groups.sort((a, b) => (b === first) - (a === first) || a.name.localeCompare(b.name));
+  const boxes = groups.map((chat) => h("input", { type: "checkbox", value: chat.id, checked: chat === first }));
+  const fields = groups.map((chat, at) => field(isolate(chat.name) + (chat.item.private ? " (private)" : ""), boxes[at]));
+  const none = h("p", { className: "note" }, "You are in no chat yet, so newcomers will start without one.");
+
+  function read() {
+    const ids = boxes.filter((box) => box.checked).map((box) => box.value);
+    if (ids.length > MAX_LINK_CHATS) throw new Error(`Choose at most ${MAX_LINK_CHATS} chats.`);
+    return ids;
+  }
+
+  return Object.assign(h("fieldset", { className: "choices" }, h("legend", null, "Chats that newcomers join"), groups.length ? fields : none), { read });
+}
+
+/** Revoke the links of attempts whose response was lost. Nobody has their secrets. */
+async function revokeTwins({ cluster, me }, kept, { label, chat_ids }) {
+  const { items } = await cluster.request("GET", LINKS);
+  const added = items.filter((link) => link.issuer === me.user_id && !kept.some(({ link_id }) => link_id === link.link_id));
+  const twins = added.filter((link) => !link.uses && link.label === label && link.chat_ids.join() === chat_ids.join());
+  for (const { link_id } of twins) await cluster.request("DELETE", `${LINKS}/${link_id}`);
+}
+
+function showLink(created) {
+  const note = `Anyone who has it can create an account and read its chats. ${expiryOf(created)}. You can revoke it in Settings, under Administration.`;
+  const warning = LOOPBACK.test(location.hostname) && h("p", { className: "note" }, "This address works only on this machine.");
+  showSecret("Your new join link", { name: "Join link", secret: location.origin + created.path, note }, warning);
+}
