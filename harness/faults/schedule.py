@@ -10,7 +10,7 @@ minimum. The verdict names the families that did not fit.
 
 With ``--system``, one slot kills all nodes, which exposes writes that were acknowledged before they were durable.
 If the run has the family ``power-loss``, that slot is one of its faults. Some kills of one node begin a chain
-(``harness.faults.chain``).
+(``harness.faults.chain``), and may then hit a follower instead of the leader.
 """
 
 from __future__ import annotations
@@ -183,18 +183,24 @@ def draw_schedule(params: ScheduleParams) -> Schedule:
 
 
 def _with_chains(plans: tuple[FaultPlan, ...], params: ScheduleParams) -> tuple[FaultPlan, ...]:
-    """Return the plans with a chain after some kills. Every other choice of the seed stays as it is."""
+    """Return the plans with a chain after some kills. The other faults, and all times, stay as they are."""
     if not params.chains_faults:
         return plans
     rng = substream(params.seed, "schedule", "chains")
     kills = [plan for plan in plans if plan.family == "kill" and plan.count == 1]
     chosen = [plan for plan in kills if not _overlaps(plan, plans, params) and rng.random() < CHAIN_SHARE]
     rng.shuffle(chosen)
+    del chosen[int(params.duration_s // RUN_PER_CHAIN_S) :]
+
+    # Where the leader is fixed, only a follower ever catches up. But some fault must still depose an elected one.
+    rest = [plan for plan in plans if plan.family in LEADER_FAMILIES and plan not in chosen]
+    may_spare_leader = any(plan.aim == "leader" and plan.count == 1 for plan in rest)
 
     chained = {}
-    for plan in chosen[: int(params.duration_s // RUN_PER_CHAIN_S)]:
+    for plan in chosen:
         chain = draw_chain(rng, params.faults, is_aimed=bool(plan.crashes))
-        chained[plan.index] = msgspec.structs.replace(plan, chain=chain, crashes=plan.crashes[:1])
+        aim = rng.choice((plan.aim, "follower")) if may_spare_leader else plan.aim
+        chained[plan.index] = msgspec.structs.replace(plan, aim=aim, chain=chain, crashes=plan.crashes[:1])
     return tuple(chained.get(plan.index, plan) for plan in plans)
 
 

@@ -109,6 +109,11 @@ def chains(**changes):
     return [fault.chain for schedule in schedules for fault in schedule.faults if fault.chain]
 
 
+def test_default_schedules_have_chains_on_leaders_and_on_followers():
+    faults = [fault for seed in range(30) for fault in draw_schedule(system(seed=seed)).faults]
+    assert {fault.aim for fault in faults if fault.chain} >= {"leader", "follower"}
+
+
 def test_drawn_chains_use_only_the_selected_families():
     assert {chain.source for chain in chains()} == {"kill", "pause", "partition"}
     assert {chain.source for chain in chains(faults=("kill",))} == {"kill"}
