@@ -9,6 +9,7 @@ import msgspec
 from msgspec.structs import replace
 
 from harness.campaign.real.processes import RunOutcome
+from harness.faults.chain import STEP
 from harness.faults.family import FaultPlan
 from harness.faults.schedule import draw_schedule
 from harness.run.params import RunParams
@@ -55,6 +56,8 @@ def read_timeline(params: RunParams, outcome: RunOutcome) -> Timeline:
                     timeline.descriptions.append(value["description"])
                     timeline.spans_s.append([event["time"] / 1e9])
                     open_spans[event["f"], *value["nodes"]] = timeline.spans_s[-1]
+                elif event["f"] == STEP and (chains := [i for i, fault in enumerate(timeline.faults) if fault.chain]):
+                    timeline.descriptions[chains[-1]] += f"; then {value['description']}"
             elif process == NEMESIS:
                 open_spans.pop((event["f"], *value.get("nodes", ())), []).append(event["time"] / 1e9)
             elif process in open_core:

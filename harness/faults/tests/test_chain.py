@@ -6,10 +6,12 @@ import subprocess
 import sys
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import trio
 
+from harness.campaign.real.suspects import read_timeline
 from harness.cluster.fault_interface import NodeFailed
 from harness.cluster.network.proxy import Direction
 from harness.faults.family import Chain
@@ -18,6 +20,7 @@ from harness.faults.schedule import Schedule, draw_schedule
 from harness.faults.schedule_file import InvalidSchedule, read_schedule
 from harness.faults.tests.support import cut_pairs, plan, state, system, target
 from harness.run.recorder import Recorder
+from harness.run.run_folder import load_params
 
 HEALED = (["up"] * 3, set())
 
@@ -160,3 +163,7 @@ def test_only_a_chain_exposes_a_store_that_trusts_half_a_copy(chain, options, ve
     command += ["--duration", "4", "--out", tmp_path, *options]
     record = json.loads(subprocess.run(command, capture_output=True, timeout=300, check=False).stdout)
     assert record["verdict"] == verdict, record
+
+    folder = Path(record["run_dir"])
+    [described] = read_timeline(load_params(folder), SimpleNamespace(folder=folder, record=record)).descriptions
+    assert ("after node 2 copied from it" in described) == (chain is not None)
