@@ -459,7 +459,7 @@ class SupervisedCluster(Generic[N]):
             disk = node.traced_disk
             if disk is not None and not disk.settings.only_aims and (await trio.to_thread.run_sync(disk.query)).problem:
                 raise FaultUnsupported(f"node {number}: {disk.describe_problem()}")
-            if reason := await trio.to_thread.run_sync(_clock_problem, node, node.all_pids()):
+            if node.clock and (reason := await trio.to_thread.run_sync(_clock_problem, node, node.all_pids())):
                 raise FaultUnsupported(
                     f"--faults clock-step is not supported for this program: node {number}: {reason}"
                 )
@@ -490,8 +490,7 @@ class SupervisedCluster(Generic[N]):
 
 def _clock_problem(node: SupervisedNode, processes: list[int]) -> str:
     """Return why clock steps do not reach all of a node's programs, or ""."""
-    if node.clock is None:
-        return ""
+    assert node.clock is not None
     reason = node.clock.bypass_reason(processes)
     if node.traced_disk is None:
         return reason

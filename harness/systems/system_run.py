@@ -12,7 +12,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from functools import cached_property, partial
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import msgspec
 import trio
@@ -434,7 +434,7 @@ class SystemRun(Run[SystemCluster]):
         """Describe the traffic that bypassed the proxies."""
         links = cluster.links
         advice = "Configure each node with its peers' `advertise` ports, and never publish the `bind` ports"
-        named = self._bypasses(cluster, links) if isinstance(links, SharedProxies) else []
+        named = [] if self.system.own_network else self._bypasses(cluster, cast("SharedProxies", links))
         if named:
             more = f" and {len(named) - BYPASSES_SHOWN} more" if len(named) > BYPASSES_SHOWN else ""
             yield (

@@ -8,7 +8,7 @@ import re
 import shutil
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from functools import cached_property
+from functools import cache, cached_property
 from pathlib import Path
 from typing import Any, ClassVar, TypeAlias
 
@@ -34,6 +34,8 @@ ATTRIBUTES = {"keeps_startup_names", "scratch_files", "fault_s", "operation_time
 
 LATE_ANSWER_TIMEOUTS = 2
 """The operation timeouts after which a silent client program is replaced."""
+
+_cached_config = cache(read_config)  # a run creates several adapters, and a gzipped archive must be read whole
 
 
 def adapter_for(file: Path) -> type[DescribedService]:
@@ -82,7 +84,7 @@ class DescribedService(System):
             return [self._local(program), *arguments]
         if entrypoint is not None:
             return [*entrypoint, *command]
-        config = read_config(self.image)
+        config = _cached_config(self.image)
         return [*config.entrypoint, *(command or config.command)]
 
     def _local(self, program: str) -> str:

@@ -134,3 +134,9 @@ async def test_etcd_connection_works_as_an_httpx_client_and_ask_accepts_another(
             await etcd.ask(own, "write", "key", 1)
         first, last = (json.loads(http1.message_body(server.requests[index])) for index in (1, -1))
         assert first == last
+
+
+async def test_response_of_http_1_0_may_end_with_its_connection(get):
+    async with serving(b"HTTP/1.0 200 OK\r\n\r\n17", hangs_up=True) as server:
+        response = await get(server.port)
+        assert (response.body, response.has_length) == (b"17", False)

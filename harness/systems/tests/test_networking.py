@@ -193,7 +193,8 @@ async def test_two_clusters_share_no_address(tmp_path):
 
 def test_reserved_port_is_not_given_to_another_process():
     (port,) = ports.free_ports(1)
-    code = f"from harness.cluster import ports as p; p.LOWEST_PORT = {port}; p.ephemeral_start = lambda: {port + 1}"
+    code = f"from harness.cluster.network import ports as p; p.LOWEST_PORT = {port}"
+    code += f"; p.ephemeral_start = lambda: {port + 1}"
     other = subprocess.run([sys.executable, "-P", "-c", f"{code}; p.free_ports(1)"], capture_output=True, check=False)
     assert b"fewer than 1 ports are free" in other.stderr
 
