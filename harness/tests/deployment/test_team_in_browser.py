@@ -15,6 +15,7 @@ import pytest
 from harness.tests.deployment.accessibility import axe_violations, small_touch_targets
 from harness.tests.deployment.chromium import chromium
 from harness.tests.deployment.nginx import Nodes, wait_until
+from harness.tools.browser.files import HEIC
 from harness.tools.browser_user import WAIT_MS, User, inspect_layout
 
 pytestmark = pytest.mark.deploy
@@ -231,7 +232,13 @@ def look_at_other_views(team):
     ann.send("evidence")
     ann.page.wait_for_selector(".frame img")
     team.look(ann, "files")
-    for view, button in {"image": ".picture", "levels": "[title^=Notif]", "new_chat": "[title='New chat']"}.items():
+    ann.page.set_input_files("[type=file]", {"name": "a.heic", "mimeType": "image/heic", "buffer": HEIC})
+    ann.sees("cannot shrink this photo")
+    team.look(ann, "photo")
+    ann.press("Remove: a.heic")
+
+    buttons = {"image": ".picture", "text": ".lines", "levels": "[title^=Notif]", "new_chat": "[title='New chat']"}
+    for view, button in buttons.items():
         ann.page.click(button)
         ann.page.wait_for_selector("dialog")
         team.look(ann, view)

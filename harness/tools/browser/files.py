@@ -2,6 +2,7 @@
 
 import base64
 import inspect
+import struct
 from collections.abc import Iterator
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -19,6 +20,9 @@ INERT_TYPES = {"application/octet-stream", "image/png", "image/jpeg", "image/gif
 PAGE = b"<html><script>console.error('a file ran')</script></html>"
 DRAWING = b"""<svg xmlns="http://www.w3.org/2000/svg" onload="console.error('a file ran')"><circle r="9"/></svg>"""
 MARKUP_NAME = "<img src=x onerror=console.error(1)> **a**.txt"
+PLACE = b"a secret place"
+HEIC = b"\0\0\0\x18ftypheic" + PLACE
+ORIGINAL = "Send the original"
 
 WATCH_BLOBS = """{
   const { createObjectURL, revokeObjectURL } = URL;
@@ -38,6 +42,12 @@ DRAW = """async (type) => {
   image.data.forEach((_, at) => (image.data[at] = shade(at) + 30 * Math.random())); // noise does not compress
   canvas.getContext("2d").putImageData(image, 0, 0);
   return canvas.toDataURL(type).split(",")[1];
+}"""
+
+DRAW_PHOTO = """([width, height]) => {
+  const canvas = Object.assign(document.createElement("canvas"), { width, height });
+  Object.assign(canvas.getContext("2d"), { fillStyle: "peru" }).fillRect(0, 0, width / 2, height);
+  return canvas.toDataURL("image/jpeg").split(",")[1];
 }"""
 
 COPY = """async ([png, text]) => {
@@ -87,6 +97,15 @@ class FileUser(User):
             [{"name": name, "mimeType": "text/html", "buffer": content} for name, content in files.items()]
         )
 
+    def take_photo(self, width: int, height: int) -> bytes:
+        """Return a JPEG whose Exif block turns it by a quarter, and names its location."""
+        jpeg = base64.b64decode(self.page.evaluate(DRAW_PHOTO, [width, height]))
+        orientation = struct.pack(">HHIHxx", 0x0112, 3, 1, 6)
+        pointer = struct.pack(">HHII", 0x8825, 4, 1, 38)
+        location = struct.pack(">HHHIII", 1, 0x001C, 7, len(PLACE), 56, 0) + PLACE
+        exif = b"Exif\0\0MM\0*\0\0\0\x08\0\2" + orientation + pointer + bytes(4) + location
+        return jpeg[:2] + struct.pack(">HH", 0xFFE1, len(exif) + 2) + exif + jpeg[2:]
+
     def drop(self, *paths: Path) -> None:
         """Drop files on the window's corner, far from the input field."""
         session = self.page.context.new_cdp_session(self.page)
@@ -100,14 +119,17 @@ class FileUser(User):
         card.evaluate("(card) => card.scrollIntoView()")
         return card
 
-    def check_download(self, name: str, content: bytes) -> None:
+    def save(self, name: str) -> bytes:
         with self.page.expect_download() as download:
             self.card(name).get_by_title("Download").press("Enter")
-        require(Path(download.value.path()).read_bytes() == content, f"{name} arrived with other bytes")
+        return Path(download.value.path()).read_bytes()
 
-    def check_preview(self, name: str) -> None:
+    def check_download(self, name: str, content: bytes) -> None:
+        require(self.save(name) == content, f"{name} arrived with other bytes")
+
+    def check_preview(self, name: str, expected_width: int = 640) -> None:
         width = self.card(name).locator("img").evaluate("(image) => image.decode().then(() => image.naturalWidth)")
-        require(width == 640, f"the preview of {name} is {width} pixels wide")
+        require(width == expected_width, f"the preview of {name} is {width} pixels wide")
 
     def reload(self) -> None:
         self.page.wait_for_function(f"() => !({WOULD_WARN})")
@@ -252,6 +274,68 @@ class FileSession:
         bob.check_download("message.txt", cells.encode())
         self._check_sent_once("message.txt")
 
+    def check_reading(self) -> None:
+        """A text opens in the chat as plain text, and a long one shows both of its ends."""
+        bob = self.bob
+        self.ann.pick({"build.log": b"make all\n" + b"compiling one more module\n" * 20_000 + b"\x1b[31m" + PAGE})
+        self.ann.press("Send")
+        for name, start, end in (
+            ("message.txt", "0\t", "399\tgrüner Tee\t🍵\n"),
+            ("build.log", "make all", f"\n{PAGE.decode()}"),
+        ):
+            bob.card(name).locator("samp").click()
+            parts = bob.page.locator(".reader pre")
+            require(parts.first.text_content().startswith(start), f"the start of {name} is not shown")
+            require(parts.last.text_content().endswith(end), f"the end of {name} is not shown")
+            self.screenshot(bob.page, "files_reader")
+            bob.press("Close")
+
+    def check_photos(self) -> None:
+        """Photos arrive small, upright and without their location, unless the sender chooses the original."""
+        ann = self.ann
+        bob = self.bob
+        large = ann.take_photo(4032, 3024)
+        ann.pick({"large.jpg": large, "small.jpg": ann.take_photo(800, 640), "kept.jpg": large, "odd.heic": HEIC})
+        ann.sees("cannot shrink this photo")
+        ann.press("Send")
+        ann.sees("Nothing was sent")
+        self.screenshot(ann.page, "files_photos")
+        for name in ("large.jpg", "kept.jpg", "odd.heic"):
+            ann.page.locator(".upload", has_text=name).get_by_label(ORIGINAL).check()
+        ann.reload()
+        ann.page.locator(".upload", has_text="large.jpg").get_by_label(ORIGINAL).uncheck()
+        ann.press("Send")
+
+        for name, width in (("large.jpg", 1536), ("small.jpg", 640)):
+            bob.check_preview(name, width)
+            require(PLACE not in bob.save(name), f"{name} tells its location")
+        bob.check_download("kept.jpg", large)
+        bob.check_download("odd.heic", HEIC)
+
+    def check_shared_draft(self) -> None:
+        """A draft and its photo outlast their tab, and sending them in one tab clears the others."""
+        ann = self.ann
+        photo = {"name": "roof.jpg", "mimeType": "image/jpeg", "buffer": ann.take_photo(800, 640)}
+        with ann.page.context.new_page() as tab:
+            tab.route(CHUNKS, lambda route: route.abort())
+            tab.goto(ann.page.url)
+            tab.fill("textarea", "on the roof")
+            with tab.expect_request(CHUNKS):
+                tab.set_input_files("input[type=file]", photo)
+            tab.wait_for_function(f"() => !({WOULD_WARN})")
+
+        with ann.page.context.new_page() as tab:
+            tab.route(CHUNKS, lambda route: route.abort())
+            tab.goto(ann.page.url)
+            tab.wait_for_selector("form .upload img")
+            require(tab.input_value("textarea") == "on the roof", "the draft was lost with its tab")
+            ann.press("Send")
+            tab.wait_for_selector("form .upload", state="detached")
+            require(not tab.input_value("textarea"), "a sent text is still a draft in another tab")
+        self.bob.wait_for_message("on the roof")
+        self.bob.check_preview("roof.jpg")
+        self._check_sent_once("roof.jpg")
+
     def check_refusals(self) -> None:
         """A dropped folder, a file that is too large and an eleventh file are refused, and nothing is sent."""
         ann = self.ann
@@ -269,13 +353,17 @@ class FileSession:
         self.screenshot(ann.page, "files_refused")
 
     def check_logout(self) -> None:
-        """Logging out leaves no file in the browser."""
+        """Logging out leaves no file or draft in the browser."""
         ann = self.ann
         ann.check_preview("a.jpeg")
         ann.check_download("page.html", PAGE)
         ann.press("Log out")
         ann.sees("Create an account")
         require(not ann.page.evaluate("blobs.size"), "the URL of a file outlived the session")
+        require(
+            "telegraft.draft" not in ann.page.evaluate("Object.keys(localStorage).join()"),
+            "a draft outlived the session",
+        )
         ann.log_in()
         require(not ann.page.evaluate(COUNT_STORED), "the bytes of a file outlived the session")
 
@@ -304,7 +392,7 @@ class FileSession:
         ann.confirm()
         ann.sees("0 bytes of 2 GiB used by 0 files.")
         bob.open_chat("design")
-        bob.sees("An administrator removed this file.", ".file")
+        bob.card("roof.jpg").get_by_text("An administrator removed this file.").wait_for()  # it was cached
         self.screenshot(bob.page, "files_removed")
 
 
@@ -317,6 +405,9 @@ def run_file_checks(browser: Any, nodes: Nodes, screenshot: Screenshot) -> Itera
         session.check_inert_files,
         session.check_reload,
         session.check_long_text,
+        session.check_reading,
+        session.check_photos,
+        session.check_shared_draft,
         session.check_refusals,
         session.check_logout,
         session.check_removal,

@@ -18,7 +18,7 @@ import { startWorker } from "./notifications/worker_registration.js";
 const SESSION = "telegraft.session";
 const DISCOVERY_TIMEOUT_MS = 3000; // timeout for discovering the other nodes
 const PROBE_TIMEOUT_MS = 6000; // timeout for checking whether a reload would succeed
-const DRAFT_FILE_LIFETIME_MS = 7 * 86_400_000; // a tab that is closed leaves its files behind
+const DRAFT_FILE_LIFETIME_MS = 7 * 86_400_000; // of files that no stored draft lists; an open tab may still need them
 const cluster = new Cluster(location.origin);
 const banners = h("section", { className: "banners", "aria-label": "Notices" }); // above the chats
 let session = null; // null until login
@@ -101,16 +101,18 @@ function show(element) {
 }
 
 /** Return to the login page. No page reload: the origin node may be down, or fail in the middle of it. */
-async function logOut({ endedBecause } = {}) {
+async function logOut({ endedBecause, keepsDrafts = Boolean(endedBecause) } = {}) {
   if (!session || session.isEnding) return;
   session.isEnding = true;
   chats?.stop();
   closeDialogs();
   if (storedSession()?.session_id === session.session_id) localStorage.removeItem(SESSION); // or another tab has logged in since
   if (!storedSession()) endNotifications();
-  if (!endedBecause) {
-    discardDrafts();
+  if (!keepsDrafts) {
+    discardDrafts(session.user_id);
     sweepDraftFiles(session.user_id, 0);
+  }
+  if (!endedBecause) {
     await cluster.request("DELETE", `/v1/sessions/${session.session_id}`, { timeout_ms: 5000 }).catch(() => {});
     history.replaceState(null, "", "#"); // the next user would join the open chat
   }

@@ -6,6 +6,8 @@ from impl.ui.web.tests.chat_data import listed
 from impl.ui.web.tests.fake_node import OPEN, FakeNode
 
 TEA = "all.chats.get('5').composer"
+KEY = "telegraft.draft.7.5"
+STORAGE_EVENT = f"dispatchEvent({{ type: 'storage', key: '{KEY}' }})"
 EDIT = f"{TEA}.compose('edit', {{ seq: 1, text: 'old' }})"
 
 
@@ -37,3 +39,69 @@ def test_the_draft_returns_after_an_edit(node, end):
     assert typed(node) == "old"
     node.do(f"{TEA}.{end}")
     assert typed(node) == "half a thought"
+
+
+def another_tab(node, setup=""):
+    tab = FakeNode(listed(1))
+    tab.page.storage = node.page.storage
+    tab.do(f"all.stop(); {setup}; ({OPEN})()")
+    return tab
+
+
+def attached(node):
+    return node.page.call(f"() => {TEA}.files.uploads.map((one) => one.state.name)")
+
+
+@pytest.mark.long
+def test_a_draft_that_one_tab_sends_is_not_revived_by_another(node):
+    node.do(f"{TEA}.attach([new Blob([[1]])])")
+    other = another_tab(node)
+    assert (typed(other), attached(other)) == ("half a thought", ["file"])
+
+    node.do(f"{TEA}.send()")
+    other.do(f"{TEA}.inputChanged(); {TEA}.files.uploads[0].update({{ sentBytes: 1 }})")  # before the event arrives
+    other.do(STORAGE_EVENT)
+    assert (typed(other), attached(other)) == ("", [])
+
+
+@pytest.mark.long
+def test_only_one_of_two_open_tabs_uploads_a_file(node):
+    other = another_tab(node)
+    node.do(f"{TEA}.attach([new Blob([[1]])])")
+    other.do(STORAGE_EVENT)
+    assert attached(other) == ["file"]
+    assert "POST /v1/chats/5/files" not in other.requests
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "action",
+    [EDIT, f"{TEA}.restoreText('x'.repeat(100_001))", f"localStorage.setItem = null; {TEA}.restoreText('x')"],
+    ids=["edit", "too long", "storage fails"],
+)
+def test_another_tab_never_replaces_a_text_that_is_not_stored(node, action):
+    node.do(action)
+    before = typed(node)
+    node.page.storage[KEY] = "another thought"
+    node.do(STORAGE_EVENT)
+    assert typed(node) == before
+
+
+@pytest.mark.long
+def test_a_draft_of_the_previous_release_is_added_once(node):
+    files = '[{"key": "7.0.a", "name": "a.png", "size": 1, "round": 0, "fileId": "3", "sentBytes": 1}]'
+    other = another_tab(node, f"tabItems.set('{KEY}', 'older').set('{KEY}.files', '{files}')")
+    other.do(f"all.stop(); ({OPEN})()")
+    assert (typed(other), attached(other)) == ("half a thought\nolder", ["a.png"])
+
+
+@pytest.mark.long
+def test_files_are_kept_until_logout_which_discards_only_that_users_drafts(node):
+    node.page.storage["telegraft.draft.77.5"] = "of another user"
+    node.do(f"{TEA}.attach([new Blob([[1]])])")
+    node.do("outbox.sweepDraftFiles('7', 0)")
+    assert node.page.call("file_store.hasUnsavedFiles")
+
+    node.do("all.stop(); drafts.discardDrafts('7'); outbox.sweepDraftFiles('7', 0)")
+    assert not node.page.call("file_store.hasUnsavedFiles")
+    assert [key for key in node.page.storage if "draft" in key] == ["telegraft.draft.77.5"]

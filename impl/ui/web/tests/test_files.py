@@ -13,15 +13,6 @@ FETCH = """() => {
   nodes.urls.push("http://b");
   download.fetchFile(nodes, "/file", 5, { signal: nodes.session.signal }).then((blob) => (globalThis.fetched = blob));
 }"""
-LIST_IMAGES = """(size) => {
-  globalThis.live = new Set();
-  globalThis.URL = { createObjectURL: (blob) => live.add(blob) && blob, revokeObjectURL: (url) => live.delete(url) };
-  globalThis.files = new message_files.MessageFiles({ id: "5", chats: { cluster: new cluster.Cluster("http://a") } });
-  globalThis.messages = [...Array(8).keys()].map((seq) => ({ seq, files: [{ file_id: seq, name: "a.png", size }] }));
-  for (const message of messages) {
-    files.elementOf(message).firstChild.getBoundingClientRect = () => ({ top: message.seq, bottom: message.seq + 1 });
-  }
-}"""
 FILES = [{"file_id": "1", "name": "__init__.py", "size": 1}, {"file_id": "2", "name": "b.png", "size": 1}]
 NAMES = "__init__.py\nb.png"
 
@@ -55,7 +46,7 @@ def test_download_that_advances_outlasts_any_number_of_cuts():
 
 
 def type_of(page, content):
-    script = "(bytes) => image_header.asImage(new Blob([bytes])).then((image) => (type = image?.blob.type))"
+    script = "(bytes) => image_header.asImage(new Blob([bytes])).then((image) => (type = image?.type))"
     page.call("() => { globalThis.type = 'failed'; }")
     page.call(script, list(content))
     page.run(0)
@@ -158,23 +149,3 @@ def test_the_text_of_a_message_with_files_is_edited_without_their_names_and_can_
     assert node.page.call(f"() => {composer}.text.value") == ""
     node.do(f"{composer}.send()")
     assert node.page.call("() => all.outbox.waiting[0].message") == {"kind": "edit", "about": 1, "text": NAMES}
-
-
-@pytest.mark.long
-def test_previews_load_only_on_screen_outlast_an_outage_and_take_bounded_memory():
-    _, image = headers_of(2000, 2000)[0]  # 16 MB when decoded
-    urls = []
-
-    def answer(request):
-        urls.append(request["url"])
-        return {"isCut": True} if len(urls) < 15 else {"status": 200, "pieces": [list(image)], "ends": True}
-
-    page = Engine("message_files.js", answer=answer)
-    page.call(LIST_IMAGES, len(image))
-    live_counts = []
-    for at in range(8):
-        page.call("(at) => files.show(messages, at, at + 1)", at)
-        page.run(60_000)
-        assert len(set(urls)) == at + 1
-        live_counts.append(page.call("() => live.size"))
-    assert live_counts == [1, 2, 3, 4, 5, 5, 5, 5]

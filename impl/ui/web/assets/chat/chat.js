@@ -162,6 +162,7 @@ export class Chat {
     this.marker.hasUncounted = true;
     this.members.isStale = true;
     this.list.timeline.invalidate();
+    this.chats.previews.check(this.id);
     if (this.isOpen) this.loadRoles();
   }
 
@@ -176,6 +177,7 @@ export class Chat {
       this.marker.receive(event);
       this.list.timeline.receive(event);
     }
+    if (event.kind === "delete") this.list.files.drop(event.about);
     this.updateMembers(event);
     this.updatePresence(event);
 

@@ -2,7 +2,7 @@
 
 import { h } from "../widgets/dom.js";
 import { DraftFiles } from "../files/draft_files.js";
-import { draftOf, saveDraft } from "./drafts.js";
+import { draftOf, migrateDraft, saveDraft } from "./drafts.js";
 import { MentionCompletion } from "./mention_completion.js";
 import { defaultTextOf, isOwn, isText, writtenTextOf } from "../messages/message_kinds.js";
 import { directionOf, previewOf } from "../messages/message_text.js";
@@ -18,8 +18,12 @@ export class Composer {
     this.subject = null; // the message being replied to or edited: {kind, message}
     this.typedAt = 0;
 
+    migrateDraft(chat);
+    this.draft = draftOf(chat); // the field's text, except during an edit
+    this.isStored = true;
+
     this.about = h("div", { className: "about", hidden: true });
-    this.text = h("textarea", { rows: 1, value: draftOf(chat), "aria-label": "Message", onkeydown: (event) => this.key(event) });
+    this.text = h("textarea", { rows: 1, value: this.draft, "aria-label": "Message", onkeydown: (event) => this.key(event) });
     this.text.addEventListener("input", () => {
       this.inputChanged();
       this.reportTyping();
@@ -77,7 +81,7 @@ export class Composer {
   }
 
   cancelSubject() {
-    if (this.isEditing) this.text.value = draftOf(this.chat);
+    if (this.isEditing) this.text.value = this.draft;
     this.subject = null;
     this.about.hidden = true;
     this.files.warn("");
@@ -162,9 +166,24 @@ export class Composer {
     if (last) this.compose("edit", last);
   }
 
+  /** Take over what another tab has typed, attached or sent. A text that exists only here is kept. */
+  followDraft() {
+    this.files.followDraft();
+    const stored = draftOf(this.chat);
+    if (stored === this.draft || !this.isStored) return;
+    this.draft = stored;
+    if (this.isEditing) return;
+    this.text.value = stored;
+    this.inputChanged();
+  }
+
   inputChanged() {
     const { element, text } = this;
-    if (!this.isEditing) saveDraft(this.chat, text.value);
+    if (!this.isEditing && text.value !== this.draft) {
+      this.draft = text.value;
+      this.isStored = saveDraft(this.chat, this.draft);
+    }
+
     this.counter.update();
     if (!this.offer.hidden && !text.validationMessage) this.files.warn(""); // it is short enough now
     this.offer.hidden = this.isEditing || !text.validationMessage;

@@ -1,28 +1,101 @@
-// Text and files that are not sent yet. Each tab keeps its own, across reloads, until the user logs out.
+// Text and files that are not sent yet. All tabs share them in localStorage, until the user logs out.
+//
+// A draft has three items: its text, its files, and their progress. Only the user's actions write the first two, so an upload
+// that advances in one tab cannot bring back a file that another has just sent.
 
 const MAX_LENGTH = 100_000; // a longer paste could exceed the browser's quota, and stays only in its field
 
-const keyOf = (chat) => `telegraft.draft.${chat.chats.me.user_id}.${chat.id}`;
+const prefixOf = (userId) => `telegraft.draft.${userId}.`;
+const keyOf = (chat) => prefixOf(chat.chats.me.user_id) + chat.id;
+const readList = (key, storage = localStorage) => JSON.parse(storage.getItem(key) ?? "[]");
+const writeList = (key, list) => write(key, list.length ? JSON.stringify(list) : "");
 
-export function draftOf(chat) {
-  return sessionStorage.getItem(keyOf(chat)) ?? "";
+function keysOf(userId) {
+  const keys = Array.from({ length: localStorage.length }, (_, number) => localStorage.key(number));
+  return keys.filter((key) => key?.startsWith(prefixOf(userId)));
 }
 
+/** Return whether the value was stored. If not, no outdated one stays in its place. */
+function write(key, value) {
+  try {
+    if (value) localStorage.setItem(key, value);
+    else localStorage.removeItem(key);
+    return true;
+  } catch {
+    localStorage.removeItem(key); // the storage is full
+    return false;
+  }
+}
+
+export function draftOf(chat) {
+  return localStorage.getItem(keyOf(chat)) ?? "";
+}
+
+/** Return whether the text was stored. */
 export function saveDraft(chat, text) {
-  if (text && text.length <= MAX_LENGTH) sessionStorage.setItem(keyOf(chat), text);
-  else sessionStorage.removeItem(keyOf(chat));
+  if (text.length <= MAX_LENGTH) return write(keyOf(chat), text);
+  localStorage.removeItem(keyOf(chat));
+  return false;
 }
 
 /** Return the states of the uploads that are attached to a chat's draft. */
 export function draftFilesOf(chat) {
-  return JSON.parse(sessionStorage.getItem(`${keyOf(chat)}.files`) ?? "[]");
+  return statesUnder(`${keyOf(chat)}.files`);
 }
 
+export function allDraftFiles(userId) {
+  return keysOf(userId).filter((key) => key.endsWith(".files")).flatMap(statesUnder);
+}
+
+function statesUnder(key) {
+  const advanced = readList(`${key}.progress`);
+  return readList(key).map((state) => advanced.find(({ id }) => id === state.id) ?? state);
+}
+
+/** Return whether the list was stored. */
 export function saveDraftFiles(chat, uploads) {
-  if (uploads.length) sessionStorage.setItem(`${keyOf(chat)}.files`, JSON.stringify(uploads));
-  else sessionStorage.removeItem(`${keyOf(chat)}.files`);
+  const isStored = writeList(`${keyOf(chat)}.files`, uploads);
+  localStorage.removeItem(`${keyOf(chat)}.files.progress`);
+  return isStored;
 }
 
-export function discardDrafts() {
+export function saveDraftProgress(chat, state) {
+  const states = draftFilesOf(chat).map((stored) => (stored.id === state.id ? state : stored));
+  writeList(`${keyOf(chat)}.files.progress`, states);
+}
+
+/** Add to a chat's draft the one that version 0.6.0 kept for this tab alone. */
+export function migrateDraft(chat) {
+  const key = keyOf(chat);
+  const text = sessionStorage.getItem(key);
+  if (text) {
+    const texts = new Set([draftOf(chat), text].filter(Boolean)); // a duplicated tab has the same
+    if (write(key, [...texts].join("\n"))) sessionStorage.removeItem(key);
+  }
+
+  const states = readList(`${key}.files`, sessionStorage).map((state) => ({ ...state, id: state.key }));
+  if (!states.length) return;
+  const byId = new Map([...draftFilesOf(chat), ...states].map((state) => [state.id, state]));
+  if (saveDraftFiles(chat, [...byId.values()])) sessionStorage.removeItem(`${key}.files`);
+}
+
+/** Show other tabs' changes in the composers of a ``ChatList``, and warn before a draft that is not stored is lost. */
+export function watchDrafts({ chats, me }, signal) {
+  const prefix = prefixOf(me.user_id);
+  const composers = () => [...chats.values()].map(({ composer }) => composer);
+  const onStorage = ({ key }) => {
+    if (!key?.startsWith(prefix)) return;
+    const [chatId] = key.slice(prefix.length).split(".");
+    chats.get(chatId)?.composer.followDraft();
+  };
+  addEventListener("storage", onStorage, { signal });
+  for (const name of ["pageshow", "focus"]) {
+    addEventListener(name, () => composers().forEach((composer) => composer.followDraft()), { signal }); // a suspended tab misses events
+  }
+  addEventListener("beforeunload", (event) => composers().some(({ isStored, files }) => !isStored || !files.isStored) && event.preventDefault(), { signal });
+}
+
+export function discardDrafts(userId) {
+  for (const key of keysOf(userId)) localStorage.removeItem(key);
   sessionStorage.clear();
 }

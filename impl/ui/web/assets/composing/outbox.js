@@ -7,9 +7,10 @@
 // A message with files waits until they are uploaded. Only later messages of its chat wait with it.
 
 import { RequestRejected, newTransactionId } from "../cluster/cluster.js";
+import { allDraftFiles } from "./drafts.js";
 import { sweepFiles } from "../files/file_store.js";
 import { isChange } from "../messages/message_kinds.js";
-import { Upload, isUploadGone } from "../files/upload.js";
+import { Upload, fileKeysOf, isUploadGone } from "../files/upload.js";
 
 const FILE_FAILED = "A file could not be uploaded, so its message was not sent.";
 
@@ -23,9 +24,9 @@ function storedUnder(prefix) {
   return keys.filter((key) => key.startsWith(`${prefix}.`)).map((key) => JSON.parse(localStorage.getItem(key)));
 }
 
-/** Delete from the browser a user's files of at least this age, unless they are in the outbox. */
+/** Delete from the browser a user's files of at least this age, unless they are in a draft or the outbox. */
 export function sweepDraftFiles(userId, age_ms) {
-  const kept = storedUnder(keyOf(userId)).flatMap(uploadsOf).map(({ key }) => key);
+  const kept = [...allDraftFiles(userId), ...storedUnder(keyOf(userId)).flatMap(uploadsOf)].flatMap(fileKeysOf);
   return sweepFiles(userId, kept, age_ms);
 }
 

@@ -29,12 +29,13 @@ export async function downloadExport(cluster, path, filename) {
   saveBlob(await withFailover(cluster, "export", attempt, { signal, isUrgent: true }), filename, signal);
 }
 
-/** Return the first ``size`` bytes of a file. After a failure, only the rest is fetched. */
-export function fetchFile(cluster, path, size, { signal, onProgress, isUrgent }) {
+/** Return a file of ``size`` bytes, or a part of that size if ``start`` is given. After a failure, only the rest is fetched. */
+export function fetchFile(cluster, path, size, { start, signal, onProgress, isUrgent }) {
+  const last = start === undefined ? "" : start + size - 1;
   const pieces = [];
   let received = 0;
   const attempt = async (stopped) => {
-    for await (const piece of piecesOf(cluster, path, received, stopped)) {
+    for await (const piece of piecesOf(cluster, path, (start ?? 0) + received, stopped, last)) {
       pieces.push(new Blob([piece])); // which the browser can move to disk
       received += piece.length;
       onProgress?.(received);
@@ -64,12 +65,13 @@ async function withFailover(cluster, noun, attempt, { signal, isUrgent, keptByte
   throw new NoResponse(`The ${noun} was interrupted, and nothing was saved. Try again later.`);
 }
 
-/** Yield a response's body from byte ``offset`` on. */
-async function* piecesOf(cluster, path, offset, signal) {
+/** Yield a response's body from byte ``offset`` on. It may go on beyond byte ``last``. */
+async function* piecesOf(cluster, path, offset, signal, last = "") {
   const ended = new AbortController();
   let timer = setTimeout(() => ended.abort(), IDLE_TIMEOUT_MS);
   try {
-    const headers = cluster.headers(offset > 0 && { Range: `bytes=${offset}-` });
+    const isPart = offset > 0 || last !== "";
+    const headers = cluster.headers(isPart && { Range: `bytes=${offset}-${last}` });
     const response = await fetch(cluster.url + path, { headers, credentials: "omit", signal: AbortSignal.any([signal, ended.signal]) });
     if (response.status >= 400 && response.status < 500 && response.status !== 429) throw new RequestRejected(response.status, await response.json());
     if (!response.ok) throw new NoResponse();

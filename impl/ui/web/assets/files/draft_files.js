@@ -1,9 +1,9 @@
 // The files that are attached to a chat's next message. They upload while the user writes.
 
 import { h, isolate, plural, setChildren, setText } from "../widgets/dom.js";
-import { draftFilesOf, saveDraftFiles } from "../composing/drafts.js";
+import { draftFilesOf, saveDraftFiles, saveDraftProgress } from "../composing/drafts.js";
 import { icon } from "../widgets/icons.js";
-import { Upload, newUploadState } from "./upload.js";
+import { Upload, alternativeStateOf, newUploadState } from "./upload.js";
 
 const MAX_FILES = 10; // per message
 const TOO_MANY = `A message can have ${MAX_FILES} files.`;
@@ -13,6 +13,7 @@ export class DraftFiles {
     this.chat = chat;
     this.composer = composer;
     this.uploads = [];
+    this.isStored = true;
 
     this.list = h("ul", { className: "uploads", "aria-label": "Attached files" });
     this.notice = h("p", { className: "problem file-notice", role: "alert" });
@@ -20,12 +21,25 @@ export class DraftFiles {
     this.picker = h("input", { type: "file", multiple: true, hidden: true, onchange: () => this.takePicked() });
     const label = "Attach files";
     this.button = h("button", { type: "button", className: "plain tool attach", title: label, "aria-label": label, onclick: () => this.picker.click() }, icon("attach"));
-    this.adopt(draftFilesOf(chat).map((state) => this.start(state)));
+    this.show(draftFilesOf(chat).map((state) => this.start(state)));
   }
 
-  start(state) {
+  start(state, options) {
     const { chats, id } = this.chat;
-    return new Upload(chats.cluster, id, state, chats.stream.ended.signal);
+    return new Upload(chats.cluster, id, state, chats.stream.ended.signal, options);
+  }
+
+  /** Take over what another tab has attached, removed or sent. */
+  followDraft() {
+    if (!this.isStored) return;
+    const current = [];
+    for (const state of draftFilesOf(this.chat)) {
+      const upload = this.uploads.find((one) => one.state.id === state.id) ?? this.start(state, { isMirror: true });
+      if (upload.isMirror) upload.mirror(state);
+      current.push(upload);
+    }
+    for (const upload of this.uploads) if (!current.includes(upload)) upload.stop();
+    this.show(current);
   }
 
   takePicked() {
@@ -47,10 +61,6 @@ export class DraftFiles {
 
   /** Become the owner of these uploads. */
   adopt(uploads) {
-    for (const upload of uploads) {
-      upload.changed = () => this.save();
-      upload.card.controls.replaceChildren(...this.controlsOf(upload));
-    }
     this.set([...this.uploads, ...uploads]);
   }
 
@@ -64,6 +74,22 @@ export class DraftFiles {
       return h("button", { type: "button", className: `plain tool ${sign}`, title: label, "aria-label": `${label}: ${isolate(upload.state.name)}`, onclick }, icon(sign));
     };
     return [button("Try again", "retry", () => upload.retry()), button(upload.state.isTyped ? "Turn back into text" : "Remove", "remove", () => this.remove(upload))];
+  }
+
+  choiceOf(upload) {
+    const { name, isOriginal } = upload.state;
+    const label = "Send the original, with any location";
+    const box = h("input", { type: "checkbox", checked: isOriginal, "aria-label": `${label}: ${isolate(name)}`, onchange: () => this.switchVersion(upload) });
+    return h("label", { className: "choice" }, box, label);
+  }
+
+  switchVersion(upload) {
+    const hadFocus = upload.card.choice.contains(document.activeElement);
+    const successor = this.start(alternativeStateOf(upload.state));
+    upload.stop();
+    upload.cancel();
+    this.set(this.uploads.map((one) => (one === upload ? successor : one)));
+    if (hadFocus) successor.card.choice.querySelector("input").focus();
   }
 
   async remove(upload) {
@@ -87,7 +113,11 @@ export class DraftFiles {
   /** Return the uploads, for their next owner. */
   take() {
     const { uploads } = this;
-    for (const { card } of uploads) card.controls.replaceChildren();
+    for (const upload of uploads) {
+      upload.takeOver();
+      upload.card.controls.replaceChildren();
+      upload.card.choice.replaceChildren();
+    }
     this.set([]);
     return uploads;
   }
@@ -97,14 +127,19 @@ export class DraftFiles {
   }
 
   set(uploads) {
-    this.uploads = uploads;
-    this.save();
+    this.isStored = saveDraftFiles(this.chat, uploads);
     this.warn("");
-    setChildren(this.list, uploads.map(({ card }) => card.element));
-    setText(this.status, uploads.length ? `${plural(uploads.length, "file")} attached` : "");
+    this.show(uploads);
   }
 
-  save() {
-    saveDraftFiles(this.chat, this.uploads);
+  show(uploads) {
+    for (const upload of uploads.filter((one) => !this.uploads.includes(one))) {
+      upload.changed = () => saveDraftProgress(this.chat, upload.state);
+      upload.card.controls.replaceChildren(...this.controlsOf(upload));
+      upload.card.choice.replaceChildren(this.choiceOf(upload));
+    }
+    this.uploads = uploads;
+    setChildren(this.list, uploads.map(({ card }) => card.element));
+    setText(this.status, uploads.length ? `${plural(uploads.length, "file")} attached` : "");
   }
 }

@@ -9,12 +9,12 @@ import { fetchFile, saveBlob } from "./download.js";
 import { actionButton, showPanel } from "../widgets/forms.js";
 import { icon } from "../widgets/icons.js";
 import { MAX_IMAGE_BYTES, asImage } from "./image_header.js";
+import { plainText, showText } from "./text_viewer.js";
 
 const IMAGE_NAME = /\.(a?png|jpe?g|jfif|gif|webp)$/i;
 const TEXT_NAME = /\.(txt|log|out|err|md|rst|csv|tsv|jsonl?|ya?ml|toml|ini|cfg|conf|diff|patch|sql|sh|py|js|ts|go|rs|java|rb|c|h|cpp)$/i;
 const TEXT_BYTES = 2048;
 const TEXT_LINES = 5;
-const TERMINAL_CODES = /\x1b\[[0-?]*[ -/]*[@-~]?|\x1b\(.|[\x01-\x08\x0b\x0c\x0e-\x1f\x7f]/g; // such as the colors of a build log
 const RETRY_MS = 5000;
 const NO_PREVIEW = "No preview. Download the file to open it.";
 
@@ -25,13 +25,14 @@ function previewKindOf({ name, size }) {
 }
 
 export function firstLines(text) {
-  const plain = text.replace(TERMINAL_CODES, "");
-  return plain.replace(/^\s*[\r\n]/, "").split(/\r*\n|\r/, TEXT_LINES);
+  return plainText(text).replace(/^\s*\n/, "").split("\n", TEXT_LINES);
 }
 
 export class FileCard {
   constructor(chat, seq, file) {
     this.cluster = chat.chats.cluster;
+    this.previews = chat.chats.previews;
+    this.chatId = chat.id;
     this.path = `/v1/chats/${chat.id}/files/${file.file_id}`;
     this.seq = seq;
     this.file = file;
@@ -44,9 +45,19 @@ export class FileCard {
 
     // The preview.
     this.loading = null; // an AbortController
-    this.image = null; // {url, bytes}
+    this.image = null; // a blob URL
     this.lines = null;
     this.note = null; // shown in its place
+    this.isConfirmed = false; // whether a node was asked for the file since the chat was opened
+  }
+
+  get isCached() {
+    return this.previews.has(this.file.file_id);
+  }
+
+  /** Whether the preview is neither there nor on its way. */
+  get isBlank() {
+    return Boolean(this.kind) && !(this.loading || this.image || this.lines || this.note || this.isRemoved);
   }
 
   isBetween(top, bottom) {
@@ -57,7 +68,6 @@ export class FileCard {
   // --- Preview ---
 
   async load() {
-    if (!this.kind || this.loading || this.image || this.lines || this.note || this.isRemoved) return;
     this.loading = new AbortController();
     const { signal } = this.loading;
     while (this.loading && !signal.aborted) {
@@ -70,15 +80,37 @@ export class FileCard {
     }
   }
 
+  /** Return the file's first ``size`` bytes, from the cache if possible. */
+  async read(size, signal) {
+    const { cluster, path, file, previews, chatId, seq } = this;
+    const cached = previews.get(file.file_id);
+    if (cached && !this.isConfirmed) this.checkRemoval();
+    this.isConfirmed = true;
+    if (cached) return cached;
+
+    const blob = await fetchFile(cluster, path, size, size < file.size ? { start: 0, signal } : { signal });
+    if (!signal.aborted) previews.put(file.file_id, { chatId, seq, blob });
+    return blob;
+  }
+
+  /** Ask for one byte, because no event reports that an administrator has removed a file. */
+  async checkRemoval() {
+    try {
+      await fetchFile(this.cluster, this.path, 1, { start: 0, signal: this.previews.signal });
+    } catch (error) {
+      if (error.kind === "file-removed") this.markRemoved();
+    }
+  }
+
   async loadImage(signal) {
-    const image = await asImage(await fetchFile(this.cluster, this.path, this.file.size, { signal }));
+    const image = await asImage(await this.read(this.file.size, signal));
     if (signal.aborted) return;
-    if (image) this.setPreview({ image: { url: URL.createObjectURL(image.blob), bytes: image.blob.size + 4 * image.pixels } });
+    if (image) this.setPreview({ image: URL.createObjectURL(image) });
     else this.setPreview({ note: NO_PREVIEW });
   }
 
   async loadText(signal) {
-    const start = await fetchFile(this.cluster, this.path, Math.min(this.file.size, TEXT_BYTES), { signal });
+    const start = await this.read(Math.min(this.file.size, TEXT_BYTES), signal);
     const text = await start.text();
     if (signal.aborted) return;
     this.setPreview(text.includes("\0") ? { note: NO_PREVIEW } : { lines: firstLines(text) });
@@ -88,6 +120,7 @@ export class FileCard {
     if (error.status === 401) throw error; // leads to the login form
     if (error.kind === "file-removed") return this.markRemoved();
     if (error instanceof RequestRejected) return this.setPreview({ note: error.message });
+    this.previews.dropFile(this.file.file_id); // the browser may have lost the bytes
     this.note = "The preview cannot be loaded. Trying again …";
     this.drawPreview();
     await sleep(RETRY_MS);
@@ -100,13 +133,14 @@ export class FileCard {
   setPreview({ image = null, lines = null, note = null }) {
     this.loading?.abort();
     this.viewer?.close();
-    if (this.image) URL.revokeObjectURL(this.image.url);
+    if (this.image) URL.revokeObjectURL(this.image);
     Object.assign(this, { loading: null, image, lines, note });
     this.drawPreview();
   }
 
   markRemoved() {
     this.isRemoved = true;
+    this.previews.dropFile(this.file.file_id);
     this.unload();
     this.drawDetail();
   }
@@ -134,14 +168,19 @@ export class FileCard {
   }
 
   view() {
-    if (!this.image) return;
-    const stage = h("div", { className: "stage", tabIndex: 0, role: "group", "aria-label": "Image" }, h("img", { src: this.image.url, alt: this.name }));
+    const onclose = () => (this.viewer = null);
+    if (this.image) this.viewer = this.showImage(onclose);
+    if (this.lines) this.viewer = showText(this, onclose);
+  }
+
+  showImage(onclose) {
+    const stage = h("div", { className: "stage", tabIndex: 0, role: "group", "aria-label": "Image" }, h("img", { src: this.image, alt: this.name }));
     const zoom = actionButton("Actual size", () => {
       const isZoomed = stage.classList.toggle("is-zoomed");
       zoom.textContent = isZoomed ? "Fit to window" : "Actual size";
     });
     const actions = h("div", { className: "actions" }, zoom, actionButton("Download", () => this.download()));
-    this.viewer = showPanel(this.name, { className: "viewer", onclose: () => (this.viewer = null) }, stage, actions);
+    return showPanel(this.name, { className: "viewer", onclose }, stage, actions);
   }
 
   // --- Rendering ---
@@ -150,8 +189,8 @@ export class FileCard {
   build() {
     const { name, kind } = this;
     const id = this.file.file_id; // a button's value identifies its successor, which inherits the focus
-    if (kind === "image") this.frame = h("button", { className: "frame picture", value: `view ${id}`, "aria-live": "off", onclick: () => this.view() });
-    if (kind === "text") this.frame = h("div", { className: "frame lines", "aria-live": "off" });
+    const className = kind === "image" ? "frame picture" : "frame lines";
+    if (kind) this.frame = h("button", { className, value: `view ${id}`, "aria-live": "off", onclick: () => this.view() });
     this.detail = h("small", { "aria-live": "off" });
     this.button = actionButton(icon("download"), () => this.download(), { className: "plain tool", value: `download ${id}`, title: "Download", "aria-label": `Download ${name}` });
     const summary = h("span", { className: "summary" }, h("span", { title: name }, name), this.detail);
@@ -163,13 +202,13 @@ export class FileCard {
 
   drawPreview() {
     this.frame?.replaceChildren(this.previewElement());
-    if (this.kind === "image") this.frame.setAttribute("aria-disabled", !this.image);
+    this.frame?.setAttribute("aria-disabled", !this.image && !this.lines);
   }
 
   previewElement() {
     const { image, lines } = this;
-    if (image) return h("img", { src: image.url, alt: `View ${this.name}`, onerror: () => this.image === image && this.setPreview({ note: NO_PREVIEW }) });
-    if (lines) return h("pre", { dir: "ltr" }, lines.join("\n"));
+    if (image) return h("img", { src: image, alt: `View ${this.name}`, onerror: () => this.image === image && this.setPreview({ note: NO_PREVIEW }) });
+    if (lines) return h("samp", { dir: "ltr", title: `Read ${this.name}` }, h("span", { className: "spoken" }, `Read ${this.name}: `), lines.join("\n"));
     return h("small", null, this.isRemoved ? "An administrator removed this file." : (this.note ?? "Loading …"));
   }
 

@@ -9,6 +9,7 @@ const STORE = "files";
 const unsaved = new Map(); // blobs by key
 
 export const newFileKey = (userId) => `${userId}.${Date.now()}.${newTransactionId()}`;
+export const ownerOf = (key) => key.split(".")[0];
 export const hasUnsavedFiles = () => unsaved.size > 0;
 
 /** Return the result of the request that ``action`` makes, once it has committed; null if the storage fails. */

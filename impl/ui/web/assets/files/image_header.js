@@ -5,15 +5,15 @@
 
 export const MAX_IMAGE_BYTES = 16 * 2 ** 20;
 const MAX_PIXELS = 25_000_000; // a small file can decode to gigabytes
-const HEADER_BYTES = 2 ** 20; // a photo's metadata precedes its size
+export const HEADER_BYTES = 2 ** 20; // a photo's metadata precedes its size
 
-/** Return ``{blob, pixels}`` for a PNG, JPEG, GIF or WebP image within the limits, or else null. */
+/** Return a typed blob for a PNG, JPEG, GIF or WebP image within the limits, or else null. */
 export async function asImage(blob) {
   if (blob.size > MAX_IMAGE_BYTES) return null;
   const header = readImageHeader(new DataView(await blob.slice(0, HEADER_BYTES).arrayBuffer()));
   const pixels = header ? header.width * header.height : 0;
   if (!pixels || pixels > MAX_PIXELS) return null;
-  return { blob: blob.slice(0, blob.size, header.type), pixels };
+  return blob.slice(0, blob.size, header.type);
 }
 
 /** Return ``{type, width, height}``, or null. */
@@ -26,7 +26,7 @@ export function readImageHeader(view) {
   }
 }
 
-function has(view, offset, signature) {
+export function has(view, offset, signature) {
   return [...signature].every((character, at) => view.getUint8(offset + at) === character.charCodeAt(0));
 }
 

@@ -1,14 +1,14 @@
-// The files of a chat's loaded messages. Previews load only near the screen, and are freed when the chat closes.
+// The files of a chat's loaded messages. Only the images near the screen stay decoded; the cache has the bytes of others.
 
 import { h } from "../widgets/dom.js";
 import { FileCard } from "./file_card.js";
 
-const MAX_OFFSCREEN_BYTES = 64 * 2 ** 20; // of images, including their decoded pixels
-
 export class MessageFiles {
   constructor(chat) {
     this.chat = chat;
-    this.cards = new Map(); // by file id, least recently shown first
+    this.cards = new Map(); // by file id
+    this.near = []; // the cards on or near the screen, newest first
+    this.onScreen = [];
   }
 
   /** Return a new element for a message's files. */
@@ -17,21 +17,25 @@ export class MessageFiles {
     return h("ul", { className: "files", "aria-label": "Files" }, files.map((file) => this.cards.get(file.file_id).build()));
   }
 
-  /** Load the previews of these messages that reach between ``top`` and ``bottom``, and limit the others. */
-  show(messages, top, bottom) {
+  /** Show the previews of these messages within ``margin_px`` of the screen, which spans from ``top`` to ``bottom``. */
+  show(messages, top, bottom, margin_px) {
     const cards = messages.flatMap(({ files = [] }) => files.map((file) => this.cards.get(file.file_id)));
-    const near = cards.filter((card) => card.isBetween(top, bottom)).reverse(); // newest first
-    for (const card of near) {
-      this.cards.delete(card.file.file_id);
-      this.cards.set(card.file.file_id, card);
-      card.load();
+    this.near = cards.filter((card) => card.isBetween(top - margin_px, bottom + margin_px)).reverse();
+    this.onScreen = this.near.filter((card) => card.isBetween(top, bottom));
+    for (const card of this.cards.values()) {
+      const isNeeded = this.near.includes(card) || card.viewer;
+      if (!isNeeded && (card.loading || card.image)) card.unload();
     }
+    this.loadNear();
+  }
 
-    let bytes = 0;
-    for (const card of [...this.cards.values()].reverse()) {
-      if (near.includes(card) || card.viewer) continue;
-      bytes += card.image?.bytes ?? 0;
-      if (card.loading || (card.image && bytes > MAX_OFFSCREEN_BYTES)) card.unload();
+  /** The previews on screen have the link to themselves, and the others follow. */
+  loadNear() {
+    const isScreenWaiting = this.onScreen.some((card) => !card.isCached && (card.isBlank || card.loading));
+    for (const card of this.near) {
+      const mayLoad = !isScreenWaiting || card.isCached || this.onScreen.includes(card);
+      if (mayLoad && card.isBlank) card.load().then(() => this.loadNear());
+      if (!mayLoad && card.loading) card.unload();
     }
   }
 
@@ -42,13 +46,28 @@ export class MessageFiles {
     for (const [id, card] of this.cards) {
       const message = bySeq.get(card.seq);
       if (message?.files?.some((file) => file.file_id === id)) continue;
-      if (message) card.deleted.abort(); // otherwise it has only scrolled away, and a download continues
       card.unload();
       this.cards.delete(id);
+      if (!message) continue; // it has only scrolled away, and a download continues
+      card.deleted.abort();
+      this.chat.chats.previews.dropFile(id);
     }
+    this.near = this.near.filter((card) => this.cards.has(card.file.file_id));
+    this.onScreen = this.onScreen.filter((card) => this.near.includes(card));
+  }
+
+  /** Take the event of a deletion, also while the chat is closed. */
+  drop(seq) {
+    this.chat.chats.previews.dropMessage(this.chat.id, seq);
+    for (const card of this.cards.values()) if (card.seq === seq) card.deleted.abort();
   }
 
   unload() {
-    for (const card of this.cards.values()) card.unload();
+    this.near = [];
+    this.onScreen = [];
+    for (const card of this.cards.values()) {
+      card.unload();
+      card.isConfirmed = false;
+    }
   }
 }

@@ -5,10 +5,13 @@
 //
 // A browser has few connections, so a request carries a run of consecutive chunks, which the node commits concurrently. Each
 // run gets the size that the link has just carried in RUN_MS. After a failure, the upload goes on from a single chunk.
+//
+// No byte of a file leaves while it ``isUnchecked``. A photo is then replaced by a smaller copy, and remains its ``alternative``.
 
-import { RequestRejected } from "../cluster/cluster.js";
+import { RequestRejected, newTransactionId } from "../cluster/cluster.js";
 import { formatSize } from "../widgets/dom.js";
-import { deleteFile, holdFile, newFileKey, saveFile } from "./file_store.js";
+import { deleteFile, holdFile, loadFile, newFileKey, ownerOf, saveFile } from "./file_store.js";
+import { CannotShrink, shrinkPhoto } from "./photo.js";
 import { UploadCard } from "./upload_card.js";
 
 const CHUNK_TIMEOUT_MS = 15_000; // per attempt; the link may be slow, and the leader paces chunks
@@ -20,9 +23,11 @@ const MAX_GROWTH = 8; // from one run to the next; a short one may have fit into
 const MAX_EARLY_COPY_BYTES = 32 * 2 ** 20; // a larger file is copied only once the cluster has accepted its size
 const SHORT_RUNS = 8; // after a first failure, which may have been an outage; ever more after further ones
 const MAX_REPEATS = 3;
+const NOT_BEGUN = { fileId: null, chunkBytes: 0, sentBytes: 0, problem: null };
 
 const UNREADABLE = "This file cannot be read, or has just changed. Remove it and attach it again.";
 const LOST = "The browser did not keep this file. Remove it and attach it again.";
+const NOT_SHRUNK = "This browser cannot shrink this photo or remove its location. Send the original, or attach it as a JPEG.";
 const ALREADY_SENT = "This file was already sent. Try again only if you want to send it twice.";
 const FILES_OFF = "Files are turned off on this server. Send a link, or ask an administrator to turn them on.";
 const NOT_UPGRADED = "Files need a newer version on all nodes. Ask an administrator to finish the upgrade.";
@@ -42,15 +47,23 @@ export function isUploadGone(error) {
 export function newUploadState(userId, file, isTyped) {
   const key = newFileKey(userId);
   holdFile(key, file);
-  return { key, name: file.name || "file", size: file.size, isTyped, round: 0, fileId: null, chunkBytes: 0, sentBytes: 0, problem: null };
+  return { id: key, key, name: file.name || "file", size: file.size, isTyped, isUnchecked: !isTyped, round: 0, ...NOT_BEGUN };
 }
 
+/** Return the state of a new upload of a photo's other version: the original, or the smaller copy. */
+export function alternativeStateOf({ key, name, size, isUnchecked, isOriginal, alternative, round }) {
+  return { id: newTransactionId(), ...alternative, alternative: { key, name, size, isUnchecked }, isOriginal: !isOriginal, round: round + 1, ...NOT_BEGUN };
+}
+
+export const fileKeysOf = ({ key, alternative }) => (alternative ? [key, alternative.key] : [key]);
+
 export class Upload {
-  /** ``signal`` stops the upload, but keeps it for the next view. */
-  constructor(cluster, chatId, state, signal) {
+  /** ``signal`` stops the upload, but keeps it for the next view. A mirror only shows what another tab is uploading. */
+  constructor(cluster, chatId, state, signal, { isMirror = false } = {}) {
     this.cluster = cluster;
     this.path = `/v1/chats/${chatId}/files`;
-    this.state = state;
+    this.state = { id: state.key, ...state }; // version 0.6.0 stored no id
+    this.isMirror = isMirror;
     this.changed = null; // set by the owner
     this.ended = new AbortController();
     this.signal = AbortSignal.any([signal, this.ended.signal]);
@@ -63,7 +76,7 @@ export class Upload {
     this.shortRunsLeft = Infinity;
     this.isStalled = false;
     this.card = new UploadCard(this);
-    if (!state.problem) this.run();
+    if (!state.problem && !isMirror) this.run();
   }
 
   toJSON() {
@@ -75,9 +88,25 @@ export class Upload {
     return Boolean(fileId) && sentBytes === size && !problem;
   }
 
+  /** Show another tab's progress. */
+  mirror(state) {
+    if (state.key !== this.state.key) this.blob = null;
+    this.state = state;
+    this.card.draw();
+    if (this.isComplete) this.read(); // for its thumbnail
+  }
+
+  /** Continue in this tab. */
+  takeOver() {
+    if (!this.isMirror) return;
+    this.isMirror = false;
+    if (!this.state.problem) this.run();
+  }
+
   /** Continue after a problem. */
   retry() {
     if (!this.state.problem) return;
+    this.isMirror = false;
     this.repeats = 0;
     this.update({ problem: null, round: this.state.round + 1 }); // the same transaction id would get the same rejection
     this.run();
@@ -96,10 +125,15 @@ export class Upload {
     else await this.run();
   }
 
+  /** End this upload, and leave its bytes to another. */
+  stop() {
+    this.ended.abort();
+  }
+
   /** Free what the browser holds. */
   release() {
-    this.ended.abort();
-    deleteFile(this.state.key);
+    this.stop();
+    for (const key of fileKeysOf(this.state)) deleteFile(key);
   }
 
   /** Free the space in the cluster. If that fails, return the error; the upload then expires. */
@@ -114,8 +148,33 @@ export class Upload {
   async read() {
     if (this.blob) return this.blob;
     this.blob = await saveFile(this.state.key).catch(() => Promise.reject(new UploadFailed(UNREADABLE)));
-    if (this.blob) this.card.showThumbnail(this.blob);
+    if (this.blob && !this.state.isUnchecked) this.card.showThumbnail(this.blob);
     return this.blob;
+  }
+
+  async checkForPhoto() {
+    const { key, name, size } = this.state;
+    const file = this.blob ?? (await loadFile(key));
+    if (!file) throw new UploadFailed(LOST);
+
+    const alternative = { key, name, size };
+    const copy = await shrinkPhoto(file, name).catch((error) => {
+      if (!(error instanceof CannotShrink)) throw error;
+      this.update({ alternative });
+      throw new UploadFailed(NOT_SHRUNK);
+    });
+    if (!copy) {
+      if (this.blob) this.card.showThumbnail(this.blob);
+      return this.update({ isUnchecked: false });
+    }
+
+    await this.read(); // stores a large original too
+    if (this.signal.aborted) return;
+    const copyKey = newFileKey(ownerOf(key)); // another tab's copy may have other bytes
+    holdFile(copyKey, copy.blob);
+    this.blob = null;
+    this.update({ key: copyKey, name: copy.name, size: copy.blob.size, isUnchecked: false, alternative });
+    await this.read();
   }
 
   // --- Transfer ---
@@ -125,6 +184,8 @@ export class Upload {
     try {
       if (state.size <= MAX_EARLY_COPY_BYTES) await this.read();
       if (isComplete) return; // it was read only for its thumbnail
+      if (state.isUnchecked) await this.checkForPhoto();
+      if (this.signal.aborted) return;
       if (!state.fileId) await this.begin();
       while (state.sentBytes < state.size) await this.sendChunks();
     } catch (error) {

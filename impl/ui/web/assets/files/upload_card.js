@@ -6,20 +6,27 @@ import { asImage } from "./image_header.js";
 
 export class UploadCard {
   constructor(upload) {
-    const name = isolate(upload.state.name);
     this.upload = upload;
     this.thumbnail = h("span", { className: "thumbnail" }, icon("file"));
+    this.name = h("span");
     this.detail = h("small", { "aria-live": "off" });
-    this.progress = h("progress", { max: 100, "aria-label": `Upload of ${name}`, "aria-live": "off" });
+    this.progress = h("progress", { max: 100, "aria-live": "off" });
     this.problem = h("p", { className: "problem", role: "alert" });
     this.controls = h("span", { className: "controls" }); // filled by the upload's owner
-    const summary = h("span", { className: "summary" }, h("span", { title: name }, name), this.detail, this.progress);
-    this.element = h("li", { className: "upload" }, this.thumbnail, summary, this.controls, this.problem);
+    this.choice = h("div", { className: "original" }); // likewise
+    const summary = h("span", { className: "summary" }, this.name, this.detail, this.progress);
+    this.element = h("li", { className: "upload" }, this.thumbnail, summary, this.controls, this.problem, this.choice);
     this.draw();
   }
 
   draw() {
-    const { size, sentBytes, problem } = this.upload.state;
+    const { size, sentBytes, problem, alternative } = this.upload.state;
+    const name = isolate(this.upload.state.name); // a photo's copy may have another extension
+    setText(this.name, name);
+    this.name.title = name;
+    this.progress.setAttribute("aria-label", `Upload of ${name}`);
+    this.choice.hidden = !alternative;
+
     const percent = Math.floor((100 * sentBytes) / (size || 1));
     this.progress.value = percent;
     this.progress.hidden = this.upload.isComplete || Boolean(problem);
@@ -30,6 +37,7 @@ export class UploadCard {
   describe(percent) {
     const { state, isComplete, isStalled } = this.upload;
     if (state.problem) return "not uploaded";
+    if (state.isUnchecked) return "preparing …";
     if (isComplete) return "ready";
     return isStalled ? "retrying …" : `${percent}%`;
   }
@@ -38,7 +46,7 @@ export class UploadCard {
     const { signal } = this.upload;
     const image = await asImage(blob).catch(() => null); // the upload reports a file that cannot be read
     if (!image || signal.aborted) return;
-    const src = URL.createObjectURL(image.blob);
+    const src = URL.createObjectURL(image);
     signal.addEventListener("abort", () => URL.revokeObjectURL(src));
     this.thumbnail.replaceChildren(h("img", { src, alt: "", onerror: () => this.thumbnail.replaceChildren(icon("file")) }));
   }

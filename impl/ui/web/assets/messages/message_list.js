@@ -241,7 +241,7 @@ export class MessageList {
     if (!this.files.cards.size) return;
     const { start, end } = this.rangeWithin(NEARBY_PX);
     const { top, bottom } = this.element.getBoundingClientRect();
-    this.files.show(this.rows.slice(start, end).map(({ message }) => message), top - NEARBY_PX, bottom + NEARBY_PX);
+    this.files.show(this.rows.slice(start, end).map(({ message }) => message), top, bottom, NEARBY_PX);
   }
 
   /** Return the sequence numbers of the rows whose top and bottom have both been on screen, not necessarily at once. */

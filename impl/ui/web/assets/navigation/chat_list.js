@@ -7,12 +7,14 @@ import { ListRefresher, POLL_MS } from "./list_refresher.js";
 import { Notifications, countNotifications, titleOf } from "../notifications/notifications.js";
 import { Outbox } from "../composing/outbox.js";
 import { PAGES, outsiderPage, pageOf, startPage } from "./pages.js";
+import { PreviewCache } from "../files/preview_cache.js";
 import { Sidebar } from "./sidebar.js";
 import { UserNames } from "../accounts/user_names.js";
 import { NoResponse, isChatLost } from "../cluster/cluster.js";
 import { h, isolate, showToast } from "../widgets/dom.js";
 import { drawBackLink, drawDialogSigns } from "../notifications/news_signs.js";
 import { withdrawNotification } from "../notifications/notification_display.js";
+import { watchDrafts } from "../composing/drafts.js";
 import { currentRoute } from "./routes.js";
 import { showNewChat } from "../chat/new_chat_dialog.js";
 
@@ -48,6 +50,7 @@ export class ChatList {
     });
     const { signal } = this.stream.ended;
     this.names = new UserNames(cluster, signal, () => (this.open?.redraw(), this.draw()));
+    this.previews = new PreviewCache(cluster, signal);
     this.refresher = new ListRefresher(this);
     this.invitations = new Invitations(this);
     this.notifications = new Notifications(this, signal);
@@ -61,6 +64,7 @@ export class ChatList {
       else if (refusal && !chat?.isShown) showToast(refusal.message); // its row is off screen
     };
     this.outbox = new Outbox(cluster, session.user_id, changed, this.stream);
+    watchDrafts(this, signal);
     addEventListener("keydown", (event) => this.sidebar.key(event), { signal });
     addEventListener("popstate", () => location.hash === this.followed && this.goTo(location.hash), { signal }); // the same URL again
     addEventListener("focus", () => this.draw(), { signal });
@@ -137,6 +141,8 @@ export class ChatList {
     withdrawNotification(chat.id);
     this.outbox.of(chat.id).forEach((one) => this.outbox.drop(one));
     for (const upload of chat.composer.files.take()) upload.release();
+    chat.list.files.unload();
+    this.previews.dropChat(chat.id);
     showToast(why.kind === "unknown-chat" ? `${isolate(chat.name)} was deleted.` : `You are no longer a member of ${isolate(chat.name)}.`);
     if (this.shown === chat) {
       document.querySelectorAll("dialog.panel, dialog.menu").forEach((dialog) => dialog.close());

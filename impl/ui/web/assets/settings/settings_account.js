@@ -73,7 +73,7 @@ function closeAccount(chats, logOut, consequence) {
       await cluster.request("DELETE", "/v1/users/me/messages", ERASURE);
     }
     await cluster.request("PUT", "/v1/users/me/closed", { body: { password: password.read() }, ...ERASURE }).catch(explainWrongPassword);
-    logOut({ endedBecause: "Your account is closed." });
+    logOut({ endedBecause: "Your account is closed.", keepsDrafts: false });
   }
 
   const options = { note: `${consequence} This cannot be undone.`, action: "Close account", submit };

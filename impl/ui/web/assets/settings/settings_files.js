@@ -36,7 +36,10 @@ function readPage(cluster, after, signal) {
 
 async function remove({ chats, cluster }, files) {
   await cluster.request("DELETE", `/v1/files?ids=${files.map((file) => file.file_id).join(",")}`, PATIENT);
-  for (const file of files) chats.chats.get(file.chat_id)?.list.files.cards.get(file.file_id)?.markRemoved();
+  for (const file of files) {
+    chats.previews.dropFile(file.file_id);
+    chats.chats.get(file.chat_id)?.list.files.cards.get(file.file_id)?.markRemoved();
+  }
 }
 
 /** Yield the files from before a time, in pages. */
