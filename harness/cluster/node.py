@@ -275,6 +275,8 @@ class SupervisedNode:
                 await self._kill()
                 self.awaits_restart = False
                 await trio.to_thread.run_sync(disk.power_off if loses_data else disk.end)
+                if loses_data and self.machine is not None:
+                    self.machine.root.clear_memory()
                 await trio.to_thread.run_sync(disk.aim, None)
 
     async def _kill(self) -> None:

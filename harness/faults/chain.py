@@ -106,12 +106,14 @@ class ChainRun:
         self._indices = count(-1, -1)  # unlike those of the schedule
         self._active: dict[FaultPlan, Fault] = {}
         self._healed: set[FaultPlan] = set()
+        self._excused: list[int] = []
+        self._exits: list[str] = []
         self.problems: list[str] = []
 
     async def run(self, time_scale: float) -> str:
         """Return a note on what happened. Every step is healed, even after a cancellation."""
         # Starts run in the background, because a node may not become ready before its peers are back.
-        async with self._excusing_exits(), trio.open_nursery() as starts:
+        async with self._restarting_excused(), trio.open_nursery() as starts:
             try:
                 note = await self._strike(starts)
                 await trio.sleep(ABSENCE_DURATIONS * self._plan.duration_ms / 1000 * time_scale)
@@ -120,11 +122,12 @@ class ChainRun:
             finally:
                 for step in list(self._active):
                     starts.start_soon(self._heal, step)
-        return note
+        return "; ".join([note, *self._exits])
 
     async def _strike(self, starts: trio.Nursery) -> str:
         victim = self._victim
         if self._spare:
+            self._excuse_exits()
             await self._start(self._step(self._chain.source, self._spare), f", so that a majority needs node {victim}")
         peers = set(self._peers).difference(self._spare)
 
@@ -142,6 +145,7 @@ class ChainRun:
 
         [(source, size)] = copied().most_common(1)
         earlier = list(self._active)
+        self._excuse_exits()
         fault = await self._start(self._step(self._chain.source, (source,)), f", after node {victim} copied from it")
         for step in earlier:
             starts.start_soon(self._heal, step)
@@ -221,22 +225,28 @@ class ChainRun:
                 if link.delay_s == LINK_DELAY_S:
                     link.delay_s = 0.0
 
-    @asynccontextmanager
-    async def _excusing_exits(self) -> AsyncIterator[None]:
-        """Let the nodes exit that restart without the source, and start them again afterwards."""
+    def _excuse_exits(self) -> None:
+        """Let the nodes that restart exit from now on, because a peer is about to go away."""
         nodes = self._target.cluster.nodes
-        restarted = (self._victim, *self._spare) if self._chain.source == "kill" else (self._victim,)
-        excused = [number for number in restarted if not nodes[number].may_exit]
-        for number in excused:
-            nodes[number].may_exit = True
+        for number in (self._victim, *self._spare) if self._chain.source == "kill" else (self._victim,):
+            if not nodes[number].may_exit:
+                nodes[number].may_exit = True
+                self._excused.append(number)
+
+    @asynccontextmanager
+    async def _restarting_excused(self) -> AsyncIterator[None]:
+        """Afterward, note which of those nodes have exited, and start them again."""
         try:
             yield
         finally:
-            for number in excused:
-                nodes[number].note_crash()
-                nodes[number].may_exit = False
+            for number in self._excused:
+                node = self._target.cluster.nodes[number]
+                node.note_crash()
+                node.may_exit = False
+                if node.crashed:
+                    self._exits.append(f"while a peer was away, {node.crashed}")
             with self._restoring():
-                await self._target.cluster.start(excused)
+                await self._target.cluster.start(self._excused)
 
     @contextmanager
     def _restoring(self) -> Iterator[None]:

@@ -38,6 +38,7 @@ SLACK = 3.0
 """A start has worked if the node runs this many times as long as when it last exited, plus ``SLACK_S``."""
 
 SLACK_S = 0.5
+STARTUP_SLACK = 1.5
 MAX_WATCH_S = 60.0
 
 LINES_SEARCHED = 200
@@ -70,6 +71,8 @@ class RestartCheck:
         self.found: list[str] = []
         """Describes each node that cannot restart."""
         self.notes: list[str] = []
+        self.startup_s = 0.0
+        """How long the cluster took to become ready. A control that is killed earlier may have done nothing yet."""
         self._replies = replies
         self._enter = enter
         self._started: dict[int, tuple[float, int]] = {}  # the time and the replies so far, while a node runs
@@ -146,10 +149,11 @@ class RestartCheck:
 
     async def _control_error(self, node: SupervisedNode, directory: Path) -> str | None:
         control = node.as_new(directory.with_suffix(".control.txt"))
+        restart_s = self._watch_s[node.node_id]
         with _emptied(directory):
-            for _ in ("start", "restart"):
+            for watch_s in (STARTUP_SLACK * self.startup_s + restart_s, restart_s):
                 try:
-                    error = await _start(control, self._watch_s[node.node_id])
+                    error = await _start(control, watch_s)
                 finally:
                     with trio.CancelScope(shield=True):
                         await control.kill()

@@ -425,6 +425,7 @@ class Run(ABC, Generic[C]):
         """Run the workload while injecting the scheduled faults, then resume or restart all nodes."""
         assert self.observer is not None
         await cluster.check_fault_support()
+        self.restarts.startup_s = self.view.now_s
         for node in cluster.nodes.values():
             node.on_state_change = partial(self._node_changed, node)
             self.restarts.node_changed(node)

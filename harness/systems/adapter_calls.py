@@ -91,7 +91,7 @@ async def call_adapter(
         return await answer if isawaitable(answer) else answer
     except BaseException as error:
         is_ordinary = isinstance(error, Exception) and not isinstance(error, MemoryError)
-        if is_ordinary or is_interruption(error):
+        if is_ordinary or isinstance(error, AdapterError) or is_interruption(error):
             raise
         raise failure(function, error) from error
 

@@ -30,6 +30,11 @@ class ReachCheck:
         self._with_udp = with_udp
         self._own_network = own_network
         self._killed: set[int] = set()  # the listeners without a known owner at the last kill
+        self._ports = {port for _, port in addresses}
+
+    def note_healthy(self) -> None:
+        """Expect only the ports that the node uses now. It need not use all that are declared."""
+        self._ports = set(self._listeners().values()) or self._ports
 
     def state_changed(self) -> Unreached | None:
         """Examine the node just before a kill, or just after a pause or a start."""
@@ -82,7 +87,7 @@ class ReachCheck:
         return next((self._outside(port) for inode, port in self._listeners().items() if inode in killed), None)
 
     def _are_all_in_other_commands(self, listeners: dict[int, int]) -> bool:
-        if not listeners or set(listeners.values()) != {port for _, port in self._addresses}:
+        if not listeners or not self._ports.issubset(listeners.values()):
             return False  # the server may not have bound its port yet
         return _not_held(listeners, self._node.server_pids()) == listeners.keys()
 

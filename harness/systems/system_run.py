@@ -187,12 +187,14 @@ class SystemRun(Run[SystemCluster]):
         return super().supports(family) and (family.requires != "disk" or self._has_disk_faults)
 
     def _reach_check(self, cluster: SystemCluster, number: int) -> ReachCheck:
-        return ReachCheck(
+        check = ReachCheck(
             cluster.nodes[number],
             cluster.listen_addresses(number),
             with_udp=bool(self.system.udp_ports),
             own_network=self.system.own_network,
         )
+        check.note_healthy()
+        return check
 
     def _node_changed(self, node: SupervisedNode, state: NodeState) -> None:
         super()._node_changed(node, state)

@@ -54,6 +54,7 @@ class NodeRoot:
         self._directory = directory.resolve()
         self._scratch = scratch.resolve()
         self._root = self._scratch / "root"
+        self._shared_memory = self._scratch / "shm"
         self._image = image
         self._base = ROOT if image is None else image.root
         self._shared = [path.absolute() for path in shared]
@@ -72,6 +73,7 @@ class NodeRoot:
 
         try:
             self._root.mkdir(parents=True, exist_ok=True)
+            self.clear_memory()
             self._overlay = None if image is None else mounts.Overlay(image.root, self._scratch)
             for volume in sorted(volumes, key=self._resolve):
                 self._add_volume(volume)
@@ -80,6 +82,13 @@ class NodeRoot:
                 self._prepare_in_volume(path, is_folder=path.is_dir())
         except (OSError, ValueError) as error:
             raise ImageError(f"the node's files cannot be set up: {error}") from error
+
+    def clear_memory(self) -> None:
+        """Empty the node's /dev/shm, as a power loss does."""
+        if self._shared_memory.exists():
+            remove_tree(self._shared_memory)
+        self._shared_memory.mkdir()
+        self._shared_memory.chmod(0o1777)
 
     def _resolve(self, path: str | Path) -> Path:
         """Return what a path means to the node before its first start."""
@@ -184,7 +193,10 @@ class NodeRoot:
         mounts.mount_kernel_files(self._root)  # last, so that no link makes the steps above create anything there
 
     def _mount_own_files(self) -> None:
-        mounts.mount_new(self._root, SHARED_MEMORY, "tmpfs", "mode=1777")
+        if self._image is None:
+            mounts.bind_into(self._root, self._shared_memory, Path(SHARED_MEMORY))
+        else:  # a container's ends with its processes
+            mounts.mount_new(self._root, SHARED_MEMORY, "tmpfs", "mode=1777")
         if self._image is None and self._directory.is_relative_to(SHARED_MEMORY):
             mounts.bind_into(self._root, self._directory, self._directory)
 

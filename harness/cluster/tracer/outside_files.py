@@ -39,7 +39,7 @@ RUNTIME_FILES = (
     "/dev/shm/*",
     *(f"{run}/{name}" for run in ("/run", "/var/run") for name in ("*.pid", "*.lock", "lock/*")),
 )
-"""Scratch files of a node with its own mounts. Its /dev/shm is empty at each start, as after a real power loss."""
+"""Scratch files of a node with its own mounts. A power loss empties its /dev/shm."""
 
 READ_ONCE = 0x80000001  # IN_ACCESS and IN_ONESHOT
 

@@ -29,6 +29,7 @@ FOUND = f"node 1 cannot restart after a power loss: {NAMED}. Its error: bad head
 STORE = "[ -e manifest ] || echo format > manifest; [ -s manifest ] && exec sleep 60; echo bad header; exit 1"
 SCRIPTS = {
     "starts only once": "[ -e manifest ] && echo already initialized && exit 1; touch manifest; exec sleep 60",
+    "starts once, slowly": "[ -e manifest ] && echo initialized && exit 1; sleep 1; touch manifest; exec sleep 60",
     "repairs itself": "[ -e manifest ] && rm manifest && exit 1; exec sleep 60",
 }
 
@@ -64,6 +65,7 @@ async def test_an_exit_after_a_loss_is_a_violation_only_without_another_cause(ex
 
     replies = Counter()
     check = RestartCheck(replies, lambda phase: None)
+    check.startup_s = float("slowly" in excuse)
     node.on_state_change = lambda state: check.node_changed(node)
     await node.start()
     replies[1] = int(excuse == "served")

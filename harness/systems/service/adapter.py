@@ -16,6 +16,7 @@ import trio
 
 from harness.cluster.machines.image import ImageError, read_config
 from harness.cluster.network.direct_stream import connect
+from harness.run.adapter_error import AdapterError
 from harness.run.built_in_workloads import WORKLOADS
 from harness.run.params import DEFAULT_CLIENTS
 from harness.systems.adapter_calls import FAILOVER_SHARE
@@ -222,6 +223,7 @@ class DescribedService(System):
 
         claims: set[int] = set()
         errors: list[Exception] = []
+        mistakes: list[AdapterError] = []  # in an exception group, their messages would be lost
 
         async def query(site: Site) -> None:
             try:
@@ -229,12 +231,16 @@ class DescribedService(System):
                     claims.add(site.node)
             except (NotDone, UnknownOutcome) as error:
                 errors.append(error)
+            except AdapterError as mistake:
+                mistakes.append(mistake)
 
         # A paused node must not use up the caller's time limit.
         with trio.move_on_after(0.8 * FAILOVER_SHARE * self.operation_timeout_s):
             async with trio.open_nursery() as nursery:
                 for site in sites.values():
                     nursery.start_soon(query, site)
+        if mistakes:
+            raise mistakes[0]
         if errors and not claims:
             raise errors[0]
 

@@ -41,6 +41,8 @@ Location = Sequence[str | int]
 
 def _split(command: object) -> object:
     if isinstance(command, str):
+        if "\N{NO-BREAK SPACE}" in command:
+            raise ValueError("it has a no-break space; use a plain one, or write the command as a list")
         return shlex.split(command.replace("\\\n", ""))
     return [_as_text(word) for word in command] if isinstance(command, list) else command
 

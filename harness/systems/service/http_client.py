@@ -73,10 +73,10 @@ def interpret(f: str, operation: HttpOperation, response: Response) -> Any:
 
     if operation.equals is not None:
         is_true = parsed(reply) == parsed(operation.equals)
-    elif operation.reply and is_question:
-        return parsed(reply)
+    elif is_question and (operation.reply or not (operation.false or f == HEALTHY)):
+        return parsed(reply)  # no status means "no", so the body must say which it is
     else:
-        is_true = reply is not False
+        is_true = bool(parsed(reply)) if operation.reply else reply is not False
     if not is_true and not is_question:
         raise UnknownOutcome(f"the response is {text[:QUOTED_CHARS]}")
     return is_true

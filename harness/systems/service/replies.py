@@ -27,7 +27,8 @@ def typed_reply(model: str, f: str, reply: Any) -> Any:
     """Raise ``AdapterError`` for a reply whose meaning would have to be guessed."""
     if f in ("cas", HEALTHY, LEADER):
         if not isinstance(reply, bool):
-            raise AdapterError(f"the reply to `{f}` must be true or false, not {json.dumps(reply)[:80]}")
+            advice = "In [http], use `false`, `reply` or `equals` to tell them apart"
+            raise AdapterError(f"the reply to `{f}` must be true or false, not {json.dumps(reply)[:80]}. {advice}")
         return reply
     if f == "get":
         return "" if reply is None else reply

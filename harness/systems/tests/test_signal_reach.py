@@ -141,3 +141,12 @@ async def test_an_unreached_fault_prevents_valid_but_not_invalid(family, tmp_pat
         assert (record["verdict"], record["reason"]) == expected
         assert record["fault_outcomes"][family] == {"tested": 0, "untested": 1, "missed": 0}
         assert "untested: the reason" in record["fault_notes"][0]
+
+
+async def test_a_port_that_a_healthy_node_does_not_use_excuses_no_pause(tmp_path):
+    ports = free_ports(2)
+    async with started(tmp_path, [IDLE, server(ports[0])]) as node:
+        check = ReachCheck(node, {(HOST, port) for port in ports})
+        check.note_healthy()
+        node.pause()
+        assert check.state_changed()

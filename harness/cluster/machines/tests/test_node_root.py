@@ -219,3 +219,12 @@ def test_an_unsynced_move_from_the_host_is_undone(tmp_path):
 @as_ordinary_user
 def test_data_outside_the_volumes_is_named_as_the_node_sees_it(script, afterwards, named, image, tmp_path):
     assert Node(tmp_path, image).lose(f"{SYNCS}; {script}", afterwards) == named
+
+
+@as_ordinary_user
+def test_without_an_image_shared_memory_lasts_until_a_power_loss(tmp_path):
+    node = Node(tmp_path, None)
+    node.run(": > /dev/shm/f")
+    assert node.run("echo /dev/shm/f*") == "/dev/shm/f\n"
+    node.root.clear_memory()
+    assert node.run("echo /dev/shm/f*") == "/dev/shm/f*\n"

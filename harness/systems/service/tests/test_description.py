@@ -53,6 +53,7 @@ def second_of_two():
         ("port = 80", "port = 80\nvolumes = [\n'data']", "line 5: `volumes`: expected an absolute path"),
         ("port = 80", "port = 80\nmodel = 'cas-register'", "line 7: the model cas-register needs cas"),
         ("port = 80", "port = 80\nclient = 'cat'", "line 5: give either"),
+        ("env ", "env\xa0", "line 2: `command`: it has a no-break space"),
         ("/$value", "", "line 9: the request for `write` must use"),
         ("GET /$key", "GET /$key\\r\\nHost: x", "line 8: `http.read.request`: expected a method"),
         ("null =", "false =", "line 8: `read` returns a value"),
