@@ -358,6 +358,8 @@ class SupervisedNode:
         message = f"node {self.node_id} {failure}{how}; its log ends:\n{self.log_tail()}"
         if self.machine is not None and (advice := self.machine.advice(self.log_tail())):
             message += f"\n{advice}"
+        elif self.machine is not None and self._returncode == 0:
+            message += "\nThe command must stay in the foreground."
         if not self.may_exit:
             self.failures.append(message)
         return message

@@ -345,7 +345,7 @@ class SystemRun(Run[SystemCluster]):
 
         Give up early if a node has crashed, or if ``is_healthy`` raises ``NotImplementedError`` at the start.
         """
-        timed_out = f"`is_healthy` of the adapter timed out; {PATIENCE_ADVICE}"
+        timed_out = "`is_healthy` of the adapter timed out"
         message = timed_out
         limit = AdaptiveLimit()
         began_s = trio.current_time()
@@ -367,7 +367,8 @@ class SystemRun(Run[SystemCluster]):
                     return f": node {' and node '.join(ended)} exited unexpectedly"
                 self._note_obstacle(message, f"after {trio.current_time() - began_s:.0f} s: ")
                 await trio.sleep(POLL_S)
-        return f" within {self.system.patience_s:g} s. {message}"
+        advice = f"; {PATIENCE_ADVICE}" if message == timed_out else ""
+        return f" within {self.system.patience_s:g} s. {message}{advice}"
 
     def findings(self, history_check: HistoryCheck) -> Findings:
         if history_check.anomaly in UNSETTLED and not self._has_read_everything and self.system.workload().settle_s:

@@ -19,6 +19,7 @@ from harness.cluster.network.direct_stream import connect
 from harness.run.adapter_error import AdapterError
 from harness.run.built_in_workloads import WORKLOADS
 from harness.run.params import DEFAULT_CLIENTS
+from harness.run.recorded_calls import PINNED_WRITERS
 from harness.systems.adapter_calls import FAILOVER_SHARE
 from harness.systems.service.client_program import ClientProgram, ProgramSettings
 from harness.systems.service.description import HEALTHY, LEADER, Description, read_description
@@ -94,6 +95,8 @@ class DescribedService(System):
         return str(self.folder / program) if "/" in program else program
 
     def missing(self) -> str:
+        if self.image is not None and not os.path.exists(self.image):
+            return f"{self.image} does not exist. `image` is a file or a folder, such as one from `docker save -o`"
         try:
             if not self._command:
                 return "the image has no command; give a `command`"
@@ -127,7 +130,10 @@ class DescribedService(System):
         }
 
     def advice(self, log_tail: str) -> str:
-        """Explain a node's error that names a file beside the description, or return ""."""
+        """Explain a node's error that names an unknown variable or a file beside the description, or return ""."""
+        for variable in VARIABLE.finditer(" ".join([*self.description.command, *self.description.files.values()])):
+            if variable[0] in log_tail:
+                return f"{variable[0]} was not replaced. The variables are $name, $id, $address, $nodes, $peers, $here"
         for word in [] if self.image else self.description.command[1:]:
             if not os.path.isabs(word) and os.path.isfile(self.folder / word) and os.path.basename(word) in log_tail:
                 return f"Each node runs in a folder of its own. For the file beside the TOML file, write $here/{word}"
@@ -210,7 +216,7 @@ class DescribedService(System):
     async def _start_programs(self, site: Site) -> None:
         """Start the programs that a node's clients will need, so that their first operations do not time out."""
         host = site.advertise_host
-        needed = math.ceil(DEFAULT_CLIENTS / len(site.sites)) + 1 if self.description.client else 0
+        needed = math.ceil(DEFAULT_CLIENTS / len(site.sites)) + PINNED_WRITERS if self.description.client else 0
         while sum(client.host == host for client in self._clients) < needed:
             client = self._new_client(site, host)
             self._idle[host].append(client)

@@ -83,3 +83,11 @@ def test_examples_are_well_formed_and_the_tutorial_quotes_one():
     files = sorted((DOCS / "examples/services").glob("*.toml"))
     assert len([load(str(file)) for file in files]) == 5
     assert files[0].read_text().partition("\n")[2] in (DOCS / "faults/services.md").read_text()
+
+
+def test_advice_explains_what_the_log_names(adapter, tmp_path):
+    (tmp_path / "server.py").touch()
+    service = adapter('command = "python server.py $adress"\nport = 1\nclient = "cat"')()
+    assert "$adress was not replaced" in service.advice("cannot bind $adress")
+    assert "$here/server.py" in service.advice("cannot open nodes/1/server.py")
+    assert service.advice("out of memory") == ""
