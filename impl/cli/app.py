@@ -16,6 +16,7 @@ import typer
 from impl.cli import operator_commands as commands
 from impl.cli.help import Application, PlainGroup
 from impl.cli.options import ConfigOption
+from impl.cli.pipes import drain
 from impl.cli.startup import run_node, run_state_machine
 from impl.runtime.output import EXIT_INTERRUPTED, EXIT_USAGE, crash_guard, leaf_exceptions
 
@@ -198,15 +199,26 @@ def build(command: str | None = None) -> typer.Typer:
     return app
 
 
-@crash_guard()
 def main() -> None:
+    """Run the command line. A command that fails lets the programs finish that write its inputs."""
+    inputs: list[str] = []  # the command adds their paths
+    try:
+        _run(inputs)
+    except SystemExit as ended:
+        if ended.code and ended.code != EXIT_INTERRUPTED:
+            drain(inputs)
+        raise
+
+
+@crash_guard()
+def _run(inputs: list[str]) -> None:
     """Run the command line, loading the checking tools only if the command needs them."""
     words = sys.argv[1:]
     command = next((word for word in words if not word.startswith("-")), "")  # the options before it take no value
     try:
         if command not in OWN_COMMANDS and words[:1] != ["--version"]:
             build(command)
-        app()
+        app(obj=inputs)
     except (KeyboardInterrupt, BaseExceptionGroup) as raised:  # trio wraps an interrupt that meets a nursery
         if not all(isinstance(error, KeyboardInterrupt) for error in leaf_exceptions(raised)):
             raise

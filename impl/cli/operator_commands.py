@@ -7,7 +7,7 @@ import os
 import sys
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
@@ -295,7 +295,25 @@ RetryOption = Annotated[
 ]
 
 
-@app.command(cls=TextCommand)
+class _SendCommand(TextCommand):
+    """Tells ``main`` which inputs ``send`` is meant to read, even if its arguments are invalid."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        inputs = ctx.ensure_object(list)
+        try:
+            values, _, _ = self.make_parser(ctx).parse_args(list(args))
+        except typer.TyperException:
+            inputs += [word.removeprefix("--file=") for word in args]
+        else:
+            # Standard input is otherwise left alone: it may belong to a loop around the command.
+            text = values.get("text")
+            inputs += values.get("paths", [])
+            if text == "-" or (text is None and not inputs):
+                inputs.append("-")
+        return super().parse_args(ctx, args)
+
+
+@app.command(cls=_SendCommand)
 def send(
     chat_id: ChatArgument,
     text: Annotated[

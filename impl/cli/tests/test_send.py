@@ -1,6 +1,10 @@
 """``telegraft send``: its input, its output and its exit codes."""
 
 import json
+import subprocess
+import sys
+from contextlib import contextmanager
+from itertools import takewhile
 
 import pytest
 from typer.testing import CliRunner
@@ -110,3 +114,41 @@ def test_unusable_input_is_reported_as_json():
     report = json.loads(result.stdout)
     assert (result.exit_code, report["outcome"]) == (2, "fail")
     assert "longer than" in report["error"]
+
+
+@contextmanager
+def sending(url, *arguments):
+    command = [sys.executable, "-m", "impl", "send", "--cluster", url, "--user", "ann", *map(str, arguments)]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stderr=subprocess.PIPE) as process:
+        yield process
+
+
+@pytest.mark.long
+@pytest.mark.nightly_except("larger")
+@pytest.mark.parametrize(
+    ("arguments", "cause"),
+    [
+        ("--file - --name log", "larger than"),
+        ("", "longer than"),
+        ("--file missing --file /dev/stdin", "cannot attach"),
+        ("--file -", "--name"),
+        ("--file - --nmae log", "--nmae"),
+        ("--timeout soon", "valid number"),
+    ],
+)
+def test_failure_is_reported_at_once_and_lets_the_producer_finish(arguments, cause):
+    log = b"line\n" * 3_000_000
+    with threaded_nodes() as nodes, sending(*nodes.urls, nodes.chat, *arguments.split()) as process:
+        process.stdin.write(log)
+        report = takewhile(lambda line: b"discarding" not in line, process.stderr)
+        assert any(cause.encode() in line for line in report)
+        process.stdin.write(log)
+        process.stdin.close()
+        assert process.wait() == 2
+
+
+@pytest.mark.parametrize(("arguments", "expected"), [(["hello"], []), (["--file", "a"], ["a"]), (["-"], ["-"])])
+def test_standard_input_is_left_to_a_surrounding_loop_unless_it_is_an_input(arguments, expected):
+    inputs = []
+    assert CliRunner().invoke(app, ["send", "no chat", *arguments], obj=inputs).exit_code == 2
+    assert inputs == expected
