@@ -24,6 +24,7 @@ from impl.api import costs, cross_site, error_mapping, openapi
 from impl.api.auth import loopback_guard
 from impl.api.auth.sessions import Authenticator, Caller
 from impl.api.binding import Binding, Bindings
+from impl.api.body_headers import require_plain_bytes, require_whole_body
 from impl.api.common_headers import CACHING_LINES, CommonHeaders, client_request_id
 from impl.api.endpoints.base import Context
 from impl.api.endpoints.webhooks import WEBHOOK_ALIAS, webhook_token
@@ -34,6 +35,8 @@ from impl.api.request import HeaderSummary, Request
 from impl.api.request_body import BodyStream, parse_body, read_body, require_no_body
 from impl.api.router import Resource
 from impl.api.routing import Operation
+from impl.api.schemas import parse_id
+from impl.chat.commands import CHUNK_BYTES
 from impl.chat.service import ChatService, leadership_of, overload, users_refused_by
 from impl.http import problems
 from impl.http.application import Application, ASGIApp, Channel, Disconnected, Message, Receive, Response, Scope, Send
@@ -142,6 +145,10 @@ class RequestDispatcher(Application):
         if body_kind == "none" and content != b"":
             await require_no_body(head, channel)
             content = b""
+        elif body_kind in ("raw", "stream"):
+            _check_file_headers(binding, head, tail)
+        elif summary.may_be_partial and body_kind == "json":
+            require_whole_body(head)
 
         request = Request(head, channel, summary, caller, tail, binding.query, self._proxies, self._make_txn_id)
         arguments = binding.arguments.copy()
@@ -281,6 +288,16 @@ def _in_origin_form(path: str, head: Head) -> tuple[str, HeaderSummary]:
     host, _, path = target.partition("/")
     others = [(name, value) for name, value in head.headers if name != b"host"]
     return f"/{path}", HeaderSummary([(b"host", host.encode("ascii", "replace")), *others])
+
+
+def _check_file_headers(binding: Binding, head: Head, tail: str) -> None:
+    """Check the headers of a file or a chunk, whose path ends in its name or number. Raises ``Problem`` (400)."""
+    if binding.operation.body_kind == "stream":
+        require_whole_body(head)
+        require_plain_bytes(head, file_name=tail)
+    else:
+        require_whole_body(head, chunk_start=(parse_id(tail) or 0) * CHUNK_BYTES)
+        require_plain_bytes(head)
 
 
 def _check_conditions(operation: Operation, head: Head) -> bool:

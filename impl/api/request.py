@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from impl.api.auth.loopback_guard import is_forwarded
+from impl.api.body_headers import PART_HEADERS
 from impl.api.cross_site import site_headers
 from impl.api.quotas import quota_key
 from impl.api.schemas import parse_id
@@ -27,13 +28,23 @@ class HeaderSummary:
     """What every request needs to know of its headers. All requests with the same ``Fields`` share it, so it depends
     neither on the node's state nor on the values of ``impl.http.parser.PER_REQUEST_HEADERS``."""
 
-    __slots__ = ("authorization", "user_id", "quota_key", "site", "is_forwarded", "has_conditions", "has_request_id")
+    __slots__ = (
+        "authorization",
+        "user_id",
+        "quota_key",
+        "site",
+        "is_forwarded",
+        "has_conditions",
+        "has_request_id",
+        "may_be_partial",
+    )
 
     def __init__(self, headers: Sequence[tuple[bytes, bytes]]) -> None:
         names = dict(headers).keys()
         self.is_forwarded = is_forwarded(names)
         self.has_conditions = IF_MATCH in names or IF_NONE_MATCH in names
         self.has_request_id = _REQUEST_ID in names
+        self.may_be_partial = not PART_HEADERS.isdisjoint(names)
         self.site = site_headers(headers)
         self.authorization = [value for name, value in headers if name == b"authorization"]
 

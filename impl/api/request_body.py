@@ -135,10 +135,7 @@ class BodyStream:
     ``100 Continue`` sends none of it."""
 
     def __init__(self, head: Head, channel: Channel, timeout_s: float) -> None:
-        """Raises ``Problem`` if the request does not state its length (411), or is a form (400)."""
-        if any(value.lower().startswith("multipart/form-data") for value in head.values_of("Content-Type")):
-            detail = "Send the file itself as the body, not in a form. With curl, use -T FILE instead of -F."
-            raise Problem(problems.MALFORMED_REQUEST, detail)
+        """Raises ``Problem`` if the request does not state its length (411)."""
         if head.length is None or not head.values_of("Content-Length"):
             detail = (
                 "Send Content-Length, because the space is reserved before the bytes arrive. With curl, use -T FILE "

@@ -115,6 +115,38 @@ async def test_bytes_come_back_unchanged_however_they_are_uploaded(autojump_cloc
             assert (await chat.ask("GET", path)).body == data
 
 
+@pytest.mark.parametrize(
+    ("target", "headers", "status"),
+    [
+        ("uploads/a", {"Content_Range": "bytes 5-17/18"}, 400),
+        ("uploads/a", {"Content_Range": "bytes 0-12/18"}, 400),
+        ("uploads/a", {"Content_Range": "bytes 0-12/*"}, 400),
+        ("uploads/a", {"Content_Range": "bytes */18"}, 400),
+        ("uploads/a", {"Content_Range": "bytes 0-12/13"}, 201),
+        ("uploads/a", {"X_Update_Range": "append"}, 400),
+        ("uploads/a", {"Upload_Offset": "5"}, 400),
+        ("uploads/a", {"Upload_Complete": "?0"}, 400),
+        ("uploads/a", {"Upload_Offset": "0", "Upload_Complete": "?1", "Upload_Length": "13"}, 201),
+        ("uploads/a", {"Content_Encoding": "identity, X-Gzip"}, 400),
+        ("uploads/a", {"Content_Transfer_Encoding": "base64"}, 400),
+        ("uploads/a", {"Content_Type": "multipart/form-data; boundary=a"}, 400),
+        ("uploads/a", {"Content_Encoding": "UTF-8", "Content_Transfer_Encoding": "binary"}, 201),
+        ("uploads/a.tar.gz", {"Content_Encoding": "gzip"}, 201),
+        ("uploads/a.tar.gz", {"Content_Encoding": "aws-chunked,gzip"}, 400),
+        ("files/{}/chunks/1", {"Content_Range": "bytes 5-17/18"}, 400),
+        ("files/{}/chunks/1", {"Content_Range": "bytes 65536-65548/65549"}, 200),
+        ("files/{}/chunks/1", {"Content_Encoding": "gzip"}, 400),
+        ("messages/m", {"Content_Range": "bytes 5-17/18"}, 400),
+        ("messages/m", {"Content_Range": "bytes 0-12/13", "Content_Encoding": "gzip"}, 201),
+    ],
+    ids=str,
+)
+async def test_header_is_refused_only_if_it_changes_the_meaning_of_the_body(autojump_clock, target, headers, status):
+    async with serving() as chat:
+        file_id = (await chat.ask("POST", "files", {"name": "a", "size": CHUNK_BYTES + 13})).json["file_id"]
+        assert (await chat.ask("PUT", target.format(file_id), b'{"text": "a"}', **headers)).status == status
+
+
 async def test_upload_under_asgi_is_stored_only_if_it_has_its_announced_length(autojump_clock):
     async with serving() as chat:
         app = create_app(chat.service)
