@@ -240,7 +240,7 @@ class RequestDispatcher(Application):
         if static_files.exists(path):
             methods = ["GET", "HEAD"]
             if head.method in methods:
-                return static_files.response(path, head.headers, self._leadership().urls)
+                return static_files.response(path, head.query, head.headers, self._leadership().urls)
 
         shown = redacted_target(path)[:200]
         if not methods:

@@ -16,6 +16,8 @@ SOURCES = {
     "debootstrap": "apt install debootstrap debian-archive-keyring",
     "docker-compose": "micromamba install -c conda-forge docker-compose",
     "etcd": "micromamba install -c conda-forge etcd",
+    "firefox": "micromamba install -c conda-forge firefox geckodriver",
+    "geckodriver": "micromamba install -c conda-forge geckodriver",
     "ip": "apt install iproute2",
     "jq": "apt install jq",
     "kube-apiserver": "micromamba install -c conda-forge kubernetes-server",

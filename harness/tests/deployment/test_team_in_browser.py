@@ -491,7 +491,7 @@ def ban(team):
 def manage_sessions(team):
     bob, laptop = team.bob, team.open_window("bob")
     laptop.page.wait_for_selector(".log-in")
-    laptop.page.route("**/page/*.js", lambda route: route.abort())  # as if the node failed during any reload
+    laptop.page.route("**/page/*.js*", lambda route: route.abort())  # as if the node failed during any reload
     for button in ("End", "End all other sessions"):
         laptop.log_in()
         laptop.open_settings("Profile")

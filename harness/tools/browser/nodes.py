@@ -13,7 +13,11 @@ import trio
 from harness.chat.cluster import Cluster
 from harness.chat.demo.web_access import FaultFeed
 from harness.chat.system import prepare
+from harness.cluster.network.proxy import BOTH
+from harness.cluster.network.wire import Distance, Wire
 from impl.cli.dev_cluster import node_command
+from impl.ui.web.scripts import ENTRY_POINT, bundle
+from impl.ui.web.static_files import modules, served, with_version
 
 T = TypeVar("T")
 
@@ -27,17 +31,18 @@ class Nodes:
         self.direct_urls = {node_id: cluster.direct_url(node_id) for node_id in cluster.nodes}
         self.faults = FaultFeed()
         self._cluster = cluster
-        self._scripts: dict[bytes, bytes] = {}  # by request line
+        self._scripts: dict[str, str] = {}  # that are replaced, by name
         cluster.links.intercept_clients(self._answer_to)
 
     def replace_script(self, name: str, script: str) -> None:
         """Have the proxies serve this script in place of the nodes'. Playwright's routes would slow every request."""
-        self._scripts[f"GET /page/{name} HTTP/1.1".encode()] = script.encode()
+        self._scripts[name] = script
 
     def _answer_to(self, request: bytes) -> bytes | None:
-        script = self._scripts.get(request.partition(b"\r\n")[0])
-        if script is None:
+        if not (self._scripts and request.startswith(f"GET /page/{ENTRY_POINT}".encode())):
             return self.faults.answer_to(request)
+        patched = bundle({**modules(), **self._scripts}, ENTRY_POINT)
+        script = with_version(patched.encode(), served(ENTRY_POINT).version)
         return SCRIPT_RESPONSE % (len(script), script)
 
     def is_up(self, node_id: int) -> bool:
@@ -59,6 +64,14 @@ class Nodes:
     def reset_connections(self) -> None:
         """Break the browsers' connections."""
         trio.from_thread.run_sync(self._cluster.links.reset_clients, self._cluster.node_ids)
+
+    def set_distance(self, distance: Distance) -> list[Wire]:
+        """Put the browsers' new connections behind one slow link, and return its two directions."""
+        wires = {direction: Wire(distance) for direction in BOTH}
+        for link in self._cluster.links.client.values():
+            link.wires = wires
+            link.interceptor = None  # it would put off the handshake until the first request
+        return list(wires.values())
 
     def take_crashes(self) -> list[str]:
         for node in self._cluster.nodes.values():

@@ -29,7 +29,7 @@ def register(browser: Any, url: str, name: str, size: str) -> User:
 def check_failed_script(browser: Any, url: str) -> None:
     """Check that the page reports a script that failed to load."""
     page = browser.new_page()
-    page.route("**/page/outbox.js", lambda route: route.abort())
+    page.route("**/page/main.js*", lambda route: route.abort())
     page.goto(url)
     page.wait_for_selector("text=has not loaded completely", timeout=WAIT_MS)
     page.close()

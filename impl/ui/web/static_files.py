@@ -1,9 +1,17 @@
-"""Serves the web UI's static files."""
+"""Serves the web UI's static files.
+
+The page names its files with a hash of their content, as in ``/page/main.js?v=HASH``. Behind a proxy, a node of another
+release may get that request, so a response may be cached for good only if the hash is that of the file that is sent.
+
+A node reads the files when it starts, because an upgrade may replace them. It joins and compresses them on first use.
+"""
 
 from __future__ import annotations
 
+import json
 import re
-from collections.abc import Iterable
+import zlib
+from collections.abc import Iterable, Mapping, Sequence
 from functools import cache
 from importlib.resources import files
 from importlib.resources.abc import Traversable
@@ -12,9 +20,12 @@ from typing import NamedTuple
 from impl.http.application import Response
 from impl.http.etags import etag_of, is_not_modified
 from impl.http.origins import DEFAULT_PORTS, split_url
+from impl.http.parser import list_items
+from impl.ui.web import scripts
 from impl.ui.web.emoji_table import emoji_module
 
 ASSET_PREFIX = "/page/"
+PAGE = "index.html"
 SERVICE_WORKER = "service_worker.js"
 
 MEDIA_TYPES = {
@@ -38,40 +49,41 @@ WORKER_HEADERS = {
     "Service-Worker-Allowed": "/",
 }
 
-_IMPORT = re.compile(rb'^import \{.*\} from "\./(.+)";', re.MULTILINE)
-_IMPORTED_FOLDER = re.compile(rb' from "\.[\w./]*/')
-_EXPORT = re.compile(rb"^export ", re.MULTILINE)
+_OWN_VERSION = "<the version of this script>"
+_GZIP_FORMAT = 16 + zlib.MAX_WBITS
+
+_VERSIONED_URL = re.compile(r'(?<="/page/)\w+\.(?:js|css|svg|png)(?=")')  # an installed app keeps the manifest's URL
+_GZIP = re.compile(rb"gzip(?!\s*;\s*q=0\.?0*$)\s*(;.*)?")
 _LABEL = re.compile(r"[a-z0-9-]+")
 
+IMMUTABLE = "max-age=31536000, immutable"
+
 HEADERS = {
-    "Cache-Control": "no-cache",  # always revalidate: the node may have been upgraded
+    "Cache-Control": "no-cache",  # revalidate: the node may have been upgraded
     "X-Content-Type-Options": "nosniff",
     "Referrer-Policy": "no-referrer",
+    "Vary": "Accept-Encoding",
 }
 
 
 class Asset(NamedTuple):
     content: bytes
     media_type: str
-    etag: bytes
+
+
+class Served(NamedTuple):
+    content: bytes
+    version: str
 
 
 @cache
 def assets() -> dict[str, Asset]:
-    """Return the static files by name. Their URLs have no folders, because a node of release 0.6 serves none."""
-    emoji = emoji_module()
-    found = {"emoji_table.js": Asset(emoji, MEDIA_TYPES[".js"], etag_of(emoji))}
+    """Return the source files by name. Their URLs have no folders, because a node of release 0.6 serves none."""
+    found = {"emoji_table.js": Asset(emoji_module(), MEDIA_TYPES[".js"])}
     for file in _files_in(files("impl.ui.web").joinpath("assets")):
         media_type = MEDIA_TYPES.get(file.name[file.name.rfind(".") :])
         if media_type:
-            content = file.read_bytes()
-            if file.name.endswith(".js"):
-                content = _IMPORTED_FOLDER.sub(b' from "./', content)
-            found[file.name] = Asset(content, media_type, etag_of(content))
-
-    # Not every browser runs a module as a service worker, so the worker's imports are inlined.
-    worker = _IMPORT.sub(lambda line: _EXPORT.sub(b"", found[line[1].decode()].content), found[SERVICE_WORKER].content)
-    found[SERVICE_WORKER] = Asset(worker, MEDIA_TYPES[".js"], etag_of(worker))
+            found[file.name] = Asset(file.read_bytes(), media_type)
     return found
 
 
@@ -79,31 +91,88 @@ def _files_in(folder: Traversable) -> list[Traversable]:
     return [file for entry in folder.iterdir() for file in (_files_in(entry) if entry.is_dir() else [entry])]
 
 
+@cache
+def modules() -> Mapping[str, str]:
+    """Return the source of each module by name. The generated ``versions.js`` tells the script what belongs to it."""
+    sources = {name: asset.content.decode() for name, asset in assets().items() if name.endswith(".js")}
+    styles = {name: served(name).version for name in sorted(assets()) if name.endswith(".css")}
+    sources["versions.js"] = (
+        f'export const SCRIPT_VERSION = "{_OWN_VERSION}";\nexport const STYLE_VERSIONS = {json.dumps(styles)};\n'
+    )
+    return sources
+
+
+@cache
+def served(name: str) -> Served:
+    """Return an asset as browsers get it. The script and the style sheets state their versions for ``upgrades.js``."""
+    content = _expanded(name)
+    version = etag_of(content).decode("ascii").strip('"')
+    if name == scripts.ENTRY_POINT:
+        content = with_version(content, version)
+    elif name.endswith(".css"):
+        content += f":root {{ --version-{version}: 1; }}\n".encode()
+    return Served(content, version)
+
+
+def with_version(script: bytes, version: str) -> bytes:
+    """Fill in ``SCRIPT_VERSION``, which is known only after the modules are joined."""
+    return script.replace(_OWN_VERSION.encode(), version.encode())
+
+
+def _expanded(name: str) -> bytes:
+    source = assets()[name].content
+    if name == PAGE:
+        return _VERSIONED_URL.sub(lambda url: f"{url[0]}?v={served(url[0]).version}", source.decode()).encode()
+    if name in (scripts.ENTRY_POINT, SERVICE_WORKER):
+        return scripts.bundle(modules(), name).encode()
+    if name.endswith(".js"):
+        return scripts.single_module(name, source.decode()).encode()
+    return source
+
+
+@cache
+def _encoded(name: str, accepts_gzip: bool) -> tuple[bytes, bytes, Mapping[str, str]]:
+    """Return a response's body, its ETag, and the headers that describe it."""
+    body = served(name).content
+    headers = {"Content-Type": assets()[name].media_type}
+    if accepts_gzip and len(compressed := zlib.compress(body, wbits=_GZIP_FORMAT)) < len(body):
+        body = compressed
+        headers["Content-Encoding"] = "gzip"
+    return body, etag_of(body), headers
+
+
 def exists(path: str) -> bool:
     """Return whether a path is that of the web UI's page or of one of its assets."""
     return path == "/" or (path.startswith(ASSET_PREFIX) and path.removeprefix(ASSET_PREFIX) in assets())
 
 
-def response(path: str, request_headers: Iterable[tuple[bytes, bytes]], urls: Iterable[str]) -> Response:
+def response(path: str, query: str, request_headers: Sequence[tuple[bytes, bytes]], urls: Iterable[str]) -> Response:
     """Serve a path that ``exists``. The page may connect to the nodes with these URLs. Raises ``Problem`` (412)."""
+    name = PAGE if path == "/" else path.removeprefix(ASSET_PREFIX)
+    body, etag, body_headers = _encoded(name, _accepts_gzip(request_headers))
+
     headers = dict(HEADERS)
     if path == "/":
         sources = sorted(set(filter(None, map(_source, urls))))
         sockets = [source.replace("http", "ws", 1) for source in sources]
         policy = POLICY.format(urls=" ".join(sources + sockets))
         headers["Content-Security-Policy"] = policy
-        index = assets()["index.html"]
         # The ETag covers the policy, because browsers keep the cached policy after a 304.
-        asset = index._replace(etag=etag_of(index.content + policy.encode()))
-    else:
-        asset = assets()[path.removeprefix(ASSET_PREFIX)]
-    if path == ASSET_PREFIX + SERVICE_WORKER:
+        etag = etag_of(body + policy.encode())
+    elif name == SERVICE_WORKER:
         headers |= WORKER_HEADERS
+    elif f"v={served(name).version}" in query.split("&"):
+        headers["Cache-Control"] = IMMUTABLE
 
-    headers["ETag"] = asset.etag.decode("ascii")
-    if is_not_modified(request_headers, asset.etag):
+    headers["ETag"] = etag.decode("ascii")
+    if is_not_modified(request_headers, etag):
         return Response(304, headers)
-    return Response(200, headers | {"Content-Type": asset.media_type}, asset.content)
+    return Response(200, {**headers, **body_headers}, body)
+
+
+def _accepts_gzip(headers: Iterable[tuple[bytes, bytes]]) -> bool:
+    accepted = b",".join(value for name, value in headers if name == b"accept-encoding")
+    return any(_GZIP.fullmatch(item) for item in list_items(accepted.lower()))
 
 
 def _source(url: str) -> str:

@@ -13,6 +13,7 @@ import { sweepDraftFiles } from "./composing/outbox.js";
 import { Push, endNotifications } from "./notifications/push.js";
 import { RegistrationNotice } from "./accounts/registration_notice.js";
 import { h, showActionToast, showToast } from "./widgets/dom.js";
+import { repairStyles, watchForUpgrades } from "./cluster/upgrades.js";
 import { startWorker } from "./notifications/worker_registration.js";
 
 const SESSION = "telegraft.session";
@@ -31,11 +32,20 @@ const storedSession = () => JSON.parse(localStorage.getItem(SESSION) ?? "null");
 async function start() {
   takeJoinSecret();
   startWorker(() => chats?.push.update());
-  const others = cluster.request("GET", "/v1/status", { timeout_ms: Infinity }).then((status) => cluster.updateMembers(status));
-  await Promise.race([others, sleep(DISCOVERY_TIMEOUT_MS)]); // until then, only the origin node is used
+  const wait_ms = storedSession() ? 0 : DISCOVERY_TIMEOUT_MS; // a session's first requests go out together with this one
+  await Promise.race([discoverNodes(), sleep(wait_ms)]); // until it ends, only the origin node is used
   setSession(storedSession());
   if (!session) endNotifications(); // a tab may have been closed while it logged out
   addEventListener("hashchange", route);
+}
+
+async function discoverNodes() {
+  try {
+    cluster.updateMembers(await cluster.request("GET", "/v1/status", { timeout_ms: Infinity }));
+  } catch (error) {
+    if (error.name !== "AbortError") throw error;
+    await discoverNodes(); // the end of a session cancels all requests
+  }
 }
 
 function setSession(stored) {
@@ -165,4 +175,6 @@ addEventListener("beforeunload", (event) => hasUnsavedFiles() && event.preventDe
 
 acceptFiles(() => chats?.open?.composer);
 ignoreInputMethodKeys();
+repairStyles();
+watchForUpgrades(() => showActionToast("Telegraft was updated. Reload to use this version.", "Reload", reload));
 start();

@@ -5,16 +5,13 @@
 
 import json
 import random
-import re
 from pathlib import Path
 
 import quickjs
 
-from impl.ui.web.static_files import assets
+from impl.ui.web import scripts, static_files
 
 HOST = "".join(Path(__file__).with_name(name).read_text() for name in ("host.js", "document.js"))
-IMPORT = re.compile(r'^import (\{.*?\}) from "\./(.*?)";$', re.MULTILINE)
-EXPORT = re.compile(r"^export ((?:async )?(?:class|function\*?|const) (\w+))", re.MULTILINE)
 
 
 class Engine:
@@ -35,23 +32,9 @@ class Engine:
         self._context.add_callable("storageSet", lambda key, value: self.storage.update({key: value}))
         self._context.add_callable("storageRemove", lambda key: self.storage.pop(key, None))
         self._context.eval(HOST)
-        self._loaded = set()
-        for name in modules:
-            self._load(name)
-
-    def _load(self, name):
-        """Evaluate a module and its imports. This engine has no ``import``, so each module is wrapped in a function."""
-        if name in self._loaded:
-            return
-        self._loaded.add(name)
-        source = assets()[name].content.decode()
-        for _, other in IMPORT.findall(source):
-            self._load(other)
-        source = IMPORT.sub(lambda found: f"const {found[1]} = modules.{found[2].removesuffix('.js')};", source)
-        names = ", ".join(name for _, name in EXPORT.findall(source))
-        source = EXPORT.sub(r"\1", source)
-        module = name.removesuffix(".js")
-        self._context.eval(f"const {module} = modules.{module} = (() => {{ {source}\nreturn {{ {names} }}; }})();")
+        self._context.eval(scripts.bundle(static_files.modules(), *modules))
+        for name in scripts.in_import_order(static_files.modules(), *modules):
+            self._context.eval(f'const {name.removesuffix(".js")} = {scripts.MODULES}["{name}"];')
 
     def _respond(self, request):
         try:

@@ -1,7 +1,6 @@
 // Stubs for the browser APIs other than the DOM. The clock is virtual (see ``engine.py``), and the Python
 // callback ``respond`` answers each request.
 
-globalThis.modules = {}; // the loaded modules, by name
 const timers = new Map(); // callback and due time, by timer id
 let now_ms = 0;
 let lastTimerId = 0;

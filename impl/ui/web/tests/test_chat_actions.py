@@ -28,7 +28,7 @@ def opened(dialog, *, owner="7", moderators=(), invited=()):
 
 
 def writes(node):
-    return [request for request in node.requests if not request.startswith(("GET", "HEAD"))]
+    return [request for request in node.requests if not request.startswith(("GET", "HEAD", "UPGRADE"))]
 
 
 @pytest.mark.parametrize(

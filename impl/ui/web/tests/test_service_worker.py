@@ -2,7 +2,7 @@
 
 import pytest
 
-from impl.ui.web.static_files import SERVICE_WORKER, assets
+from impl.ui.web.static_files import SERVICE_WORKER, served
 from impl.ui.web.tests.engine import Engine
 
 CLICK = """(script, paths, data) => {
@@ -36,6 +36,6 @@ CLICK = """(script, paths, data) => {
 )
 def test_a_click_uses_an_open_window_or_opens_one(windows, data, expected):
     worker = Engine()
-    worker.call(CLICK, assets()[SERVICE_WORKER].content.decode(), windows, data)
+    worker.call(CLICK, served(SERVICE_WORKER).content.decode(), windows, data)
     worker.run(0)
     assert worker.call("() => done") == ["close", *expected]

@@ -1,8 +1,11 @@
-"""The web UI's static files are complete, self-contained and always revalidated."""
+"""The web UI's static files are complete, self-contained and cached for good only under their hash."""
 
+import gzip
 import json
 import re
 import struct
+from collections import Counter
+from pathlib import Path
 
 import msgspec
 import pytest
@@ -11,7 +14,9 @@ from impl.api.app import create_app
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import STATUS, FakeService
 from impl.http.limits import PASSWORD_MIN_CHARACTERS
-from impl.ui.web.static_files import assets
+from impl.ui.web import scripts
+from impl.ui.web.static_files import IMMUTABLE, MEDIA_TYPES, SERVICE_WORKER, assets, modules, served
+from impl.ui.web.tests.engine import Engine
 
 TEXTS = {name: asset.content.decode() for name, asset in assets().items() if not name.endswith(".png")}
 
@@ -60,12 +65,54 @@ async def test_the_policy_stays_valid_for_hosts_that_it_cannot_name(url, sources
 @pytest.mark.long
 async def test_a_file_is_sent_once_as_long_as_it_stays_the_same():
     app = create_app(FakeService())
-    for name, asset in assets().items():
+    for name in assets():
         answer = await call(app, "GET", f"/page/{name}", user=None)
-        assert (answer.status, answer.body) == (200, asset.content), name
+        assert (answer.status, answer.body) == (200, served(name).content), name
         assert (answer.headers["cache-control"], answer.headers["x-content-type-options"]) == ("no-cache", "nosniff")
         again = await call(app, "GET", f"/page/{name}", user=None, headers={"If-None-Match": answer.headers["etag"]})
         assert (again.status, again.body) == (304, b""), name
+
+
+@pytest.mark.long
+async def test_a_file_is_cached_for_good_only_under_its_own_hash():
+    named = dict(re.findall(r'"(/page/[\w.]+)\?v=(\w+)"', (await get("/")).body.decode()))
+    assert named.keys() >= {"/page/main.js", *(f"/page/{name}" for name in assets() if name.endswith(".css"))}
+    for path, version in named.items():
+        assert (await get(f"{path}?v={version}")).headers["cache-control"] == IMMUTABLE
+        assert (await get(f"{path}?v={version}0")).headers["cache-control"] == "no-cache"
+
+    for path, name in (("/", "index.html"), (f"/page/{SERVICE_WORKER}", SERVICE_WORKER)):
+        assert (await get(f"{path}?v={served(name).version}")).headers["cache-control"] == "no-cache"
+
+
+@pytest.mark.long
+async def test_the_script_is_compressed_for_clients_that_accept_it():
+    plain = await get("/page/main.js", **{"Accept-Encoding": "br, gzip; q=0.0"})
+    packed = await get("/page/main.js", **{"Accept-Encoding": "br, GZIP;q=0.5"})
+    assert (packed.headers["content-encoding"], packed.headers["vary"]) == ("gzip", "Accept-Encoding")
+    assert gzip.decompress(packed.body) == plain.body
+    assert packed.headers["etag"] != plain.headers["etag"]
+    assert len(packed.body) < 175_000, "seven seconds at 200 kbit/s"
+
+
+def test_asset_names_are_unique_across_folders():
+    files = (Path(__file__).parents[1] / "assets").rglob("*")
+    names = Counter(file.name for file in files if file.suffix in MEDIA_TYPES)
+    names.update(["emoji_table.js", "versions.js"])  # generated
+    assert names == dict.fromkeys(assets().keys() | modules().keys(), 1)
+
+
+@pytest.mark.long
+def test_the_joined_modules_compile_and_import_only_what_is_exported():
+    Engine().call("""(script) => void new Function(`"use strict"; ${script}`)""", served("main.js").content.decode())
+    for names, other in re.findall(r'import \{([^}]*)\} from "\S*/(\S+)"', "".join(modules().values())):
+        exported = re.findall(r"^export (?:async )?\S+ (\w+)", modules()[other], re.MULTILINE)
+        assert set(re.findall(r"\w+", names)) <= set(exported), other
+
+
+def test_a_cycle_of_imports_is_refused():
+    with pytest.raises(ValueError, match="cycle"):
+        scripts.bundle({"a.js": 'import { b } from "./b.js";', "b.js": 'import { a } from "./a.js";'}, "a.js")
 
 
 async def test_after_a_node_was_added_the_page_is_sent_again_with_its_new_policy():
@@ -77,8 +124,8 @@ async def test_after_a_node_was_added_the_page_is_sent_again_with_its_new_policy
 
 
 def test_every_asset_is_referenced_and_every_reference_exists():
-    named = {name for text in TEXTS.values() for name in re.findall(r'(?:from "\./|"/page/)([^"]+)"', text)}
-    assert named <= assets().keys()
+    named = {name for text in TEXTS.values() for name in re.findall(r'(?:from "\.[\w./]*/|"/page/)([^"]+)"', text)}
+    assert named <= assets().keys() | modules().keys()
     assert assets().keys() - named == {"index.html"}, "nothing is there for nobody"
 
 

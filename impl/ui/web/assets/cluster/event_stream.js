@@ -29,6 +29,7 @@ export class EventStream {
     this.ended = new AbortController();
     this.tab = newTransactionId();
     this.socketDue_ms = new Map(); // by the URL that has refused one
+    this.hasTriedSocket = false;
     this.handover = null; // ends this tab's server-sent events
     this.isListWanted = false;
     this.wantedChats = new Set(); // ids
@@ -106,14 +107,21 @@ export class EventStream {
   }
 
   async listenToSocket(subscription) {
-    await checkSubscription(subscription, this.ended.signal);
+    const checked = checkSubscription(subscription, this.ended.signal);
+    checked.catch(() => {}); // it does not matter once the socket is open
+    if (this.hasTriedSocket) await checked; // the first socket does not wait, because its node has just served the page
+    this.hasTriedSocket = true;
+
     let isRefused = true;
     for await (const event of socketEvents(subscription, this.ended.signal)) {
       isRefused = false;
       await this.handle(event);
     }
-    if (isRefused) this.socketDue_ms.set(subscription.url, performance.now() + SOCKET_RETRY_MS);
-    return isRefused;
+    if (!isRefused) return false;
+
+    await checked;
+    this.socketDue_ms.set(subscription.url, performance.now() + SOCKET_RETRY_MS);
+    return true;
   }
 
   async listenToStream(subscription) {

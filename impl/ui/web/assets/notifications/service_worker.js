@@ -1,7 +1,7 @@
 // The service worker: shows pushes, and opens their messages.
 //
 // It handles no requests and caches nothing, so the page always runs the code of the node's release. static_files.py
-// replaces the import with the module's text, because not every browser runs a module as a service worker.
+// joins it with its imports, because not every browser runs a module as a service worker.
 
 import { claimAlert, fragmentFor, optionsFor, tagFor, titleFor } from "./notification_content.js";
 
