@@ -75,7 +75,7 @@ def measure(nodes: Nodes) -> dict[str, list[Visit]]:
     wires = nodes.set_distance(LINK)
     visits: dict[str, list[Visit]] = {name: [] for name in TARGETS_S}
     with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=OFFLINE_FLAGS)
+        browser: Any = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=OFFLINE_FLAGS)
         for _ in range(ROUNDS):
             context = browser.new_context(viewport=SIZES["phone"])
             context.add_init_script(f"localStorage.setItem('telegraft.session', JSON.stringify({json.dumps(session)}))")

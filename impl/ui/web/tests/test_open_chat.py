@@ -84,3 +84,23 @@ def test_a_new_moderator_is_offered_to_delete_the_messages_of_members_but_not_of
     tab.post(str(ANN), kind="moderator")
     tab.deliver()
     assert tab.value(deletable) == ["m2"]
+
+
+@pytest.mark.parametrize(
+    ("fastest_ms", "read", "limit"), [(300, 200, "16"), (300, 197, "16"), (300, 100, "60"), (50, 200, "60")]
+)
+def test_the_end_of_a_chat_comes_first_on_a_slow_link(fastest_ms, read, limit):
+    tab = FakeChat(200, read=read)
+    read_timeline = tab.routes[TIMELINE]
+    limits = []
+
+    def record(query):
+        limits.append(query["limit"])
+        return read_timeline(query)
+
+    tab.routes[TIMELINE] = record
+    tab.do(f"Object.defineProperty(all.cluster, 'fastest_ms', {{ get: () => {fastest_ms}, set() {{}} }})")
+    tab.open()
+    assert limits[0] == limit
+    assert min(read + 1, 200) in tab.on_screen
+    assert len(tab.drawn) >= 60

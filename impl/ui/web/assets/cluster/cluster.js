@@ -8,6 +8,7 @@ import { Transfers } from "./transfers.js";
 
 const REQUEST_TIMEOUT_MS = 6000; // longer than a node takes to report an unknown outcome
 const MAX_SILENCE_MS = 120_000; // up to which timeouts grow on a slow link
+const SLOW_LINK_MS = 250; // a link is slow if even its fastest request took longer
 const RETRY_DELAY_MS = [100, 300, 700, 1500, 3000];
 
 /** The service rejected a request; retrying will not help. The message is meant for the user. */
@@ -103,6 +104,7 @@ export class Cluster {
     this.token = null;
     this.session = new AbortController(); // cancels the requests that were made with the token
     this.timeouts = new Map(); // what this link needs, by the usual timeout
+    this.fastest_ms = null; // of all requests
     this.transfers = new Transfers();
   }
 
@@ -148,6 +150,10 @@ export class Cluster {
     this.at = (this.at + 1) % this.urls.length;
   }
 
+  get isLinkSlow() {
+    return this.fastest_ms > SLOW_LINK_MS;
+  }
+
   timeoutFor(usual_ms) {
     return Math.max(usual_ms, this.timeouts.get(usual_ms) ?? 0, this.timeouts.get(REQUEST_TIMEOUT_MS) ?? 0);
   }
@@ -190,7 +196,9 @@ export class Cluster {
           signal: watchdog.signal,
         });
         const content = await readJson(response, watchdog, silence_ms);
-        this.timeouts.set(attempt_ms, Math.min(silence_ms, 2 * (performance.now() - began)));
+        const took_ms = performance.now() - began;
+        this.timeouts.set(attempt_ms, Math.min(silence_ms, 2 * took_ms));
+        this.fastest_ms = Math.min(this.fastest_ms ?? took_ms, took_ms);
         if (response.ok) return content;
         const lacksRoute = isNewRoute && kindOf(content) === "not-found";
         const isTemporary = response.status >= 500 || response.status === 429 || (bytes && response.status === 408);

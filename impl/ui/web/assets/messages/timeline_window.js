@@ -9,6 +9,7 @@ import { isChange, isText } from "./message_kinds.js";
 
 const MAX_ITEMS = 180; // not counting the joins near the screen that are merged into the row of another
 const PAGE = 60; // items per request
+const SHORT_PAGE = 16; // about a phone's screen
 const MAX_SEQS = 250; // per request
 const MAX_EVENTS = 1000; // in the queue; beyond that, the window is read again
 
@@ -120,11 +121,19 @@ export class TimelineWindow {
   async loadJump() {
     const { jump } = this;
     this.isStale = false;
-    const page = await this.read(jump.seq === null ? `limit=${PAGE}` : `around=${jump.seq}&limit=${PAGE}`);
+    const limit = this.jumpSize(jump.seq);
+    const page = await this.read(jump.seq === null ? `limit=${limit}` : `around=${jump.seq}&limit=${limit}`);
     if (this.jump !== jump || !this.isOpen) return;
     this.jump = null;
     this.showPage(page);
     jump.arrived();
+  }
+
+  /** On a slow link, the end of a chat is shown before the rest. Elsewhere, scrolling to ``seq`` needs the rows below it. */
+  jumpSize(seq) {
+    const { length, chats } = this.view.chat;
+    const isNearEnd = seq === null || length - seq < SHORT_PAGE / 2;
+    return isNearEnd && chats.cluster.isLinkSlow ? SHORT_PAGE : PAGE;
   }
 
   async loadEnd() {
