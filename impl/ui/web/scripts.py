@@ -16,6 +16,9 @@ MODULES = "telegraftModules"
 
 RELOAD_DELAY_MS = 1000
 
+FORMER_EXPORTS = {"transfers.js": ["MAX_PER_DIRECTION"]}
+"""What only the modules of release 0.6 import. If an import is missing, a browser runs nothing, not even the reload."""
+
 _IMPORT = re.compile(r'^import (\{[\w\s,]*\}) from "[\w./]*/(\w+\.js)";', re.MULTILINE)
 _EXPORT = re.compile(r"^export (?=(?:async )?(?:class|function\*?|const) (\w+))", re.MULTILINE)
 
@@ -54,14 +57,15 @@ def single_module(name: str, source: str) -> str:
     A page without the bundle has its entry point from a node of release 0.6 behind the same proxy. It would run a
     mixture of both releases, so it is reloaded.
     """
+    exports = _exports_of(source, *FORMER_EXPORTS.get(name, ()))
     return (
         f"if (!globalThis.{MODULES}) {{\n"
         f"  setTimeout(() => location.reload(), {RELOAD_DELAY_MS});\n"
         '  throw new Error("The scripts are of two releases. Reloading.");\n'
         "}\n"
-        f'export const {_exports_of(source)} = {MODULES}["{name}"];\n'
+        f'export const {exports} = {MODULES}["{name}"];\n'
     )
 
 
-def _exports_of(source: str) -> str:
-    return f"{{ {', '.join(_EXPORT.findall(source))} }}"
+def _exports_of(source: str, *others: str) -> str:
+    return f"{{ {', '.join([*_EXPORT.findall(source), *others])} }}"
