@@ -1,6 +1,7 @@
-"""The rule for which messages notify a member. Clients and the push sender get its result from ``OwnChat``.
+"""The rule for which messages notify a user. Clients and the push sender read ``OwnChat`` and ``Invitation``.
 
 Each member chooses a *level* per chat. A message is judged by the text that it was sent with, so edits notify nobody.
+A user outside a chat is notified only of a pending invitation, and never of a text.
 """
 
 from __future__ import annotations
@@ -46,3 +47,10 @@ def addressed_to(chat: Chat, member: User) -> list[Message]:
 
     addressed = {*mentions, *broadcasts[-MAX_BROADCASTS:], *replies}
     return [message for message in texts if message in addressed and message.seq not in own]
+
+
+def notifying_invitation(chat: Chat, user_id: int) -> Message | None:
+    """Return the message that notifies a user of a pending invitation: the newest in which its sender invited them."""
+    invites = [message for message in chat.messages if message.kind == "invite" and message.text == str(user_id)]
+    pending = [message for message in invites if (user_id, message.author) in chat.invitations]
+    return pending[-1] if pending else None

@@ -28,7 +28,7 @@ from spec.chat import chats as chat
 from spec.chat import timeline
 from spec.chat.mentions import MAX_MENTIONS as MAX_MENTIONS
 from spec.chat.mentions import names_in
-from spec.chat.notifications import notifying
+from spec.chat.notifications import notifying, notifying_invitation
 from spec.chat.types import Message, Page, Rejected
 from spec.chat.unread import unread_messages
 
@@ -221,6 +221,7 @@ class OwnChat(NamedTuple):
     notify: str = "addressed"  # the member's level
     notifications: int = 0  # the messages that notify the member, see ``UNREAD_WINDOW``
     last_notification: timeline.Activity | None = None  # the newest of them
+    first_addressed: int = 0  # the number of the oldest; 0 if every unread message notifies, or the count is capped
 
 
 class OwnChats(NamedTuple):
@@ -239,6 +240,7 @@ class Invitation(NamedTuple):
     name: str
     private: bool
     invited_by: int
+    notification: timeline.Activity | None = None
 
 
 class Invitations(NamedTuple):
@@ -460,7 +462,9 @@ def invitations_of(service: chat.State, command: ListInvitations) -> Invitations
         is_private = subject.guests is not None
         for user_id, invited_by in subject.invitations:
             if user_id == command.actor:
-                pending[subject.chat_id] = Invitation(subject.chat_id, subject.name, is_private, invited_by)
+                message = notifying_invitation(subject, user_id)
+                activity = timeline.Activity(message.seq, message.message_id) if message else None
+                pending[subject.chat_id] = Invitation(subject.chat_id, subject.name, is_private, invited_by, activity)
 
     items = tuple(pending[chat_id] for chat_id in chat.page_of(pending, command.page))
     return Invitations(items, len(service.users))
@@ -482,6 +486,7 @@ def own_chat(state: State, subject: chat.Chat, user_id: int, username: str) -> O
     mentions = mentions_in(subject, user_id, username, read)
     level = level_of(state, user_id, subject.chat_id)
     notified = notifying(subject, chat.User(user_id, username), level, read)
+    is_selective = level == "addressed" and not chat.is_direct(subject)
     return OwnChat(
         chat_id=subject.chat_id,
         name=subject.name,
@@ -497,6 +502,7 @@ def own_chat(state: State, subject: chat.Chat, user_id: int, username: str) -> O
         notify=level,
         notifications=min(len(notified), UNREAD_WINDOW),
         last_notification=timeline.Activity(notified[-1].seq, notified[-1].message_id) if notified else None,
+        first_addressed=notified[0].seq if is_selective and 0 < len(notified) < UNREAD_WINDOW else 0,
     )
 
 

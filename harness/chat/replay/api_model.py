@@ -111,7 +111,7 @@ class Question:
         self.request = request
         self._sessions = sessions
         self.later_fields: Sequence[str] = ()
-        """The fields that a chat's summary gained after this request was recorded."""
+        """The fields that a chat's summary or an invitation gained after this request was recorded."""
         self.evaluated: set[type] = set()
         """The types of the specification's queries that were evaluated for this request."""
 
@@ -439,7 +439,7 @@ def _whole_upload_json(q: Question, write: CommittedWrite) -> Json:
 
 _USER_FIELDS = ("user_id", "author", "owner", "invited_by", "issuer")
 _ID_FIELDS = frozenset({*_USER_FIELDS, "chat_id", "message_id", "session_id", "file_id", "link_id", "next"})
-_ONLY_IF_SET = ("topic", "user_id", "is_administrator")
+_ONLY_IF_SET = ("topic", "user_id", "is_administrator", "first_addressed")
 _EMPTY = service.initial()
 
 
@@ -546,7 +546,7 @@ def _evaluate(q: Question, state: State, query: Any) -> Any:
 def ask(q: Question, state: State, query: Any) -> Json:
     """Return the specification's answer to a query in the request's session."""
     answer: Json = to_json(_evaluate(q, state, query), state, getattr(query, "chat_id", 0))
-    if isinstance(query, views.FindOwnChat | views.ListOwnChats):
+    if isinstance(query, views.FindOwnChat | views.ListOwnChats | views.ListInvitations):
         for summary in answer.get("items", [answer]):
             for name in q.later_fields:
                 summary.pop(name, None)

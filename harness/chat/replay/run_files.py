@@ -28,10 +28,17 @@ RECORDING_MARK = "recording"
 GUESTS_MARK = "guests"
 """Observations in a history: the run has these files, and clients whose requests are not recorded have written."""
 
-VERSION = 3
+VERSION = 4
 
-SUMMARY_FIELDS_SINCE = {"last_activity": 2, "notify": 3, "notifications": 3, "last_notification": 3}
-"""The first version of the files in which a chat's summary has each of these fields."""
+SUMMARY_FIELDS_SINCE = {
+    "last_activity": 2,
+    "notify": 3,
+    "notifications": 3,
+    "last_notification": 3,
+    "first_addressed": 4,
+    "notification": 4,
+}
+"""The first version of the files in which a chat's summary or an invitation has each of these fields."""
 
 PUSH_SECRETS = ("endpoint", "p256dh", "auth")
 

@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from impl.api.schemas.responses import (
+    Activity,
     Cluster,
     ClusterHealth,
     Invitation,
@@ -118,6 +119,8 @@ def own_chat(chat: commands.OwnChat) -> bytes:
     fields["notify"] = chat.notify
     fields["notifications"] = chat.notifications
     fields["last_notification"] = _activity(chat.last_notification) if chat.last_notification else None
+    if chat.first_addressed:
+        fields["first_addressed"] = chat.first_addressed
     return _json(fields)
 
 
@@ -225,8 +228,15 @@ def user_list(reply: commands.Users) -> bytes:
 
 
 def invitation(pending: commands.Invitation) -> Invitation:
+    notification = None
+    if pending.notification:
+        notification = Activity(**msgspec.structs.asdict(_activity(pending.notification)))
     return Invitation(
-        chat_id=str(pending.chat_id), name=pending.name, private=pending.private, invited_by=str(pending.invited_by)
+        chat_id=str(pending.chat_id),
+        name=pending.name,
+        private=pending.private,
+        invited_by=str(pending.invited_by),
+        notification=notification,
     )
 
 

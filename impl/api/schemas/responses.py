@@ -199,6 +199,11 @@ class OwnChat(ListedChat):
         ge=0, le=UNREAD_WINDOW, description=f"Unread messages that notify the caller; capped at {UNREAD_WINDOW}."
     )
     last_notification: Activity | None = Field(description="The newest of them; null if there is none.")
+    first_addressed: int = Field(
+        0,
+        exclude_if=lambda seq: not seq,
+        description="The `seq` of the oldest, in a group chat at the level `addressed`, unless the count is capped.",
+    )
 
 
 class Marker(Body):
@@ -221,6 +226,7 @@ class Invitation(Body):
     name: Line
     private: bool
     invited_by: Id
+    notification: Activity | None = Field(None, description="The message that invited the caller.")
 
 
 class InvitationPage(Body):

@@ -331,6 +331,7 @@ class OwnChat(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=81):
     notify: str = "addressed"  # which messages notify the user: "all", "addressed" or "none"
     notifications: int = 0  # messages after the marker that notify the user; at most 100
     last_notification: Activity | None = None  # the newest of them
+    first_addressed: int = 0  # the ``seq`` of the oldest; 0 if every unread message notifies, or the count is 100
 
 
 class OpenChat(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -364,6 +365,7 @@ class Invitation(msgspec.Struct, frozen=True, array_like=True, gc=False):
     name: str
     private: bool
     invited_by: int
+    notification: Activity | None = None  # the message that invited the user; None from a node of an earlier release
 
 
 class Invitations(msgspec.Struct, frozen=True, array_like=True, tag=63):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hmac
 import math
 from collections.abc import Callable, Mapping
 from typing import Final, Protocol
@@ -28,7 +27,6 @@ TTL_S: Final = 24 * 3600
 """The age at which a message is no longer worth a notification."""
 
 WARNING_INTERVAL_S: Final = 60.0
-TOPIC_CHARACTERS: Final = 32
 
 log = structlog.get_logger()
 
@@ -72,7 +70,7 @@ class PushClient:
             raise ValueError("push_hosts does not allow the endpoint")
 
         now_s = self.now_s()
-        age_s = max(now_s - notification.message.sent_at.timestamp(), 0)
+        age_s = max(now_s - notification.activity.sent_at.timestamp(), 0)
 
         def sign_and_encrypt() -> tuple[str, bytes]:
             key = self.settings.key
@@ -81,12 +79,12 @@ class PushClient:
             return authorization, key.encrypt(payload, subscription.p256dh, subscription.auth)
 
         authorization, body = await self._thread(sign_and_encrypt)
+        # There is no Topic: Google's service delivers only one such push every three minutes, after the first 20.
         headers = {
             "Authorization": authorization,
             "Content-Encoding": "aes128gcm",
             "Content-Type": "application/octet-stream",
             "TTL": str(max(int(TTL_S - age_s), 1)),  # Microsoft's service refuses 0
-            "Topic": _topic(subscription, notification.chat.chat_id),
             "Urgency": "high",  # a sleeping phone postpones anything less
         }
 
@@ -105,13 +103,8 @@ class PushClient:
         now = trio.current_time()
         if not response.is_gone and now - self._warned_at[service] >= WARNING_INTERVAL_S:
             self._warned_at[service] = now
-            log.warning("a push failed", service=service, why=response.error or f"status {response.status}")
+            log.warning("a push failed", service=service, why=response.describe())
 
     async def disconnect(self) -> None:
         for transport in self._transports.values():
             await transport.aclose()
-
-
-def _topic(subscription: PushSubscription, chat_id: int) -> str:
-    """Return the name under which a push replaces an undelivered one. It does not reveal who shares a chat."""
-    return hmac.digest(subscription.auth.encode(), b"topic %d" % chat_id, "sha256").hex()[:TOPIC_CHARACTERS]

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from impl.chat import markdown
-from impl.chat.commands import Message, OwnChat, User
+from impl.chat.commands import Activity, Invitation, Message, OwnChat, User
 from impl.chat.text import clean_line
 
 MAX_PAYLOAD_BYTES: Final = 2048 - 103
@@ -30,21 +30,26 @@ _BRACKETS: Final = frozenset({"Ps", "Pe"})  # Unicode categories
 
 class Notification(NamedTuple):
     user_id: int  # the recipient
-    chat: OwnChat
-    message: Message
+    chat: OwnChat | Invitation
+    activity: Activity
     author: User | None
+    message: Message | None = None  # an invitation has none
 
 
 def encode_payload(notification: Notification, *, is_minimal: bool = False) -> bytes:
     """Return at most ``MAX_PAYLOAD_BYTES``. A minimal payload has no names and no text. Call it on a worker thread."""
-    message = notification.message
+    user_id, chat, activity, _, message = notification
     fields = {
-        "user_id": str(notification.user_id),
-        "chat_id": str(notification.chat.chat_id),
-        "message_id": str(message.message_id),
-        "seq": message.seq,
+        "user_id": str(user_id),
+        "chat_id": str(chat.chat_id),
+        "message_id": str(activity.message_id),
+        "seq": activity.seq,
+        "count": chat.notifications if isinstance(chat, OwnChat) else 1,
         "title": "New message" if is_minimal else _title(notification),
     }
+    if message is None:
+        return msgspec.json.encode(fields | {"kind": "invitation", "body": "Open Telegraft to accept or decline."})
+
     body = "" if is_minimal else _body(message)
 
     def encoded(characters: int) -> bytes:
@@ -58,15 +63,18 @@ def encode_payload(notification: Notification, *, is_minimal: bool = False) -> b
 
 
 def _title(notification: Notification) -> str:
-    _, chat, message, author = notification
+    _, chat, _, author, message = notification
     name = _author_name(message, author)
+    chat_name = _one_line(chat.name, MAX_CHAT_CHARACTERS)
+    if isinstance(chat, Invitation):
+        return f"{name} invited you to {chat_name}"
     is_direct = bool(chat.user_id)
-    return name if is_direct else f"{name} in {_one_line(chat.name, MAX_CHAT_CHARACTERS)}"
+    return name if is_direct else f"{name} in {chat_name}"
 
 
-def _author_name(message: Message, author: User | None) -> str:
+def _author_name(message: Message | None, author: User | None) -> str:
     """Return a name with a suffix that says who has chosen it. Only a username needs none."""
-    if message.bot:
+    if message and message.bot:
         return f"{_chosen_name(message.bot) or 'webhook'} (bot)"
     if author is None:
         return "A closed account"

@@ -5,6 +5,9 @@ summary says whether it has a notification. If so, the chat is *ready*. Each ste
 oldest notification, after it has read the summary again. A recipient that is new, or whose subscriber has missed
 events, *scans* the summaries of all its user's chats. So no work depends on the length of a backlog.
 
+For a chat that the user is invited to, the invitation stands in for the summary. Such a chat sends the user no events,
+so a change of the invitations causes a scan too.
+
 The subscription's *position* tells the next leader that no message up to that id needs a push. It stays below the
 messages of all marked and ready chats. Until it catches up, what was pushed beyond it is remembered by chat.
 """
@@ -12,13 +15,13 @@ messages of all marked and ready chats. Until it catches up, what was pushed bey
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, NamedTuple
 
 import msgspec
 
 from impl.chat import commands
-from impl.chat.commands import Activity, OwnChat, Page, PushSubscription
+from impl.chat.commands import Activity, Invitation, OwnChat, Page, PushSubscription, User
 from impl.chat.push.client import TTL_S, PushClient
 from impl.chat.push.payload import Notification
 from impl.chat.push.responses import MAX_ATTEMPTS, Response
@@ -54,6 +57,7 @@ class Recipient:
     ) -> None:
         self.subscription = subscription
         self.is_closed = False
+        self._dispatcher = dispatcher
         self._state = state
         self._client = client
         self._on_work = on_work
@@ -70,7 +74,9 @@ class Recipient:
         self._paused_until = -math.inf
         self._too_large_id = 0  # the message that needs the minimal payload
 
-        self._subscriber = dispatcher.subscribe(self._user_id, session_id=self._session_id, position=0, is_client=False)
+        self._subscriber = dispatcher.subscribe(
+            self._user_id, session_id=self._session_id, position=0, wants_invitations=True, is_client=False
+        )
         self._subscriber.wake = self._mark_chats
         self._subscriber.query = lambda query, session_id, _: state.query(query, session_id)
 
@@ -119,30 +125,50 @@ class Recipient:
         for event in self._subscriber.skim():
             if event.chat_id not in self._marks:
                 self._marks[event.chat_id] = _Mark(event.message_id, due_at)
-        if not self._subscriber.is_live:
+        if not self._subscriber.is_live or self._subscriber.has_invitation_news:
             self._scan_at = min(self._scan_at, due_at)
         self._on_work(self)
 
     def _defer(self, chat_id: int, notification: Activity) -> None:
-        """Mark a chat for the end of its notification's grace period."""
-        self._marks[chat_id] = _Mark(notification.message_id, current_time() + self._grace_left_s(notification))
+        """Mark a chat for the end of its notification's grace period, unless it is due earlier."""
+        mark = _Mark(notification.message_id, current_time() + self._grace_left_s(notification))
+        earlier = self._marks.get(chat_id, mark)
+        self._marks[chat_id] = _Mark(min(mark.message_id, earlier.message_id), min(mark.due_at, earlier.due_at))
 
     async def _scan(self) -> None:
+        if self._subscriber.is_live:  # no event would move its position past an invitation
+            self._dispatcher.stop_queuing(self._subscriber)
+
         # Follow the chats first, so that each message is either in a summary or an event.
         await self._subscriber.skip_to_now()
+        self._subscriber.has_invitation_news = False
         self._scan_at = math.inf
 
+        await self._scan_pages(self._own_chats)
+        await self._scan_pages(self._invitations)
+
+    async def _scan_pages(self, read: Callable[[Page], Awaitable[Sequence[OwnChat | Invitation]]]) -> None:
         after = 0
         while True:
-            query = commands.ListOwnChats(self._user_id, Page(after, SCAN_PAGE))
-            page = await self._state.read(query, self._session_id, commands.OwnChats)
-            assert page is not None
-            for chat in page.items:
+            chats = await read(Page(after, SCAN_PAGE))
+            for chat in chats:
                 if notification := self._unsent(chat):
                     self._defer(chat.chat_id, notification)
-            if len(page.items) < SCAN_PAGE:
+            if len(chats) < SCAN_PAGE:
                 return
-            after = page.items[-1].chat_id
+            after = chats[-1].chat_id
+
+    async def _own_chats(self, page: Page) -> Sequence[OwnChat]:
+        query = commands.ListOwnChats(self._user_id, page)
+        reply = await self._state.read(query, self._session_id, commands.OwnChats)
+        assert reply is not None
+        return reply.items
+
+    async def _invitations(self, page: Page) -> Sequence[Invitation]:
+        query = commands.ListInvitations(self._user_id, page)
+        reply = await self._state.read(query, self._session_id, commands.Invitations)
+        assert reply is not None
+        return reply.items
 
     async def _examine(self, chat_id: int) -> None:
         del self._marks[chat_id]  # before the query, so that an event during it marks the chat again
@@ -151,17 +177,22 @@ class Recipient:
             return
 
         # An earlier message may have marked the chat. Only a sole notification waits, or a busy chat would never push.
-        if chat.notifications == 1 and self._grace_left_s(notification) >= MIN_DEFERRAL_S:
+        is_sole = isinstance(chat, Invitation) or chat.notifications == 1
+        if is_sole and self._grace_left_s(notification) >= MIN_DEFERRAL_S:
             self._defer(chat_id, notification)
         else:
             self._ready.setdefault(chat_id, notification.message_id)
 
-    async def _summary(self, chat_id: int) -> OwnChat | None:
-        return await self._state.read(commands.FindOwnChat(self._user_id, chat_id), self._session_id, OwnChat)
+    async def _summary(self, chat_id: int) -> OwnChat | Invitation | None:
+        chat = await self._state.read(commands.FindOwnChat(self._user_id, chat_id), self._session_id, OwnChat)
+        if chat is not None:
+            return chat
+        invitations = await self._invitations(Page(chat_id - 1, 1))
+        return next((invitation for invitation in invitations if invitation.chat_id == chat_id), None)
 
-    def _unsent(self, chat: OwnChat) -> Activity | None:
+    def _unsent(self, chat: OwnChat | Invitation) -> Activity | None:
         """Return the chat's newest notification if it needs a push."""
-        notification = chat.last_notification
+        notification = chat.last_notification if isinstance(chat, OwnChat) else chat.notification
         if notification is None or notification.message_id <= self._pushed.get(chat.chat_id, self._position):
             return None
         return notification if self._age_s(notification) < TTL_S else None
@@ -187,7 +218,7 @@ class Recipient:
             self._failures = 0
             return
 
-        message_id = notification.message.message_id
+        message_id = notification.activity.message_id
         is_minimal = message_id == self._too_large_id
         response = await self._client.push(self.subscription, notification, is_minimal=is_minimal)
         if response.is_gone:
@@ -209,6 +240,8 @@ class Recipient:
         chat = await self._summary(chat_id)
         if chat is None or (newest := self._unsent(chat)) is None:
             return None
+        if isinstance(chat, Invitation):
+            return Notification(self._user_id, chat, newest, await self._user(chat.invited_by))
 
         around = commands.ReadAround(self._user_id, chat_id, newest.seq, 1)  # with the text of its last edit
         messages = await self._state.read(around, self._session_id, commands.Messages)
@@ -217,11 +250,13 @@ class Recipient:
         (message,) = messages.items
         if not message.remark and not message.files:  # deleted between the two queries
             return None
+        return Notification(self._user_id, chat, newest, await self._user(message.author), message)
 
-        lookup = commands.LookUpUsers(self._user_id, (message.author,))
-        authors = await self._state.read(lookup, self._session_id, commands.Users)
-        assert authors is not None
-        return Notification(self._user_id, chat, message, next(iter(authors.items), None))
+    async def _user(self, user_id: int) -> User | None:
+        lookup = commands.LookUpUsers(self._user_id, (user_id,))
+        users = await self._state.read(lookup, self._session_id, commands.Users)
+        assert users is not None
+        return next(iter(users.items), None)
 
     def _finish(self, chat_id: int, message_id: int, response: Response) -> None:
         if not response.is_accepted:

@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Mapping
+from contextlib import suppress
 from datetime import UTC
 from email.utils import parsedate_to_datetime
 from typing import Final, NamedTuple
+
+import msgspec
 
 MAX_ATTEMPTS: Final = 10
 """With the backoff, they span 14 minutes."""
@@ -12,11 +17,22 @@ MAX_ATTEMPTS: Final = 10
 MAX_BACKOFF_S: Final = 300.0
 MAX_RETRY_AFTER_S: Final = 3600.0
 
+MAX_REASON_CHARACTERS: Final = 200
+
+_PLAIN_WORD: Final = re.compile(r"""[("']?([A-Za-z][A-Za-z'-]{0,29}?|[0-9]{1,4})[)"'.,:;!]{0,3}""")
+_MIN_SECRET_CHARACTERS: Final = 6  # shorter words occur in an endpoint by chance
+
 
 class Response(NamedTuple):
     status: int  # 0 if none arrived
     retry_after: str = ""
     error: str = ""  # why none arrived
+    reason: str = ""  # the service's words for a refusal
+
+    def describe(self) -> str:
+        if self.error:
+            return self.error
+        return f"status {self.status}: {self.reason}" if self.reason else f"status {self.status}"
 
     @property
     def is_accepted(self) -> bool:
@@ -40,6 +56,31 @@ class Response(NamedTuple):
         """Return the time until the next request, after this many failures in a row. ``now_s`` is the Unix time."""
         backoff_s = min(2.0**failures, MAX_BACKOFF_S)
         return max(backoff_s, min(_requested_pause_s(self.retry_after, now_s), MAX_RETRY_AFTER_S))
+
+
+class _Refusal(msgspec.Struct):
+    reason: str = ""
+    message: str = ""
+
+
+def refusal_reason(headers: Mapping[bytes, bytes], body: bytes, target: str) -> str:
+    """Return why a service has refused a request for ``target``, as one line for the log.
+
+    Microsoft's service says so in a header, and others in JSON or plain text. Only plain words are kept, because a
+    response may quote the endpoint or the signature.
+    """
+    text = headers.get(b"x-wns-error-description", body).decode(errors="replace")
+    with suppress(msgspec.DecodeError, RecursionError):
+        refusal = msgspec.json.decode(text, type=_Refusal)
+        text = refusal.reason or refusal.message
+
+    words = [word if _is_safe_to_log(word, target) else "..." for word in text.split()[:MAX_REASON_CHARACTERS]]
+    return " ".join(words)[:MAX_REASON_CHARACTERS]
+
+
+def _is_safe_to_log(word: str, target: str) -> bool:
+    plain = _PLAIN_WORD.fullmatch(word)
+    return plain is not None and (len(plain[1]) < _MIN_SECRET_CHARACTERS or plain[1] not in target)
 
 
 def _requested_pause_s(retry_after: str, now_s: float) -> float:

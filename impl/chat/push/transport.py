@@ -13,12 +13,12 @@ from typing import Any, Final
 import httpcore2
 import trio
 
-from impl.chat.push.responses import Response
+from impl.chat.push.responses import Response, refusal_reason
 from impl.runtime.config import ConfigError
 from impl.runtime.push_hosts import Destination
 
 MAX_BODY_BYTES: Final = 8192
-"""A response's body is read only to reuse the connection, and up to this size. The library limits the headers."""
+"""A response's body is read up to this size. The library limits the headers."""
 
 BODY_TIMEOUT_S: Final = 1.0
 KEEP_ALIVE_S: Final = 60.0
@@ -57,12 +57,15 @@ class HttpTransport:
         request = self._pool.stream("POST", url, headers=[*headers.items()], content=body, extensions=extensions)
         try:
             async with request as response:
-                await _discard_body(response)
+                content = await _read_body(response)
         except _ERRORS as error:
             return Response(0, error=_describe(error))
 
         received = {name.lower(): value for name, value in response.headers}
-        return Response(response.status, retry_after=received.get(b"retry-after", b"").decode("latin-1"))
+        result = Response(response.status, retry_after=received.get(b"retry-after", b"").decode("latin-1"))
+        if result.is_accepted:
+            return result
+        return result._replace(reason=refusal_reason(received, content, destination.target))
 
     async def aclose(self) -> None:
         await self._pool.aclose()
@@ -78,15 +81,16 @@ def _describe(error: Exception) -> str:
     return type(error).__name__
 
 
-async def _discard_body(response: httpcore2.Response) -> None:
-    """Read a short body. The status counts even if that fails."""
-    room_bytes = MAX_BODY_BYTES
+async def _read_body(response: httpcore2.Response) -> bytes:
+    """Read the start of a body. The status counts even if that fails."""
+    body = b""
     with trio.move_on_after(BODY_TIMEOUT_S), suppress(*_ERRORS):
         async with aclosing(response.aiter_stream()) as pieces:
             async for piece in pieces:
-                room_bytes -= len(piece)
-                if room_bytes < 0:
-                    return
+                body += piece
+                if len(body) > MAX_BODY_BYTES:
+                    break
+    return body[:MAX_BODY_BYTES]
 
 
 class _Backend(httpcore2.AsyncNetworkBackend):

@@ -7,6 +7,7 @@ from typing import Final
 
 from impl.chat import commands
 from impl.chat.rules.context import Handlers, Membership, State
+from impl.chat.store.corrections import ID_AHEAD_MS
 from impl.chat.store.database import update_user_version
 from impl.chat.store.logical_state import bounds_of
 
@@ -158,14 +159,23 @@ def list_users(
 def list_invitations(state: State, query: commands.ListInvitations) -> commands.Invitations:
     """Return a page of the caller's pending invitations, in order of chat id."""
     rows = state.database.conn.execute(
-        """
-        SELECT chat_id, name, EXISTS (SELECT 1 FROM private_chats WHERE chat_id = chats.chat_id), invited_by
+        f"""
+        SELECT chats.chat_id, name, EXISTS (SELECT 1 FROM private_chats WHERE chat_id = chats.chat_id), invited_by,
+               seq, message_id, {ID_AHEAD_MS}
         FROM invitations INDEXED BY invitations_by_user CROSS JOIN chats USING (chat_id)
+        LEFT JOIN messages ON message_id = (
+            SELECT max(message_id) FROM messages INDEXED BY invites
+            WHERE kind = 'invite' AND chat_id = chats.chat_id AND text = CAST(user_id AS TEXT) AND author = invited_by
+        )
         WHERE user_id = ? AND invitations.chat_id > ? ORDER BY invitations.chat_id LIMIT ?
         """,
         (query.actor, *bounds_of(query.page)),
     )
-    items = (commands.Invitation(chat_id, name, bool(private), inviter) for chat_id, name, private, inviter in rows)
+
+    items = []
+    for chat_id, name, private, inviter, seq, message_id, ahead_ms in rows:
+        notification = commands.Activity(seq, message_id, ahead_ms) if seq else None
+        items.append(commands.Invitation(chat_id, name, bool(private), inviter, notification))
     return commands.Invitations(tuple(items), state.progress.users)
 
 

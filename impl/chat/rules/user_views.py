@@ -155,8 +155,9 @@ def list_own_chats(state: State, query: commands.ListOwnChats) -> commands.OwnCh
         if summary == notifications.ALL_UNREAD:
             chat = msgspec.structs.replace(chat, notifications=chat.unread, last_notification=activity)
         elif summary:
-            count, *newest = msgspec.json.decode(summary)
-            chat = msgspec.structs.replace(chat, notifications=count, last_notification=commands.Activity(*newest))
+            count, first, *newest = msgspec.json.decode(summary)
+            last = commands.Activity(*newest)
+            chat = msgspec.structs.replace(chat, notifications=count, last_notification=last, first_addressed=first)
         items.append(chat)
     return commands.OwnChats(tuple(items), state.progress.users)
 

@@ -1,4 +1,4 @@
-"""Adds the schemas of formats 3 to 9 to a database: their tables, and the indexes that spare commands a table scan.
+"""Adds the schemas of formats 3 to 10 to a database: their tables, and the indexes that spare commands a table scan.
 
 Each addition has its own transaction, so an interrupted migration continues at the next start. SQLite maintains the
 additions under a release that does not know them, or they are rebuilt afterward, so they do not prevent a downgrade.
@@ -234,6 +234,7 @@ FORMAT_10_SCHEMA: Final[dict[str, tuple[str, ...]]] = {
         BEGIN DELETE FROM backup_tokens WHERE session_id = old.session_id; END
         """,
     ),
+    "invites": ("CREATE INDEX invites ON messages (chat_id, text, author) WHERE kind = 'invite'",),
 }
 
 ADDITIONS: Final[dict[int, Mapping[str, Sequence[str]]]] = {

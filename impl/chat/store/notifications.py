@@ -47,6 +47,8 @@ _SELECT_ADDRESSED: Final = f"""
     ORDER BY seq DESC LIMIT {UNREAD_WINDOW}
 """
 
+_FIRST_ADDRESSED: Final = f"iif(count(*) < {UNREAD_WINDOW}, min(seq), 0)"
+
 _MAY_BE_ADDRESSED: Final = " OR ".join(
     f"EXISTS (SELECT 1 {mentions.rows_after(addressee, 'mine.read')})"
     for addressee in (mentions.USERNAME, mentions.replies_to(":user"), mentions.EVERYONE)
@@ -54,12 +56,12 @@ _MAY_BE_ADDRESSED: Final = " OR ".join(
 """Spares most chats the merge and the search for the join."""
 
 
-def _summary_of(select: str) -> str:
+def _summary_of(select: str, first: str = "0") -> str:
     """Return SQL for the value of ``SUMMARY``, given a query for sequence numbers after ``since``."""
     return f"""(
         SELECT (
-            SELECT json_array(min(total, {UNREAD_WINDOW}), seq, message_id, {ID_AHEAD_MS})
-            FROM (SELECT count(*) AS total, max(seq) AS last_seq FROM ({select}))
+            SELECT json_array(min(total, {UNREAD_WINDOW}), first_seq, seq, message_id, {ID_AHEAD_MS})
+            FROM (SELECT count(*) AS total, {first} AS first_seq, max(seq) AS last_seq FROM ({select}))
             CROSS JOIN messages ON chat_id = mine.chat_id AND seq = last_seq
         ) FROM (SELECT {_SINCE} AS since)
     )"""
@@ -72,7 +74,7 @@ SUMMARY: Final = f"""CASE
         WHEN {unread.HAS_FEW} THEN {_summary_of(unread.select_few("since"))}
         ELSE {_summary_of(unread.select_newest("since"))}
     END
-    WHEN {_MAY_BE_ADDRESSED} THEN {_summary_of(_SELECT_ADDRESSED)}
+    WHEN {_MAY_BE_ADDRESSED} THEN {_summary_of(_SELECT_ADDRESSED, _FIRST_ADDRESSED)}
 END"""
-"""A JSON array with the number of messages that notify and the fields of the newest one's ``Activity``; NULL if there
-are none; or ``ALL_UNREAD``."""
+"""A JSON array with the number of messages that notify, ``first_addressed``, and the fields of the newest one's
+``Activity``; NULL if there are none; or ``ALL_UNREAD``."""

@@ -492,6 +492,7 @@ SPARSE_INDEXES: Final = (
     "edits",
     "edits_with_text",
     "moved",
+    "invites",
     "registrations",
     "chunks_by_file",
 )

@@ -378,9 +378,13 @@ class Dispatcher:
         self.fall_behind(subscriber)
 
     def fall_behind(self, subscriber: Subscriber) -> None:
-        """Stop queuing messages for a subscriber, which must then fetch them from the state machine to catch up."""
+        """Count a subscriber that cannot keep up, and stop queuing for it."""
         if subscriber.is_live:
             self._fallen_behind += 1
+        self.stop_queuing(subscriber)
+
+    def stop_queuing(self, subscriber: Subscriber) -> None:
+        """Stop queuing messages for a subscriber, which must then fetch them from the state machine to catch up."""
         self._forget(subscriber)
         subscriber.drop()
 

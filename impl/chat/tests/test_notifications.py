@@ -165,7 +165,7 @@ def test_earlier_release_decodes_the_replies_that_have_new_fields_and_the_revers
 
     received = msgspec.msgpack.decode(commands.encode_reply(chat), type=earlier)
     returned = commands.decode_reply(msgspec.msgpack.encode(received))
-    assert returned == msgspec.structs.replace(chat, notifications=0, last_notification=None)
+    assert returned == msgspec.structs.replace(chat, notifications=0, last_notification=None, first_addressed=0)
 
 
 REJOIN = [commands.Leave(ANN, TEA, "leave"), commands.Join(ANN, TEA, "join")]

@@ -62,7 +62,7 @@ def test_fields_of_a_summary_are_required_except_in_files_from_before_them(folde
     forge(folder, drop_fields)
     assert checked(folder).verdict == "invalid"
     requests = folder / REQUESTS_FILE
-    requests.write_bytes(requests.read_bytes().replace(b'"version":3', b'"version":%d' % version))
+    requests.write_bytes(requests.read_bytes().replace(b'"version":4', b'"version":%d' % version))
     assert checked(folder).verdict == "valid"
 
 
@@ -189,7 +189,7 @@ DAMAGE = {
     "is truncated": lambda data: data[: len(data) // 2],
     "does not end with its digest": lambda data: b"\n".join(data.splitlines()[:-1]),
     "belongs to another run": lambda data: data.replace(b'"run":"', b'"run":"0'),
-    "format version 4": lambda data: data.replace(b'"version":3', b'"version":4'),
+    "format version 5": lambda data: data.replace(b'"version":4', b'"version":5'),
     "line 2": lambda data: data.replace(b"\n", b"\n\xff", 1),
     "UTF-16": lambda data: data.decode().encode("utf-16"),
     "was changed after the run": lambda data: data.replace(b'"term":1', b'"term":2').replace(b'"node":1', b'"node":2'),

@@ -134,7 +134,10 @@ async def test_invitations_and_bans_work_in_a_cluster(tmp_path, virtual_clock):
         for private in (False, True):
             chat_id = (await request(ann, "POST", "/chats", {"name": "tea", "private": private}))[1]["chat_id"]
             await request(ann, "PUT", f"/chats/{chat_id}/invitations/{bob}")
-            wanted.append({"chat_id": chat_id, "name": "tea", "private": private, "invited_by": str(ann)})
+            invite = (await request(ann, "GET", f"/chats/{chat_id}"))[1]["last_activity"]
+            wanted.append(
+                {"chat_id": chat_id, "name": "tea", "private": private, "invited_by": str(ann), "notification": invite}
+            )
         _, first, _ = await request(bob, "GET", "/users/me/invitations?limit=1")
         _, second, _ = await request(bob, "GET", f"/users/me/invitations?after={first['next']}")
         assert (first["items"] + second["items"], second["next"]) == (wanted, None)

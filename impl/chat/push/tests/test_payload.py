@@ -2,14 +2,15 @@ import json
 
 import pytest
 
-from impl.chat.commands import File, Message, OwnChat, User
+from impl.chat.commands import Activity, File, Message, OwnChat, User
 from impl.chat.push.payload import Notification, encode_payload
 from impl.chat.push.tests.browsers import SERVER_KEY, Browser
 
 
 def payload_of(text, kind="text", name="Ann", files=(), bot="", chat=""):
     message = Message(9, 2**62, kind, 1, "t", text, files=files, bot=bot)
-    return encode_payload(Notification(2, OwnChat(3, chat or name, 9, 0, 1), message, User(1, "ann", name)))
+    summary = OwnChat(3, chat or name, 9, 0, 1)
+    return encode_payload(Notification(2, summary, Activity(9, 2**62), User(1, "ann", name), message))
 
 
 @pytest.mark.parametrize("character", ["a", '"', "\x01", "\u8336", "\N{TEAPOT}"])

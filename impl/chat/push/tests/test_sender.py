@@ -51,6 +51,7 @@ async def test_mention_is_pushed_once_signed_and_encrypted(tmp_path, virtual_clo
             "chat_id": str(team.chat),
             "message_id": str((await team.stored())[0].position),
             "seq": seq,
+            "count": 1,
             "title": "ann in tea",
             "body": "@bob tea is ready",
         }
@@ -64,7 +65,7 @@ async def test_mention_is_pushed_once_signed_and_encrypted(tmp_path, virtual_clo
         assert 0 < claims["exp"] - team.leader.cluster_time_ms() / 1000 < 86_400
 
 
-async def test_bot_and_new_direct_chat_are_pushed_in_order_with_unrelated_topics(tmp_path, virtual_clock):
+async def test_bot_and_new_direct_chat_are_pushed_in_order_without_a_topic(tmp_path, virtual_clock):
     async with subscribed_team(tmp_path) as team:
         other = await team.subscribe()
         hook = await team.commit(commands.MakeToken(team.bob, "digest", "alerts", False, team.chat, 0, scope="webhook"))
@@ -75,8 +76,50 @@ async def test_bot_and_new_direct_chat_are_pushed_in_order_with_unrelated_topics
 
         requests = team.browser.requests + other.requests
         assert [request.payload["title"] for request in requests] == ["ann", "alerts (bot) in tea"] * 2
-        assert len({request.headers["Topic"] for request in requests}) == 4
+        assert not any("Topic" in request.headers for request in requests)
         assert 2040 < requests[0].size_bytes <= 2048
+
+
+async def invite_bob(team):
+    chat = (await team.commit(commands.CreateChat(team.ann, "create", "incident"))).chat_id
+    return chat, await team.commit(commands.Invite(team.ann, chat, "invite", team.bob))
+
+
+@pytest.mark.parametrize("is_missed", [False, True])
+async def test_invitation_is_pushed_by_one_leader_without_the_texts_of_its_chat(tmp_path, virtual_clock, is_missed):
+    async with subscribed_team(tmp_path) as team:
+        chat, invite = await invite_bob(team)
+        await team.say("@bob a secret", chat)
+        if is_missed:
+            await team.restart_leader()
+        await trio.sleep(6)
+        (request,) = team.browser.requests
+        await team.restart_leader()
+        await trio.sleep(6)
+
+        assert team.browser.requests == [request]
+        assert request.payload == {
+            "kind": "invitation",
+            "user_id": str(team.bob),
+            "chat_id": str(chat),
+            "message_id": str(invite.message_id),
+            "seq": invite.seq,
+            "count": 1,
+            "title": "ann invited you to incident",
+            "body": "Open Telegraft to accept or decline.",
+        }
+
+
+@pytest.mark.parametrize("answer", [commands.Join, commands.Decline])
+async def test_invitation_that_is_answered_before_a_retry_is_skipped(tmp_path, virtual_clock, answer):
+    async with subscribed_team(tmp_path) as team:
+        team.browser.responses = [Response(503)]
+        chat, _ = await invite_bob(team)
+        await trio.sleep(4)
+        await team.commit(answer(team.bob, chat, "answer"))
+        await team.say("@bob elsewhere")
+        await trio.sleep(6)
+        assert team.browser.bodies[1:] == ["@bob elsewhere"]
 
 
 ENDINGS = {
@@ -137,7 +180,7 @@ async def test_chat_that_never_pauses_pushes_its_newest_message_every_few_second
             await team.say(f"@bob {number}")
             await trio.sleep(0.7)
         assert team.browser.bodies == ["@bob 4", "@bob 9", "@bob 14"]
-        assert len({request.headers["Topic"] for request in team.browser.requests}) == 1
+        assert [request.payload["count"] for request in team.browser.requests] == [5, 10, 15]
 
 
 async def test_subscriber_that_misses_events_scans_the_chats(tmp_path, virtual_clock, monkeypatch):

@@ -91,6 +91,23 @@ async def test_oversized_or_malformed_response_ends_its_connection(response, sta
     assert "secret" not in result.error
 
 
+@pytest.mark.parametrize(
+    ("header", "body", "reason"),
+    [
+        (b"", b'{"reason":"BadJwtToken"}', ": BadJwtToken"),
+        (b"", b'{"code":403,"message":"Invalid token"}', ": Invalid token"),
+        (b"X-WNS-Error-Description: Token expired.\r\n", b"", ": Token expired."),
+        (b"", b"no /secret?a=%2b\nor 'secret' \x1b[0m \xff", ": no ... or ... ... ..."),
+        (b"", b"long " * 5000, ": " + "long " * 40),
+        (b"", b"", ""),
+    ],
+    ids=["reason", "message", "header", "echo", "long", "none"],
+)
+async def test_refusal_is_described_in_the_words_of_the_service_without_the_endpoint(header, body, reason):
+    async with serving(b"HTTP/1.1 403 No\r\n%bContent-Length: %d\r\n\r\n%b" % (header, len(body), body)) as service:
+        assert (await post_twice(service)).describe() == f"status 403{reason}"
+
+
 @pytest.mark.parametrize(("name", "status"), [("127.0.0.1", 201), ("other.invalid", 0)])
 async def test_certificate_must_name_the_host(tmp_path, monkeypatch, name, status):
     authority = trustme.CA()
