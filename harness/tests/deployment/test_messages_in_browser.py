@@ -418,7 +418,8 @@ def test_a_copied_link_that_is_pasted_into_a_chat_opens_in_the_same_tab(team, ha
 @pytest.mark.parametrize("size", SIZES)
 def test_the_marker_stops_at_the_last_message_on_screen_also_after_sending(team, size):
     page = team.start_chat(viewport=SIZES[size])
-    team.mark_read(team.say("read"))
+    read = team.say("read")
+    team.mark_read(read)
     team.say_many([*40 * ["unread"], "@ann in the middle", *40 * ["unread"]])
     team.open_chat()
     last = page.evaluate(ON_SCREEN)[-1]
@@ -428,7 +429,7 @@ def test_the_marker_stops_at_the_last_message_on_screen_also_after_sending(team,
     page.keyboard.press("Enter")
     page.wait_for_selector("article[id]:has-text('back again')")
     page.wait_for_timeout(SAVE_MS)
-    assert (team.summary()["read"], team.summary()["mentions"]) == (last, 1)
+    assert (team.summary()["read"], team.summary()["mentions"]) == (read + 40, 1)
     page.click(".to-unread")
     while page.evaluate(SCROLL_BY, 400):
         pass

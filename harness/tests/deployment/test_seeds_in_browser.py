@@ -15,6 +15,8 @@ FINDINGS = {
     "read-while-scrolled-up": (1, r"marker in \w+ .* were never on screen"),
     "empty-after-offline": (1, r"ann: online\n(.*\n)*.*ann's page shows none of the \d+ rows of milk"),
     "read-without-focus": (1, r"ann: blur in tea\n(.*\n)*.*ann's marker in tea .* were never on screen"),
+    "read-skipped-notifications": (1, r"of the notifications from \d+ to \d+ were never on screen"),
+    "wait-at-skipped-messages": (1, r"has skipped the ordinary message"),
     "announce-only-mentions": (4, r"bob's page has shown no notification of message \d+ of bot"),
     "announce-the-backlog": (4, r"was notified of .* is older than the page"),
 }

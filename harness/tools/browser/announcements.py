@@ -41,6 +41,10 @@ class Announcements:
         for chat, marker in markers.items():
             self.forbid(chat, marker)
 
+    def levels(self, chat: str) -> list[str]:
+        """Return the levels by which the page may have acted since it last settled."""
+        return sorted({self._model.level(self._user, chat), *self._former_levels[chat]})
+
     def check_shown(self, page: Observation) -> None:
         """Raise ``Violation`` if one of the page's new notifications is wrong."""
         chats = {str(chat_id): chat for chat, chat_id in self._model.chat_ids.items()}
@@ -58,7 +62,7 @@ class Announcements:
         if seq <= self._outdated[chat]:
             return "which was read, or is older than the page"
 
-        levels = sorted({self._model.level(self._user, chat), *self._former_levels[chat]})
+        levels = self.levels(chat)
         if not any(self._model.notified_on_arrival(self._user, chat, seq, level) for level in levels):
             return f"which does not notify at the level {' or '.join(levels)}"
 

@@ -45,6 +45,11 @@ class Model:
         state = self._levels._replace(markers=(user_views.Marker(self.user_ids[user], self.chat_ids[chat], marker),))
         return user_views.own_chat(state, self.chat(chat), self.user_ids[user], user)
 
+    def notifications(self, user: str, chat: str, marker: int, level: str) -> list[int]:
+        """Return the numbers of the messages after a marker that notify at this level."""
+        member = spec.User(self.user_ids[user], user)
+        return [message.seq for message in notifying(self.chat(chat), member, level, marker)]
+
     def notified_on_arrival(self, user: str, chat: str, seq: int, level: str) -> bool:
         """Return whether a message notified at this level, before it could be read or deleted."""
         return bool(notifying(self._on_arrival[chat, seq], spec.User(self.user_ids[user], user), level, seq - 1))

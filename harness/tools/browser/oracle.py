@@ -58,15 +58,25 @@ class Observation(msgspec.Struct, rename="camel"):
     notifications: list[Notification]  # all that the page has shown
 
 
-def check_marker(model: Model, user: str, chat: str, passed: range, page: Observation) -> int:
-    """Check that the unread messages that a marker has ``passed`` were on screen, and return their number."""
-    unread = unread_messages(model.chat(chat), model.user_ids[user], passed.start - 1)
+def check_marker(model: Model, user: str, chat: str, passed: range, levels: Collection[str], page: Observation) -> int:
+    """Check the unread messages that a marker has ``passed``, and return their number.
+
+    One that was never on screen must precede one that was, and must not notify at all of the user's recent ``levels``.
+    """
+    before = passed.start - 1
+    unread = unread_messages(model.chat(chat), model.user_ids[user], before)
     marked = {message.seq for message in unread if message.seq in passed}
-    if hidden := sorted(marked.difference(page.seen.get(chat, ()))):
-        raise Violation(
-            f"{user}'s marker in {chat} is at {passed[-1]}, but {len(hidden)} of the messages from {hidden[0]} "
-            f"to {hidden[-1]} were never on screen"
-        )
+    seen = page.seen.get(chat, [])
+    skipped = marked.difference(seen)
+
+    below = {seq for seq in skipped if seq > max(seen, default=0)}
+    notifying = skipped.intersection(*(model.notifications(user, chat, before, level) for level in levels))
+    for kind, hidden in (("newest messages", below), ("notifications", notifying)):
+        if hidden:
+            raise Violation(
+                f"{user}'s marker in {chat} is at {passed[-1]}, but {len(hidden)} of the {kind} from {min(hidden)} "
+                f"to {max(hidden)} were never on screen"
+            )
     return len(marked)
 
 
@@ -91,9 +101,22 @@ def differences(model: Model, user: str, chat: str, markers: Mapping[str, int], 
     if page.entries != (entries := _entries_of(summaries)):
         yield f"lists {page.entries} instead of {entries}, with the markers {markers}"
 
-    unread = unread_messages(model.chat(chat), model.user_ids[user], markers[chat])
-    if page.has_focus and unread and unread[0].seq in page.in_view:
-        yield f"shows message {unread[0].seq}, the first unread one of {chat}, but has not marked it read"
+    if page.has_focus and page.in_view:
+        yield from _marker_differences(model, user, summaries[chat], page)
+
+
+def _marker_differences(model: Model, user: str, summary: OwnChat, page: Observation) -> Iterator[str]:
+    """The first unread message must not be on screen, and may be above it only if it notifies."""
+    unread = unread_messages(model.chat(page.chat), model.user_ids[user], summary.read)
+    if not unread:
+        return
+
+    first = unread[0].seq
+    is_ordinary = not summary.notifications or first < summary.first_addressed
+    if first in page.in_view:
+        yield f"shows message {first}, the first unread one of {page.chat}, but has not marked it read"
+    elif first < page.in_view[0] and is_ordinary:
+        yield f"has skipped the ordinary message {first} of {page.chat}, but has not marked it read"
 
 
 def _row_differences(model: Model, user: str, page: Observation) -> Iterator[str]:

@@ -43,6 +43,8 @@ BUGS = {
         "if (this.items.length) this.problem = error; else this.close();",
     ),
     "read-without-focus": Patch("message_list.js", " && document.hasFocus()", ""),
+    "read-skipped-notifications": Patch("read_marker.js", "if (newest === null) return", "return"),
+    "wait-at-skipped-messages": Patch("read_marker.js", "this.quiet = quietRangesOf(summary);", ""),
     # Only a mention by name is announced, although the counts are right.
     "announce-only-mentions": Patch(
         "notifications.js",

@@ -220,7 +220,8 @@ class Session:
     def _check_markers(self, person: Person, markers: dict[str, int], page: oracle.Observation) -> None:
         for chat, marker in markers.items():
             if passed := range(person.justified[chat] + 1, marker + 1):
-                count = oracle.check_marker(self._model, person.name, chat, passed, page)
+                levels = person.announcements.levels(chat)
+                count = oracle.check_marker(self._model, person.name, chat, passed, levels, page)
                 self._result.checked["messages marked read"] += count
                 person.justified[chat] = marker
 

@@ -86,10 +86,18 @@ def test_each_fault_of_a_page_is_reported(model, changes, reported):
     assert reported in difference
 
 
-def test_a_marker_may_pass_only_messages_that_were_on_screen(model):
-    assert check_marker(model, "ann", "tea", range(1, 4), PAGE) == 1
-    with pytest.raises(Violation, match="from 4 to 4 were never on screen"):
-        check_marker(model, "ann", "tea", range(4, 5), PAGE)
+def test_a_marker_may_skip_only_ordinary_messages_before_one_that_was_on_screen(model):
+    later = replace(PAGE, seen={"tea": [4]})
+    assert check_marker(model, "ann", "tea", range(1, 5), ["addressed"], later) == 2
+    with pytest.raises(Violation, match="notifications from 3 to 3 were never on screen"):
+        check_marker(model, "ann", "tea", range(1, 5), ["all"], later)
+    with pytest.raises(Violation, match="newest messages from 4 to 4 were never on screen"):
+        check_marker(model, "ann", "tea", range(1, 5), ["none"], PAGE)
+
+
+def test_a_marker_that_waits_at_an_ordinary_message_above_the_screen_is_reported(model):
+    *_, difference = differences(model, "ann", "tea", {"tea": 2}, replace(PAGE, in_view=[4]))
+    assert "skipped the ordinary message 3" in difference
 
 
 def notified_of(*seqs, title="bot in tea"):

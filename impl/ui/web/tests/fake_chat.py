@@ -89,6 +89,7 @@ class FakeChat(FakeNode):
             "muted": self.level == "none",
             "notifications": len(notifying),
             "last_notification": as_json(notifying[-1]) if notifying else None,
+            "first_addressed": notifying[0].seq if notifying and self.level == "addressed" else 0,
             "chat_id": "5",
             "name": "tea",
             "as_of": len(self.log),

@@ -1,4 +1,4 @@
-"""The read marker passes only messages that were on screen. The screen has ten rows."""
+"""The read marker follows what was on screen, and passes no unseen notification. The screen has ten rows."""
 
 import pytest
 
@@ -20,9 +20,10 @@ def test_a_chat_opens_at_its_first_unread_message_and_is_read_by_scrolling():
     "jump",
     ["list.showEnd()", "find(28)", "messages.scrollTop = 1e6", f"composer.text.value = 'hi'; {CHAT}.composer.send()"],
 )
-def test_messages_that_a_jump_skips_stay_unread_until_they_are_seen(jump):
-    tab = FakeChat(30, read=5).open()
-    tab.do(f"{CHAT}.{jump}")
+def test_notifications_that_a_jump_skips_stay_unread_until_they_are_seen(jump):
+    tab = FakeChat(30, read=5)
+    tab.level = "all"
+    tab.open().do(f"{CHAT}.{jump}")
     assert (tab.on_screen[-1], tab.read, tab.buttons) == (30, 13, ABOVE)
     tab.click("↑ Unread")
     assert (tab.read, tab.buttons, tab.title) == (30, ["↓ Newest"], "Telegraft")
@@ -40,9 +41,52 @@ def test_the_end_of_the_window_is_not_seen_while_the_end_of_the_chat_loads(jump)
 
 
 @pytest.mark.long
-def test_a_new_member_starts_at_the_end_and_can_mark_all_read():
+def test_a_new_member_starts_at_the_end_with_nothing_unread():
     tab = FakeChat(200, read=0).open()
-    assert (tab.on_screen[-1], tab.read, tab.buttons) == (200, 0, ABOVE)
+    assert (tab.on_screen[-1], tab.read, tab.buttons) == (200, 200, [])
+
+
+def chat_with_mentions(*seqs, **summary):
+    tab = FakeChat(1, **summary)
+    for seq in range(2, 201):
+        tab.post("@ann" if seq in seqs else "hello")
+    return tab.open()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("mentions", [[100], [99, 101]])
+def test_following_a_notification_reads_the_ordinary_messages_above_but_none_below(mentions):
+    tab = chat_with_mentions(*mentions)
+    tab.do(f"{CHAT}.find(100)")
+    assert (tab.read, tab.title) == (104, "• Telegraft")
+
+
+@pytest.mark.long
+def test_the_marker_waits_before_each_notification_that_was_skipped():
+    tab = chat_with_mentions(50, 100, 150, 200)
+    tab.do(f"{CHAT}.find(100)")
+    tab.do(f"{CHAT}.find(200)")
+    assert (tab.read, tab.title) == (49, "(4) Telegraft")
+    tab.click("↑ Unread @")
+    assert (tab.read, tab.title) == (149, "(2) Telegraft")
+    tab.do(f"{CHAT}.find(150)")
+    assert (tab.read, tab.title) == (200, "Telegraft")
+
+
+@pytest.mark.long
+def test_an_ordinary_burst_is_read_once_a_summary_covers_it():
+    tab = FakeChat(1).open()
+    tab.post_many(30)
+    tab.deliver()
+    assert (tab.read, tab.buttons) == (31, [])
+
+
+@pytest.mark.long
+def test_without_the_oldest_notification_only_the_user_skips_messages():
+    tab = chat_with_mentions(50, 200, first_addressed=0)
+    read = tab.read
+    tab.do(f"{CHAT}.find(200)")
+    assert tab.read == read < 50
     tab.click("Mark all read")
     assert (tab.read, tab.buttons) == (200, [])
 
@@ -105,8 +149,9 @@ def test_a_message_of_the_users_bot_is_unread_and_is_not_edited_with_up():
 def test_own_messages_outside_the_window_do_not_hold_the_marker_back():
     tab = FakeChat(0)
     tab.post_many(100, author=ANN)
-    tab.post()
-    assert (tab.open().read, tab.buttons) == (101, [])
+    tab.post_many(2)
+    tab.level = "all"
+    assert (tab.open().read, tab.buttons) == (102, [])
 
 
 def test_the_marker_is_saved_after_a_long_outage():

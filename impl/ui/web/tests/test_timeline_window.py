@@ -45,7 +45,7 @@ def test_a_burst_below_leaves_the_screen_alone_and_the_window_bounded():
     tab.deliver()
     assert (tab.on_screen[0], len(tab.drawn), tab.buttons) == (6, MAX_ROWS, ["↓ 99+ new"])
     tab.click("↓ 99+ new")
-    assert (tab.on_screen[-1], tab.read) == (320, 20)
+    assert (tab.on_screen[-1], tab.read) == (320, 320)
 
 
 @pytest.mark.parametrize(

@@ -1,8 +1,11 @@
 // A chat's read marker and unread counts.
 //
-// The marker says that everything up to it has been read, so it must not pass a message that was never on screen. The
-// tab collects *cleared* ranges of the log: messages that the user has seen, and entries that never count as unread. The
-// marker moves through the range that touches it. Later ranges wait until the user has seen the messages in between.
+// The marker follows the newest message that the user has seen. It passes ordinary messages that were skipped, but stops
+// before one that may notify and was never on screen. Two kinds of ranges of the log let it through:
+//
+// - *Cleared* ones hold messages that the user has seen, and entries that never count as unread.
+// - *Quiet* ones lie before the oldest and after the newest notification of the last summary. Once the marker has passed
+//   the oldest, the next summary names the following one.
 //
 // Unread messages are counted as they arrive. The numbers of mentions and notifications come only from a node's summaries.
 
@@ -24,6 +27,8 @@ export class ReadMarker {
     this.lastNotification = 0; // the sequence number of the newest message that notifies
     this.hasUncounted = false; // whether events were skipped since the counts were taken
     this.cleared = []; // {after, last}, ascending and not adjacent
+    this.quiet = []; // {after, last}
+    this.newestSeen = 0;
     this.arrivals = []; // {seq, text} of the newest unread messages that came as events
     this.save = coalesced(() => this.saveOnce());
   }
@@ -45,10 +50,14 @@ export class ReadMarker {
     return this.counts(message) && !this.isCleared(message.seq);
   }
 
-  /** The last entry up to which everything is cleared. */
+  /** The last entry to which the marker may move. */
   get reach() {
-    const [range] = this.cleared;
-    return range?.after <= this.read ? range.last : this.read;
+    const skipped = this.quiet.map(({ after, last }) => ({ after, last: Math.min(last, this.newestSeen) }));
+    let reach = this.read;
+    for (const { after, last } of [...this.cleared, ...skipped].sort((a, b) => a.after - b.after)) {
+      if (after <= reach) reach = Math.max(reach, last);
+    }
+    return reach;
   }
 
   /** Take the counts from a summary. Events may have overtaken it, in a busy chat every time. */
@@ -62,10 +71,13 @@ export class ReadMarker {
     this.mentions = this.read < length ? mentions : 0;
     this.setRead(Math.max(read, this.read));
     this.saved = Math.max(read, this.saved);
-    if (!isCurrent) return;
+    if (isCurrent) {
+      this.unread = unread;
+      this.hasUncounted = false;
+    }
 
-    this.unread = unread;
-    this.hasUncounted = false;
+    this.quiet = quietRangesOf(summary);
+    if (this.read < this.newestSeen) this.moveTo(this.reach, this.chat.list.timeline.items); // also if the user has left
   }
 
   /** Whether a summary was too old for its counts to be used, and there may be something to count. */
@@ -93,6 +105,7 @@ export class ReadMarker {
 
   /** Record that the messages with the sequence numbers ``seen`` were on screen, and move the marker if possible. */
   see(seen, { items, hasOlder }) {
+    this.newestSeen = Math.max(this.newestSeen, ...seen);
     let after = hasOlder ? items[0].seq - 1 : 0;
     for (const item of items) {
       if (seen.has(item.seq) || !this.isUnseen(item)) continue;
@@ -103,7 +116,7 @@ export class ReadMarker {
     this.moveTo(this.reach, items);
   }
 
-  /** Skip the unread messages, at the user's request. */
+  /** Skip even the notifications, at the user's request. */
   markAllRead() {
     this.moveTo(this.chat.length, []);
   }
@@ -151,6 +164,14 @@ export class ReadMarker {
     refresher.tellOtherTabs(chat);
     if (this.read < chat.length) refresher.recount(chat);
   }
+}
+
+/** Return the ranges in which a summary rules out notifications. A node of an earlier release may name neither end. */
+function quietRangesOf({ as_of: length, notifications, first_addressed: first = 0, last_notification: newest }) {
+  if (newest === undefined) return [];
+  if (newest === null) return [{ after: 0, last: length }];
+  const oldest = notifications === 1 ? newest.seq : first;
+  return [{ after: 0, last: oldest - 1 }, { after: newest.seq, last: length }];
 }
 
 /** Subtract from a count, unless it is only a lower bound. */
