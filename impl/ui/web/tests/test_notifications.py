@@ -3,6 +3,7 @@
 import pytest
 
 from impl.ui.web.tests.fake_chat import ANN, CHAT, FakeChat
+from impl.ui.web.tests.fake_node import page_of
 
 pytestmark = pytest.mark.long
 
@@ -40,6 +41,30 @@ def test_what_the_node_reports_is_announced_as_plain_text_and_counted(tab):
     say(tab, "lunch?")
     assert tab.value("notified") == ["bob in tea: no", "monitor (bot) in tea: @channel down"]
     assert tab.title == "(2) Telegraft"
+
+
+def list_invitations(tab, *chat_ids):
+    fields = {"invited_by": "8", "notification": {"seq": 2, "message_id": "102"}}
+    items = [fields | {"chat_id": chat_id, "name": f"room {chat_id}"} for chat_id in chat_ids]
+    tab.routes["GET /v1/users/me/invitations"] = lambda _: page_of(items)
+    tab.do("all.invitations.refresh()")
+
+
+def test_a_new_invitation_is_announced_once_and_withdrawn_when_it_ends(tab):
+    for chat_ids in (["1"], ["1", "2"], ["2"]):
+        list_invitations(tab, *chat_ids)
+    text = "bob invited you to room 2: Open Telegraft to accept or decline."
+    assert tab.value("[notified, displayed]") == [[text], text]
+    list_invitations(tab)
+    assert tab.value("displayed") is None
+
+
+def test_the_icon_counts_notifications_and_invitations_until_logout(tab):
+    tab.do("globalThis.badges = []; globalThis.navigator = { setAppBadge: async (count) => badges.push(count) }")
+    say(tab, "@ann")
+    list_invitations(tab, "1")
+    tab.open().do("all.stop()")
+    assert tab.value("badges") == [1, 2, 1, 0]
 
 
 def test_the_backlog_at_load_is_only_counted():

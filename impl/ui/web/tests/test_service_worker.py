@@ -1,4 +1,4 @@
-"""A click on a notification leads to its message. No browser lets a test click one; pushes are tested in Chromium."""
+"""What Chromium cannot test: a click on a notification, the app's icon, and a browser that ignores tags."""
 
 import pytest
 
@@ -22,12 +22,35 @@ CLICK = """(script, paths, data) => {
   eval(script); // as a classic script
   listeners.notificationclick({ notification: { data, close: () => note("close") }, waitUntil() {} });
 }"""
+PUSH_TO_SAFARI = """(script, pushes) => {
+  const listeners = {};
+  const stored = new Map();
+  const later = (target, event, ms) => (setTimeout(() => target[event](), ms), target);
+  const store = {
+    get: (key) => later({ result: stored.get(key) }, "onsuccess", 0),
+    put: (value, key) => stored.set(key, value),
+  };
+  const database = { transaction: () => later({ objectStore: () => store }, "oncomplete", 5), close() {} };
+  const registration = {
+    showNotification: async (_, options) => shown.add({ ...options, close() { shown.delete(this); } }),
+    getNotifications: async ({ tag }) => [...shown].filter((one) => one.tag === tag),
+  };
+  globalThis.shown = new Set();
+  globalThis.indexedDB = { open: () => later({ result: database }, "onsuccess", 0) };
+  globalThis.navigator = { setAppBadge: async (count) => (globalThis.badge = count) };
+  globalThis.self = { registration, addEventListener: (name, listener) => (listeners[name] = listener) };
+  eval(script);
+  for (const [chat_id, message_id, count] of pushes) {
+    listeners.push({ data: { json: () => ({ chat_id, message_id, count }) }, waitUntil() {} });
+  }
+}"""
 
 
 @pytest.mark.parametrize(
     ("windows", "data", "expected"),
     [
         ([], {"chat_id": "5", "seq": 3}, ["open /#5/3"]),
+        ([], {"chat_id": "5", "seq": 3, "kind": "invitation"}, ["open /#"]),
         ([], {"chat_id": "5"}, ["open /#5"]),
         ([], {"chat_id": "/example.org", "seq": 3}, ["open /"]),
         (["/v1/status", "/", "/"], {"chat_id": "5", "seq": 3}, ["#5/3", "focus 1"]),
@@ -39,3 +62,11 @@ def test_a_click_uses_an_open_window_or_opens_one(windows, data, expected):
     worker.call(CLICK, served(SERVICE_WORKER).content.decode(), windows, data)
     worker.run(0)
     assert worker.call("() => done") == ["close", *expected]
+
+
+def test_each_chat_keeps_its_newest_push_and_the_icon_counts_all_chats():
+    pushes = [("5", "1", 1), ("5", "2", 2), ("6", "4", 5), ("6", "3", 4)]
+    worker = Engine()
+    worker.call(PUSH_TO_SAFARI, assets()[SERVICE_WORKER].content.decode(), pushes)
+    worker.run(1000)
+    assert worker.call("() => [[...shown].map(({ data }) => data.message_id), badge]") == [["2", "4"], 7]

@@ -169,6 +169,7 @@ export class ChatList {
     document.title = titleOf(chats, this.invitations.items.length);
     if (chats.some((chat) => chat.marker.unread || chat.marker.mentions)) this.refresher.poll();
     for (const chat of chats) this.notifications.withdrawIfOutdated(chat);
+    this.notifications.drawAppBadge();
 
     const count = countNotifications(chats) + this.invitations.items.length;
     drawBackLink(count - (this.open?.marker.notifications ?? 0));

@@ -10,6 +10,7 @@ export class Invitations {
   constructor(chats) {
     this.chats = chats;
     this.items = [];
+    this.isLoaded = false; // those that are there at first are only counted
     this.rows = new Map(); // by chat id
     this.list = h("ul", { className: "rows", "aria-live": "polite" });
     this.element = h("section", { className: "invitations", "aria-label": "Invitations", hidden: true }, h("h2", null, "Invitations"), this.list);
@@ -21,7 +22,9 @@ export class Invitations {
     try {
       const items = await this.chats.stream.readAll("/v1/users/me/invitations");
       await this.chats.names.load(items.map((item) => item.invited_by));
+      if (this.isLoaded) this.chats.notifications.receiveInvitations(items, this.items);
       this.items = items;
+      this.isLoaded = true;
     } catch (error) {
       if (error instanceof RequestRejected && error.status !== 404) throw error; // 404: a node of an earlier release
     }

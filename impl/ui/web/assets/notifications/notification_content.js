@@ -1,10 +1,12 @@
-// What the page and the service worker share: how a payload becomes a notification, and the record of past alerts.
+// What the page and the service worker share: how a payload becomes a notification, the record of past alerts, and the
+// count on the app's icon.
 //
-// A payload is {user_id, chat_id, message_id, seq, title, body}. This module becomes part of the worker's script, so it
-// imports nothing and uses no DOM.
+// A payload is {user_id, chat_id, message_id, seq, title, body}. An invitation adds ``kind``, and a push adds its chat's
+// ``count``. This module becomes part of the worker's script, so it imports nothing and uses no DOM.
 
 const ALERTS_DATABASE = "telegraft.alerts";
 const ALERTS_STORE = "newest"; // message id by user and chat
+const COUNTS_KEY = "counts"; // in the same store: the parts of the icon's count, by chat id
 const STORAGE_TIMEOUT_MS = 2000;
 
 const isId = (value) => typeof value === "string" && /^\d{1,20}$/.test(value);
@@ -20,8 +22,19 @@ export function optionsFor(payload, { isSilent = false } = {}) {
   return { body: textOr(payload.body, "You have a new message."), tag: tagFor(payload), data: payload, ...alert };
 }
 
+export async function shownFor(registration, payload) {
+  return (await registration.getNotifications?.({ tag: tagFor(payload) }).catch(() => [])) ?? [];
+}
+
+/** Show a payload in place of its chat's notification. Safari on iOS would keep both, despite their tag. */
+export async function replaceNotification(registration, payload) {
+  for (const earlier of await shownFor(registration, payload)) earlier.close();
+  await registration.showNotification(titleFor(payload), optionsFor(payload));
+}
+
 /** Return the URL fragment of the payload's message, or of its chat, or "" if it names neither. */
-export function fragmentFor({ chat_id, seq }) {
+export function fragmentFor({ kind, chat_id, seq }) {
+  if (kind === "invitation") return "#"; // the list of chats, because opening the chat would accept the invitation
   if (!isId(chat_id)) return "";
   return Number.isSafeInteger(seq) && seq > 0 ? `#${chat_id}/${seq}` : `#${chat_id}`;
 }
@@ -42,6 +55,21 @@ export async function claimAlert({ user_id, chat_id, message_id }) {
     };
   });
   return isFirst;
+}
+
+/** Show the sum of all chats' counts on the app's icon. They are stored, because a push knows only that of its chat. */
+export async function updateAppBadge(change) {
+  if (!globalThis.navigator?.setAppBadge) return;
+  let counts = change({}); // in case storage fails
+  await changeAlerts((store) => {
+    const stored = store.get(COUNTS_KEY);
+    stored.onsuccess = () => {
+      counts = change(stored.result ?? {});
+      store.put(counts, COUNTS_KEY);
+    };
+  });
+  const total = Object.values(counts).reduce((sum, count) => sum + count, 0);
+  await navigator.setAppBadge(total).catch(() => {}); // the user may not allow it
 }
 
 export function forgetAlerts() {

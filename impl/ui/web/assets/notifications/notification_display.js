@@ -1,7 +1,7 @@
 // Shows and withdraws the page's notifications. They go through the service worker's registration where there is one:
 // phones allow no other way, and a push can then replace them.
 
-import { claimAlert, forgetAlerts, fragmentFor, optionsFor, titleFor } from "./notification_content.js";
+import { claimAlert, forgetAlerts, fragmentFor, optionsFor, replaceNotification, titleFor, updateAppBadge } from "./notification_content.js";
 
 const shownWithoutWorker = new Map(); // by chat id
 let lastChange = Promise.resolve();
@@ -27,11 +27,12 @@ export function showNotification(payload) {
     if (!(await claimAlert(payload))) return;
     const registration = await activeRegistration();
     if (!registration?.showNotification) return showWithoutWorker(payload);
-    await registration.showNotification(titleFor(payload), optionsFor(payload)).catch(() => showWithoutWorker(payload));
+    await replaceNotification(registration, payload).catch(() => showWithoutWorker(payload));
   });
 }
 
 function showWithoutWorker(payload) {
+  shownWithoutWorker.get(payload.chat_id)?.close();
   let notification;
   try {
     notification = new Notification(titleFor(payload), optionsFor(payload));
@@ -62,12 +63,18 @@ export function withdrawNotification(chatId, lastSeq = Infinity) {
   });
 }
 
+/** Show the sum of these counts, which are keyed by chat id, on the app's icon. */
+export function showAppBadge(counts) {
+  return inOrder(() => updateAppBadge(() => counts));
+}
+
 /** Leave nothing of a session's notifications to the next user of this browser. */
 export function withdrawAllNotifications() {
   return inOrder(async () => {
     for (const notification of shownWithoutWorker.values()) notification.close();
     shownWithoutWorker.clear();
     await closeInWorker({}, Infinity);
+    await updateAppBadge(() => ({}));
     await forgetAlerts();
   });
 }

@@ -1,4 +1,4 @@
-// Announces the messages that notify the user, and counts them in the page's title.
+// Announces the messages and invitations that notify the user, and counts them in the title and on the app's icon.
 //
 // A node decides which messages those are. One is announced if it is the ``last_notification`` of a summary and newer than
 // the chat's previous summary. That excludes the backlog at load, and what a new level or a deletion brings to light.
@@ -12,7 +12,7 @@ import { MarkdownCache } from "../messages/markdown_cache.js";
 import { writtenTextOf } from "../messages/message_kinds.js";
 import { startOf } from "../messages/message_text.js";
 import { claimAlert } from "./notification_content.js";
-import { showNotification, withdrawAllNotifications, withdrawNotification } from "./notification_display.js";
+import { showAppBadge, showNotification, withdrawAllNotifications, withdrawNotification } from "./notification_display.js";
 import { pushObstacle } from "./push.js";
 
 const DELAY_MS = 1000; // lets a device on which the user is reading move the read marker first
@@ -53,11 +53,13 @@ export class Notifications {
     this.covered = new WeakMap(); // by chat: the length of its log in the previous summary
     this.pending = new Map(); // by chat: the sequence number after which a message is still to be announced
     this.reviewed = new WeakMap(); // by chat: {read, last} at the last look for outdated notifications
+    this.badge = null; // the counts on the app's icon, as JSON
     this.announceSoon = coalesced(() => this.announcePending());
     this.offer = h("div", { className: "permission" }); // asks once, in the sidebar
     this.setting = h("div", { className: "permission" }); // always shows the state
     this.drawPermission();
     addEventListener("focus", () => this.drawPermission(), { signal });
+    addEventListener("focus", () => (this.badge = null), { signal }); // pushes may have changed it while the page was frozen
   }
 
   stop() {
@@ -85,6 +87,30 @@ export class Notifications {
     this.drawn = `${state} ${isOffered}`;
     setChildren(this.setting, [h("p", null, STATES[state]), ...turnOn()]);
     setChildren(this.offer, isOffered ? [h("p", null, STATES[state]), h("button", { className: "plain", onclick: dismiss }, "Not now"), ...turnOn()] : []);
+  }
+
+  drawAppBadge() {
+    const { chats, invitations, isLoaded } = this.chats;
+    const counts = {};
+    for (const { chat_id } of invitations.items) counts[chat_id] = 1;
+    for (const { id, marker } of chats.values()) if (marker.notifications) counts[id] = marker.notifications;
+    if (!isLoaded || this.badge === JSON.stringify(counts)) return;
+    this.badge = JSON.stringify(counts);
+    showAppBadge(counts);
+  }
+
+  /** Announce the invitations that are newer than those ``before``, and withdraw those that have ended. */
+  receiveInvitations(items, before) {
+    if (permission() !== "granted" || this.signal.aborted) return;
+    const earlier = new Map(before.map((item) => [item.chat_id, item.notification?.seq ?? Infinity])); // a node of an earlier release reports none
+    for (const { chat_id: id, name, invited_by, notification } of items) {
+      if (notification?.seq > (earlier.get(id) ?? 0)) {
+        const title = `${this.chats.nameOf(invited_by)} invited you to ${isolate(name)}`;
+        showNotification({ ...this.addressOf({ id }, notification), kind: "invitation", title, body: "Open Telegraft to accept or decline." });
+      }
+      earlier.delete(id);
+    }
+    for (const [id, seq] of earlier) withdrawNotification(id, seq);
   }
 
   /** Consider a chat's new summary. */

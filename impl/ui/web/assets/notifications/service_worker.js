@@ -3,7 +3,7 @@
 // It handles no requests and caches nothing, so the page always runs the code of the node's release. static_files.py
 // joins it with its imports, because not every browser runs a module as a service worker.
 
-import { claimAlert, fragmentFor, optionsFor, tagFor, titleFor } from "./notification_content.js";
+import { claimAlert, fragmentFor, optionsFor, replaceNotification, shownFor, titleFor, updateAppBadge } from "./notification_content.js";
 
 let lastPush = Promise.resolve();
 
@@ -18,11 +18,18 @@ function payloadOf(data) {
 /** Browsers end a subscription whose pushes show nothing, so a message that has alerted before is shown silently. */
 async function showPush(payload) {
   const { registration } = self;
-  if (await claimAlert(payload)) return registration.showNotification(titleFor(payload), optionsFor(payload));
+  if (await claimAlert(payload)) {
+    await replaceNotification(registration, payload);
+    const { chat_id, count = 1 } = payload; // a leader of an earlier release sends no count
+    return updateAppBadge((counts) => ({ ...counts, [chat_id]: count }));
+  }
 
-  const shown = await registration.getNotifications({ tag: tagFor(payload) }).catch(() => []);
+  const shown = await shownFor(registration, payload);
   const newest = shown.at(-1)?.data ?? payload; // a late push must not replace a later message
-  return registration.showNotification(titleFor(newest), optionsFor(newest, { isSilent: true }));
+  await registration.showNotification(titleFor(newest), optionsFor(newest, { isSilent: true }));
+
+  // Closing it first would make the banner appear again in browsers that do replace by tag.
+  for (const earlier of (await shownFor(registration, payload)).slice(0, -1)) earlier.close();
 }
 
 /** Return the web UI's windows, the most recently focused one first. */
