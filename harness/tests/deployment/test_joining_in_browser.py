@@ -56,6 +56,56 @@ def test_a_newcomer_joins_by_link_and_is_notified_of_an_alert(browser, tmp_path)
     assert link.rpartition("/")[2] not in (tmp_path / "node.log").read_text()
 
 
+def test_an_outsider_is_invited_and_cannot_return_by_link_once_the_account_is_closed(browser, tmp_path):
+    with single_node(tmp_path) as node:
+        ann = User(browser, node.url, "ann", "desk")
+        bob = User(browser, node.url, "bob", "phone")
+        bob.register()
+        ann.register()
+        invite_outsider(ann, bob)
+        invite_everyone(ann, bob)
+        close_with_links(node, ann)
+    assert ann.errors + bob.errors == []
+
+
+def invite_outsider(ann, bob):
+    ann.create_chat("incident", is_private=True)
+    ann.send(f"@nobody @{'long' * 20} the password is tea, @bob.")
+    ann.sees("@bob is not in this chat")
+    inspect(ann, "outsider")
+    ann.press("Invite")
+    ann.sees("@bob is invited")
+    wait_until(lambda: bob.page.evaluate("window.notified"))
+    assert bob.page.evaluate("notified") == ["ann invited you to incident: Open Telegraft to accept or decline."]
+    bob.press("Accept the invitation to incident")
+    ann.page.wait_for_selector(".outsiders", state="hidden")
+    shown = "async () => (await (await navigator.serviceWorker.ready).getNotifications()).length"
+    wait_until(lambda: bob.page.evaluate(shown) == 0)
+
+
+def invite_everyone(ann, bob):
+    ann.press("New chat")
+    ann.fill("Name", "lunch")
+    ann.page.get_by_label("Invite everyone").check()
+    inspect(ann, "invite_everyone")
+    ann.confirm()
+    wait_until(lambda: "ann invited you to lunch" in bob.page.evaluate("notified.at(-1)"))
+
+
+def close_with_links(node, ann):
+    ann.open_settings("Administration")
+    ann.press("Become administrator")
+    ann.confirm()
+    for label in ("one", "two"):
+        node.call(ann.token(), "POST", "/join-links", label=label, chat_ids=[])
+    ann.press("Close account")
+    ann.page.get_by_label("Also revoke all join links").check()
+    inspect(ann, "close_account")
+    ann.confirm()
+    ann.sees("The account bob is closed.")
+    assert node.call(ann.token(), "GET", "/join-links")["items"] == []
+
+
 def set_up_team(ann):
     ann.register()
     ann.create_chat("general")

@@ -7,6 +7,7 @@ import { Composer } from "../composing/composer.js";
 import { h, setText } from "../widgets/dom.js";
 import { MarkdownCache } from "../messages/markdown_cache.js";
 import { MessageList } from "../messages/message_list.js";
+import { OutsiderNotice } from "./outsider_notice.js";
 import { ReadMarker } from "../messages/read_marker.js";
 import { CLOSED_ACCOUNT } from "../accounts/user_names.js";
 
@@ -42,11 +43,12 @@ export class Chat {
     this.header = new ChatHeader(this);
     this.list = new MessageList(this);
     this.composer = new Composer(this);
+    this.outsiders = new OutsiderNotice(this);
     this.messages = this.list.element;
     this.writing = h("p", { className: "writing", role: "status" });
     const activity = h("div", { className: "activity" }, this.writing, this.list.buttons.element);
-    this.element = h("section", { className: "pane" }, this.header.element, this.messages, this.list.status, activity, this.composer.element);
-    for (const part of [this.composer.element, activity, this.list.waiting]) this.composer.keepFocusOver(part);
+    this.element = h("section", { className: "pane" }, this.header.element, this.messages, this.list.status, this.outsiders.element, activity, this.composer.element);
+    for (const part of [this.composer.element, activity, this.list.waiting, this.outsiders.element]) this.composer.keepFocusOver(part);
     new ResizeObserver(() => this.list.viewChanged()).observe(this.composer.completion.element); // it covers messages
   }
 
@@ -180,6 +182,7 @@ export class Chat {
     if (event.kind === "delete") this.list.files.drop(event.about);
     this.updateMembers(event);
     this.updatePresence(event);
+    this.outsiders.receive(event);
 
     if (this.isShown) this.drawBadgesSoon();
     else this.chats.draw();

@@ -22,6 +22,11 @@ export class ChatMembers {
     return this.members.has(username);
   }
 
+  /** Like ``has``, but false while the list may be out of date. */
+  surelyHas(username) {
+    return !this.isStale && !this.isLoading && this.members.has(username);
+  }
+
   /** Return the other members whose username, or a word of whose name, starts with ``typed``. Usernames come first. */
   matching(typed) {
     this.refresh();

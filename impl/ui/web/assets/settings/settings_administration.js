@@ -5,7 +5,7 @@ import { PagedList, filterField, listRow } from "../widgets/paged_list.js";
 import { actionButton, actionForm, confirmAction, field, formDialog } from "../widgets/forms.js";
 import { formatDay, formatTime, h, isolate } from "../widgets/dom.js";
 import { filesSection } from "./settings_files.js";
-import { createJoinLink, joinLinksSection } from "./settings_join_links.js";
+import { createJoinLink, joinLinksSection, revocationOffer } from "./settings_join_links.js";
 
 export const ERASURE = { timeout_ms: 60_000 }; // for requests that erase in steps; a retry continues
 const PAGE = 50;
@@ -119,8 +119,10 @@ function accountRow({ cluster, me, reload }, { user_id, username, name }, hasRol
 
   async function close() {
     const deletesMessages = h("input", { type: "checkbox" });
+    const revocation = revocationOffer(cluster);
     let isClosed = false; // also if deleting the messages then fails
     const submit = async () => {
+      await revocation.apply(); // before the user is logged out, and tries a link
       const erase = () => deletesMessages.checked && cluster.request("DELETE", `/v1/users/${user_id}/messages`, ERASURE);
       await erase(); // first, because open pages look for erased messages when their author leaves
       await cluster.request("PUT", `/v1/users/${user_id}/closed`, ERASURE);
@@ -128,7 +130,7 @@ function accountRow({ cluster, me, reload }, { user_id, username, name }, hasRol
       await erase(); // those posted in between
     };
     const note = "The account is logged out and leaves all chats, and its username cannot be used again. This cannot be undone.";
-    await confirmAction(`Close the account ${username}?`, { note, action: "Close account", submit }, field("Also delete all its messages", deletesMessages));
+    await confirmAction(`Close the account ${username}?`, { note, action: "Close account", submit }, field("Also delete all its messages", deletesMessages), revocation.element);
     if (isClosed) await reload(`The account ${username} is closed.`);
   }
 

@@ -1,4 +1,4 @@
-// Join links, for administrators: their section of the settings, and the dialog that creates one.
+// Join links, for administrators: their section of the settings, the dialog that creates one, and the offer to revoke all.
 
 import { showSecret } from "../accounts/credentials.js";
 import { formatDay, formatTime, h, isolate, plural } from "../widgets/dom.js";
@@ -50,6 +50,22 @@ function linkRow({ chats, cluster, reload }, link) {
   }
 
   return listRow(label, details.join(" · "), h("button", { className: "plain danger", onclick: revoke }, "Revoke"));
+}
+
+/** Return a choice to revoke all join links, which ``apply`` executes. It appears unless there are known to be none. */
+export function revocationOffer(cluster) {
+  const revokes = h("input", { type: "checkbox" });
+  const note = h("p", { className: "note" }, "Anyone who has kept a join link can create a new account, and return to the link's chats.");
+  const element = h("div", { hidden: true }, field("Also revoke all join links", revokes), note);
+  const list = async () => (await cluster.request("GET", LINKS)).items;
+  list().then((links) => (element.hidden = !links.length), () => (element.hidden = false));
+
+  async function apply() {
+    if (!revokes.checked) return;
+    for (const { link_id } of await list()) await cluster.request("DELETE", `${LINKS}/${link_id}`);
+  }
+
+  return { element, apply };
 }
 
 /** Ask for a link's chats and lifetime, create it and show it. Return whether it was created. */
