@@ -67,6 +67,6 @@ def test_a_click_uses_an_open_window_or_opens_one(windows, data, expected):
 def test_each_chat_keeps_its_newest_push_and_the_icon_counts_all_chats():
     pushes = [("5", "1", 1), ("5", "2", 2), ("6", "4", 5), ("6", "3", 4)]
     worker = Engine()
-    worker.call(PUSH_TO_SAFARI, assets()[SERVICE_WORKER].content.decode(), pushes)
+    worker.call(PUSH_TO_SAFARI, served(SERVICE_WORKER).content.decode(), pushes)
     worker.run(1000)
     assert worker.call("() => [[...shown].map(({ data }) => data.message_id), badge]") == [["2", "4"], 7]
