@@ -39,7 +39,9 @@ PUSH_MANAGER = """((subscription) => {
 })(%s)"""
 SHOWN = """async () => (await (await navigator.serviceWorker.ready).getNotifications())
   .map(({ tag, title, body, silent, renotify }) => [tag, title, body, renotify && !silent ? "alert" : "silent"])"""
-CLICK = "(payload) => openMessage(payload).catch(() => {})"  # only a real click may also focus the window
+CLICK = """(data) => new Promise((waitUntil) => {
+  dispatchEvent(Object.assign(new Event("notificationclick"), { notification: { data, close() {} }, waitUntil }));
+}).catch(() => {})"""  # only a real click may also focus the window
 IDLE_PATH = "/page/style.css"  # has the origin of the web UI, but runs none of its code
 
 
