@@ -9,7 +9,7 @@ from __future__ import annotations
 from spec.chat.chats import content_of, is_deleted, is_direct, is_own
 from spec.chat.mentions import names_in
 from spec.chat.subscriptions import visible
-from spec.chat.timeline import TEXTS, target_of
+from spec.chat.timeline import TEXTS, Activity, target_of
 from spec.chat.types import Chat, Message, User
 from spec.chat.unread import unread_messages
 
@@ -49,8 +49,8 @@ def addressed_to(chat: Chat, member: User) -> list[Message]:
     return [message for message in texts if message in addressed and message.seq not in own]
 
 
-def notifying_invitation(chat: Chat, user_id: int) -> Message | None:
+def notifying_invitation(chat: Chat, user_id: int) -> Activity | None:
     """Return the message that notifies a user of a pending invitation: the newest in which its sender invited them."""
     invites = [message for message in chat.messages if message.kind == "invite" and message.text == str(user_id)]
     pending = [message for message in invites if (user_id, message.author) in chat.invitations]
-    return pending[-1] if pending else None
+    return max((Activity(message.seq, message.message_id) for message in pending), default=None)

@@ -462,8 +462,7 @@ def invitations_of(service: chat.State, command: ListInvitations) -> Invitations
         is_private = subject.guests is not None
         for user_id, invited_by in subject.invitations:
             if user_id == command.actor:
-                message = notifying_invitation(subject, user_id)
-                activity = timeline.Activity(message.seq, message.message_id) if message else None
+                activity = notifying_invitation(subject, user_id)
                 pending[subject.chat_id] = Invitation(subject.chat_id, subject.name, is_private, invited_by, activity)
 
     items = tuple(pending[chat_id] for chat_id in chat.page_of(pending, command.page))

@@ -61,6 +61,19 @@ def addressed_texts(driver: Driver) -> None:
         driver.do(user_views.FindOwnChat(bob, chat_id))
 
 
+def invitations(driver: Driver) -> None:
+    """Repeat and replace an invitation, and bring the earlier one back by banning the later sender."""
+    ann, bob, cy, dan = driver.register("ann", "bob", "cy", "dan")
+    chat_id = driver.create_chat(ann, bob)
+    for inviter, guest in ((ann, cy), (ann, cy), (ann, dan), (bob, cy)):
+        driver.do(chat.Invite(inviter, chat_id, driver.unique(), guest))
+        driver.do(user_views.ListInvitations(cy, EVERYTHING))
+
+    driver.send(ann, chat_id, str(cy))
+    driver.finish(chat.Manage(ann, chat_id, driver.unique(), "ban", bob))
+    driver.do(user_views.ListInvitations(cy, EVERYTHING))
+
+
 def replies(driver: Driver) -> None:
     """Reply to the messages of a member and of that member's bot, and erase either side in every way."""
     users = driver.register("ann", "bob")
@@ -212,4 +225,4 @@ def bot_retries(driver: Driver) -> None:
     driver.do(InSession(driver.make_webhook(ann, UNKNOWN_ID), chat.SendAsBot(ann, UNKNOWN_ID, "t", "tea")))
 
 
-SCENARIOS = (addressed_texts, replies, memberships, levels, bot_labels, bot_retries)
+SCENARIOS = (addressed_texts, invitations, replies, memberships, levels, bot_labels, bot_retries)
