@@ -101,7 +101,7 @@ async def test_invitation_is_pushed_by_one_leader_without_the_texts_of_its_chat(
         assert request.payload == {
             "kind": "invitation",
             "user_id": str(team.bob),
-            "chat_id": str(chat),
+            "invited_to": str(chat),
             "message_id": str(invite.message_id),
             "seq": invite.seq,
             "count": 1,

@@ -105,3 +105,19 @@ def test_files_are_kept_until_logout_which_discards_only_that_users_drafts(node)
     node.do("all.stop(); drafts.discardDrafts('7'); outbox.sweepDraftFiles('7', 0)")
     assert not node.page.call("file_store.hasUnsavedFiles")
     assert [key for key in node.page.storage if "draft" in key] == ["telegraft.draft.77.5"]
+
+
+def test_typing_during_a_logout_stores_nothing(node):
+    node.do(f"all.stop(); drafts.discardDrafts('7'); {TEA}.text.value = 'secret'; {TEA}.inputChanged()")
+    assert KEY not in node.page.storage
+
+
+def test_a_message_is_sent_although_the_storage_is_full(node):
+    node.do(f"localStorage.setItem = () => {{ throw new Error('quota'); }}; {TEA}.send()")
+    assert any("/messages/" in request for request in node.requests)
+
+
+def test_a_page_of_an_earlier_release_finds_no_key_of_an_unchecked_photo(node):
+    node.do("all.outbox.store({ transaction: 't', message: { files: [{ key: 'photo', isUnchecked: true }] } })")
+    assert '"key":""' in node.page.storage["telegraft.outbox.7.t"]
+    assert node.page.call("() => all.outbox.stored()[0].message.files") == [{"key": "photo", "isUnchecked": True}]

@@ -179,7 +179,8 @@ export class Composer {
 
   inputChanged() {
     const { element, text } = this;
-    if (!this.isEditing && text.value !== this.draft) {
+    const hasEnded = this.chat.chats.stream.ended.signal.aborted; // a logout has discarded the drafts, and takes a while
+    if (!this.isEditing && !hasEnded && text.value !== this.draft) {
       this.draft = text.value;
       this.isStored = saveDraft(this.chat, this.draft);
     }

@@ -79,8 +79,9 @@ export function migrateDraft(chat) {
   if (saveDraftFiles(chat, [...byId.values()])) sessionStorage.removeItem(`${key}.files`);
 }
 
-/** Show other tabs' changes in the composers of a ``ChatList``, and warn before a draft that is not stored is lost. */
-export function watchDrafts({ chats, me }, signal) {
+/** Show other tabs' changes in the composers of a ``ChatList``, and warn before a text that is not stored is lost. */
+export function watchDrafts(list, signal) {
+  const { chats, me } = list;
   const prefix = prefixOf(me.user_id);
   const composers = () => [...chats.values()].map(({ composer }) => composer);
   const onStorage = ({ key }) => {
@@ -92,7 +93,8 @@ export function watchDrafts({ chats, me }, signal) {
   for (const name of ["pageshow", "focus"]) {
     addEventListener(name, () => composers().forEach((composer) => composer.followDraft()), { signal }); // a suspended tab misses events
   }
-  addEventListener("beforeunload", (event) => composers().some(({ isStored, files }) => !isStored || !files.isStored) && event.preventDefault(), { signal });
+  const isAtRisk = () => list.outbox.unstored.size > 0 || composers().some(({ isStored, files }) => !isStored || !files.isStored);
+  addEventListener("beforeunload", (event) => isAtRisk() && event.preventDefault(), { signal });
 }
 
 export function discardDrafts(userId) {

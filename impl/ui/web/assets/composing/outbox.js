@@ -19,9 +19,13 @@ const keyOf = (userId) => `telegraft.outbox.${userId}`;
 export const uploadsOf = (one) => one.message.files ?? [];
 export const isUploading = (one) => uploadsOf(one).some((upload) => !upload.isComplete);
 
+// A page of 0.6.0 shares the outbox. It must not find the bytes of a photo that may still have its location.
+const withHiddenKey = (_, value) => (value?.isUnchecked ? { ...value, key: "", hiddenKey: value.key } : value);
+const withKey = (_, value) => (value?.hiddenKey ? { ...value, key: value.hiddenKey, hiddenKey: undefined } : value);
+
 function storedUnder(prefix) {
   const keys = Array.from({ length: localStorage.length }, (_, number) => localStorage.key(number));
-  return keys.filter((key) => key.startsWith(`${prefix}.`)).map((key) => JSON.parse(localStorage.getItem(key)));
+  return keys.filter((key) => key.startsWith(`${prefix}.`)).map((key) => JSON.parse(localStorage.getItem(key), withKey));
 }
 
 /** Delete from the browser a user's files of at least this age, unless they are in a draft or the outbox. */
@@ -42,6 +46,7 @@ export class Outbox {
     this.key = keyOf(userId);
     this.changed = changed; // called with the chat id, and the rejection if any
     this.waiting = this.stored();
+    this.unstored = new Set();
     this.isSending = false;
     this.ended = new AbortController();
     for (const one of this.waiting) {
@@ -59,18 +64,27 @@ export class Outbox {
   /** Return all stored messages in the order they were written. */
   stored() {
     const together = JSON.parse(localStorage.getItem(this.key) ?? "[]"); // earlier releases used one item for all messages
-    together.forEach((one, at) => this.store({ ...one, at }));
+    together.forEach((one, at) => this.write({ ...one, at }));
     localStorage.removeItem(this.key);
     return storedUnder(this.key).sort((one, other) => one.at - other.at);
   }
 
   store(one) {
-    localStorage.setItem(`${this.key}.${one.transaction}`, JSON.stringify(one));
+    try {
+      this.write(one);
+      this.unstored.delete(one);
+    } catch {
+      this.unstored.add(one); // the storage is full, which must not keep it from being sent
+    }
+  }
+
+  write(one) {
+    localStorage.setItem(`${this.key}.${one.transaction}`, JSON.stringify(one, withHiddenKey));
   }
 
   /** Whether another tab has sent or discarded a message with files. Repeating its uploads would revive it. */
   isSettledElsewhere(one) {
-    return Boolean(one.message.files) && !localStorage.getItem(`${this.key}.${one.transaction}`);
+    return Boolean(one.message.files) && !this.unstored.has(one) && !localStorage.getItem(`${this.key}.${one.transaction}`);
   }
 
   /** Queue a message: {text} or {text, kind, about}, and optionally ``files``, a list of uploads. */
@@ -128,6 +142,7 @@ export class Outbox {
   /** Remove a message, and leave its uploads to the caller. */
   withdraw(one) {
     this.waiting = this.waiting.filter((other) => other !== one);
+    this.unstored.delete(one);
     localStorage.removeItem(`${this.key}.${one.transaction}`);
     this.changed(one.chatId, null);
     this.send();

@@ -1,6 +1,7 @@
 // The user's pending invitations, kept current by the event stream.
 
 import { RequestRejected, coalesced } from "../cluster/cluster.js";
+import { withdrawInvitationsExcept } from "../notifications/notification_display.js";
 import { h, isolate, reuseIfEqual, setChildren } from "../widgets/dom.js";
 import { actionButton, confirmAction } from "../widgets/forms.js";
 import { privateMark } from "../widgets/icons.js";
@@ -23,6 +24,7 @@ export class Invitations {
       const items = await this.chats.stream.readAll("/v1/users/me/invitations");
       await this.chats.names.load(items.map((item) => item.invited_by));
       if (this.isLoaded) this.chats.notifications.receiveInvitations(items, this.items);
+      else withdrawInvitationsExcept(items.map((item) => item.chat_id)); // they ended while the app was closed
       this.items = items;
       this.isLoaded = true;
     } catch (error) {

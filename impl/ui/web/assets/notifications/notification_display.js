@@ -59,8 +59,13 @@ export function withdrawNotification(chatId, lastSeq = Infinity) {
   return inOrder(() => {
     shownWithoutWorker.get(chatId)?.close();
     shownWithoutWorker.delete(chatId);
-    return closeInWorker({ tag: chatId }, lastSeq);
+    return closeInWorker({ tag: chatId }, ({ seq = 0 }) => seq <= lastSeq);
   });
+}
+
+/** Close the notifications of invitations, except those to these chats. */
+export function withdrawInvitationsExcept(chatIds) {
+  return inOrder(() => closeInWorker({}, ({ kind, chat_id }) => kind === "invitation" && !chatIds.includes(chat_id)));
 }
 
 /** Show the sum of these counts, which are keyed by chat id, on the app's icon. */
@@ -73,14 +78,14 @@ export function withdrawAllNotifications() {
   return inOrder(async () => {
     for (const notification of shownWithoutWorker.values()) notification.close();
     shownWithoutWorker.clear();
-    await closeInWorker({}, Infinity);
+    await closeInWorker({}, () => true);
     await updateAppBadge(() => ({}));
     await forgetAlerts();
   });
 }
 
-async function closeInWorker(filter, lastSeq) {
+async function closeInWorker(filter, isOver) {
   const registration = await activeRegistration();
   const shown = await registration?.getNotifications?.(filter).catch(() => []);
-  for (const notification of shown ?? []) if ((notification.data?.seq ?? 0) <= lastSeq) notification.close();
+  for (const notification of shown ?? []) if (isOver(notification.data ?? {})) notification.close();
 }

@@ -9,7 +9,8 @@ let lastPush = Promise.resolve();
 
 function payloadOf(data) {
   try {
-    return { ...data.json() };
+    const { invited_to, ...payload } = data.json();
+    return invited_to ? { ...payload, chat_id: invited_to } : payload;
   } catch {
     return {};
   }
