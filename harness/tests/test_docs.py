@@ -35,8 +35,9 @@ OTHER_VARIABLES = {TOKEN_VARIABLE, URL_VARIABLE, CA_VARIABLE, CERTIFICATE_VARIAB
 
 OTHER_PROGRAMS = re.compile(
     r"\b(python|pip|pytest|make|chrome|chromium|curl|jq|tsc|java|elle-cli|dask|docker|kubectl|systemctl|useradd)\b.*"
+    r'|command = """[^"]*'
 )
-"""The rest of such a line has the flags of that program."""
+"""The rest of such a line, or the command in a service's file, has the flags of that program."""
 
 
 def find_all(pattern: str) -> list[tuple[str, Any]]:

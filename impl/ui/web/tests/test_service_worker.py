@@ -41,7 +41,8 @@ PUSH_TO_SAFARI = """(script, pushes) => {
   globalThis.self = { registration, addEventListener: (name, listener) => (listeners[name] = listener) };
   eval(script);
   for (const [chat_id, message_id, count] of pushes) {
-    listeners.push({ data: { json: () => ({ chat_id, message_id, count }) }, waitUntil() {} });
+    const address = chat_id.invited_to ? chat_id : { chat_id };
+    listeners.push({ data: { json: () => ({ ...address, message_id, count }) }, waitUntil() {} });
   }
 }"""
 
@@ -70,3 +71,10 @@ def test_each_chat_keeps_its_newest_push_and_the_icon_counts_all_chats():
     worker.call(PUSH_TO_SAFARI, served(SERVICE_WORKER).content.decode(), pushes)
     worker.run(1000)
     assert worker.call("() => [[...shown].map(({ data }) => data.message_id), badge]") == [["2", "4"], 7]
+
+
+def test_an_invitation_is_shown_under_the_tag_of_its_chat():
+    worker = Engine()
+    worker.call(PUSH_TO_SAFARI, served(SERVICE_WORKER).content.decode(), [[{"invited_to": "5"}, "1", 1]])
+    worker.run(1000)
+    assert worker.call("() => [...shown].map(({ tag }) => tag)") == ["5"]

@@ -28,6 +28,7 @@ const NOT_BEGUN = { fileId: null, chunkBytes: 0, sentBytes: 0, problem: null };
 const UNREADABLE = "This file cannot be read, or has just changed. Remove it and attach it again.";
 const LOST = "The browser did not keep this file. Remove it and attach it again.";
 const NOT_SHRUNK = "This browser cannot shrink this photo or remove its location. Send the original, or attach it as a JPEG.";
+const LARGE_ORIGINAL = "The original is too large. Clear the checkbox to send the smaller copy.";
 const ALREADY_SENT = "This file was already sent. Try again only if you want to send it twice.";
 const FILES_OFF = "Files are turned off on this server. Send a link, or ask an administrator to turn them on.";
 const NOT_UPGRADED = "Files need a newer version on all nodes. Ask an administrator to finish the upgrade.";
@@ -255,6 +256,7 @@ export class Upload {
   }
 
   async describe(error) {
+    if (error.kind === "file-too-large" && this.state.isOriginal && !this.state.alternative.isUnchecked) return LARGE_ORIGINAL;
     if (error instanceof UploadFailed) return error.message;
     if (!(error instanceof RequestRejected)) return UNREADABLE;
     if (error.kind !== "file-too-large" && error.kind !== "file-quota-full") return error.message;

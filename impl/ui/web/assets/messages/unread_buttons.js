@@ -23,9 +23,11 @@ export class UnreadButtons {
     const { marker, list } = this;
     const hasAbove = marker.unread > 0 && this.mayHaveUnseenBefore(boundary);
     const below = hasAbove || !list.timeline.hasNewer ? this.countUnseenFrom(boundary) : marker;
+    const isLowerBound = hasAbove && list.timeline.hasNewer;
+    const count = isLowerBound ? formatCount(below.unread).replace(/\d$/, "$&+") : formatCount(below.unread);
     const mentionsBelow = below.mentions ? `, ${formatCount(below.mentions)} @` : "";
     setLabel(this.toUnread, marker.mentions > below.mentions ? "↑ Unread @" : "↑ Unread");
-    setLabel(this.toEnd, below.unread ? `↓ ${formatCount(below.unread)} new${mentionsBelow}` : "↓ Newest");
+    setLabel(this.toEnd, below.unread ? `↓ ${count} new${mentionsBelow}` : "↓ Newest");
     this.toEnd.classList.toggle("plain", !below.unread);
 
     const hadFocus = this.element.contains(document.activeElement);
