@@ -395,7 +395,9 @@ def notify(team):
         ann.wait_for_message(text)
     team.expect(bob.page).to_have_title("(2) Telegraft")
     wait_until(lambda: "ann: between us" in bob.page.evaluate("window.notified ?? []"))
-    assert sorted(bob.page.evaluate("notified")) == ["ann in launch: @bob please review", "ann: between us"]
+    invitations = 2 * ["ann invited you to launch: Open Telegraft to accept or decline."]  # he declined the first
+    expected = ["ann in launch: @bob please review", *invitations, "ann: between us"]
+    assert sorted(bob.page.evaluate("notified")) == expected
     team.look(bob, "unread")
 
     bob.page.click("#page-mentions")

@@ -166,7 +166,7 @@ def test_an_impossible_user_or_volume_is_refused(settings, image, tmp_path):
         ('error: failed switching to "store": operation not permitted', True),
         ("initdb: error: cannot be run as root", True),
         ('"root" execution of the PostgreSQL server is not permitted.', True),
-        ("cannot open /root/f: Invalid argument", False),
+        ("cannot open root.db: Invalid argument", False),
     ],
 )
 def test_advice_names_the_user_of_the_image(log, is_about_user, image, tmp_path):
