@@ -172,7 +172,7 @@ async def test_an_untraced_go_program_is_reported(tmp_path):
 
 async def test_a_go_library_in_another_program_is_reported(tmp_path):
     library = compile_marked(tmp_path, "-shared", "-fPIC")
-    command = [sys.executable, "-c", "import ctypes, sys; ctypes.CDLL(sys.argv[1]).main(0)", library]
+    command = [sys.executable, "-P", "-c", "import ctypes, sys; ctypes.CDLL(sys.argv[1]).main(0)", library]
     async with running(tmp_path, command) as cluster:
         with pytest.raises(FaultUnsupported, match="has loaded program, whose Go code"):
             await cluster.check_fault_support()

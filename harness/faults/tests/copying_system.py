@@ -15,4 +15,4 @@ class CopyingStore(small_system.SmallStore):
     def commands(self, site):
         primary = 0 if site.node == 1 else site.sites[1].advertise["client"]
         server = Path(__file__).with_name("copying_store.py")
-        return [[sys.executable, "-IS", server, site.bind["client"], primary, str("bug" in self.chosen)]]
+        return [[sys.executable, "-I", "-S", server, site.bind["client"], primary, str("bug" in self.chosen)]]

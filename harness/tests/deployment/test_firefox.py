@@ -43,7 +43,7 @@ class Firefox:
 
 @pytest.fixture
 def firefox(tmp_path):
-    launcher = Path(program("firefox"))
+    launcher = Path(program("firefox")).resolve()
     binary = launcher.with_name("FirefoxApp") / "firefox"  # conda-forge's, since the driver refuses a launcher
     port, socket_port = free_ports(2)
     driver = [program("geckodriver"), f"--port={port}", f"--websocket-port={socket_port}"]

@@ -118,7 +118,7 @@ def test_unusable_input_is_reported_as_json():
 
 @contextmanager
 def sending(url, *arguments):
-    command = [sys.executable, "-m", "impl", "send", "--cluster", url, "--user", "ann", *map(str, arguments)]
+    command = [sys.executable, "-P", "-m", "impl", "send", "--cluster", url, "--user", "ann", *map(str, arguments)]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stderr=subprocess.PIPE) as process:
         yield process
 
