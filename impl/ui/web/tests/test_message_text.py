@@ -176,6 +176,7 @@ def test_a_message_is_sent_whole_or_stays_in_the_field(excess):
     sent, left, count = page.call(
         """(text) => {
       const sent = [];
+      chats.stream = { ended: new AbortController() };
       chats.outbox.add = (_, message) => sent.push(message.text);
       tea.composer.text.value = text;
       tea.composer.inputChanged();
