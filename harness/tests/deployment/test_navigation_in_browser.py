@@ -104,4 +104,5 @@ def test_two_tabs_notify_once_per_message_and_agree_on_the_count(context, tmp_pa
         say(bob("PUT", f"/users/{ann['user_id']}/chat")["chat_id"], "four")
         wait_for_notification("bob: four")
         wait_for_titles("(1) Telegraft")
-    assert notified == ["bob in tea: @ann one", "bob in tea: @ann two", "bob: four"]
+    invitation = "bob invited you to tea: Open Telegraft to accept or decline."
+    assert notified == [invitation, "bob in tea: @ann one", "bob in tea: @ann two", "bob: four"]
