@@ -97,7 +97,7 @@ class Evidence:
 
     def may_be_repeated(self, lost: Call, entry_id: int) -> bool:
         """Return whether a retry with this id may have come after the stored response of a lost call expired."""
-        if not is_beyond_retention(self.ids[0] >> spec.TIME_SHIFT, entry_id):
+        if not self.ids or not is_beyond_retention(self.ids[0] >> spec.TIME_SHIFT, entry_id):
             return False
 
         earlier = bisect_left(self._shown_by_ns, lost.operation.call)

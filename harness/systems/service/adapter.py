@@ -103,8 +103,11 @@ class DescribedService(System):
         except ImageError as error:
             return str(error)
 
-        for program in self.description.client[:1] + ([] if self.image else self._command[:1]):
-            if not shutil.which(self._local(program), path=self.description.environment.get("PATH")):
+        programs = [(program, os.environ.get("PATH")) for program in self.description.client[:1]]
+        if self.image is None:
+            programs.append((self._command[0], self.description.environment.get("PATH")))
+        for program, path in programs:
+            if not shutil.which(self._local(program), path=path):
                 return f"{program} is not an executable file" if "/" in program else f"{program} is not on PATH"
         return ""
 

@@ -74,7 +74,7 @@ def interpret(f: str, operation: HttpOperation, response: Response) -> Any:
     if operation.equals is not None:
         is_true = parsed(reply) == parsed(operation.equals)
     elif is_question and (operation.reply or not (operation.false or f == HEALTHY)):
-        return parsed(reply)  # no status means "no", so the body must say which it is
+        return parsed(reply)  # the status alone does not answer the question
     else:
         is_true = bool(parsed(reply)) if operation.reply else reply is not False
     if not is_true and not is_question:

@@ -91,3 +91,9 @@ def test_advice_explains_what_the_log_names(adapter, tmp_path):
     assert "$adress was not replaced" in service.advice("cannot bind $adress")
     assert "$here/server.py" in service.advice("cannot open nodes/1/server.py")
     assert service.advice("out of memory") == ""
+
+
+def test_path_of_the_nodes_does_not_apply_to_the_client(adapter):
+    rest = '\nport = 1\nclient = "cat"\nenvironment.PATH = "/absent"'
+    assert adapter(f'command = "/bin/sh"{rest}')().missing() == ""
+    assert adapter(f'command = "sh"{rest}')().missing() == "sh is not on PATH"
