@@ -77,8 +77,11 @@ class _RecentMinimum:
 class ChunkWindow:
     """Admits chunks in order of arrival. A short chunk takes a whole slot."""
 
-    def __init__(self, max_bytes: int, *, links: int) -> None:
+    def __init__(self, max_bytes: int, *, links: int, paced_bytes_per_s: float = math.inf) -> None:
         """``links`` is the most that a chunk crosses one after another until it is committed."""
+        self.paced_until_s = -math.inf
+        """Until then, ``paced_bytes_per_s`` limits the rate, unless the round trip is long."""
+        self._paced_gap_s = CHUNK_BYTES / paced_bytes_per_s
         self._links = links
         self._max_slots = max_bytes // CHUNK_BYTES
         self._slots = 1.0
@@ -118,12 +121,8 @@ class ChunkWindow:
         transfer_s = (base_s - self._round_trip_s()) / self._links
         return transfer_s * (1 + self._queued_s / base_s)
 
-    async def enter(
-        self, size_bytes: int, timeout_s: float, *, paced_bytes_per_s: float = math.inf, is_streamed: bool = False
-    ) -> Slot:
+    async def enter(self, size_bytes: int, timeout_s: float, *, is_streamed: bool = False) -> Slot:
         """Wait for a slot, which the caller must pass to ``holding``. Raises ``NotDone`` after ``timeout_s``.
-
-        ``paced_bytes_per_s`` limits the rate, unless the round trip is long.
 
         Streamed chunks can wait much longer than single ones, and would crowd them out. So they join the queue one at a
         time.
@@ -132,7 +131,7 @@ class ChunkWindow:
         with trio.move_on_after(timeout_s):
             async with self._stream_queue if is_streamed else nullcontext(), self._queue:
                 ready_s = trio.current_time()
-                while (start_s := self._next_start_s(paced_bytes_per_s, is_full=is_full)) > trio.current_time():
+                while (start_s := self._next_start_s(is_full=is_full)) > trio.current_time():
                     with trio.move_on_at(start_s):
                         await self._has_left.wait()
                     ready_s = min(start_s, trio.current_time())  # so that late timers do not add up
@@ -146,7 +145,7 @@ class ChunkWindow:
                 return slot
         raise NotDone(reasons.OVERLOADED, "too many uploads are waiting")
 
-    def _next_start_s(self, paced_bytes_per_s: float, *, is_full: bool) -> float:
+    def _next_start_s(self, *, is_full: bool) -> float:
         """Return when the next chunk may start, or infinity if another has to end first."""
         must_be_alone = is_full and self._base.has_expired() and not self._is_measuring
         if self._in_flight >= (1 if must_be_alone else int(self._slots)):
@@ -156,9 +155,13 @@ class ChunkWindow:
         gap_s = 0.0
         if self._in_flight:
             gap_s = max(self._transfer_s(), round_trip_s / self._slots)  # a whole window at once would queue too
+        last_share = self._last_bytes / CHUNK_BYTES
+        start_s = self._last_start_s + gap_s * last_share
+
         if round_trip_s < LONG_ROUND_TRIP_S:
-            gap_s = max(gap_s, CHUNK_BYTES / paced_bytes_per_s)
-        return self._last_start_s + gap_s * self._last_bytes / CHUNK_BYTES
+            paced_s = self._last_start_s + self._paced_gap_s * last_share
+            start_s = max(start_s, min(paced_s, self.paced_until_s))
+        return start_s
 
     @contextmanager
     def holding(self, slot: Slot) -> Iterator[None]:

@@ -6,26 +6,36 @@ keeps the link to the leader free. That of the leader, here, keeps the log and t
 On fast links a window never stays full for long, and chunks would take all of the nodes' CPU and disk time. So
 while the leader serves other requests, it also *paces* the chunks. Long links are exempt, because there that time is a
 small part of a message's.
+
+The leader sees the writes of all nodes, and the reads of its own clients. What a cluster does while nobody waits for
+it, such as renewing a long poll, is no reason to pace.
 """
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable
 from typing import Any, Final
 
 import trio
 from msgspec.structs import replace
 
+from impl.chat import commands
 from impl.chat.chunk_window import ChunkWindow
-from impl.chat.commands import BeginUpload, PutChunk, Reply, SendFiles, Write, in_session
+from impl.chat.commands import PutChunk, Reply, Write, in_session
 from impl.node.node import Node
 from impl.node.requests.request_routing import RequestKind
 
-PACING_S: Final = 10.0
-"""How long chunks are paced after another request. People pause between messages."""
+PACING_S: Final = 0.2
+"""How long chunks are paced after another request has begun. That covers its commit on any link that is paced, and the
+gap until its client's next request."""
 
-UPLOAD_COMMANDS: Final = frozenset({BeginUpload, PutChunk, SendFiles})
+_UPLOAD_STEPS: Final = (commands.BeginUpload, commands.PutChunk, commands.SendFiles, commands.CancelUpload)
+_AUTHENTICATION: Final = (commands.FindSession, commands.UseSession, commands.MayOperate)
+_BACKGROUND: Final = (commands.CatchUp, commands.ListPushSubscriptions, commands.RecordPushes, commands.ExpireUploads)
+
+CAUSE_NO_PACING: Final = frozenset({*_UPLOAD_STEPS, *_AUTHENTICATION, *_BACKGROUND})
+"""The commands that chunks do not make way for. Uploads and monitoring authenticate too. A subscriber that catches up
+has either nothing to read, or messages whose writes have already caused pacing."""
 
 
 class ChunkWrites:
@@ -39,8 +49,9 @@ class ChunkWrites:
         self._check_versions = check_versions
         self._node = node
         self._limits = node.limits
-        self._window = ChunkWindow(self._limits.max_chunk_window_bytes, links=1)
-        self._paced_until_s = -math.inf
+        self._window = ChunkWindow(
+            self._limits.max_chunk_window_bytes, links=1, paced_bytes_per_s=self._limits.paced_upload_bytes_per_s
+        )
 
         self._kind: RequestKind[Write, Reply] = replace(
             node.writes.kind, number=kind, execute=self.write_chunk, submit=None
@@ -48,8 +59,8 @@ class ChunkWrites:
         node.requests.register(self._kind)
 
     def make_way(self, now_s: float) -> None:
-        """Note a request that is not one of ``UPLOAD_COMMANDS``."""
-        self._paced_until_s = now_s + PACING_S
+        """Note a request that is not in ``CAUSE_NO_PACING``. It also affects the chunks that already wait."""
+        self._window.paced_until_s = now_s + PACING_S
 
     async def execute(self, chunk: Write, deadline: float) -> Reply:
         """Replicate a chunk through the leader. Raises ``NotDone`` or ``OutcomeUnknown``."""
@@ -66,11 +77,8 @@ class ChunkWrites:
                 reply = await self._node.writes.write(chunk, deadline)
             return reply
 
-        now_s = trio.current_time()
-        timeout_s = max(min(deadline - now_s, self._limits.max_wait_s), 0)
-        paced_bytes_per_s = self._limits.paced_upload_bytes_per_s if now_s < self._paced_until_s else math.inf
-
-        slot = await self._window.enter(len(request.data), timeout_s, paced_bytes_per_s=paced_bytes_per_s)
+        timeout_s = max(min(deadline - trio.current_time(), self._limits.max_wait_s), 0)
+        slot = await self._window.enter(len(request.data), timeout_s)
         with self._window.holding(slot):
             reply = await self._node.writes.write(chunk, deadline)
         return reply

@@ -47,7 +47,7 @@ from impl.chat.commands import (
 from impl.chat.commands.batch_entry import BATCH_SCHEMA, BatchEntry, can_batch, decode_batch, encode_batch
 from impl.chat.commands.replies import hides_outcome, masks_stored_response
 from impl.chat.node.auth_bootstrap import AuthBootstrap
-from impl.chat.node.chunk_writes import UPLOAD_COMMANDS, ChunkWrites
+from impl.chat.node.chunk_writes import CAUSE_NO_PACING, ChunkWrites
 from impl.chat.node.claims import Claims
 from impl.chat.node.data_directory import DATABASE, is_disk_full, open_configured
 from impl.chat.node.file_quota import FileQuota
@@ -311,10 +311,11 @@ class ChatNode:
                 return self._chunks.execute(command, deadline)
             return self.raft.execute(command, deadline)
 
-        self._chunks.make_way(now_s)
         query: Any = command
         in_session = isinstance(query, QueryInSession)
         request = query.command if in_session else query
+        if type(request) not in CAUSE_NO_PACING:
+            self._chunks.make_way(now_s)
         if type(request) in LINK_QUERIES:
             return query_links(self.raft, query, deadline)
         source = self._large_queries if type(request) in MAY_BE_LARGE else self.raft
@@ -393,7 +394,7 @@ class ChatNode:
         self._versions.check(command)
         proposed_id = self._stamper.stamp(command)
         write = command.command if type(command) is WriteInSession else command
-        if type(write) not in UPLOAD_COMMANDS:
+        if type(write) not in CAUSE_NO_PACING:
             self._chunks.make_way(current_time())
 
         if not isinstance(command, BatchEntry):

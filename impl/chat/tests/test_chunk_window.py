@@ -1,5 +1,7 @@
 """The window fills a link without queueing on it, in virtual time."""
 
+import math
+
 import pytest
 import trio
 
@@ -14,7 +16,7 @@ class Link:
     """Carries one chunk at a time, and acknowledges it a round trip later."""
 
     def __init__(self, round_trip_s, mbit):
-        self.window = ChunkWindow(MAX_SLOTS * CHUNK_BYTES, links=1)
+        self.window = ChunkWindow(MAX_SLOTS * CHUNK_BYTES, links=1, paced_bytes_per_s=2**20)
         self.round_trip_s = round_trip_s
         self.transfer_s = CHUNK_BYTES * 8 / (mbit * 1e6)
         self.free_s = 0
@@ -54,7 +56,8 @@ async def test_fast_long_link_is_limited_by_the_bound_and_not_by_pacing(autojump
     link = Link(0.2, 1000)
     await link.begin()
     await link.upload(80)
-    assert 0.7 * MAX_SLOTS <= 0.2 * await link.upload(160, paced_bytes_per_s=2**20) <= MAX_SLOTS
+    link.window.paced_until_s = math.inf
+    assert 0.7 * MAX_SLOTS <= 0.2 * await link.upload(160) <= MAX_SLOTS
 
 
 async def test_window_shrinks_when_its_link_slows_down(autojump_clock):
