@@ -1,7 +1,6 @@
 """The web UI behind a proxy that divides its requests between a node of the last release and one of this checkout."""
 
 import json
-import re
 import select
 import socket
 import socketserver
@@ -10,7 +9,6 @@ from contextlib import suppress
 from itertools import cycle
 from urllib.parse import urlsplit
 
-import httpx2
 import pytest
 import trio
 
@@ -118,16 +116,6 @@ def test_reload_after_the_upgrade_brings_files_that_are_then_kept(proxy, page, t
     assert [path for path in proxy.paths if path.endswith(("main.js", ".css"))] == []
 
 
-def test_every_import_of_the_last_release_resolves_at_this_one(proxy):
-    with httpx2.Client(base_url=f"http://127.0.0.1:{proxy.ports[OLD]}/page/", trust_env=False) as old:
-        sources = "".join(old.get(name).text for name in assets() if name.endswith(".js"))
-    imports = re.findall(r'import \{ (.*) \} from "\./(.*)"', sources)
-    assert imports, "the last release joins its modules too, so FORMER_EXPORTS and this test can go"
-    for names, module in imports:
-        exported = re.search(r"export const \{ (.*) \}", served(module).content.decode())[1]
-        assert set(names.split(", ")) <= set(exported.split(", ")), f"add to FORMER_EXPORTS of {module}"
-
-
 def test_open_tab_offers_a_reload_for_another_version(proxy, page):
     proxy.choose = lambda _: NEW
     page.goto(proxy.url)
@@ -135,8 +123,7 @@ def test_open_tab_offers_a_reload_for_another_version(proxy, page):
     become_visible = "document.dispatchEvent(new Event('visibilitychange'))"
     offer = page.get_by_text("Telegraft was updated")
 
-    for node_id in (NEW, OLD, NEW):
-        proxy.choose = lambda _, node_id=node_id: node_id
+    for _ in range(2):  # the first check has ended before the second does
         with page.expect_request_finished(lambda request: request.url.endswith("/")):
             page.evaluate(become_visible)
     assert offer.count() == 0

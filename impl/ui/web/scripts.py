@@ -16,9 +16,6 @@ MODULES = "telegraftModules"
 
 RELOAD_DELAY_MS = 1000
 
-FORMER_EXPORTS = {"transfers.js": ["MAX_PER_DIRECTION"]}
-"""What only the modules of release 0.6 import. If an import is missing, a browser runs nothing, not even the reload."""
-
 _IMPORT = re.compile(r'^import (\{[\w\s,]*\}) from "[\w./]*/(\w+\.js)";', re.MULTILINE)
 _EXPORT = re.compile(r"^export (?=(?:async )?(?:class|function\*?|const) (\w+))", re.MULTILINE)
 
@@ -57,7 +54,7 @@ def single_module(name: str, source: str) -> str:
     A page without the bundle has its entry point from a node of release 0.6 behind the same proxy. It would run a
     mixture of both releases, so it is reloaded.
     """
-    exports = _exports_of(source, *FORMER_EXPORTS.get(name, ()))
+    exports = _exports_of(source)
     return (
         f"if (!globalThis.{MODULES}) {{\n"
         f"  setTimeout(() => location.reload(), {RELOAD_DELAY_MS});\n"
@@ -67,5 +64,5 @@ def single_module(name: str, source: str) -> str:
     )
 
 
-def _exports_of(source: str, *others: str) -> str:
-    return f"{{ {', '.join([*_EXPORT.findall(source), *others])} }}"
+def _exports_of(source: str) -> str:
+    return f"{{ {', '.join(_EXPORT.findall(source))} }}"
