@@ -19,6 +19,7 @@ that were made private with more members than one step handles, which gives them
 
 ``harness.tools.released_data`` has recorded the later formats, each with the commit that released it. They add
 ``retries``, writes with their stored responses, and ``later_writes``, which use stored tokens, codes and invitations.
+From format 10 on, ``safety_copies`` is what each node listed in its status.
 """
 
 import hashlib
@@ -105,7 +106,7 @@ def includes(found, wanted) -> bool:
 
 async def wrong_responses(node: ChatNode, expected, requests) -> list[str]:
     """Send recorded requests, and describe the responses that differ."""
-    app = create_app(node)
+    app = create_app(node, cluster=node)
     found = []
     for request in requests:
         headers = {"Authorization": f"Bearer {expected['tokens'][request['token']]}"} if request.get("token") else {}
@@ -209,6 +210,9 @@ async def test_released_data_directories_serve_reads_retries_and_new_writes(
         assert await wrong_responses(leader, expected, expected.get("retries", ())) == []
         for node in group.nodes.values():
             assert await differences(node, expected) == []
+        for node_id, copies in expected.get("safety_copies", {}).items():
+            status = {"token": "ann", "path": "/v1/status", "status": 200, "body": {"safety_copies": copies}}
+            assert await wrong_responses(group.nodes[int(node_id)], expected, [status]) == []
 
         assert await wrong_responses(leader, expected, retried_and_new_message(expected)) == []
         assert await differences(leader, expected | {"requests": []}), "the comparison notices one more message"

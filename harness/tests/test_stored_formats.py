@@ -12,6 +12,7 @@ from harness.tools import stored_formats
 from harness.tools.released_data import embedded
 from harness.tools.stored_formats import ROOT, current, problems, recorded
 from impl.chat.store import epochs
+from impl.runtime.formats import FORMAT
 from impl.storage import codec
 
 
@@ -22,8 +23,24 @@ def test_code_stores_the_newest_recorded_format():
 
 def test_each_format_is_documented_with_its_version():
     page = (ROOT / "docs" / "reference" / "compatibility.md").read_text(encoding="utf-8")
-    for release in recorded():
+    for release in (*recorded(), current()):
         assert f"| {release.format} | {release.version} |" in page, "docs/reference/compatibility.md: add a row"
+
+
+def test_released_version_gets_no_other_format():
+    now = current()
+    formats = {release.format for release in stored_formats.released_commits() if release.version == now.version}
+    assert formats <= {now.format}, f"{now.version} is released: raise the version in pyproject.toml"
+
+
+def test_last_release_is_the_newest_version_with_a_commit_even_if_it_keeps_the_format(monkeypatch, tmp_path):
+    rows = [("0.9.0", "0123abcd"), ("0.10.0", "4567abcd"), ("0.11.0", "")]
+    table = tmp_path / "compatibility.md"
+    table.write_text("".join(f"| {FORMAT} | {version} | {commit} | nothing |\n" for version, commit in rows))
+    monkeypatch.setattr(stored_formats, "TABLE", table)
+
+    assert stored_formats.released_commits()[-1] == (FORMAT, "0.10.0", "4567abcd")
+    assert stored_formats.last_released() == FORMAT
 
 
 def test_each_released_format_has_recorded_data():
@@ -33,8 +50,8 @@ def test_each_released_format_has_recorded_data():
             names.append("embedded.tar.xz")
         missing = [name for name in names if not (FOLDER / f"format_{number}" / name).is_file()]
         assert not missing, (
-            f"harness/tests/released/format_{number} is incomplete. Install that release in old/, and run "
-            f"python -m harness.tools.released_data --format {number} --python old/bin/python. "
+            f"harness/tests/released/format_{number} is incomplete. Install that release with the extra push "
+            f"in old/, and run python -m harness.tools.released_data --format {number} --python old/bin/python. "
             f"If format {number} is unreleased, extend it instead of adding another"
         )
 

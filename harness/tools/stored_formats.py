@@ -150,7 +150,8 @@ def recorded() -> list[Release]:
 def released_commits() -> list[ReleasedCommit]:
     """Return the releases that the manual lists, the oldest first."""
     rows = RELEASED_ROW.findall(TABLE.read_text(encoding="utf-8"))
-    return sorted(ReleasedCommit(int(number), version, commit) for number, version, commit in rows)
+    releases = [ReleasedCommit(int(number), version, commit) for number, version, commit in rows]
+    return sorted(releases, key=lambda release: (release.format, _numbers(release.version)))
 
 
 def last_released() -> int:

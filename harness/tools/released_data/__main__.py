@@ -3,7 +3,7 @@
     python -m harness.tools.released_data
     python -m harness.tools.released_data --format 8 --python old/bin/python
 
-It never replaces what is recorded already.
+From format 9 on, the release needs the extra ``push``. The tool never replaces what is recorded already.
 """
 
 from __future__ import annotations

@@ -15,6 +15,8 @@ from harness.tools.released_data.cluster import NODES, POLL_S, TIMEOUT_S, Cluste
 from impl.chat.commands import CHUNK_BYTES
 from impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE
 from impl.http.header_formats import SNAPSHOT_INDEX_HEADER
+from impl.storage.initialization import STATE_FILE
+from impl.storage.safety_copies import COPIES_FOLDER, KEEP_FILE
 
 PASSWORD = "only for recorded data"
 REGULARS = ("ann", "bob", "cid")
@@ -221,12 +223,44 @@ def _push_subscription(api: Recording, phase: str) -> None:
     api.call(name, "PUT /v1/push/subscription", {"endpoint": f"{api.cluster.urls[1]}/{name}", "keys": keys})
 
 
-def _backup_token(api: Recording, phase: str) -> None:
+def _backup_tokens(api: Recording, phase: str) -> None:
     if api.cluster.format < 10:
         return
-    name = f"backup {phase}"
-    api.tokens[name] = api.call("ann", "POST /v1/tokens", {"label": name, "scope": "backup"})["token"]
-    api.later(name, "GET /v1/users/me/chats", status=403)  # neither ended, nor taken for a token that reads
+    operator = f"operator_{phase}"
+    role = f"/v1/administrators/{api.register(operator)}"
+    api.call(operator, "POST /v1/tokens", {"label": "refused", "scope": "backup"}, status=403)
+    api.call("ann", f"PUT {role}")
+
+    def create(label: str, *, later_status: int) -> str:
+        name = f"{label} {phase}"
+        created = api.call(operator, "POST /v1/tokens", {"label": name, "scope": "backup"})
+        api.tokens[name] = created["token"]
+        api.later(name, "GET /v1/cluster/snapshot", status=later_status)
+        return str(created["session_id"])
+
+    create("demoted", later_status=401)
+    api.call("ann", f"DELETE {role}")
+    api.call("ann", f"PUT {role}")  # brings no token back
+    revoked = create("revoked", later_status=401)
+    api.call(operator, f"DELETE /v1/sessions/{revoked}")
+
+    create("live", later_status=200)
+    api.later(f"live {phase}", "GET /v1/users/me/chats", status=403)  # it is not taken for a token that reads
+    api.later("ann", f"DELETE {role}", status=200)
+    api.later(f"live {phase}", "GET /v1/cluster/snapshot", status=401)
+
+
+def _repeated_invitation(api: Recording, phase: str) -> None:
+    """Invite a user twice. The list of invitations has the second as its notification."""
+    if api.cluster.format < 10:
+        return
+    name = f"invitee_{phase}"
+    chat_id = api.write("ann", "POST /v1/chats", {"name": f"porch {phase}", "private": True})["chat_id"]
+    invitation = f"PUT /v1/chats/{chat_id}/invitations/{api.register(name)}"
+    for _ in range(2):
+        api.write("ann", invitation)
+    api.reads.append((name, "/v1/users/me/invitations"))
+    api.later(name, f"PUT /v1/chats/{chat_id}/members/me", status=200)
 
 
 FEATURES = (
@@ -239,7 +273,8 @@ FEATURES = (
     _notifications,
     _join_links,
     _push_subscription,
-    _backup_token,
+    _backup_tokens,
+    _repeated_invitation,
 )
 """Add what a new format stores here, for ``api.cluster.format`` from that one on."""
 
@@ -264,6 +299,22 @@ def _new_claim(api: Recording) -> None:
         time.sleep(POLL_S)
     claim = (data_dir / CLAIM_FILE).read_text(encoding="utf-8").strip()
     api.later("dan", "POST /v1/administrators", {"claim": claim}, status=200)
+
+
+def _safety_copies(api: Recording) -> dict[int, Any]:
+    """Have the last node rebuild its database twice, and keep the first copy as an operator would. Return each node's
+    list of copies."""
+    for is_kept in (True, False):
+        with api.cluster.stopped(NODES[-1]) as data_dir, (data_dir / STATE_FILE).open("r+b") as database:
+            database.write(b"not a database")
+        if is_kept:
+            (copy,) = (data_dir / COPIES_FOLDER).iterdir()
+            (copy / KEEP_FILE).touch()
+
+    statuses = {
+        node_id: api.cluster.request(node_id, "GET", "/v1/status", headers=api.headers("ann")) for node_id in NODES
+    }
+    return {node_id: status.raise_for_status().json()["safety_copies"] for node_id, status in statuses.items()}
 
 
 def _snapshot(api: Recording, node_id: int, file: Path) -> int:
@@ -318,4 +369,6 @@ def record(cluster: Cluster, backup: Path) -> dict[str, Any]:
         _new_claim(api)
 
     answers = _answers(api, hall_id)
+    if cluster.format >= 10:
+        answers["safety_copies"] = _safety_copies(api)
     return answers | {"backup_index": _snapshot(api, NODES[0], backup)}

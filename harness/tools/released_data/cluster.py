@@ -49,12 +49,38 @@ main()
 """The ``telegraft`` command. It scrubs its database at once, and its clock is a minute slow per byte of a file."""
 
 
+@dataclass
+class NodeProcess:
+    command: list[str]
+    home: Path
+    environment: dict[str, str]
+    _process: subprocess.Popen[bytes] | None = None
+
+    def start(self, *options: str) -> None:
+        self._process = subprocess.Popen([*self.command, *options], cwd=self.home, env=self.environment)
+
+    def stop(self) -> None:
+        if self._process is not None:
+            self._process.terminate()
+            self._process.wait()
+
+
 @dataclass(frozen=True)
 class Cluster:
     format: int
     urls: dict[int, str]
     folder: Path
     http: httpx2.Client
+    processes: dict[int, NodeProcess]
+
+    @contextmanager
+    def stopped(self, node_id: int) -> Iterator[Path]:
+        """Stop a node and yield its data directory. Afterward, start it and wait until it is ready."""
+        process = self.processes[node_id]
+        process.stop()
+        yield process.home / "data"
+        process.start()
+        self.request(node_id, "GET", "/readyz")
 
     def set_clocks_back(self) -> None:
         """Make the cluster correct the time of its log."""
@@ -92,11 +118,11 @@ def running_cluster(python: Path, format_number: int, folder: Path) -> Iterator[
         environment["TELEGRAFT_PUSH_CONTACT"] = "mailto:ops@example.org"
         environment["TELEGRAFT_PUSH_HOSTS"] = json.dumps([f"http://{clients[1]}"])
 
-    command += ["node", "--config", "node.toml", "--bootstrap"]
+    command += ["node", "--config", "node.toml"]
+    processes = {node_id: NodeProcess(command, folder / f"node-{node_id}", environment) for node_id in NODES}
     with ExitStack() as stack:
-        for node_id in NODES:
-            home = folder / f"node-{node_id}"
-            home.mkdir(parents=True)
+        for node_id, process in processes.items():
+            process.home.mkdir(parents=True)
             config = {
                 "cluster": "released",
                 "node_id": node_id,
@@ -105,14 +131,13 @@ def running_cluster(python: Path, format_number: int, folder: Path) -> Iterator[
                 "peer": peers[str(node_id)],
                 "peers": peers,
             }
-            (home / "node.toml").write_text(tomli_w.dumps(config), encoding="utf-8")
-            process = subprocess.Popen(command, cwd=home, env=environment)
-            stack.enter_context(process)
-            stack.callback(process.terminate)
+            (process.home / "node.toml").write_text(tomli_w.dumps(config), encoding="utf-8")
+            process.start("--bootstrap")
+            stack.callback(process.stop)
 
         urls = {node_id: f"http://{address}" for node_id, address in clients.items()}
         http = stack.enter_context(httpx2.Client(timeout=TIMEOUT_S, trust_env=False))
-        cluster = Cluster(format_number, urls, folder, http)
+        cluster = Cluster(format_number, urls, folder, http, processes)
         for node_id in NODES:
             cluster.request(node_id, "GET", "/readyz")
         yield cluster
