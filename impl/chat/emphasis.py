@@ -26,14 +26,14 @@ _WORD_END: Final = re.compile(
 )
 
 # A single marker is also an operator, a wildcard or part of a name, so the text inside must look like prose.
-_PROSE_START: Final = re.compile(r"""[a-zA-Z0-9@#$"'(\[<`]|[^\x00-\x7f\s]|\*\*|~~|:[a-z_]+:""")
+_PROSE_START: Final = re.compile(r"""[a-zA-Z0-9@#$"'(\[<`]|[^\x00-\x7f\s]|\*\*|~~|\\@|:[a-z_]+:""")
 _PROSE_END: Final = re.compile(r"""[a-zA-Z0-9.,:!?%"')\]>`]|[^\x00-\x7f\s]|(?<=\*)\*|(?<=~)~""")
 
 # A longer marker may also touch a quotation mark, a suffix, an emoji, or a script without spaces between its words.
 _UNSPACED: Final = r"\u0e00-\u0eff\u1000-\u109f\u1780-\u17ff\u2600-\u27bf\u3040-\ud7a3\ufe0f\U0001f000-\U0003ffff"
 _PREFIX: Final = re.compile(rf'["{_UNSPACED}]')
 _SUFFIX: Final = re.compile(rf"[{_UNSPACED}]|['\u2019-][a-zA-Z]")
-_NO_PATH_START: Final = re.compile(r"[^\s/\\.,)]")
+_NO_PATH_START: Final = re.compile(r"[^\s/\\.,)]|\\@")
 _NO_PATH_END: Final = re.compile(r"[^\s/\\(]")
 
 

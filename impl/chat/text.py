@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 import unicodedata
+from collections.abc import Container
 from functools import cache
 from itertools import filterfalse, groupby, islice
 from typing import Final, Literal, TypeAlias
@@ -185,6 +186,31 @@ def names_in(text: str) -> list[str]:
         names[name.rstrip(".-")] = None
         names[name] = None
     return list(names)
+
+
+def escape_mentions(text: str, kept: Container[str]) -> str:
+    """Put a backslash before each mention of a name that is not ``kept``. Code, URLs and email addresses stay."""
+    if "@" not in text:
+        return text
+
+    # The prose keeps every "@" of the text, so that a mention is found again by counting them.
+    prose = _CODE_BLOCK.sub(_without_code, text.replace("\r\n", "\n"))
+    pieces = text.split("@")
+    signs = 0
+    counted = 0
+    for token in _INLINE.finditer(prose):
+        name = (token["name"] or "").lower()
+        if name and name not in kept and name.rstrip(".-") not in kept:
+            signs += prose.count("@", counted, token.start())
+            counted = token.start()
+            pieces[signs] += "\\"
+    return "@".join(pieces)
+
+
+def _without_code(block: re.Match[str]) -> str:
+    before = block["before"] or ""
+    signs = "@" * block[0].count("@", len(before))
+    return f"{before}\n\n{signs}\n\n"
 
 
 # --- search terms -----------------------------------------------------------------------------------------------

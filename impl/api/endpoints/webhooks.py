@@ -12,11 +12,9 @@ from impl.api import costs
 from impl.api.endpoints.base import EndpointGroup
 from impl.api.parameters import HeaderTxnId, RequestHead, Webhook
 from impl.api.routing import Operation
-from impl.api.slack.layout import message_text
-from impl.api.slack.mentions import Mentions
+from impl.api.slack.messages import texts_of
 from impl.api.slack.mrkdwn import count_markers
 from impl.api.slack.payload import SlackPayload, parse_payload
-from impl.api.slack.splitting import split
 from impl.chat import commands
 from impl.http import problems
 from impl.http.limits import BATCH_MAX_BYTES
@@ -86,9 +84,7 @@ class WebhookEndpoints(EndpointGroup):
 
 
 def _texts_of(head: Head, body: bytes) -> list[str]:
-    mentions = Mentions()
-    text = message_text(parse_payload(head, body), mentions)
-    return mentions.completed(split(text))
+    return texts_of(parse_payload(head, body))
 
 
 def _part_txn_id(txn_id: str, number: int) -> str:

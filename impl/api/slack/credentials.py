@@ -1,31 +1,122 @@
-"""Recognizes credentials in the unknown fields of a payload, which its sender did not write for people to read."""
+"""Recognizes credentials in the unknown fields of a payload, which its sender did not write for people to read.
+
+This module knows their names, and finds their values within a string. ``labels`` finds those in other fields.
+"""
 
 from __future__ import annotations
 
 import re
 from typing import Final
 
+REDACTED: Final = "[redacted]"
+
+MIN_SECRET_CHARACTERS: Final = 6
+"""Where a name may also be an ordinary word, a shorter value after it is taken for text, such as a status code."""
+
 _KEY_ENDINGS: Final = (
     *("token", "secret", "secrets", "password", "passwd", "passphrase", "authpass", "credential", "credentials"),
     *("apikey", "accesskey", "secretkey", "privatekey", "routingkey", "tlskey", "signingkey", "encryptionkey"),
     *("authorization", "cookie", "cookies", "pwd", "dsn", "connectionstring", "webhookurl"),
 )
-_SEPARATORS: Final = str.maketrans("", "", " _-.")
+_SEPARATORS: Final = str.maketrans("", "", " _-.[]:")
 _IN_TEXT: Final = (  # each begins with a literal, which makes the search fast
     re.compile(r"(://[^\s/:@]*+:)[^\s/@]++(?=@)"),
     re.compile(r"""([Aa]uthorization["':, ]++(?i:Bearer|Basic) )[\w.~+/=-]+"""),
-    re.compile(r"(=(?i:(?<=token=)|(?<=secret=)|(?<=password=)))[^\s&]+"),
+    re.compile(r"(=(?i:(?<=token=)|(?<=secret=)|(?<=password=)))(?!\[redacted\])[^\s&]+"),
     re.compile(r"(tgs_)[\w.-]{20,}"),
 )
 
+_NAME: Final = re.compile(r"[\w.-]++(?:[ ](?i:key|string|url)\b)?")
+_LINK_TO_VALUE: Final = re.compile(
+    r"""
+      \]? (?P<quote>\\{0,3}["'])?
+      (?: [\s,;&]{1,40} \\{0,3}["']? (?i:value) \\{0,3}["']? [ ]? [:=]  # name=TOKEN value=...
+        | [ \t]{0,40} (?: =>|:?=(?!=) | (?P<colon>:)(?!:|//) )
+        | (?P<space>[ ])(?!-) )
+      [ \t]*+
+    """,
+    re.VERBOSE,
+)
+_QUOTED: Final = r"""\\"[^"\n]*+" | "(?:[^"\\]|\\.)*+"? | '[^']*+'?"""
+_VALUE: Final = re.compile(
+    rf"""
+      {_QUOTED}
+    | -----BEGIN (?s:.*?) (?: -----END[A-Z ]*+----- | \Z )
+    | (?:(?i:Bearer|Basic|Token)[ ])? (?: [^\s&;,] | [;,](?![ ]|[\w.-]{{1,64}}=) )++
+    """,
+    re.VERBOSE,
+)
+_REST_OF_LINE: Final = re.compile(r"[^\r\n]*+")
+_REST_OF_QUOTE: Final = re.compile(r"""[^\r\n"']*+""")
+_LINE_START: Final = re.compile(r"^[ \t>*-]*\Z", re.MULTILINE)
+_MAX_MARGIN_CHARACTERS: Final = 40
+_ASSIGNMENT: Final = re.compile(r"[\w.-]++=")
+_NEXT_ASSIGNMENT: Final = re.compile(r"[\s&;,][\w.-]++=")
+_WORDS: Final = re.compile(r"[^\W\d]++(?:[ '][^\W\d]++)*+[.,:;!?)]*+|[A-Z][A-Z0-9]*+_[A-Z0-9_]++")
+
 
 def is_credential(key: str) -> bool:
-    """Return whether a key names a credential, in any spelling: ``api_key``, ``apiKey`` or ``X-API-Key``."""
-    return key.translate(_SEPARATORS).lower().endswith(_KEY_ENDINGS)
+    """Return whether a key names a credential, in any spelling: ``api_key``, ``X-API-Key`` or ``env[API_KEY]``."""
+    return _folded(key).removesuffix("value").endswith(_KEY_ENDINGS)
+
+
+def names_credential(text: str) -> bool:
+    """Return whether the name of a credential occurs anywhere in a text. This is faster than searching for values."""
+    return any(map(_folded(text).__contains__, _KEY_ENDINGS))
+
+
+def resembles_secret(text: str) -> bool:
+    """Return whether a text is neither ordinary words nor a variable's name: ``hunter2``, but not ``expired``."""
+    return len(text) >= MIN_SECRET_CHARACTERS and not _WORDS.fullmatch(text)
 
 
 def redacted(text: str) -> str:
     """Hide the credentials in URLs, the values of ``Authorization`` headers, and Telegraft's own tokens."""
     for pattern in _IN_TEXT:
-        text = pattern.sub(r"\1[redacted]", text)
+        text = pattern.sub(rf"\1{REDACTED}", text)
     return text
+
+
+def without_named_values(text: str) -> str:
+    """Hide each value that follows the name of a credential: ``API_KEY=a``, ``X-Token: a`` or ``--password a``."""
+    pieces = []
+    position = 0
+    copied = 0
+    while name := _NAME.search(text, position):
+        position = name.end()
+        value = _value_of(name) if is_credential(name[0]) else None
+        if value and value[0]:
+            pieces += [text[copied : value.start()], REDACTED]
+            position = value.end()
+            copied = value.end()
+    return "".join([*pieces, text[copied:]])
+
+
+def without_assigned_value(item: str) -> str:
+    """Hide all of the value in a list's item such as ``PASSPHRASE=two words``, where a space does not end it."""
+    name = _ASSIGNMENT.match(item)
+    if name and is_credential(name[0].removesuffix("=")) and not _NEXT_ASSIGNMENT.search(item):
+        return name[0] + REDACTED
+    return item
+
+
+def _value_of(name: re.Match[str]) -> re.Match[str] | None:
+    """Find the value after the name of a credential. In a sentence such as "Invalid token: expired" there is none."""
+    text = name.string
+    link = _LINK_TO_VALUE.match(text, name.end())
+    if link is None or (link["space"] and not name[0].startswith("-")):
+        return None
+    value = _VALUE.match(text, link.end())
+    if value is None or not link["colon"] or link["quote"] or value[0].startswith(('"', "'", "-----BEGIN")):
+        return value
+
+    # The value of a header may have spaces. The header is a line, or the quoted argument of a command.
+    if _LINE_START.search(text, max(name.start() - _MAX_MARGIN_CHARACTERS, 0), name.start()):
+        return _REST_OF_LINE.match(text, link.end())
+    if text.endswith(('"', "'"), 0, name.start()):
+        return _REST_OF_QUOTE.match(text, link.end())
+    return value if resembles_secret(value[0]) else None
+
+
+def _folded(text: str) -> str:
+    return text.translate(_SEPARATORS).lower()

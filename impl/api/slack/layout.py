@@ -1,8 +1,8 @@
 """Flattens the payload of a webhook, with its blocks and attachments, into Markdown.
 
-The reader gets the payload's visible fields, or the whole payload if those have no text. It removes each value as it
-formats it, and then lists whatever is left, except for settings and credentials. An exceeded limit thus only costs
-formatting. Rejecting the payload would lose an alert, because senders do not retry a 4xx.
+The reader gets the payload's visible fields, or all but its credentials if those have no text. It removes each value as
+it formats it, and then lists whatever is left, except for settings. An exceeded limit thus only costs formatting.
+Rejecting the payload would lose an alert, because senders do not retry a 4xx.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import re
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any, Final, TypeAlias
 
-from impl.api.slack import charsets, colors, credentials, mrkdwn
+from impl.api.slack import charsets, colors, credentials, labels, mrkdwn
 from impl.api.slack.mentions import Mentions
 from impl.api.slack.visible_fields import visible_part
 
@@ -70,9 +70,9 @@ _BLOCK_START: Final = re.compile(r"```|~~~|>|\s|(?:[-+*]|[0-9]+[.)]) ")
 
 
 def message_text(payload: Element, mentions: Mentions) -> str:
-    """Return the Markdown for a payload, which is consumed. The text is empty if there is nothing to show."""
-    for fields in (visible_part(payload), payload):
-        text = _Reader(mentions).message(fields)
+    """Return the Markdown for a payload. The text is empty if there is nothing to show."""
+    for select in (visible_part, labels.without_secrets):
+        text = _Reader(mentions).message(select(payload))
         if text.strip(f"{colors.SYMBOLS} \n"):
             return text
     return ""
@@ -363,7 +363,7 @@ def _is_flat(value: Any) -> bool:
 
 
 def _outline(value: Any, indent: int = 0) -> list[str]:
-    """Return non-empty values, but no credentials, as lines of ``key: value``. The parser has limited the depth."""
+    """Return non-empty values as lines of ``key: value``. The parser has limited the depth."""
     margin = " " * min(indent, MAX_INDENT)
     if _is_flat(value):
         items = value if isinstance(value, list) else [value]
@@ -377,8 +377,6 @@ def _outline(value: Any, indent: int = 0) -> list[str]:
         del value["type"]
         lines.append(f"{margin}<!{value.pop('range')}>")
     for key, item in value.items():
-        if credentials.is_credential(key):
-            continue
         label = key.strip()
         if _is_flat(item):
             lines += [margin + _joined(": ", [label, line]) for line in _outline(item)]

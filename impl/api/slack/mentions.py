@@ -40,12 +40,17 @@ class Mentions:
     """The names that one payload addresses."""
 
     def __init__(self) -> None:
-        self._names: set[str] = set()
+        self.referenced: set[str] = set()  # as ``<@ann>``, ``<!here>`` or an element of rich text
+        self.typed_broadcasts: set[str] = set()
 
     def add(self, name: str) -> None:
         name = name.lower()
         if len(name) <= USERNAME_MAX_CHARACTERS and _USERNAME.fullmatch(name):
-            self._names.add(name)
+            self.referenced.add(name)
+
+    def keep_only(self, names: set[str]) -> None:
+        self.referenced &= names
+        self.typed_broadcasts &= names
 
     def translate(self, text: str) -> str:
         """Return a text with its mentions in the chat's form, and collect their names."""
@@ -57,7 +62,7 @@ class Mentions:
         if match["fence"] and "@" in match[0] and "\n" in match[0] and not _begins_line(match):
             return f"\n{match[0]}"  # otherwise the chat would not see code, and the names in it would notify
         if match["typed"]:
-            self.add(match["typed"])
+            self.typed_broadcasts.update(BROADCAST_NAMES & {match["typed"].lower()})  # the pattern folds more cases
         name = match["broadcast"] or match["label"] or match["user"]
         if not name:
             return match[0]
@@ -69,9 +74,10 @@ class Mentions:
 
     def completed(self, texts: list[str]) -> list[str]:
         """Return the texts of the messages, beginning with any names that none of them mentions."""
-        if not self._names or not texts:
+        names = self.referenced | self.typed_broadcasts
+        if not names or not texts:
             return texts
-        hidden = self._names.difference(*map(names_in, texts))
+        hidden = names.difference(*map(names_in, texts))
         if not hidden:
             return texts
 

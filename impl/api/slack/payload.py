@@ -15,7 +15,7 @@ from pydantic import ConfigDict, Field
 
 from impl.api.request_body import parse_body
 from impl.api.schemas import Body
-from impl.api.slack import charsets
+from impl.api.slack import charsets, credentials, labels
 from impl.http.parser import Head
 from impl.http.problems import MALFORMED_JSON, Problem
 
@@ -82,6 +82,8 @@ def _object(pairs: list[Pair]) -> dict[str, Any]:
     if len(fields) == len(pairs):
         return fields
 
+    pairs = [*labels.without_secret_values(pairs)]
+    fields = dict(pairs)
     replaced: dict[str, list[Any]] = {}
     for key, value in pairs:
         if value != fields[key]:
@@ -147,10 +149,13 @@ def _xml_fields(document: str) -> Iterator[Pair]:
     except ElementTree.ParseError as error:
         raise Problem(MALFORMED_JSON, f"The body is malformed XML: {error}.") from None
 
+    for element in [*root.iter()]:
+        _withhold_secrets(element)
+
     files = []
     for element in root.iter():
-        tag = element.tag.rpartition("}")[2]
-        attributes = {name.rpartition("}")[2]: value for name, value in element.items()}
+        tag = _local_name(element.tag)
+        attributes = {_local_name(name): value for name, value in element.items()}
         if tag == "Attachment":
             files.append(_object([*attributes.items(), ("base64", element.text)]))
         else:
@@ -159,3 +164,25 @@ def _xml_fields(document: str) -> Iterator[Pair]:
         yield "", element.tail
     if files:
         yield "files", files
+
+
+def _withhold_secrets(element: ElementTree.Element) -> None:
+    """Remove the credentials that only the document's structure labels, because its fields are then flattened."""
+    for child in element:
+        if credentials.is_credential(_local_name(child.tag)):
+            child.attrib.clear()
+            del child[:]
+
+    attributes = [*element.items()]
+    children = [(_local_name(child.tag), child.text) for child in element]
+    values = [value for _, value in labels.without_secret_values([*attributes, *children])]
+    element.attrib = dict(zip(element.keys(), values, strict=False))
+    for child, text in zip(element, values[len(attributes) :], strict=True):
+        child.text = text
+
+    if (element.text or "").strip() and _local_name(element.tag) not in _APPRISE_TAGS:
+        *_, (_, element.text) = labels.without_secret_values([*attributes, ("text value", element.text)])
+
+
+def _local_name(name: str) -> str:
+    return name.rpartition("}")[2]

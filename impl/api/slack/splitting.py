@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from typing import Final
 
 from impl.http.limits import TEXT_MAX_CHARACTERS
@@ -14,18 +15,26 @@ _FENCE: Final = re.compile(rf"^(`{{3,{MAX_FENCE_CHARACTERS}}}|~{{3,{MAX_FENCE_CH
 _OPEN_LABEL: Final = re.compile(r"\[[^\[\]]*\Z")
 
 
-def split(text: str) -> list[str]:
-    """Return the texts of the messages. A code block that spans two is closed in one and reopened in the next."""
+def split(text: str, escape: Callable[[str], str] = str) -> list[str]:
+    """Return the texts of the messages. A code block that spans two is closed in one and reopened in the next.
+
+    ``escape`` rewrites each message, and must leave its own result unchanged.
+    """
     parts = []
-    while len(text) > TEXT_MAX_CHARACTERS:
-        end = _end_of_part(text)
-        part = text[:end]
+    while text:
+        is_last = len(text) <= TEXT_MAX_CHARACTERS
+        end = len(text) if is_last else _end_of_part(text)
+        part = escape(text[:end])
+        if len(part) > end:  # it may no longer fit
+            text = part + text[end:]
+            continue
+
         text = text[end:].removeprefix("\n")
-        if fence := _open_fence(part):
+        if not is_last and (fence := _open_fence(part)):
             part = f"{part}\n{fence}"
             text = f"{fence}\n{text}"
         parts.append(part)
-    return [part for part in (*parts, text) if part.strip()]
+    return [part for part in parts if part.strip()]
 
 
 def _end_of_part(text: str) -> int:

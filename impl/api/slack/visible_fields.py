@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any, Final, TypeAlias
 
-from impl.api.slack import colors
+from impl.api.slack import colors, labels
 
 Fields: TypeAlias = dict[str, str]
 """The visible keys of an object, each with the kind of its value. A list may stand for any value."""
@@ -117,6 +117,8 @@ _TEXT_KINDS: Final = frozenset({"text", "label", "block", "card"})
 def visible_part(payload: dict[str, Any]) -> dict[str, Any]:
     """Return a copy of a payload with only its visible fields."""
     visible: dict[str, Any] = _select(payload, "message")
+    if _has_only_foreign_fields(visible):
+        visible |= _select({"fields": labels.without_secrets(payload["fields"])}, "message")
     for key in ("color", "themeColor"):
         if colors.symbol_of(payload.get(key)):
             visible[key] = payload[key]
@@ -125,10 +127,18 @@ def visible_part(payload: dict[str, Any]) -> dict[str, Any]:
     return visible
 
 
+def _has_only_foreign_fields(visible: dict[str, Any]) -> bool:
+    """Return whether ``fields`` is all that a payload shows, without Slack's titles. Forms are reported that way."""
+    fields = visible.get("fields")
+    if not isinstance(fields, list) or any(item for key, item in visible.items() if key != "fields"):
+        return False
+    return not any(isinstance(field, dict) and "title" in field for field in fields)
+
+
 def _select(value: Any, kind: str) -> Any:
     """Return the visible part of a value of this kind, or None. The parser has limited the depth."""
-    if kind == "verbatim":
-        return value
+    if kind == "verbatim":  # no format shows a structure here, so it is as unknown as other fields
+        return labels.without_secrets(value) if isinstance(value, dict | list) else value
     if isinstance(value, list):
         return [_select(item, kind) for item in value]
     if not isinstance(value, dict):
