@@ -15,7 +15,9 @@ FIND_SMALL_TARGETS = """() => {
   return [...document.querySelectorAll(controls)].flatMap((control) => {
     const target = control.closest("label:has([type=checkbox], [type=radio])") ?? control;
     const { width, height } = target.getBoundingClientRect();
-    const isSmall = width > 0 && Math.min(width, height) < 43.99;
+    const isField = control.matches("input:not([type=checkbox], [type=radio]), select, textarea");
+    const zooms = isField && parseFloat(getComputedStyle(control).fontSize) < 16;
+    const isSmall = width > 0 && (Math.min(width, height) < 43.99 || zooms);
     return isSmall ? [`${width} x ${height}: ${control.outerHTML.slice(0, 120)}`] : [];
   });
 }"""
@@ -24,7 +26,10 @@ RUN_AXE = """async () => (await axe.run({ resultTypes: ["violations"] })).violat
 
 
 def small_touch_targets(page, view):
-    """Return the controls that are smaller than 44 by 44 px on a touch screen of either size."""
+    """Return the controls that are smaller than 44 by 44 px on a touch screen of either size.
+
+    A field also counts if its type is below 16 px, because an iPhone zooms in on it.
+    """
     before = page.viewport_size
     session = page.context.new_cdp_session(page)
     session.send("Emulation.setTouchEmulationEnabled", {"enabled": True})

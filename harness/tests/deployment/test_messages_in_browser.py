@@ -412,6 +412,36 @@ def test_a_copied_link_that_is_pasted_into_a_chat_opens_in_the_same_tab(team, ha
     assert page.url == f"{team.url}/#{team.chat}/{seq}"
 
 
+@pytest.mark.parametrize("has_state", [True, False], ids=["this release", "earlier release"])
+def test_a_restored_page_does_not_join_a_chat_that_was_left_but_the_same_link_does(team, has_state):
+    page = team.start_chat()
+    team.open_chat()
+    url = page.url
+    if not has_state:
+        page.evaluate("history.replaceState(null, '')")
+    page.goto("about:blank")
+    team.call("ann", "DELETE", f"/chats/{team.chat}/members/me")
+    for restore in (page.go_back, page.reload):
+        restore()
+        page.wait_for_selector("text=You are not in this chat")
+    assert team.sessions["ann"]["user_id"] not in team.call("bob", "GET", f"/chats/{team.chat}/members")["items"]
+
+    page.goto(url)
+    page.wait_for_selector("textarea")
+
+
+def test_a_new_link_joins_after_a_reload_at_the_login_form(team):
+    page = team.start_chat()
+    team.chat = team.call("bob", "POST", "/chats", {"name": "without Ann"})["chat_id"]
+    page.evaluate("localStorage.clear()")
+    page.goto(f"{team.url}/#{team.chat}")
+    page.reload()
+    page.fill("[name=username]", "ann")
+    page.fill("[name=password]", PASSWORD)
+    page.keyboard.press("Enter")
+    page.wait_for_selector("textarea")
+
+
 # --- reading -----------------------------------------------------------------------------------------------------
 
 
@@ -466,6 +496,26 @@ def test_a_message_taller_than_the_screen_is_read_once_both_ends_were_shown(team
     assert team.summary()["mentions"] == 1
     page.click(".to-unread")
     team.wait_for_marker(seq)
+
+
+def test_a_long_draft_on_a_low_screen_leaves_room_to_read_a_mention(team):
+    page = team.start_chat(viewport={"width": 667, "height": 300}, has_touch=True, is_mobile=True)
+    team.open_chat()
+    page.fill("textarea", "line\n" * 20)
+    seq = team.say("@ann look")
+    team.wait_for_marker(seq)
+    assert page.locator(".messages").bounding_box()["height"] >= 100
+
+
+def test_a_tall_mention_in_a_low_list_is_read_by_steps_that_are_higher_than_the_list(team):
+    page = team.start_chat(viewport={"width": 667, "height": 200})
+    team.mark_read(team.say("read"))
+    seq = team.say("@ann" + "\nline" * 9)
+    team.say_many(20 * ["hello"])
+    team.open_chat()
+    while page.evaluate(SCROLL_BY, 120):
+        pass
+    wait_until(lambda: team.summary()["read"] >= seq)
 
 
 def test_typing_several_lines_keeps_the_view_at_the_end(team):

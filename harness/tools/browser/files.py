@@ -358,6 +358,7 @@ class FileSession:
         ann.check_preview("a.jpeg")
         ann.check_download("page.html", PAGE)
         ann.press("Log out")
+        ann.press("Discard and log out")
         ann.sees("Create an account")
         require(not ann.page.evaluate("blobs.size"), "the URL of a file outlived the session")
         require(

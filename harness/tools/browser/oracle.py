@@ -8,7 +8,7 @@ import msgspec
 
 from harness.tools.browser.model import Model, Violation
 from spec.chat import timeline
-from spec.chat.chats import Chat, bot_of
+from spec.chat.chats import Chat, bot_of, is_direct
 from spec.chat.unread import unread_messages
 from spec.chat.user_views import OwnChat
 
@@ -56,12 +56,14 @@ class Observation(msgspec.Struct, rename="camel"):
     seen: dict[str, list[int]]  # by chat, the messages that have ever been on screen while the window had the focus
     has_focus: bool
     notifications: list[Notification]  # all that the page has shown
+    seen_ends: dict[str, int] = {}  # by chat, the newest message that was seen as its last row
 
 
 def check_marker(model: Model, user: str, chat: str, passed: range, levels: Collection[str], page: Observation) -> int:
     """Check the unread messages that a marker has ``passed``, and return their number.
 
     One that was never on screen must precede one that was, and must not notify at all of the user's recent ``levels``.
+    In a direct chat it may notify, if the chat's end has been on screen below it.
     """
     before = passed.start - 1
     unread = unread_messages(model.chat(chat), model.user_ids[user], before)
@@ -71,6 +73,8 @@ def check_marker(model: Model, user: str, chat: str, passed: range, levels: Coll
 
     below = {seq for seq in skipped if seq > max(seen, default=0)}
     notifying = skipped.intersection(*(model.notifications(user, chat, before, level) for level in levels))
+    if is_direct(model.chat(chat)):
+        notifying = {seq for seq in notifying if seq > page.seen_ends.get(chat, 0)}
     for kind, hidden in (("newest messages", below), ("notifications", notifying)):
         if hidden:
             raise Violation(
@@ -115,6 +119,8 @@ def _marker_differences(model: Model, user: str, summary: OwnChat, page: Observa
     is_ordinary = not summary.notifications or first < summary.first_addressed
     if first in page.in_view:
         yield f"shows message {first}, the first unread one of {page.chat}, but has not marked it read"
+    elif summary.user_id and page.in_view[-1] == page.rows[-1].seq and not page.has_newer:
+        yield f"shows the end of the direct chat {page.chat}, but has not marked message {first} read"
     elif first < page.in_view[0] and is_ordinary:
         yield f"has skipped the ordinary message {first} of {page.chat}, but has not marked it read"
 

@@ -39,6 +39,9 @@
 
   const SEEN = "probe.seen";
   const seen = JSON.parse(sessionStorage.getItem(SEEN) ?? "{}"); // survives a reload
+  const SEEN_ENDS = "probe.seenEnds";
+  const seenEnds = JSON.parse(sessionStorage.getItem(SEEN_ENDS) ?? "{}");
+  const ends = new WeakSet(); // the articles that have been drawn as the last of their chat
   const watched = new WeakMap(); // chat and sequence number by element, which may be detached when it is reported
   const intersections = new IntersectionObserver(record);
 
@@ -49,7 +52,8 @@
       const { chat, seq } = watched.get(target);
       seen[chat] ??= [];
       if (!seen[chat].includes(seq)) seen[chat].push(seq);
-      intersections.unobserve(target);
+      if (ends.has(target)) seenEnds[chat] = Math.max(seenEnds[chat] ?? 0, seq);
+      else intersections.unobserve(target);
     }
   }
 
@@ -58,11 +62,17 @@
       watched.set(article, { chat: chatOf(article), seq: seqOf(article) });
       intersections.observe(article);
     }
-  }).observe(document, { subtree: true, childList: true });
+
+    const last = all(".messages[data-has-newer=false] > [data-seq] > article").at(-1);
+    if (!last || ends.has(last)) return;
+    ends.add(last);
+    intersections.observe(last);
+  }).observe(document, { subtree: true, childList: true, attributeFilter: ["data-has-newer"] });
 
   addEventListener("pagehide", () => {
     record(intersections.takeRecords());
     sessionStorage.setItem(SEEN, JSON.stringify(seen));
+    sessionStorage.setItem(SEEN_ENDS, JSON.stringify(seenEnds));
   });
 
   // A headless page always has the focus, so its loss is simulated.
@@ -91,6 +101,7 @@
   /** Forget everything but the login. */
   function reset() {
     for (const chat of Object.keys(seen)) delete seen[chat];
+    for (const chat of Object.keys(seenEnds)) delete seenEnds[chat];
     sessionStorage.removeItem(NOTIFICATIONS);
     for (const key of Object.keys(localStorage)) if (key !== "telegraft.session") localStorage.removeItem(key);
   }
@@ -165,6 +176,7 @@
       title: document.title,
       activity: activities.filter(Boolean).join("; "),
       seen,
+      seenEnds,
       hasFocus,
       notifications: notifications(),
     });

@@ -95,6 +95,21 @@ def test_a_marker_may_skip_only_ordinary_messages_before_one_that_was_on_screen(
         check_marker(model, "ann", "tea", range(1, 5), ["none"], PAGE)
 
 
+def test_a_marker_may_skip_a_direct_message_only_below_an_end_that_was_on_screen():
+    model = Model({"ann": ANN, "bot": BOT})
+    model.record_direct("tea", 101, "bot", "ann")
+    for text in ("one", "two", "three"):
+        model.record_text("bot", "tea", text)
+    append(model, "direct", BOT, str(ANN))
+    for text in ("one", "two", "three"):
+        append(model, "text", BOT, text)
+
+    middle = replace(PAGE, seen={"tea": [3]})
+    with pytest.raises(Violation, match="notifications from 2 to 2 were never on screen"):
+        check_marker(model, "ann", "tea", range(1, 4), ["addressed"], middle)
+    assert check_marker(model, "ann", "tea", range(1, 4), ["addressed"], replace(middle, seen_ends={"tea": 3})) == 2
+
+
 def test_a_marker_that_waits_at_an_ordinary_message_above_the_screen_is_reported(model):
     *_, difference = differences(model, "ann", "tea", {"tea": 2}, replace(PAGE, in_view=[4]))
     assert "skipped the ordinary message 3" in difference

@@ -66,17 +66,37 @@ class Chat:
         self.window = TimelineWindow()
         self.seen = SeenMessages()
         self.first_unread = 0  # the message at which the read marker last stopped
+        self.is_direct = False
+        self.seen_end = 0  # of a direct chat: the newest item that was on screen as the chat's end
 
     @property
     def has_skipped_messages(self) -> bool:
         """Whether an unread message that was never on screen holds the read marker back."""
         return self.unread > 0 and self.first_unread > self.read and self.first_unread not in self.seen
 
+    def see_visible_rows(self) -> bool:
+        """Record what is on screen, and return whether the read marker may move further because of it.
+
+        Every message of a direct chat notifies, so there the end passes those that were skipped.
+        """
+        window = self.window
+        has_seen_more = self.seen.add(window.scroll.visible, self.read)
+        if not self.is_direct or window.has_newer or not window.items:
+            return has_seen_more
+
+        last = window.items[-1].seq
+        shows_end = any(one.row.seq == last and one.height - 1 in one.lines for one in window.scroll.visible)
+        if shows_end and last > self.seen_end:
+            self.seen_end = last
+            return True
+        return has_seen_more
+
     def update(self, item: OwnChat, name: str) -> None:
         """Take over a node's summary, except for what new messages or the user's reading have overtaken."""
         if item.as_of >= self.as_of:
             self.name = name
             self.topic = item.topic
+            self.is_direct = bool(item.user_id)
             self.as_of = item.as_of
             if item.read >= self.read:
                 self.read = item.read
@@ -182,7 +202,7 @@ class ChatList:
             self._refresh_needed.notify()
 
         is_transient = chat.window.is_jumping or self.is_processing_input
-        has_seen_more = not is_transient and chat.seen.add(chat.window.scroll.visible, chat.read)
+        has_seen_more = not is_transient and chat.see_visible_rows()
         if has_seen_more or chat.window.page is not self._drawn:
             self._recount_later(chat)
         self._drawn = chat.window.page
@@ -425,7 +445,7 @@ class ChatList:
 
         ``page`` saves a request if it reaches back to the marker.
         """
-        read = chat.read
+        read = max(chat.read, chat.seen_end)
         while True:
             if page is None or page.previous > read:
                 page = await self._client.timeline(chat.id, after=read, limit=PAGE)

@@ -118,6 +118,18 @@ async def test_a_burst_stays_unread_until_it_is_shown_or_dismissed():
         assert await unread_at_node(bob, tea) == 0
 
 
+async def test_the_end_of_a_direct_chat_reads_a_burst_and_a_message_taller_than_the_screen():
+    async with bob_in_two_chats() as (ann, bob, _, _):
+        direct = (await ann.open_direct(bob.service.bob)).chat_id
+        bob.types(f"/join {direct}")
+        await bob.sees("started a direct chat")
+        await send_lines(ann, direct, 90)
+        await ann.send(direct, "tall\n" * 30 + "the end")
+        await bob.sees("the end")
+        await shows_tabs(bob, "1 tea 2 milk 3 ann")
+        assert await unread_at_node(bob, direct) == 0
+
+
 async def test_a_message_taller_than_the_screen_stays_unread_until_its_start_is_shown():
     async with bob_in_two_chats() as (ann, bob, tea, _):
         await ann.send(tea, "\n".join(f"line {number}." for number in range(25)))

@@ -3,6 +3,7 @@
 import { Cluster, NoResponse, RequestRejected, isChatLost, sleep } from "./cluster/cluster.js";
 import { ChatList } from "./navigation/chat_list.js";
 import { ClusterView } from "./cluster/cluster_view.js";
+import { confirmLogout } from "./accounts/logout_dialog.js";
 import { discardDrafts } from "./composing/drafts.js";
 import { acceptFiles } from "./files/file_input.js";
 import { hasUnsavedFiles } from "./files/file_store.js";
@@ -14,6 +15,7 @@ import { Push, endNotifications } from "./notifications/push.js";
 import { RegistrationNotice } from "./accounts/registration_notice.js";
 import { h, showActionToast, showToast } from "./widgets/dom.js";
 import { repairStyles, watchForUpgrades } from "./cluster/upgrades.js";
+import { markFollowed, markIfRestored } from "./navigation/visits.js";
 import { startWorker } from "./notifications/worker_registration.js";
 
 const SESSION = "telegraft.session";
@@ -30,6 +32,8 @@ let farewell = null; // why the last session ended, unless the user logged out
 const storedSession = () => JSON.parse(localStorage.getItem(SESSION) ?? "null");
 
 async function start() {
+  markIfRestored();
+  markFollowed();
   takeJoinSecret();
   startWorker(() => chats?.push.update());
   const wait_ms = storedSession() ? 0 : DISCOVERY_TIMEOUT_MS; // a session's first requests go out together with this one
@@ -58,6 +62,7 @@ function setSession(stored) {
 function route() {
   closeDialogs(); // they belong to the page that is being left
   takeJoinSecret();
+  markFollowed();
   if (session && !chats) startChats();
   if (location.hash === "#nodes") nodes ??= new ClusterView(cluster);
   else closeNodes();
@@ -110,9 +115,13 @@ function show(element) {
   element.querySelector("[autofocus]")?.focus();
 }
 
-/** Return to the login page. No page reload: the origin node may be down, or fail in the middle of it. */
+/**
+ * Return to the login page, and return whether this call did: the user may decline, unless the session has ended anyway.
+ * No page reload: the origin node may be down, or fail in the middle of it.
+ */
 async function logOut({ endedBecause, keepsDrafts = Boolean(endedBecause) } = {}) {
-  if (!session || session.isEnding) return;
+  if (!session || session.isEnding) return false;
+  if (!endedBecause && !(await confirmLogout(chats))) return false;
   session.isEnding = true;
   chats?.stop();
   closeDialogs();
@@ -131,6 +140,7 @@ async function logOut({ endedBecause, keepsDrafts = Boolean(endedBecause) } = {}
   farewell = endedBecause;
   if (nodes && farewell) showToast(farewell); // this page needs no login, but notifications do
   setSession(null);
+  return true;
 }
 
 /** Whether the node that served this page responds. */

@@ -202,6 +202,12 @@ const listeners = [];
 globalThis.addEventListener = (type, listener, { signal } = {}) => listeners.push({ type, listener, signal });
 globalThis.dispatchEvent = (event) => listeners.filter(({ type, signal }) => type === event.type && !signal?.aborted).forEach(({ listener }) => listener(event));
 globalThis.location = { hash: "", origin: "http://a" };
+globalThis.history = {
+  state: null,
+  replaceState(state) {
+    this.state = state;
+  },
+};
 globalThis.requestAnimationFrame = (call) => setTimeout(call, 16);
 globalThis.visualViewport = { offsetTop: 0, height: Infinity, addEventListener };
 globalThis.matchMedia = () => ({ matches: false });

@@ -44,7 +44,7 @@ class FakeNode:
             "POST /v1/markdown": lambda body: parsed(body["texts"]),
             "GET /v1/users": lambda _: {"items": self.users},
         }
-        self.page = Engine("chat_list.js", answer=self._answer)
+        self.page = Engine("chat_list.js", "logout_dialog.js", answer=self._answer)
         self.do(f"{setup}; ({OPEN})()")
 
     def _answer(self, request):
@@ -71,7 +71,7 @@ class FakeNode:
         self.do(f"({CLICK})(values[0])", label)
 
     def go_to(self, fragment):
-        self.do("location.hash = values[0]; all.route()", f"#{fragment}")
+        self.do("location.hash = values[0]; history.state = null; all.route()", f"#{fragment}")
 
     def text(self, element):
         return self.page.call(f"() => {element}.textContent")

@@ -20,7 +20,7 @@ globalThis.setInterval = (call, ms) => {
   return number;
 };
 globalThis.clearInterval = globalThis.clearTimeout;
-globalThis.performance = { now: () => now_ms };
+globalThis.performance = { now: () => now_ms, getEntriesByType: () => [] };
 
 /** Run the next timer if it is due by ``until_ms``. Return whether one ran. */
 globalThis.advance = (until_ms) => {

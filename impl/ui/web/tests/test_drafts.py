@@ -121,3 +121,61 @@ def test_a_page_of_an_earlier_release_finds_no_key_of_an_unchecked_photo(node):
     node.do("all.outbox.store({ transaction: 't', message: { files: [{ key: 'photo', isUnchecked: true }] } })")
     assert '"key":""' in node.page.storage["telegraft.outbox.7.t"]
     assert node.page.call("() => all.outbox.stored()[0].message.files") == [{"key": "photo", "isUnchecked": True}]
+
+
+ASK = """Element.prototype.showModal = () => {};
+  globalThis.agreed = false;
+  logout_dialog.confirmLogout(all).then((answer) => (agreed = answer))"""
+DISCARDED = "in 1 chat will be discarded"
+CHANGE_EDIT = f"{EDIT}; {TEA}.restoreText('new')"
+
+
+def question_of(tab):
+    """Begin to log out. Return the dialog's text, or None if the logout goes ahead."""
+    tab.do(ASK)
+    return None if tab.page.call("() => agreed") else tab.text("document.body.lastChild")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_other_tab", [False, True])
+@pytest.mark.parametrize(
+    ("action", "warning"),
+    [
+        (f"{TEA}.restoreText('a')", DISCARDED),
+        (f"{TEA}.restoreText('a'.repeat(100_001))", DISCARDED),
+        (f"{TEA}.attach([new Blob([[1]])])", DISCARDED),
+        (CHANGE_EDIT, DISCARDED),
+        (f"{TEA}.restoreText('a'); {TEA}.send()", "1 unsent message will wait"),
+        (f"{TEA}.attach([new Blob([[1]])]); {TEA}.send()", "1 unsent message"),
+    ],
+)
+def test_a_logout_asks_first_if_any_tab_has_something_unsent(action, warning, is_other_tab):
+    node = FakeNode(listed(1))
+    tab = another_tab(node) if is_other_tab else node
+    node.do(action)
+    assert warning in question_of(tab)
+
+
+def test_a_logout_asks_first_although_the_storage_is_full():
+    node = FakeNode(listed(1))
+    node.do(f"localStorage.setItem = null; {TEA}.restoreText('a'); {TEA}.send(); {TEA}.restoreText('b')")
+    assert f"{DISCARDED}. 1 unsent message may be lost" in question_of(node)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "action",
+    [
+        f"{TEA}.restoreText(' ')",
+        "localStorage.setItem('telegraft.draft.77.5', 'of another user')",
+        EDIT,
+        f"{CHANGE_EDIT}; {TEA}.cancelSubject()",
+        f"{CHANGE_EDIT}; dispatchEvent({{ type: 'pagehide' }})",
+        f"{CHANGE_EDIT}; all.stop()",
+    ],
+)
+def test_a_logout_asks_nothing_if_nothing_would_be_lost(action):
+    node = FakeNode(listed(1))
+    tab = another_tab(node)
+    node.do(action)
+    assert question_of(tab) is None

@@ -7,7 +7,7 @@ import pytest
 from impl.ui.web.static_files import assets
 from impl.ui.web.tests.chat_data import entry, listed
 from impl.ui.web.tests.engine import Engine
-from impl.ui.web.tests.fake_node import FakeNode, page_of
+from impl.ui.web.tests.fake_node import OPEN, FakeNode, page_of
 
 pytestmark = pytest.mark.long
 
@@ -51,6 +51,24 @@ def test_non_member_sees_how_to_join(reason, words):
     node.go_to("5")
     assert words in node.text("all.pane")
     assert "/v1" not in node.text("document.body")
+
+
+@pytest.mark.parametrize("again", ["Join", "#5", "#5/1"])
+def test_a_page_that_returns_to_a_chat_that_was_left_joins_only_on_request(again):
+    join = "PUT /v1/chats/5/members/me"
+    node = FakeNode(listed(1))
+    node.go_to("5")
+    node.chats.clear()
+    node.do(f"all.stop(); ({OPEN})()")
+    assert "You are not in this chat" in node.text("all.pane")
+    assert join not in node.requests
+
+    node.routes[join] = lambda _: {}
+    if again == "Join":
+        node.click("Join")
+    else:
+        node.do("location.hash = values[0]; history.state = null; dispatchEvent({ type: 'popstate' })", again)
+    assert node.requests.count(join) == 1
 
 
 def test_an_outsider_sees_the_invitation_arrive_and_then_the_chat():

@@ -162,3 +162,44 @@ def test_the_marker_is_saved_after_a_long_outage():
     tab.routes[MARKER] = working
     tab.page.run(4000)
     assert tab.read == 2
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("jump", ["list.showEnd()", "find(200)"])
+def test_the_end_of_a_direct_chat_reads_the_skipped_messages_and_the_middle_does_not(jump):
+    tab = FakeChat(200, read=5, user_id="8")
+    tab.level = "all"
+    tab.open().do(f"{CHAT}.find(100)")
+    assert tab.read == 13
+    tab.do(f"{CHAT}.{jump}")
+    assert (tab.read, tab.buttons, tab.title) == (200, [], "Telegraft")
+
+
+def test_the_end_of_a_direct_chat_reads_nothing_in_a_window_without_the_focus():
+    tab = FakeChat(1, user_id="8").open()
+    tab.do("document.hasFocus = () => false")
+    tab.post()
+    tab.deliver()
+    assert tab.read == 1
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("top_px", "height_px"), [(300, 200), (0, 60)], ids=["keyboard", "low list"])
+def test_the_button_leads_to_a_mention_in_the_part_of_the_list_that_can_be_seen(top_px, height_px):
+    tab = FakeChat(30).open()
+    tab.do(f"Object.assign(visualViewport, {{ offsetTop: {top_px}, height: {height_px} }})")
+    tab.post("@ann look")
+    tab.post_many(12)
+    tab.deliver()
+    assert tab.read == 30
+    tab.click("↑ Unread @")
+    assert tab.read >= 31
+
+
+def test_a_mention_that_the_keyboard_has_pushed_off_the_screen_gets_the_button():
+    tab = FakeChat(20).open()
+    tab.do("Object.assign(visualViewport, { offsetTop: 300, height: 200 })")
+    tab.post("@ann look")
+    tab.post_many(6)
+    tab.deliver()
+    assert (tab.read, tab.buttons[0]) == (20, "↑ Unread @")

@@ -56,8 +56,8 @@ export function joinPage(cluster, session, { onJoin, logOut }) {
 
   function explainLoggedIn({ invited_by, chats }) {
     async function startOver() {
-      await logOut(); // clears the tab's storage
-      sessionStorage.setItem(SECRET, secret);
+      if (!(await logOut())) return;
+      sessionStorage.setItem(SECRET, secret); // logging out has cleared the tab's storage
       location.replace(JOIN_PAGE);
     }
 

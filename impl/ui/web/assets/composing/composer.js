@@ -2,7 +2,7 @@
 
 import { h } from "../widgets/dom.js";
 import { DraftFiles } from "../files/draft_files.js";
-import { draftOf, migrateDraft, saveDraft } from "./drafts.js";
+import { draftOf, markUnstored, migrateDraft, saveDraft } from "./drafts.js";
 import { MentionCompletion } from "./mention_completion.js";
 import { defaultTextOf, isOwn, isText, writtenTextOf } from "../messages/message_kinds.js";
 import { directionOf, previewOf } from "../messages/message_text.js";
@@ -44,6 +44,17 @@ export class Composer {
 
   get isEditing() {
     return this.subject?.kind === "edit";
+  }
+
+  /** Whether the field has a changed edit, or a text or a file that could not be stored. */
+  get hasUnstored() {
+    const hasChangedEdit = this.isEditing && this.text.value !== writtenTextOf(this.subject.message);
+    return hasChangedEdit || !this.isStored || !this.files.isStored;
+  }
+
+  reportUnstored() {
+    const hasEnded = this.chat.chats.stream.ended.signal.aborted;
+    markUnstored(this.chat, this.hasUnstored && !hasEnded);
   }
 
   /** Make presses in ``element`` leave the focus in the field, because an on-screen keyboard closes without it. */
@@ -184,6 +195,7 @@ export class Composer {
       this.draft = text.value;
       this.isStored = saveDraft(this.chat, this.draft);
     }
+    this.reportUnstored();
 
     this.counter.update();
     if (!this.offer.hidden && !text.validationMessage) this.files.warn(""); // it is short enough now

@@ -2,11 +2,17 @@
 //
 // A draft has three items: its text, its files, and their progress. Only the user's actions write the first two, so an upload
 // that advances in one tab cannot bring back a file that another has just sent.
+//
+// An edit, or a text that cannot be stored, exists only in its tab. A fourth item tells the other tabs that there is one.
 
+import { newTransactionId } from "../cluster/cluster.js";
+
+const TAB_ID = newTransactionId();
 const MAX_LENGTH = 100_000; // a longer paste could exceed the browser's quota, and stays only in its field
 
 const prefixOf = (userId) => `telegraft.draft.${userId}.`;
 const keyOf = (chat) => prefixOf(chat.chats.me.user_id) + chat.id;
+const chatIdIn = (key, userId) => key.slice(prefixOf(userId).length).split(".")[0];
 const readList = (key, storage = localStorage) => JSON.parse(storage.getItem(key) ?? "[]");
 const writeList = (key, list) => write(key, list.length ? JSON.stringify(list) : "");
 
@@ -64,6 +70,18 @@ export function saveDraftProgress(chat, state) {
   writeList(`${keyOf(chat)}.files.progress`, states);
 }
 
+/** Record whether this tab has something for a chat that is not in its stored draft. */
+export function markUnstored(chat, hasUnstored) {
+  write(`${keyOf(chat)}.unstored.${TAB_ID}`, hasUnstored ? "yes" : "");
+}
+
+/** Count the chats in which any tab has a text, an edit or a file that a logout of a ``ChatList`` would discard. */
+export function countChatsWithDrafts({ chats, me }) {
+  const stored = keysOf(me.user_id).filter((key) => !key.endsWith(".progress") && localStorage.getItem(key).trim());
+  const unstored = [...chats.values()].filter(({ composer }) => composer.hasUnstored);
+  return new Set([...stored.map((key) => chatIdIn(key, me.user_id)), ...unstored.map(({ id }) => id)]).size;
+}
+
 /** Add to a chat's draft the one that version 0.6.0 kept for this tab alone. */
 export function migrateDraft(chat) {
   const key = keyOf(chat);
@@ -86,13 +104,18 @@ export function watchDrafts(list, signal) {
   const composers = () => [...chats.values()].map(({ composer }) => composer);
   const onStorage = ({ key }) => {
     if (!key?.startsWith(prefix)) return;
-    const [chatId] = key.slice(prefix.length).split(".");
-    chats.get(chatId)?.composer.followDraft();
+    chats.get(chatIdIn(key, me.user_id))?.composer.followDraft();
   };
   addEventListener("storage", onStorage, { signal });
   for (const name of ["pageshow", "focus"]) {
     addEventListener(name, () => composers().forEach((composer) => composer.followDraft()), { signal }); // a suspended tab misses events
   }
+
+  const unmark = () => chats.forEach((chat) => markUnstored(chat, false));
+  addEventListener("pagehide", unmark, { signal });
+  addEventListener("pageshow", () => composers().forEach((composer) => composer.reportUnstored()), { signal });
+  signal.addEventListener("abort", unmark);
+
   const isAtRisk = () => list.outbox.unstored.size > 0 || composers().some(({ isStored, files }) => !isStored || !files.isStored);
   addEventListener("beforeunload", (event) => isAtRisk() && event.preventDefault(), { signal });
 }

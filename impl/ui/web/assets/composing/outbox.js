@@ -102,6 +102,11 @@ export class Outbox {
     return this.waiting.filter((one) => one.chatId === chatId);
   }
 
+  /** Count the unsent messages, also those that another tab has queued since this one was loaded. */
+  countInAllTabs() {
+    return new Set([...storedUnder(this.key), ...this.unstored].map((one) => one.transaction)).size;
+  }
+
   adoptUploads(one) {
     for (const upload of uploadsOf(one)) upload.changed = () => this.uploadChanged(one, upload);
   }

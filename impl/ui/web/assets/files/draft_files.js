@@ -128,6 +128,7 @@ export class DraftFiles {
 
   set(uploads) {
     this.isStored = saveDraftFiles(this.chat, uploads);
+    this.composer.reportUnstored();
     this.warn("");
     this.show(uploads);
   }

@@ -15,6 +15,7 @@ import { UnreadButtons } from "./unread_buttons.js";
 const NEARBY_PX = 400; // more is loaded when the first or last row is this close to the screen
 const TOLERANCE_PX = 8; // less than half a line
 const HEADROOM_PX = 80; // above the first unread message, for its date and the "New messages" line
+const SCROLL_STEP_PX = 120; // of a mouse wheel
 
 const isCurrent = (row, inputs) => Boolean(row) && inputs.every((input, at) => input === row.inputs[at]);
 const holds = (row, seq) => row.items.some((item) => item.seq === seq);
@@ -88,8 +89,7 @@ export class MessageList {
       const row = this.rows.find((one) => holds(one, seq));
       this.highlight(seq);
       if (!row) return this.showChangedBy(seq);
-      const spare_px = Math.max(this.element.clientHeight - boxOf(row).height, 0);
-      this.moveTo({ seq, offset_px: spare_px / 2 });
+      this.reveal(row, (spare_px) => spare_px / 2);
       if (text.value === typed) row.element.lastChild.focus({ preventScroll: true }); // a slow load must not interrupt typing
     });
   }
@@ -115,8 +115,17 @@ export class MessageList {
       const unseen = items.find((item) => marker.isUnseen(item));
       this.firstNew = unseen?.seq ?? 0;
       this.draw();
-      this.moveTo({ seq: (unseen ?? items.at(-1))?.seq, offset_px: HEADROOM_PX });
+      const row = this.rows.find((one) => holds(one, unseen?.seq)) ?? this.rows.at(-1);
+      if (row) this.reveal(row, (spare_px) => Math.min(spare_px, HEADROOM_PX));
     });
+  }
+
+  /** Scroll to a row. ``headroom`` is given the visible height that the row leaves, and returns how much goes above it. */
+  reveal(row, headroom) {
+    const { top, bottom } = this.visiblePart();
+    const spare_px = Math.max(bottom - top - boxOf(row).height, 0);
+    const hidden_px = top - this.element.getBoundingClientRect().top;
+    this.moveTo({ seq: row.message.seq, offset_px: hidden_px + headroom(spare_px) });
   }
 
   whenLoaded(seq, arrived) {
@@ -174,6 +183,13 @@ export class MessageList {
     return boxOf(row).top - this.element.getBoundingClientRect().top;
   }
 
+  /** Return the edges of the list, without what zooming or an on-screen keyboard hides. */
+  visiblePart() {
+    const { top, bottom } = this.element.getBoundingClientRect();
+    const { offsetTop, height } = visualViewport;
+    return { top: Math.max(top, offsetTop), bottom: Math.min(bottom, offsetTop + height) };
+  }
+
   distanceToBottom() {
     const { scrollHeight, scrollTop, clientHeight } = this.element;
     return scrollHeight - scrollTop - clientHeight;
@@ -227,10 +243,11 @@ export class MessageList {
     this.followScrolling();
     this.scrollToPosition(); // a resize is reported only later in the frame
 
-    const rows = this.rowsOnScreen();
-    if (this.isVisible) this.chat.marker.see(this.seenAmong(rows), timeline);
+    const visible = this.visiblePart();
+    const rows = this.rowsOnScreen().filter((row) => boxOf(row).bottom > visible.top);
+    if (this.isVisible) this.markSeen(rows, visible);
 
-    const firstAhead = rows.find((row) => row.wasTopSeen || this.offsetOf(row) >= 0);
+    const firstAhead = rows.find((row) => row.wasTopSeen || boxOf(row).top >= visible.top);
     const last = rows.at(-1) ?? this.rows.at(-1);
     this.buttons.draw(firstAhead?.message.seq ?? last.items.at(-1).seq + 1);
     this.showFiles();
@@ -244,17 +261,22 @@ export class MessageList {
     this.files.show(this.rows.slice(start, end).map(({ message }) => message), top, bottom, NEARBY_PX);
   }
 
-  /** Return the sequence numbers of the rows whose top and bottom have both been on screen, not necessarily at once. */
-  seenAmong(rows) {
-    const box = this.element.getBoundingClientRect();
-    const { offsetTop, height } = visualViewport; // excludes what zooming or an on-screen keyboard hides
-    const isOnScreen = (y) => Math.max(box.top, offsetTop) <= y && y <= Math.min(box.bottom, offsetTop + height);
+  /** Tell the marker of the rows whose top and bottom have both been on screen, not necessarily at once. */
+  markSeen(rows, visible) {
+    // In a very low list, one step of scrolling can carry an edge from below the screen to above it.
+    const slack_px = Math.max(SCROLL_STEP_PX - (visible.bottom - visible.top), 0);
+    const isOnScreen = (y) => visible.top - slack_px <= y && y <= visible.bottom + slack_px;
     for (const row of rows) {
       const { top, bottom } = boxOf(row);
+      if (Math.min(bottom, visible.bottom) - Math.max(top, visible.top) < TOLERANCE_PX) continue;
       row.wasTopSeen ||= isOnScreen(top + TOLERANCE_PX);
       row.wasBottomSeen ||= isOnScreen(bottom - TOLERANCE_PX);
     }
-    return new Set(rows.filter((row) => row.wasTopSeen && row.wasBottomSeen).map(({ message }) => message.seq));
+
+    const { chat, timeline } = this;
+    const seen = rows.filter((row) => row.wasTopSeen && row.wasBottomSeen);
+    chat.marker.see(new Set(seen.map(({ message }) => message.seq)), timeline);
+    if (!timeline.hasNewer && this.rows.at(-1).wasBottomSeen) chat.marker.seeEnd(timeline.items);
   }
 
   // --- Rendering ---

@@ -7,6 +7,9 @@
 // - *Quiet* ones lie before the oldest and after the newest notification of the last summary. Once the marker has passed
 //   the oldest, the next summary names the following one.
 //
+// In a direct chat every message notifies, so one skipped photo would have all later ones pushed while the user watches.
+// There, seeing the end clears everything before it.
+//
 // Unread messages are counted as they arrive. The numbers of mentions and notifications come only from a node's summaries.
 
 import { coalesced, sleep } from "../cluster/cluster.js";
@@ -113,6 +116,13 @@ export class ReadMarker {
       after = item.seq;
     }
     this.clear(after, items.at(-1).seq);
+    this.moveTo(this.reach, items);
+  }
+
+  /** Record that the end of the chat's last item was on screen. */
+  seeEnd(items) {
+    if (!this.chat.other) return;
+    this.clear(0, items.at(-1).seq);
     this.moveTo(this.reach, items);
   }
 

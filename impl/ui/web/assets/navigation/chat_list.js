@@ -6,7 +6,7 @@ import { Invitations } from "./invitations.js";
 import { ListRefresher, POLL_MS } from "./list_refresher.js";
 import { Notifications, countNotifications, titleOf } from "../notifications/notifications.js";
 import { Outbox } from "../composing/outbox.js";
-import { PAGES, outsiderPage, pageOf, startPage } from "./pages.js";
+import { PAGES, formerChatPage, outsiderPage, pageOf, startPage } from "./pages.js";
 import { PreviewCache } from "../files/preview_cache.js";
 import { Sidebar } from "./sidebar.js";
 import { UserNames } from "../accounts/user_names.js";
@@ -16,6 +16,7 @@ import { drawBackLink, drawDialogSigns } from "../notifications/news_signs.js";
 import { withdrawNotification } from "../notifications/notification_display.js";
 import { watchDrafts } from "../composing/drafts.js";
 import { currentRoute } from "./routes.js";
+import { isRevisit, markOpened } from "./visits.js";
 import { showNewChat } from "../chat/new_chat_dialog.js";
 
 const MAX_RECENT = 8; // chats that keep their messages, so that they open at once and also offline
@@ -28,6 +29,7 @@ export class ChatList {
     this.chats = new Map(); // by id
     this.recent = []; // the chats opened last, newest first
     this.followed = null; // the URL fragment that the open chat has acted on
+    this.offersJoin = false; // whether the pane asks before it joins the chat in the URL
     this.isLoaded = false;
     this.isDisconnected = false;
     this.newsCount = 0; // notifications and invitations, as last drawn
@@ -66,7 +68,8 @@ export class ChatList {
     this.outbox = new Outbox(cluster, session.user_id, changed, this.stream);
     watchDrafts(this, signal);
     addEventListener("keydown", (event) => this.sidebar.key(event), { signal });
-    addEventListener("popstate", () => location.hash === this.followed && this.goTo(location.hash), { signal }); // the same URL again
+    const mayRepeatUrl = () => location.hash === this.followed || this.offersJoin; // which causes no ``hashchange``
+    addEventListener("popstate", () => mayRepeatUrl() && this.goTo(location.hash), { signal });
     addEventListener("focus", () => this.draw(), { signal });
     const viewChanged = () => this.open?.list.viewChanged();
     addEventListener("focus", viewChanged, { signal });
@@ -141,12 +144,13 @@ export class ChatList {
     withdrawNotification(chat.id);
     this.outbox.of(chat.id).forEach((one) => this.outbox.drop(one));
     for (const upload of chat.composer.files.take()) upload.release();
+    chat.composer.cancelSubject();
     chat.list.files.unload();
     this.previews.dropChat(chat.id);
     showToast(why.kind === "unknown-chat" ? `${isolate(chat.name)} was deleted.` : `You are no longer a member of ${isolate(chat.name)}.`);
     if (this.shown === chat) {
       document.querySelectorAll("dialog.panel, dialog.menu").forEach((dialog) => dialog.close());
-      location.replace("#"); // going back to its link would join it again
+      location.replace("#");
     }
     this.draw();
   }
@@ -186,7 +190,7 @@ export class ChatList {
     else location.hash = fragment;
   }
 
-  /** Show the message, chat or page named in the URL, joining the chat if needed. */
+  /** Show the message, chat or page named in the URL. A newly followed link joins its chat if needed. */
   async route() {
     const { name, seq } = currentRoute();
     const chat = this.open;
@@ -195,9 +199,12 @@ export class ChatList {
       else if (this.shown === chat && chat.list.target) chat.list.showEnd(); // back from a message to its chat
     }
     this.followed = chat ? location.hash : null;
+    if (chat) markOpened();
 
-    if (this.shown === (chat ?? name)) return;
+    const isNewLink = this.offersJoin && !isRevisit();
+    if (this.shown === (chat ?? name) && !isNewLink) return;
     this.shown = chat ?? name;
+    this.offersJoin = false;
     this.pageList?.stop();
     this.recent[0]?.close();
     if (chat) {
@@ -210,10 +217,12 @@ export class ChatList {
       this.pageList = list(this);
       this.setPane(pageOf(title, intro?.(this), this.pageList.element));
       await this.pageList.reload();
-    } else if (/^\d+$/.test(name)) {
-      this.setPane(pageOf("Opening the chat …"));
-      await this.followLink(name);
-    } else this.setPane(startPage(this), { isOpen: false });
+    } else if (!/^\d+$/.test(name)) {
+      this.setPane(startPage(this), { isOpen: false });
+    } else if (isRevisit()) {
+      this.offersJoin = true;
+      this.setPane(formerChatPage(this, name));
+    } else await this.followLink(name);
   }
 
   /** ``isOpen``: whether the pane replaces the sidebar on a narrow screen. */
@@ -225,6 +234,8 @@ export class ChatList {
 
   /** Join the chat that the URL names. Keep trying while no node responds and the user waits. */
   async followLink(id) {
+    this.offersJoin = false;
+    this.setPane(pageOf("Opening the chat …"));
     while (this.shown === id && !this.stream.ended.signal.aborted) {
       try {
         return await this.enter(id);
@@ -237,6 +248,7 @@ export class ChatList {
 
   async enter(id) {
     await this.cluster.request("PUT", `/v1/chats/${id}/members/me`);
+    if (currentRoute().name === id) markOpened(); // the page may be discarded before the list arrives
     await this.stream.refresh();
   }
 
