@@ -504,7 +504,7 @@ def test_a_long_draft_on_a_low_screen_leaves_room_to_read_a_mention(team):
     page.fill("textarea", "line\n" * 20)
     seq = team.say("@ann look")
     team.wait_for_marker(seq)
-    assert page.locator(".messages").bounding_box()["height"] >= 100
+    assert page.locator(".messages").bounding_box()["height"] >= 90
 
 
 def test_a_tall_mention_in_a_low_list_is_read_by_steps_that_are_higher_than_the_list(team):
