@@ -8,7 +8,7 @@ from typing import Annotated, Any
 
 import typer
 
-from linearizability.command import DESCRIPTION, HISTORY_HELP, OPTIONS, Arguments, run
+from linearizability.command import DEADLINE_S, DESCRIPTION, HISTORY_HELP, OPTIONS, Arguments, run
 
 EXAMPLES = """Examples:
     telegraft check store/latest
@@ -36,7 +36,8 @@ def register(app: typer.Typer) -> None:
         flag, field, kind, metavar, _, aliases = each
         default = getattr(defaults, field)
         minimum = 0 if kind is float else None
-        option = typer.Option(flag, *aliases, metavar=metavar, help=each.help, min=minimum, show_default=bool(default))
+        shown = f"{DEADLINE_S:g}" if field == "deadline_s" else False
+        option = typer.Option(flag, *aliases, metavar=metavar, help=each.help, min=minimum, show_default=shown)
         parameters.append(Parameter(field, Parameter.KEYWORD_ONLY, default=default, annotation=Annotated[kind, option]))
     vars(check)["__signature__"] = Signature(parameters)  # typer reads the options from the signature
     app.command("check", help=f"{DESCRIPTION}\n\n{EXAMPLES}")(check)

@@ -66,14 +66,14 @@ OPTIONS = (
 
 @dataclass(frozen=True, slots=True)
 class Arguments:
-    """The parsed command line; see ``OPTIONS``. An empty string means that the option was not given. ``program`` is the
-    name of the command as it is printed in reports."""
+    """The parsed command line; see ``OPTIONS``. An empty string or None means that the option was not given.
+    ``program`` is the name of the command as it is printed in reports."""
 
     history: Path
     model: str = ""
     format: formats.FormatName | Literal[""] = ""
     partition: str = ""
-    deadline_s: float = DEADLINE_S
+    deadline_s: float | None = None
     out: Path | None = None
     as_json: bool = False
     explain: bool = False
@@ -90,6 +90,11 @@ class Arguments:
     @property
     def histories(self) -> list[Path]:
         return [STANDARD_INPUT if str(path) == "-" else path for path in (self.history, *self.more_histories)]
+
+    @property
+    def limit_s(self) -> float:
+        """The deadline that was given, or else the default."""
+        return DEADLINE_S if self.deadline_s is None else self.deadline_s
 
     @property
     def has_ci_report(self) -> bool:

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from linearizability import formats
-from linearizability.command.arguments import DEADLINE_S, Arguments, format_options
+from linearizability.command.arguments import Arguments, format_options
 from linearizability.history import CheckError, History, HistoryError, rewrite
 from linearizability.key_places import MOVED
 from linearizability.misreading.key_shapes import Evidence, find_keys, sample_of
@@ -64,7 +64,7 @@ class Input(NamedTuple):
             path = self.run.folder
 
         repeated = ("model", "level", "format", "partition", "replies", "initial", "availability")
-        deadline = "" if arguments.deadline_s == DEADLINE_S else f" --deadline {arguments.deadline_s:g}"
+        deadline = "" if arguments.deadline_s is None else f" --deadline {arguments.deadline_s:g}"
         return f"{arguments.program} {shlex.quote(str(path))}{format_options(arguments, *repeated)}{deadline}"
 
 

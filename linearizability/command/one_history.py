@@ -73,7 +73,7 @@ def _compare_candidates(given: Input, *, explain: bool) -> Input:
     from linearizability.saved_runs.candidates import compare
 
     recorded = given.recorded.operations + given.recorded.failed
-    end_s = time.monotonic() + given.arguments.deadline_s
+    end_s = time.monotonic() + given.arguments.limit_s
 
     def arguments_for(candidate: Candidate) -> Arguments:
         partition = (candidate.keys.partition or "key") if candidate.keys else given.arguments.partition
@@ -87,7 +87,7 @@ def _compare_candidates(given: Input, *, explain: bool) -> Input:
         return check(model, operations, deadline_s=deadline_s, initial=initial, explain=explain)
 
     try:
-        candidate, result, reason = compare(choices.candidates, check_as, given.arguments.deadline_s)
+        candidate, result, reason = compare(choices.candidates, check_as, given.arguments.limit_s)
     except CheckError as error:
         partition = format_options(given.arguments, "partition")
         also = f"\nAlso give{partition}" if "partition" in choices.chosen else ""
@@ -136,7 +136,7 @@ def _check_input(given: Input, heap: Heap, started_s: float, *, is_brief: bool) 
         if initial is None and result.verdict is Verdict.INVALID and not is_brief:
             from linearizability.command.initial_hint import suggest_initial
 
-            result = suggest_initial(model, recorded, result, arguments.deadline_s)
+            result = suggest_initial(model, recorded, result, arguments.limit_s)
         result = conclude(result, recorded, given.run, share)
         result = replace(result, warnings=(*result.warnings, *given.warnings))
         if before := initial_operations(model, initial, recorded.operations):  # a contradiction may name them
@@ -169,7 +169,7 @@ def _failed_method(error: Exception, model: Model[Any]) -> str:
 
 def _deadline_s(arguments: Arguments, model: Model[Any], operations: int) -> float:
     """Return the deadline. The default grows for a model whose replay of a valid history could take longer."""
-    if arguments.deadline_s != DEADLINE_S:
+    if arguments.deadline_s is not None:
         return arguments.deadline_s
     return max(DEADLINE_S, operations * getattr(model, "replay_allowance_s", 0.0))
 
@@ -182,14 +182,26 @@ def _follow(model: Model[Any], arguments: Arguments, initial: Any) -> tuple[Hist
         model,
         file,
         arguments.format or None,
-        deadline_s=arguments.deadline_s,
+        deadline_s=arguments.limit_s,
         initial=initial,
         on_start=lambda: print_stderr(f"following {file}; press Ctrl-C to stop and check what has been read"),
         on_wait=print_stderr,
     )
+    deadline_s = _deadline_s(arguments, model, len(recorded.operations))
     if end is StopReason.MARK:
-        result = model.check_recording(recorded, result, arguments.deadline_s)
+        result = model.check_recording(recorded, result, deadline_s)
+    elif result.verdict is Verdict.INVALID:
+        result = _confirmed(model, recorded, result, deadline_s)
     return recorded, result, end
+
+
+def _confirmed(model: Model[Any], recorded: History, violation: Result, deadline_s: float) -> Result:
+    """Return the result for a violation in an unfinished history. What else its run has recorded may explain it."""
+    result = model.check_recording(recorded, violation, deadline_s)
+    if result.verdict is Verdict.INVALID:
+        return result
+    reason = "other records of the run may explain a reply that the history does not. Check it without --follow"
+    return Result(Verdict.UNKNOWN, result.model, result.operations, result.seconds, reason=NO_VERDICT + reason)
 
 
 def _outcome(checked: _Checked, given: Input, started_s: float, *, is_brief: bool) -> Outcome:

@@ -8,6 +8,7 @@ import typer
 
 from linearizability import cli
 from linearizability.command import OPTIONS
+from linearizability.command.inputs import Input
 from linearizability.command.parser import parse, parse_plain
 
 EVERY_OPTION = " ".join(option.flag if option.type is bool else f"{option.flag} 1" for option in OPTIONS)
@@ -21,6 +22,16 @@ def test_a_plain_command_line_means_the_same_to_typer(line, run, monkeypatch):
     monkeypatch.setattr(cli, "run", parsed.append)
     run(*shlex.split(line))
     assert parsed == [parse_plain(shlex.split(line), "telegraft check")]
+
+
+@pytest.mark.parametrize(("line", "deadline_s"), [("a", None), ("a --deadline 60", 60), ("a --deadline 0", 0)])
+def test_a_deadline_that_equals_the_default_counts_as_given(line, deadline_s, run, monkeypatch):
+    parsed = [parse(shlex.split(line), "telegraft check")]
+    monkeypatch.setattr(cli, "run", parsed.append)
+    run(*shlex.split(line))
+
+    assert [arguments.deadline_s for arguments in parsed] == [deadline_s, deadline_s]
+    assert Input(parsed[0]).command == f"telegraft check {line}"
 
 
 @pytest.mark.parametrize(

@@ -107,3 +107,4 @@ def test_only_the_default_deadline_of_a_long_chat_history_grows() -> None:
     assert one_history._deadline_s(default, chat_model(), 1_000_000) == 500
     assert one_history._deadline_s(default, models.find("register"), 1_000_000) == 60
     assert one_history._deadline_s(Arguments(Path(), deadline_s=5), chat_model(), 1_000_000) == 5
+    assert one_history._deadline_s(Arguments(Path(), deadline_s=60.0), chat_model(), 1_000_000) == 60
