@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Hashable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Literal, TypeAlias
 
 Effect: TypeAlias = tuple[Literal["read", "add", "overwrite", "remove"], Hashable]
@@ -48,7 +48,12 @@ class Entry:
     took_effect: bool = False
     had_stake: bool = False
     pauses: tuple[int, ...] = ()  # the nodes that it pauses
-    unreached: Unreached | None = None
+    unreached_nodes: dict[int, Unreached] = field(default_factory=dict)
+
+    @property
+    def unreached(self) -> Unreached | None:
+        """The cause at one of the nodes that it did not reach, preferably one with a doubt."""
+        return max(self.unreached_nodes.values(), key=lambda cause: bool(cause.doubt), default=None)
 
 
 class FaultLedger:
@@ -135,7 +140,14 @@ class FaultLedger:
         for entry in self.entries:
             victims = entry.pauses if is_pause else entry.kills
             if node in victims and entry.healed_at == math.inf:
-                entry.unreached = unreached
+                entry.unreached_nodes[node] = unreached
+
+    def pauses_reached(self, node: int) -> None:
+        """Take note that the pauses of this node have stopped its service after all. A doubt still stands."""
+        for entry in self.entries:
+            cause = entry.unreached_nodes.get(node)
+            if node in entry.pauses and cause and not cause.doubt:
+                del entry.unreached_nodes[node]
 
     def healed(self, entry: Entry) -> None:
         if entry in self._exposed:

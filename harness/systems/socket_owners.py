@@ -58,6 +58,9 @@ SIOCGSTAMP = 0x8906
 
 RECEIVE_BYTES = 1 << 16
 
+UNIX_LISTENER = re.compile(rb"^\w+: \w+ \w+ 00010000 \w+ \w+ +(\d+) (.+)$", re.MULTILINE)
+"""A listening socket in /proc/net/unix: its inode and its name."""
+
 ROW = re.compile(r"^ *\d+: (\w+):(\w{4}) (\w+):(\w{4}) (\w\w) \S+ \S+ \S+ +\d+ +\d+ (\d+)", re.MULTILINE)
 """A socket in the tables of /proc: its address and port, those of the far end, the state, and the inode."""
 
@@ -190,6 +193,15 @@ def unix_peers() -> dict[int, tuple[str, int]]:
             name = attributes.get(UNIX_NAME, b"").rstrip(b"\0").replace(b"\0", b"@").decode(errors="replace")
             found[_UNIX_ANSWER.unpack_from(answer)[0]] = name, _INODE.unpack(attributes.get(UNIX_PEER, bytes(4)))[0]
     return found
+
+
+def unix_listeners(member: int | None = None) -> dict[int, str]:
+    """Map the inode of each listening Unix socket to the name that it was bound to. ``member``: see ``listeners``."""
+    try:
+        table = (PROC / ("net" if member is None else f"{member}/net") / "unix").read_bytes()
+    except OSError:
+        return {}
+    return {int(inode): os.fsdecode(name) for inode, name in UNIX_LISTENER.findall(table)}
 
 
 def last_arrival_s(pid: int, descriptor: int) -> float | None:

@@ -26,7 +26,7 @@ from harness.run.client_log import logging_to
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.node_status import StatusObserver
 from harness.run.params import DEFAULT_CLIENTS, RunParams, SystemParams
-from harness.run.recorded_calls import PINNED_WRITERS, SetUpFailed
+from harness.run.recorded_calls import PINNED_WRITERS, Caller, SetUpFailed
 from harness.run.runner import Run
 from harness.run.verdict import Findings
 from harness.systems import registry
@@ -48,6 +48,7 @@ from harness.systems.adapter_check import (
 from harness.systems.bypass_detection import udp_socket
 from harness.systems.cluster import SystemCluster, prepare
 from harness.systems.damaged_leader import needs_promotion, promote_damaged_node
+from harness.systems.paused_calls import PausedCalls
 from harness.systems.shared_proxies import SharedProxies
 from harness.systems.signal_reach import ReachCheck
 from harness.systems.system import Site, System
@@ -165,6 +166,10 @@ class SystemRun(Run[SystemCluster]):
     def _cluster_resources(self) -> ExitStack:
         return self.resources.enter_context(ExitStack())
 
+    @cached_property
+    def _paused_calls(self) -> PausedCalls:
+        return PausedCalls()
+
     async def prepare_cluster(self) -> SystemCluster:
         self._version = str(call_method(self.system.version) or "")  # here, an error still leads to a verdict
         self._has_disk_faults = self.system.capabilities.disk_faults
@@ -193,11 +198,12 @@ class SystemRun(Run[SystemCluster]):
             with_udp=bool(self.system.udp_ports),
             own_network=self.system.own_network,
         )
-        check.note_healthy()
+        check.note_healthy(cluster.sites[number].directory)
         return check
 
     def _node_changed(self, node: SupervisedNode, state: NodeState) -> None:
         super()._node_changed(node, state)
+        self._paused_calls.node_changed(node.node_id, state)
         check = self._reach.get(node.node_id)
         if check and (unreached := check.state_changed()):
             self.recorder.ledger.not_reached(node.node_id, unreached, is_pause=state == "paused")
@@ -231,9 +237,9 @@ class SystemRun(Run[SystemCluster]):
         generator = self.system.workload()
         callers: list[SystemCaller] = []
 
-        def caller_of(lane: int) -> SystemCaller:
+        def caller_of(lane: int) -> Caller:
             callers.append(SystemCaller(self.system, cluster.sites, lane, generator.reads))
-            return callers[-1]
+            return self._paused_calls.watching(callers[-1], generator.reads)
 
         workload = KeyedWorkload(
             params, self.recorder, caller_of, generator, self.machine.move_on_after, PINNED_WRITERS
@@ -379,6 +385,9 @@ class SystemRun(Run[SystemCluster]):
         if history_check.reason.startswith(UNREADABLE):
             reason = f"{history_check.reason}. The replies come from {describe_method(self.system.ask)}"
             history_check = msgspec.structs.replace(history_check, reason=reason)
+
+        for node in self._paused_calls.silenced_nodes():
+            self.recorder.ledger.pauses_reached(node)
 
         findings = super().findings(history_check)
         if self._promotion_note:

@@ -5,6 +5,7 @@ import socket
 import subprocess
 import sys
 from contextlib import asynccontextmanager
+from tempfile import TemporaryDirectory
 
 import pytest
 import trio
@@ -150,3 +151,44 @@ async def test_a_port_that_a_healthy_node_does_not_use_excuses_no_pause(tmp_path
         check.note_healthy()
         node.pause()
         assert check.state_changed()
+
+
+UNIX_SERVER = """
+import socket, sys, time
+listener = socket.socket(socket.AF_UNIX)
+listener.bind(sys.argv[1])
+listener.listen()
+open("bound", "w").close()
+time.sleep(600)
+"""
+
+
+@pytest.mark.parametrize(
+    ("case", "is_foreign"),
+    [("in its directory", True), ("named", True), ("unrelated", False), ("besides its own", False)],
+)
+async def test_the_unix_socket_of_an_engine_behind_a_gateway_is_not_reached(case, is_foreign, tmp_path, monkeypatch):
+    (port,) = free_ports(1)
+    home = tmp_path / "1"
+    home.mkdir()
+    monkeypatch.chdir(home if case in ("in its directory", "besides its own") else tmp_path)
+    first = [sys.executable, "-P", "-S", "-c", UNIX_SERVER, "own.sock"] if case == "besides its own" else IDLE
+
+    with TemporaryDirectory() as short, socket.socket(socket.AF_UNIX) as engine:  # a socket's path has about 100 bytes
+        name = f"{short}/store.sock" if case == "named" else "store.sock"
+        engine.bind(name)
+        engine.listen()
+        async with started(tmp_path, [first, [*server(port), f"unix:{name}"]]) as node:
+            with trio.fail_after(30):
+                while first is not IDLE and not await trio.Path("bound").exists():
+                    await trio.sleep(0.01)
+            check = ReachCheck(node, {(HOST, port)})
+            check.note_healthy(home)
+            causes = {}
+            node.on_state_change = lambda state: causes.update({state: check.state_changed()})
+            node.pause()
+            node.resume()
+            await node.kill()
+
+    doubted = [state for state, cause in causes.items() if cause and cause.doubt]
+    assert doubted == (["paused", "down"] if is_foreign else [])
