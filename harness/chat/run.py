@@ -13,6 +13,7 @@ from contextlib import AbstractContextManager, asynccontextmanager, suppress
 from typing import Any
 
 import httpx2
+import msgspec
 import trio
 
 from harness.chat.cluster import Cluster
@@ -50,6 +51,7 @@ from impl.client.connections import Transport, open_http, status_of
 from impl.client.errors import NotDone, OutcomeUnknown
 from impl.node.service import NodeStatus
 from impl.runtime.config import NodeConfig
+from linearizability.report.formatting import plural
 
 POLL_INTERVAL_S = 0.15
 """A shorter leadership may be missed, but faster polling costs too much CPU on two cores."""
@@ -182,6 +184,21 @@ class ChatRun(Run[Cluster]):
                 self.recording.finish()
             except (OSError, UnusableEntry) as error:
                 self.problems.append(f"the requests and the log could not be stored: {error}")
+            else:
+                await self._note_influence(self.recording)
+
+    async def _note_influence(self, recording: Recording) -> None:
+        """Add what guests have changed to the history, which may later be checked without the log."""
+        if not recording.has_seen_guests or self.interrupted:
+            return
+        self.enter("finding what guests have changed")
+        with trio.CancelScope() as self._scope:
+            deadline_s = self.check_deadline_s
+            if influence := await trio.to_thread.run_sync(recording.find_influence, deadline_s, abandon_on_cancel=True):
+                recording.note_influence(influence)
+
+    def _has_guests(self) -> bool:
+        return self.recording is not None and self.recording.has_seen_guests
 
     @property
     def check_deadline_s(self) -> float:
@@ -265,7 +282,7 @@ class ChatRun(Run[Cluster]):
                 unequal = await self._compare_after_damage(cluster)
                 serving = sorted(cluster.serving)
                 users.workload.nodes = serving
-                self.liveness = await users.check_recovery(serving) or unequal
+                self.liveness = await users.check_recovery(serving, self._has_guests) or unequal
                 if not self.liveness:
                     await self._check_purge(cluster, service)
 
@@ -351,6 +368,8 @@ class ChatRun(Run[Cluster]):
     def findings(self, history_check: HistoryCheck) -> Findings:
         found = super().findings(history_check)
         users = self.users
+        if self._has_guests():
+            self._add_guests(found)
         found.workload_violations = users.violations() | {
             "diverged-replica": self._divergence,
             "kept-bytes": self._kept_bytes,
@@ -371,6 +390,15 @@ class ChatRun(Run[Cluster]):
         if self.params.secured:
             found.workload_rows.append(SanityRow("requests without a token", 1, users.sessions.without_token))
         return found
+
+    def _add_guests(self, found: Findings) -> None:
+        """Say what guests may have caused, and what was left out because of them."""
+        if found.liveness:
+            found.liveness += " (a guest may have changed the run's users, chats or nodes)"
+        if unread := self.users.subscribers.unread_chats:
+            note = f"not checked: the deliveries in {plural(len(unread), 'chat')} that guests made unreadable"
+            check = found.history_check
+            found.history_check = msgspec.structs.replace(check, reason=f"{check.reason} ({note})")
 
 
 def _claims_of(cluster: Cluster) -> list[str]:

@@ -63,6 +63,7 @@ class BulkWriter:
         self._caller = caller
         self._seed = seed
         self._lanes: list[_Lane] = []
+        self.chats: set[int] = set()
         self.bytes = 0
         self.messages = 0
         self.audited = 0  # messages that passed the audit
@@ -82,6 +83,7 @@ class BulkWriter:
         user = await self._create("create_user", registration, "user_id")
         creation = {"actor": user, "txn_id": f"found-{number}", "name": f"filling-{number}"}
         chat = await self._create("create_chat", creation, "chat_id")
+        self.chats.add(int(chat))
         return _Lane(number, int(user), int(chat), base)
 
     async def _create(self, f: str, request: Value, id_field: str) -> str:

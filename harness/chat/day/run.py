@@ -74,11 +74,12 @@ class DayRun(ChatRun):
 
     async def inject_faults(self, cluster: Cluster, observer: StatusObserver) -> None:
         assert isinstance(cluster, DayCluster)
-        if self.recording is not None:
-            self.recording.admit_guests()  # the bulk writer, which audits its own messages
         async with Client(cluster.client_urls()) as client, open_http(REQUEST_TIMEOUT_S) as http:
             caller = RecordedCaller(ServiceCaller(client, {}), self.recorder, BULK_PROCESS * self.params.clients)
             self.bulk_writer = BulkWriter(client, caller, self.params.seed)
+            if self.recording is not None:
+                self.recording.admit_guests()  # the bulk writer, which audits its own messages
+                self.recording.unread_chats = self.bulk_writer.chats
             maintenance = Maintenance(cluster, Operator(http, cluster.running_urls), self.bulk_writer, self.params)
             for number, phase in enumerate(PHASES, 1):
                 self.enter(f"phase {number} of {len(PHASES)}: {phase.name}")

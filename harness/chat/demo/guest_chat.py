@@ -19,7 +19,7 @@ from impl.chat.subscriptions.subscriber import ChatPresence
 from impl.cli.connection_hints import connection_instructions
 from impl.cli.dev_cluster import node_command
 from impl.client.client import Client
-from impl.client.errors import NotDone, OutcomeUnknown
+from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.http.server import parse_bind
 
 HOST: Final = "telegraft"
@@ -93,6 +93,8 @@ async def restart_for_guests(nodes: Path, echo: Callable[[str], None], open_s: f
         echo(f"The nodes failed to restart: {failure}")
     except (NotDone, OutcomeUnknown) as failure:
         echo(f"The nodes stopped responding: {failure}")
+    except (RequestInvalid, RequestRejected) as refusal:  # a guest has deleted the chat, or made logins required
+        echo(f"The chat cannot be opened again: {refusal}")
     finally:
         await cluster.stop()
         cluster.kill_now()

@@ -1,46 +1,147 @@
-"""Separates the part of a history that unrecorded clients cannot have influenced."""
+"""Separates the part of a history that guests cannot have influenced.
+
+The history lacks the writes of guests, so a search for its order would blame their effects on the cluster. Only the log
+shows those writes. A run therefore ends its history with their ``Influence``, for the case that it is checked alone.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
+from typing import Any
 
-from harness.chat.replay.specified_log import CommittedWrite
-from linearizability import UNKNOWN, Operation
+import msgspec
+
+from harness.chat.oracle.commands import REUSED
+from harness.chat.replay.run_files import INFLUENCE_MARK
+from harness.chat.replay.specified_log import TRANSACTION_ON_CHAT, CommittedWrite, States
+from linearizability import Operation
+from linearizability.history import History, by_call
+from linearizability.log.diagnosis import prefix_through
+from linearizability.report.formatting import plural
 from spec import chat
 from spec.chat import account_types as account
 
-
-def changed_chats(writes: Sequence[CommittedWrite]) -> set[str]:
-    """Return the ids of the chats that these writes created, added a message to, or deleted."""
-    chats = set()
-    for write in writes:
-        if isinstance(write.reply, chat.ChatCreated):
-            chats.add(str(write.reply.chat_id))
-        elif write.is_effective and isinstance(write.command, chat.WriteOnChat | chat.SendFiles | account.DeleteChat):
-            chats.add(str(write.command.chat_id))
-    return chats
+_ON_SEVERAL_CHATS = account.CloseAccount | account.ForgetTexts | account.RegisterByLink
 
 
-def erases_an_actor(writes: Sequence[CommittedWrite], operations: Sequence[Operation]) -> bool:
-    """Return whether a write closed the account or erased the texts of a user who acts in these operations."""
-    erasures = (write for write in writes if isinstance(write.command, account.CloseAccount | account.ForgetTexts))
-    users = {str(write.command.user_id) for write in erasures if not isinstance(write.reply, chat.Rejected)}
-    inputs = (op.input for op in operations)
-    return any(request.get("actor") in users for _, request in inputs)
+class Influence(msgspec.Struct):
+    """What guests have changed. Ids are strings, as in a history."""
+
+    chats: set[str] = set()
+    users: set[str] = set()  # those whom guests created or acted as
+    names: set[str] = set()  # of the users whom guests created or closed
+    closed: set[str] = set()  # the ids of the latter
+
+    def describe(self) -> str:
+        text = f"without {plural(len(self.chats), 'chat')} that guests changed"
+        if self.users:
+            text += f", or lookups of their {plural(len(self.users), 'user')}"
+        if self.closed:
+            text += f", or calls about {plural(len(self.closed), 'account')} that they closed"
+        return text
 
 
-def without_chats(operations: Sequence[Operation], chats: Collection[str]) -> list[Operation]:
-    """Return the operations that do not concern these chats, with the chats also removed from every chat list."""
-    kept = []
-    for op in operations:
-        _, request = op.input
-        reply = op.output if op.output is not UNKNOWN else {}
-        if request.get("chat") in chats or reply.get("chat_id") in chats:
-            continue
-        if reply.get("type") == "chats":
-            items = [item for item in reply["items"] if item["chat_id"] not in chats]
-            kept.append(replace(op, output=reply | {"items": items}))
-        else:
-            kept.append(op)
-    return kept
+def recorded_influence(history: History) -> Influence | None:
+    """Return the influence that a run has noted in its history, if there is a well-formed one."""
+    value = next((mark.value for mark in history.observations if mark.f == INFLUENCE_MARK), None)
+    try:
+        return msgspec.convert(value, Influence)
+    except msgspec.ValidationError:
+        return None
+
+
+def influence_of(writes: Sequence[CommittedWrite], states: States, recorded_users: Collection[int]) -> Influence:
+    """Return what these writes of guests have changed in the log that has these ``states``."""
+    influence = Influence()
+    for write in sorted(writes, key=lambda write: write.position):
+        command = write.command
+        influence.chats.update(map(str, _changed_chats(write, states, recorded_users)))
+        if hasattr(command, "actor"):
+            influence.users.add(str(command.actor))
+
+        if isinstance(write.reply, chat.UserCreated) and write.is_effective:
+            influence.users.add(str(write.reply.user_id))
+            influence.names.add(command.username)
+        elif isinstance(command, account.CloseAccount) and not isinstance(write.reply, chat.Rejected):
+            users = states[write.log_index - 1].chat.users
+            influence.names.update(user.username for user in users if user.user_id == command.user_id)
+            influence.closed.add(str(command.user_id))
+    return influence
+
+
+def _changed_chats(write: CommittedWrite, states: States, recorded_users: Collection[int]) -> Iterator[int]:
+    command = write.command
+    if isinstance(write.reply, chat.ChatCreated):
+        yield write.reply.chat_id
+    elif isinstance(command, TRANSACTION_ON_CHAT):
+        # Even a rejected write uses up a transaction id, which the run may choose later for the same user.
+        if write.is_effective or command.actor in recorded_users:
+            yield command.chat_id
+    elif isinstance(write.reply, chat.Rejected):
+        return
+    elif isinstance(command, account.DeleteChat):
+        yield command.chat_id
+    elif isinstance(command, _ON_SEVERAL_CHATS):
+        after = {one.chat_id: one for one in states[write.log_index].chat.chats}
+        yield from (one.chat_id for one in states[write.log_index - 1].chat.chats if after.get(one.chat_id) != one)
+
+
+def before(operations: Sequence[Operation], time_ns: float) -> list[Operation]:
+    """Return the history as of the last reply before this time. The calls that were in flight have no outcome."""
+    ended = [op for op in operations if op.ret is not None and op.ret < time_ns]
+    if not ended:
+        return []
+    return prefix_through(sorted(operations, key=by_call), max(ended, key=lambda op: op.ret or 0))
+
+
+def with_chats_of_closed_users(operations: Sequence[Operation], influence: Influence) -> Influence:
+    """Add the chats in which a closed user acts or is acted on. Its closing changes their replies."""
+    chats = {_chat_of(op) for op in operations if _involves(op, influence.closed)} - {""}
+    return msgspec.structs.replace(influence, chats=influence.chats | chats)
+
+
+def uninfluenced(operations: Sequence[Operation], influence: Influence) -> list[Operation]:
+    """Return the operations that guests cannot have influenced. Lists lose only the influenced chats and users."""
+    return [_without_items(op, influence) for op in operations if not _is_influenced(op, influence)]
+
+
+def _is_influenced(op: Operation, influence: Influence) -> bool:
+    _, request = op.input
+    if _chat_of(op) in influence.chats or request.get("username") in influence.names:
+        return True
+
+    # A guest may have used this transaction id for a new chat of the same user.
+    is_preempted = "chat" not in request and _reply_of(op).get("reason") == REUSED
+    return _involves(op, influence.closed) or (is_preempted and request.get("actor") in influence.users)
+
+
+def _without_items(op: Operation, influence: Influence) -> Operation:
+    f, request = op.input
+    reply = _reply_of(op)
+    if reply.get("type") == "chats":
+        items = [item for item in reply["items"] if item["chat_id"] not in influence.chats]
+        items = [item for item in items if item.get("user_id") not in influence.closed]  # of a direct chat
+        return replace(op, output={**reply, "items": items})
+
+    if f == "look_up_users" and reply.get("type") == "users":
+        omitted = influence.users | influence.closed
+        user_ids = [user_id for user_id in request["user_ids"] if user_id not in omitted]
+        items = [item for item in reply["items"] if item["user_id"] not in omitted]
+        return replace(op, input=(f, {**request, "user_ids": user_ids}), output={**reply, "items": items})
+    return op
+
+
+def _involves(op: Operation, users: Collection[str]) -> bool:
+    _, request = op.input
+    return request.get("actor") in users or request.get("user_id") in users
+
+
+def _chat_of(op: Operation) -> str:
+    """Return the id of the chat that an operation names or creates, or ""."""
+    _, request = op.input
+    return str(request.get("chat") or _reply_of(op).get("chat_id") or "")
+
+
+def _reply_of(op: Operation) -> Mapping[str, Any]:
+    return op.output if isinstance(op.output, Mapping) else {}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Hashable, Iterator, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -189,7 +189,7 @@ class Ledger(Generic[P]):
         self._committed: defaultdict[Hashable, list[CommittedWrite]] = defaultdict(list)
         self.sessions: dict[int, account.Session] = {}  # including those that have ended
         self._usernames: dict[int, str] = {}
-        self._passwords: dict[str, set[str]] = {}  # for each hash, the passwords that it may be the hash of
+        self._passwords: dict[str, Collection[str]] = {}  # for each hash, the passwords that it may be the hash of
 
     def add_request(self, part: P) -> None:
         for command in part.commands:
@@ -211,6 +211,11 @@ class Ledger(Generic[P]):
             questions = [part.question for part in self.askers(write) if may_be_cause(part)]
             passwords = {q.body.get(api_model.NEW_PASSWORDS[q.operation.endpoint]) for q in questions}
             self._passwords.setdefault(write.command.password, passwords)
+
+    def allow_any_password(self, write: CommittedWrite) -> None:
+        """If a write stores a password hash, note that its password is not recorded."""
+        if isinstance(write.command, _SET_A_PASSWORD) and write.command.password:
+            self._passwords[write.command.password] = [ANY]
 
     def write_requests(self) -> Iterator[P]:
         return chain.from_iterable(self._asked.values())

@@ -7,7 +7,7 @@ Nodes compact their logs, so each copies every entry to a file outside its data 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -29,7 +29,7 @@ from harness.chat.replay.specified_log import LoggedCommand, commands_in
 from impl.raft.messages import Entry
 
 MAX_TEXT_BYTES = 12_000
-"""A longer text is stored as its digest. Recorded clients neither send nor read one, but a bulk writer sends many."""
+"""In a chat that no recorded client reads, a longer text is stored as its digest. A bulk writer sends many."""
 
 MAX_PACKED_CHUNK = 1000
 """A chunk that needs more characters is a guest's, and is replaced by a stand-in of the same length."""
@@ -51,9 +51,9 @@ class EntryRecord(msgspec.Struct):
     commands: list[CommandRecord]
 
 
-def merge_copies(copies: Iterable[Path], target: Path, run_id: str) -> None:
+def merge_copies(copies: Iterable[Path], target: Path, run_id: str, unread_chats: Collection[int] = ()) -> None:
     """Write the distinct entries of the nodes' copies to ``target``, in order."""
-    records = [record_of(entry) for entry in _distinct_entries(copies)]
+    records = [record_of(entry, unread_chats) for entry in _distinct_entries(copies)]
     writer = RecordWriter(target, run_id)
     for record in sorted(records, key=lambda record: record.index):
         writer.write(record)
@@ -76,20 +76,22 @@ def _distinct_entries(copies: Iterable[Path]) -> Iterator[Entry]:
                     yield msgspec.json.decode(line, type=Entry)
 
 
-def record_of(entry: Entry) -> EntryRecord:
+def record_of(entry: Entry, unread_chats: Collection[int] = ()) -> EntryRecord:
     """Convert a Raft log entry into a record of the log file, with its secrets concealed."""
     commands = []
     for session_id, command, step_limit, rules_version in commands_in(entry):
         fields = {name: _stored_value(name, value) for name, value in command._asdict().items()}
+        if fields.get("chat_id") in unread_chats and len(fields.get("text", "").encode()) > MAX_TEXT_BYTES:
+            fields["text"] = concealed(fields["text"])
         commands.append(CommandRecord(type(command).__name__, fields, session_id, step_limit, rules_version))
     return EntryRecord(entry.index, entry.term, commands)
 
 
 def _stored_value(field: str, value: Any) -> Any:
-    """Return the value to store for a command's field. Secrets and very long texts are replaced by digests."""
+    """Return the value to store for a command's field. Secrets are replaced by digests."""
     if field in ("secret", "claim"):
         return concealed_digest(value)
-    if field in ("password", "before", *PUSH_SECRETS) or (field == "text" and len(value.encode()) > MAX_TEXT_BYTES):
+    if field in ("password", "before", *PUSH_SECRETS):
         return concealed(value)
     if field == "data":
         return _stored_chunk(value)

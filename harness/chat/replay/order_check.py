@@ -13,7 +13,7 @@ given to any request that had ended when it began.
   has taken. Requests with one transaction id may share a command, since a retry just after it gets the same response.
   A node refuses some writes without proposing them; those are placed like queries.
 * Every other command needs a request whose floor is below it, and whose response leaves room for it. If the command
-  changed something, that request must have no other effect.
+  changed something, that request must have no other effect. Only a command that a guest may have sent needs none.
 
 The lowest index constrains later requests least, so nothing is searched. A read that asks for ``consistency=stale`` has
 no floor, and raises none.
@@ -36,6 +36,8 @@ from harness.chat.replay import api_model
 from harness.chat.replay.api_model import Json, Question, matches
 from harness.chat.replay.coverage import Coverage
 from harness.chat.replay.differences import name_of, outcome_of
+from harness.chat.replay.guest_arrivals import Arrivals
+from harness.chat.replay.guests import Influence, influence_of
 from harness.chat.replay.ledger import PROPOSED_BY_NODES, Ledger, Outcome, Part, parts_asked_by, set_responses
 from harness.chat.replay.log_file import EntryRecord, commands_of
 from harness.chat.replay.request_file import RequestRecord
@@ -45,7 +47,7 @@ from impl.chat.store.logical_state import NEVER_AN_ID
 from linearizability import Operation
 from spec import chat
 from spec.chat import account_types as account
-from spec.chat.file_types import ExpireUploads
+from spec.chat.file_types import ExpireUploads, PutChunk
 from spec.chat.sessions import USE_STEP_MS
 
 FIRST_LINE = 2
@@ -93,12 +95,12 @@ class OrderCheck:
         self,
         tick: Callable[[], None] = lambda: None,
         faults: Sequence[tuple[int, float]] = (),
-        guests_since_ns: float = math.inf,
+        guests: Arrivals | None = None,
     ) -> None:
         """Prepare a check. ``tick`` is called regularly, and may raise an exception to enforce a deadline.
 
-        ``faults`` holds the start and end of each injected fault, in nanoseconds. From ``guests_since_ns`` on, the log
-        may contain writes by guests: users whose requests were not recorded.
+        ``faults`` holds the start and end of each injected fault, in nanoseconds. ``guests`` says from when on, and as
+        whom, clients whose requests were not recorded may have written.
         """
         self.coverage = Coverage()
         self.responses = 0
@@ -106,7 +108,7 @@ class OrderCheck:
         self.guest_writes: list[CommittedWrite] = []
         self._tick = tick
         self._faults = faults
-        self._guests_since_ns = guests_since_ns
+        self._guests = guests or Arrivals()
         self._later_fields: list[str] = []
 
         self._log = SpecifiedLog()
@@ -114,6 +116,8 @@ class OrderCheck:
         self._askers: list[list[_Part]] = []  # by the position of a write
         self._possible_from_ns: list[float] = []  # by index: when all commands up to it had been requested
         self._recorded_users: set[int] = set()
+        self._recorded_sessions: set[int] = set()  # those in which recorded clients wrote
+        self._guest_files: set[str] = set()  # the ids of those whose bytes are not recorded
         self._looked_up: set[tuple[int, int]] = set()  # session and node
         self._taken: set[int] = set()  # positions of writes
         self._floors: list[_Rise] = []
@@ -136,7 +140,7 @@ class OrderCheck:
         for line in sorted(by_line, key=lambda line: by_line[line].end_ns):
             record = by_line[line]
             for part in writes.get(line) or self._decode(line, record):
-                if part.outcome in ANSWERED and record.status != 304:  # "not modified" has no body to check
+                if part.outcome in ANSWERED and self._has_known_body(part):
                     self._place(part)
 
         # The writes that no response reported must have a cause too.
@@ -144,6 +148,10 @@ class OrderCheck:
             self._tick()
             if write.position not in self._taken:
                 self._attribute(write)
+
+    def guest_influence(self) -> Influence:
+        """Return what guests have changed. After a ``Violation``, it lacks writes that equal a recorded request."""
+        return influence_of(self.guest_writes, self._log.states, self._recorded_users)
 
     # --- preparation -------------------------------------------------------------------------------------------------
 
@@ -196,6 +204,8 @@ class OrderCheck:
         """
         for part in parts:
             self._ledger.add_request(part)
+            if part.commands:
+                self._recorded_sessions.add(part.question.session_id)
 
         requested_ns = [-math.inf] * (self._log.last_index + 1)
         for write in self._log.writes:
@@ -205,12 +215,25 @@ class OrderCheck:
             self._askers.append(askers)
 
             first_ns = min((part.record.begin_ns for part in askers), default=-math.inf)
+            if self._may_be_by_guest(write):
+                first_ns = min(first_ns, self._guests.since_ns)  # a guest may have sent the same command earlier
+                if not askers or self._guests.has_named(getattr(write.command, "actor", 0)):
+                    self._ledger.allow_any_password(write)
+                if not askers:
+                    self._add_guest_write(write)
             requested_ns[write.log_index] = max(requested_ns[write.log_index], first_ns)
             if askers and isinstance(write.reply, chat.UserCreated):
                 self._recorded_users.add(write.reply.user_id)
         self._possible_from_ns = list(accumulate(requested_ns, max))
 
     # --- answered requests -------------------------------------------------------------------------------------------
+
+    def _has_known_body(self, part: _Part) -> bool:
+        """Return whether the recording determines the body of a response."""
+        if part.record.status == 304:  # not modified
+            return False
+        question = part.question
+        return question.operation.endpoint != "download_file" or question.path["file"] not in self._guest_files
 
     def _floor_at(self, time_ns: float) -> int:
         """Return the highest index of any request that had ended before this time."""
@@ -338,13 +361,19 @@ class OrderCheck:
 
         The cause may be an unrecorded user (a guest), a node acting by itself, or a recorded request.
         """
-        if self._is_by_guest(write):
-            self.guest_writes.append(write)
-            return
         if self._is_by_node(write):
             self._count_write_of_node(write)
             return
 
+        try:
+            self._attribute_to_request(write)
+        except Violation:
+            if not self._is_open_to_guests(write):
+                raise
+            if self._askers[write.position]:  # ``_pair`` has added the others
+                self._add_guest_write(write)
+
+    def _attribute_to_request(self, write: CommittedWrite) -> None:
         # Some request for this write must have begun before it, and not have been told that it failed.
         in_time = [part for part in self._askers[write.position] if self._precedes(part.record.begin_ns, write)]
         allowing = [part for part in in_time if part.allows(write)]
@@ -398,13 +427,27 @@ class OrderCheck:
         now_ms = self._log.states[write.log_index].chat.time_ms
         return session is not None and now_ms - session.opened_ms > USE_STEP_MS
 
-    def _is_by_guest(self, write: CommittedWrite) -> bool:
-        """Return whether a write can come from a user of the demo's web UI, whose requests are not recorded."""
+    # --- guests ------------------------------------------------------------------------------------------------------
+
+    def _may_be_by_guest(self, write: CommittedWrite) -> bool:
+        """Return whether a guest had the credentials for a write."""
         command = write.command
-        if self._guests_since_ns == math.inf or self._askers[write.position] or isinstance(command, PROPOSED_BY_NODES):
+        if not self._guests.has_guests or isinstance(command, PROPOSED_BY_NODES):
             return False
-        user_id = getattr(command, "actor", getattr(command, "user_id", 0))
-        return user_id not in self._recorded_users and self._precedes(self._guests_since_ns, write)
+        if write.session_id:  # a guest can log in as a user of the run, but does not know the run's tokens
+            return write.session_id not in self._recorded_sessions
+        if not hasattr(command, "actor"):  # a registration or a login
+            return True
+        return command.actor not in self._recorded_users or self._guests.has_named(command.actor)
+
+    def _is_open_to_guests(self, write: CommittedWrite) -> bool:
+        """Return whether a guest had the credentials for a write, and can have arrived before it."""
+        return self._may_be_by_guest(write) and self._precedes(self._guests.since_ns, write)
+
+    def _add_guest_write(self, write: CommittedWrite) -> None:
+        self.guest_writes.append(write)
+        if isinstance(write.command, PutChunk):
+            self._guest_files.add(str(write.command.file_id))
 
     # --- explanations ------------------------------------------------------------------------------------------------
 
@@ -413,7 +456,7 @@ class OrderCheck:
         for write, askers in zip(self._log.writes, self._askers, strict=True):
             if write.log_index > last_index:
                 return
-            needs_no_request = isinstance(write.command, PROPOSED_BY_NODES) or self._is_by_guest(write)
+            needs_no_request = isinstance(write.command, PROPOSED_BY_NODES) or self._is_open_to_guests(write)
             if not needs_no_request and all(part.outcome == "not done" for part in askers):
                 raise Violation(*self._ledger.explain_unwanted(write, askers))
 

@@ -2,17 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from uuid import uuid4
 
 import httpx2
+import msgspec
 
 from harness.chat.cluster import ENTRIES_SUFFIX
+from harness.chat.replay.guest_arrivals import ANYONE, Arrivals, guest_writers
+from harness.chat.replay.guests import Influence
 from harness.chat.replay.log_file import merge_copies
-from harness.chat.replay.request_file import USER_AGENT, RecordingTransport
-from harness.chat.replay.run_files import GUESTS_MARK, LOG_FILE, RECORDING_MARK, REQUESTS_FILE, RecordWriter
+from harness.chat.replay.request_file import RecordingTransport
+from harness.chat.replay.run_check import find_influence
+from harness.chat.replay.run_files import (
+    GUESTS_MARK,
+    INFLUENCE_MARK,
+    LOG_FILE,
+    RECORDING_MARK,
+    REQUESTS_FILE,
+    RecordWriter,
+)
 from harness.run.recorder import Recorder
+
+MAX_NAMED_USERS = 200
+"""If guests name more users, the history says that they may have named anyone."""
 
 
 class Recording:
@@ -23,7 +37,11 @@ class Recording:
         self._recorder = recorder
         self._run_id = uuid4().hex
         self._requests = RecordWriter(folder / REQUESTS_FILE, self._run_id)
-        self._has_guests = False
+        self._guests = Arrivals()
+        self.has_seen_guests = False
+        """Whether a proxy has seen a guest's write."""
+        self.unread_chats: Collection[int] = ()
+        """The chats that no recorded client reads."""
         recorder.observe(RECORDING_MARK, {"run": self._run_id})
 
     def recorded(self, transport: httpx2.AsyncBaseTransport, urls: Mapping[int, str]) -> RecordingTransport:
@@ -32,18 +50,31 @@ class Recording:
 
     def admit_guests(self) -> None:
         """Note that clients whose requests are not recorded may write from now on, as users of their own."""
-        if not self._has_guests:
-            self._has_guests = True
+        if not self._guests.has_guests:
+            self._guests.since_ns = self._recorder.now_ns()
             self._recorder.observe(GUESTS_MARK, {})
 
     def watch_for_guests(self, chunk: bytes) -> None:
         """Admit guests if these bytes, on their way to a node, begin a write that is not recorded."""
-        if chunk.startswith((b"POST /", b"PUT /", b"DELETE /")) and USER_AGENT.encode() not in chunk:
+        named = self._guests.users
+        for writer in guest_writers(chunk):
+            self.has_seen_guests = True
             self.admit_guests()
+            if writer and writer not in named and ANYONE not in named:
+                user = writer if len(named) < MAX_NAMED_USERS else ANYONE
+                named.add(user)
+                self._recorder.observe(GUESTS_MARK, {"user": user})
 
     def finish(self) -> None:
         self._requests.close()
         copies = sorted((self._folder / "nodes").glob(f"*{ENTRIES_SUFFIX}"))
-        merge_copies(copies, self._folder / LOG_FILE, self._run_id)
+        merge_copies(copies, self._folder / LOG_FILE, self._run_id, self.unread_chats)
         for path in copies:
             path.unlink()
+
+    def find_influence(self, deadline_s: float) -> Influence | None:
+        """After ``finish``, return what guests have changed, or None if the replay of the log fails. This is slow."""
+        return find_influence(self._folder, self._run_id, self._guests, deadline_s)
+
+    def note_influence(self, influence: Influence) -> None:
+        self._recorder.observe(INFLUENCE_MARK, msgspec.to_builtins(influence, order="deterministic"))

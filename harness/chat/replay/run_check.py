@@ -2,31 +2,37 @@
 
 from __future__ import annotations
 
-import math
 import time
 from collections.abc import Sequence
-from dataclasses import replace
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
 import linearizability
 from harness.chat.replay.coverage import accepted_counts
-from harness.chat.replay.guests import changed_chats, erases_an_actor, without_chats
+from harness.chat.replay.guest_arrivals import Arrivals
+from harness.chat.replay.guests import Influence, before, recorded_influence, uninfluenced, with_chats_of_closed_users
 from harness.chat.replay.log_file import EntryRecord
 from harness.chat.replay.order_check import OrderCheck, Violation
 from harness.chat.replay.request_file import RequestRecord
-from harness.chat.replay.run_files import GUESTS_MARK, LOG_FILE, REQUESTS_FILE, UnusableFile, read_records
-from harness.chat.replay.specified_log import CommittedWrite
-from linearizability import Model, Result, Verdict
+from harness.chat.replay.run_files import LOG_FILE, REQUESTS_FILE, UnusableFile, read_records
+from linearizability import Model, Operation, Result, Verdict
 from linearizability.history import History
 from linearizability.limits import Exhausted, Limits
 from linearizability.report.formatting import plural
 from linearizability.report.history_view import HistoryView
+from linearizability.report.violation_counts import count_by_class
 from linearizability.verdict import NO_VERDICT
 
 ALONE = (
     f"only this history was checked. To check all commands and queries, keep it beside its run's {REQUESTS_FILE} "
     f"and {LOG_FILE}"
+)
+
+UNKNOWN_INFLUENCE = (
+    f"{NO_VERDICT}guests wrote during the run, and the history does not say what they changed. Check it beside the "
+    f"{REQUESTS_FILE} and {LOG_FILE} of the finished run"
 )
 
 
@@ -36,58 +42,94 @@ def check_run(
     """Return the verdict on a run, combining the check of its history with a replay of its committed log.
 
     ``searched`` is the linearizability checker's result for ``history``. If the run's other files are not beside the
-    history, that result is returned with a warning.
+    history, only the history is judged, with a warning.
     """
+    limits = Limits(time.monotonic, deadline_s, max_bytes=None)
+    limits.started_s -= searched.seconds  # one deadline covers all checks
+    searches = _Searches(model, history.operations, searched, limits, deadline_s)
+    guests = Arrivals.of(history)
+
     folder = Path(history.source).resolve().parent
     if not any((folder / name).exists() for name in (REQUESTS_FILE, LOG_FILE, "params.json")):
-        return replace(searched, warnings=(*searched.warnings, ALONE))
+        result = searched
+        if guests.has_guests:
+            result = searches.violation_before(guests) or searches.without(recorded_influence(history))
+        return replace(result, warnings=(*result.warnings, ALONE))
 
-    # Guests are clients whose requests are not recorded. They cannot explain a violation from before they arrived.
-    guests_since_ns = next((mark.time for mark in history.observations if mark.f == GUESTS_MARK), math.inf)
-    if searched.verdict is Verdict.INVALID and _precedes(searched, guests_since_ns):
-        return searched
+    if violation := searches.violation_before(guests):
+        return violation
 
-    limits = Limits(time.monotonic, deadline_s, max_bytes=None)
-    limits.started_s -= searched.seconds  # one deadline covers both checks
-    check = OrderCheck(limits.tick, _fault_intervals(history), guests_since_ns)
+    check = OrderCheck(limits.tick, _fault_intervals(history), guests)
     undecided = Result(Verdict.UNKNOWN, searched.model, searched.operations, 0.0)
     replayed = _replay(check, folder, run_id, undecided)
     if replayed.verdict is not Verdict.VALID:
         return replace(replayed, seconds=limits.elapsed_s())
 
-    # The history lacks the writes of guests, so its search may have failed only because of them.
-    if searched.verdict is not Verdict.VALID and check.guest_writes:
-        remaining_s = None if deadline_s is None else max(deadline_s - limits.elapsed_s(), 0)
-        searched = _search_without_guests(model, history, searched, check.guest_writes, remaining_s)
-    if searched.verdict is Verdict.VALID:
-        searched = replace(searched, reason=f"{searched.reason}; {replayed.reason}", coverage=replayed.coverage)
-    return replace(searched, seconds=limits.elapsed_s())
+    result = searches.without(check.guest_influence()) if check.guest_writes else searched
+    if result.verdict is Verdict.VALID:
+        result = replace(result, reason=f"{result.reason}; {replayed.reason}", coverage=replayed.coverage)
+    return replace(result, seconds=limits.elapsed_s())
 
 
-def _precedes(violation: Result, time_ns: float) -> bool:
-    """Return whether the operations that prove a violation had ended by this time, which may be infinite."""
-    ends = (math.inf if op.ret is None else op.ret for op in violation.core)
-    return max(ends, default=math.inf) <= time_ns
+def find_influence(folder: Path, run_id: str, guests: Arrivals, deadline_s: float) -> Influence | None:
+    """Return what guests have changed in the run in ``folder``, or None if its log cannot be replayed in time."""
+    check = OrderCheck(Limits(time.monotonic, deadline_s, max_bytes=None).tick, guests=guests)
+    try:
+        entries = read_records(folder / LOG_FILE, run_id, EntryRecord)
+        requests = read_records(folder / REQUESTS_FILE, run_id, RequestRecord)
+        with suppress(Violation):  # the history may show it too
+            check.run(entries.records, requests.records)
+    except (UnusableFile, Exhausted):
+        return None
+    return check.guest_influence()
 
 
-def _search_without_guests(
-    model: Model[Any], history: History, searched: Result, writes: Sequence[CommittedWrite], deadline_s: float | None
-) -> Result:
-    """Check the history again without the chats that were changed by ``writes``, which came from unrecorded clients.
+@dataclass
+class _Searches:
+    """Repeats the search on parts of a history. ``whole`` is the result for all of it, which lacks guests' writes."""
 
-    ``searched`` is the result for the whole history, and is returned if there is nothing to leave out.
-    """
-    if erases_an_actor(writes, history.operations):
-        reason = f"{NO_VERDICT}a guest closed or erased a user of the history. Repeat the run"
-        return Result(Verdict.UNKNOWN, searched.model, searched.operations, 0.0, reason=reason)
+    model: Model[Any]
+    operations: Sequence[Operation]
+    whole: Result
+    limits: Limits
+    deadline_s: float | None
 
-    chats = changed_chats(writes)
-    operations = without_chats(history.operations, chats)
-    if operations == list(history.operations):
-        return searched
+    def violation_before(self, guests: Arrivals) -> Result | None:
+        """Return the violation that the history had before the first guest wrote, if any."""
+        if self.whole.verdict is not Verdict.INVALID:
+            return None
+        if not guests.has_guests:
+            return self.whole
 
-    result = linearizability.check(model, operations, deadline_s=deadline_s)
-    return replace(result, reason=f"{result.reason} (without {plural(len(chats), 'chat')} that guests changed)")
+        result = self._search(before(self.operations, guests.since_ns), share=0.25)
+        return result if result.verdict is Verdict.INVALID else None
+
+    def without(self, influence: Influence | None) -> Result:
+        """Return the result without what guests have changed, unless the whole history is valid."""
+        whole = self.whole
+        if whole.verdict is Verdict.VALID:
+            return whole
+        if influence is None:
+            return Result(Verdict.UNKNOWN, whole.model, whole.operations, whole.seconds, reason=UNKNOWN_INFLUENCE)
+
+        influence = with_chats_of_closed_users(self.operations, influence)
+        operations = uninfluenced(self.operations, influence)
+        if operations == list(self.operations):
+            return whole
+        result = self._search(operations)
+        return replace(result, reason=f"{result.reason} ({influence.describe()})")
+
+    def _search(self, operations: Sequence[Operation], share: float = 1.0) -> Result:
+        """Check these operations within a share of the remaining time."""
+        result = linearizability.check(self.model, operations, deadline_s=self._remaining_s(share))
+        if result.verdict is Verdict.INVALID:  # a count on the whole history would include the effects of guests
+            result = replace(result, anomalies=count_by_class(self.model, operations, result, self._remaining_s(share)))
+        return replace(result, seconds=self.limits.elapsed_s())
+
+    def _remaining_s(self, share: float) -> float | None:
+        if self.deadline_s is None:
+            return None
+        return share * max(self.deadline_s - self.limits.elapsed_s(), 0)
 
 
 def _replay(check: OrderCheck, folder: Path, run_id: object, unknown: Result) -> Result:

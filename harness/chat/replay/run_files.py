@@ -26,7 +26,9 @@ LOG_FILE = "committed-log.jsonl"
 
 RECORDING_MARK = "recording"
 GUESTS_MARK = "guests"
-"""Observations in a history: the run has these files, and clients whose requests are not recorded have written."""
+INFLUENCE_MARK = "changed-by-guests"
+"""Observations in a history: the run has these files, a client whose requests are not recorded begins to write, and
+what all such clients have changed."""
 
 VERSION = 4
 

@@ -24,7 +24,7 @@ CACHED_BLOCKS = 4
 MAX_LOOK_BACK = 1000
 """The number of entries that are searched for the cause of a wrong response."""
 
-_TRANSACTION_ON_CHAT = chat.WriteOnChat | chat.SendAsBot | chat.BeginUpload | chat.SendFiles
+TRANSACTION_ON_CHAT = chat.WriteOnChat | chat.SendAsBot | chat.BeginUpload | chat.SendFiles
 
 
 class LoggedCommand(NamedTuple):
@@ -153,7 +153,7 @@ class SpecifiedLog:
         writes: list[CommittedWrite] = []
         for logged in commands:
             # Responses to writes on chats are kept outside the state, so that a retry's can be found without a scan.
-            scope = chat.scope_of(logged.command) if isinstance(logged.command, _TRANSACTION_ON_CHAT) else None
+            scope = chat.scope_of(logged.command) if isinstance(logged.command, TRANSACTION_ON_CHAT) else None
             stored = self._responses.get(scope, ())
             after, reply, stored_after = _apply(state, logged, stored)
             self._responses[scope] = stored_after
@@ -220,7 +220,7 @@ def _apply(
     therefore kept outside the state, and ``stored`` holds only the one for this write's transaction, if any.
     """
     arguments = write.session_id, write.command, write.step_limit, write.rules_version
-    if not isinstance(write.command, _TRANSACTION_ON_CHAT | PersonalWrite):
+    if not isinstance(write.command, TRANSACTION_ON_CHAT | PersonalWrite):
         after, reply = execute(state, *arguments)
         return after, reply, ()
 

@@ -13,7 +13,7 @@ import random
 import ssl
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field
 from itertools import count
@@ -29,13 +29,14 @@ from harness.chat.workloads.subscription import Notice, Observer, Page, Subscrip
 from harness.chat.workloads.websocket_client import SocketClosed
 from impl.chat.commands import Event, Message
 from impl.client.client import Client
-from impl.client.errors import NotDone, RequestInvalid
+from impl.client.errors import NotDone, RequestInvalid, RequestRejected
 from impl.client.messages import as_logged
 from impl.http.limits import PAGE_MAX_ITEMS
 from impl.http.server import parse_bind
 from impl.runtime.supervisor import TimeLimit
 from spec.chat import Message as SpecMessage
 from spec.chat import affected_members, without_text
+from spec.chat.bots import DEFAULT_LABEL
 
 TRANSPORTS: Final = ("events", "sync", "socket")
 """The subscription transports, named after their paths under /v1."""
@@ -225,6 +226,12 @@ class Subscriber:
         if self.subscriptions:
             self.subscriptions[-1].stall_s = 0.0
 
+    def forget_chats(self, chats: Collection[int]) -> None:
+        """Discard the messages that were received in these chats."""
+        self.received = [event for event in self.received if event.chat_id not in chats]
+        for subscription in self.subscriptions:
+            subscription.events = [event for event in subscription.events if event.chat_id not in chats]
+
     def first_error(self, logs: Logs) -> str:
         """Describe the first wrong delivery, or return an empty string."""
         if self.behavior.start == "last":
@@ -251,6 +258,9 @@ class Subscribers:
         # Visitors delete their chats, which leaves no log to compare with.
         self._compared = [subscriber for subscriber in subscribers if not subscriber.behavior.visitor]
         self._move_on_after = move_on_after
+        self._running = trio.CancelScope()
+        self.unread_chats: set[int] = set()
+        """The chats whose deliveries were not compared, because a guest deleted them or ended a membership."""
         self.violation = ""
         """Describes the first delivery violation; empty if there is none."""
 
@@ -272,28 +282,39 @@ class Subscribers:
 
     async def run(self) -> None:
         """Run all subscribers until canceled."""
-        async with trio.open_nursery() as nursery:
-            for subscriber in self._subscribers:
-                nursery.start_soon(subscriber.run, self._move_on_after)
+        with self._running:
+            async with trio.open_nursery() as nursery:
+                for subscriber in self._subscribers:
+                    nursery.start_soon(subscriber.run, self._move_on_after)
 
     def settle(self) -> None:
         for subscriber in self._subscribers:
             subscriber.settle()
 
-    async def compare(self, members: Mapping[int, Client]) -> str:
+    async def compare(self, members: Mapping[int, Client], has_guests: Callable[[], bool] = lambda: False) -> str:
         """Wait for the subscribers to catch up, and set ``violation`` if their messages differ from the chats' logs.
-        Return an error message on timeout, or an empty string."""
+        Return an error message on timeout, or an empty string.
+
+        ``has_guests`` tells whether clients outside the run have written so far. They may go on during the comparison.
+        """
         self.settle()
         logs: Logs = {}
         missing = "the logs of all chats were not read"  # what is still awaited when the time runs out
         with self._move_on_after(CATCH_UP_S):
-            logs = await self._read_logs(members)
+            logs = await self._read_logs(members, has_guests)
             missing = ""
             for subscriber in self._compared:
                 if subscriber.behavior.start != "last":  # it may skip messages
                     continue
                 while missing := missing_delivery(subscriber.received, subscriber.user_id, logs):  # noqa: ASYNC110 - no event to wait on
                     await trio.sleep(POLL_PAUSE_S)
+
+        if logs and has_guests():
+            logs = {}
+            with self._move_on_after(CATCH_UP_S) as scope:
+                logs = await self._read_final_logs(members)
+            if scope.cancelled_caught:
+                missing = missing or "the logs of all chats were not read again"
 
         if logs:
             errors = (subscriber.first_error(logs) for subscriber in self._compared)
@@ -302,13 +323,32 @@ class Subscribers:
             return f"{missing} within {CATCH_UP_S:g} s after all faults healed"
         return ""
 
-    async def _read_logs(self, members: Mapping[int, Client]) -> Logs:
+    async def _read_final_logs(self, members: Mapping[int, Client]) -> Logs:
+        """Stop the subscribers, and only then read the logs, so that these have every message that a guest has sent."""
+        self._running.cancel()
+        logs = await self._read_logs(members, has_guests=lambda: True)
+
+        delivered = {event.chat_id for subscriber in self._compared for event in subscriber.received}
+        self.unread_chats = delivered - logs.keys()
+        for subscriber in self._compared:
+            subscriber.forget_chats(self.unread_chats)
+        return logs
+
+    async def _read_logs(self, members: Mapping[int, Client], has_guests: Callable[[], bool]) -> Logs:
         """Read each chat through its client in ``members``, and all other chats of the subscribers."""
         readers = dict(members)
         for subscriber in self._compared:  # finds chats whose creation had an unknown outcome
             chats = await subscriber.client.chats()
             readers |= {chat.chat_id: subscriber.client for chat in chats.items}
-        return {chat_id: await log_of(chat_id, client) for chat_id, client in readers.items()}
+
+        logs = {}
+        for chat_id, client in readers.items():
+            try:
+                logs[chat_id] = await log_of(chat_id, client)
+            except RequestRejected:
+                if not has_guests():  # a guest may have deleted the chat, or removed its reader
+                    raise
+        return logs
 
     def write(self, path: Path) -> None:
         """Write the received messages as JSON Lines, each with its user and chat."""
@@ -375,7 +415,9 @@ def _is_in_log(message: Message, log: Sequence[Message]) -> bool:
         return True
     if message.kind not in DELETABLE_KINDS:
         return False
-    return logged == msgspec.structs.replace(message, text=without_text(message.kind, message.text), files=())
+    text = without_text(message.kind, message.text)
+    label = DEFAULT_LABEL if message.bot else ""  # a bot's label is erased with its text
+    return logged == msgspec.structs.replace(message, text=text, files=(), bot=label)
 
 
 def delivery_error(received: Sequence[Event], user_id: int, logs: Logs, position: int = 0) -> str:

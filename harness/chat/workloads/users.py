@@ -154,9 +154,12 @@ class ChatUsers:
 
         nursery.start_soon(run)
 
-    async def check_recovery(self, members: Collection[int]) -> str:
+    async def check_recovery(self, members: Collection[int], has_guests: Callable[[], bool] = lambda: False) -> str:
         """After all faults have healed, check that the cluster serves, that these nodes list the read markers and serve
-        the files, and that the subscribers catch up. Return an error message, or an empty string."""
+        the files, and that the subscribers catch up. Return an error message, or an empty string.
+
+        ``has_guests`` tells whether clients outside the run have written so far.
+        """
         self._announce("healed; waiting for progress")
         no_progress = await self.workload.wait_for_progress()
 
@@ -168,7 +171,7 @@ class ChatUsers:
         if not error:
             error = await self._read_markers(members)
         if not error:
-            error = await self._compare_deliveries()
+            error = await self._compare_deliveries(has_guests)
         self._subscribing.cancel()
         if error:
             return error
@@ -184,11 +187,11 @@ class ChatUsers:
             await self.visitors.finish()
         return ""
 
-    async def _compare_deliveries(self) -> str:
+    async def _compare_deliveries(self, has_guests: Callable[[], bool]) -> str:
         self._announce("checking delivered messages")
         owners = self.workload.owners.items()
         readers = {int(chat): self.service.client_of(owner.lane, owner.user_id) for chat, owner in owners}
-        return await self.subscribers.compare(readers)
+        return await self.subscribers.compare(readers, has_guests)
 
     async def _read_markers(self, members: Iterable[int]) -> str:
         try:

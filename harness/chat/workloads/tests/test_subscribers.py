@@ -3,12 +3,13 @@
 import re
 from contextlib import suppress
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 import trio
 
 from harness.chat.workloads.revoked_subscribers import SessionSubscriber
-from harness.chat.workloads.subscribers import Subscriber, delivery_error, missing_delivery
+from harness.chat.workloads.subscribers import Subscriber, Subscribers, delivery_error, missing_delivery
 from harness.simulation.core.seed_search import seeds_from
 from impl.api.tests.subscription_server import subscription_server
 from impl.chat.commands import (
@@ -22,7 +23,9 @@ from impl.chat.commands import (
     MakePrivate,
     Manage,
     Message,
+    Messages,
     ReadMessages,
+    Rejected,
     Send,
     SetPassword,
 )
@@ -32,6 +35,7 @@ from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.chat.subscriptions.subscriber import Ended
 from impl.client.client import Client
 from impl.client.credentials import session_of
+from impl.client.errors import RequestRejected
 from impl.http.header_formats import token_of
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import OFTEN, chatting, readable
@@ -84,6 +88,38 @@ def test_a_text_may_be_deleted_after_its_delivery_but_not_before(kind, text, era
     whole, deleted = (Message(3, 12, kind, 1, "t1", one) for one in (text, erased))
     assert not delivery_error([Event(9, LOG[1]), Event(9, whole)], 2, {9: [*LOG[:2], deleted]})
     assert "does not match the log" in delivery_error([Event(9, LOG[1]), Event(9, deleted)], 2, {9: [*LOG[:2], whole]})
+
+
+def test_the_label_of_a_bot_is_erased_with_its_text():
+    delivered = [Event(9, LOG[1]), Event(9, Message(3, 12, "text", 1, "t1", "alert", bot="monitor"))]
+    assert not delivery_error(delivered, 2, {9: [*LOG[:2], Message(3, 12, "text", 1, "t1", "", bot="webhook")]})
+    assert delivery_error(delivered, 2, {9: [*LOG[:2], Message(3, 12, "text", 1, "t1", "")]})
+
+
+class GrowingChat:
+    """The client of user 2. Chat 9 gains a message after each read, and chat 8 is deleted just after it is listed."""
+
+    user_id = 2
+    length = 2
+
+    async def chats(self):
+        return SimpleNamespace(items=[SimpleNamespace(chat_id=8), SimpleNamespace(chat_id=9)])
+
+    async def read(self, chat_id, **_):
+        if chat_id == 8:
+            raise RequestRejected(Rejected("unknown-chat", 0), attempts=1, node=1)
+        self.length += 1
+        return Messages(tuple(LOG[: self.length]), self.length)
+
+
+@pytest.mark.parametrize(("seqs", "wrong"), [([2, 3, 4], ""), ([2, 4], "lost"), ([2, 3, 4, 5], "does not match")])
+async def test_guests_may_write_and_delete_while_deliveries_are_compared(seqs, wrong):
+    received = [Event(8, Message(1, 5, "create", 2, "t", "gone")), *(Event(9, LOG[seq - 1]) for seq in seqs)]
+    subscribers = Subscribers([Subscriber(GrowingChat(), Random(0), [], received=received)])
+
+    assert not await subscribers.compare({}, has_guests=lambda: True)
+    assert wrong in subscribers.violation if wrong else not subscribers.violation
+    assert subscribers.unread_chats == {8}
 
 
 def test_a_subscriber_must_catch_up():
