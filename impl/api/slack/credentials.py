@@ -52,7 +52,9 @@ _LINE_START: Final = re.compile(r"^[ \t>*-]*\Z", re.MULTILINE)
 _MAX_MARGIN_CHARACTERS: Final = 40
 _ASSIGNMENT: Final = re.compile(r"[\w.-]++=")
 _NEXT_ASSIGNMENT: Final = re.compile(r"[\s&;,][\w.-]++=")
-_WORDS: Final = re.compile(r"[^\W\d]++(?:[ '][^\W\d]++)*+[.,:;!?)]*+|[A-Z][A-Z0-9]*+_[A-Z0-9_]++")
+_WORDS: Final = re.compile(r"[^\W\d]++(?:[ '][^\W\d]++)*+[.,:;!?)]*+")
+_SENTENCE: Final = re.compile(r"[a-z]++ [a-z]++ \S")
+_VARIABLE: Final = re.compile(r"[A-Z][A-Z0-9]*+_[A-Z0-9_]++")
 
 
 def is_credential(key: str) -> bool:
@@ -65,9 +67,14 @@ def names_credential(text: str) -> bool:
     return any(map(_folded(text).__contains__, _KEY_ENDINGS))
 
 
-def resembles_secret(text: str) -> bool:
-    """Return whether a text is neither ordinary words nor a variable's name: ``hunter2``, but not ``expired``."""
-    return len(text) >= MIN_SECRET_CHARACTERS and not _WORDS.fullmatch(text)
+def resembles_secret(text: str, name: str) -> bool:
+    """Return whether a text is the value of the name before it, in a place that also has words and lists of names.
+
+    ``hunter2`` is one after any name. ``expired`` is one only after a name that is no word, such as ``DB_PASSWORD``.
+    """
+    if len(text) < MIN_SECRET_CHARACTERS or _VARIABLE.fullmatch(text):
+        return False
+    return _is_identifier(name) or not _WORDS.fullmatch(text)
 
 
 def redacted(text: str) -> str:
@@ -112,10 +119,15 @@ def _value_of(name: re.Match[str]) -> re.Match[str] | None:
 
     # The value of a header may have spaces. The header is a line, or the quoted argument of a command.
     if _LINE_START.search(text, max(name.start() - _MAX_MARGIN_CHARACTERS, 0), name.start()):
-        return _REST_OF_LINE.match(text, link.end())
+        is_word = not _is_identifier(name[0]) and name[0].lower() != "passphrase"
+        return None if is_word and _SENTENCE.match(text, link.end()) else _REST_OF_LINE.match(text, link.end())
     if text.endswith(('"', "'"), 0, name.start()):
         return _REST_OF_QUOTE.match(text, link.end())
-    return value if resembles_secret(value[0]) else None
+    return value if resembles_secret(value[0], name[0]) else None
+
+
+def _is_identifier(name: str) -> bool:
+    return " " not in name and (not name.isalpha() or not name[1:].islower())
 
 
 def _folded(text: str) -> str:

@@ -44,7 +44,7 @@ _LISTS_OF_PAIRS: Final = frozenset({"header", "env", "environment", "variable", 
 _LISTS_OF_NAMES: Final = frozenset({"tag", "label", "scope", "name", "key", "column", "added", "modified", "removed"})
 """The last words of keys, in the singular, whose lists alternate between names and values, or have only names."""
 
-_WORD: Final = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])|[0-9]+")
+_WORD: Final = re.compile(r"[A-Z]?[a-z]+?(?=(?:name|value)s?(?![a-z])|[^a-z]|$)|[A-Z]+(?![a-z])|[0-9]+")
 
 
 class _Key(NamedTuple):
@@ -125,7 +125,7 @@ def _labeled_keys(fields: dict[str, Any], *, is_labeled: bool = False) -> set[st
         role, stem = _parsed(label)
         stem = stem if stem in value_stems else ()
         stems.add(stem)
-        is_phrase = isinstance(fields[label], str) and " " in fields[label]
+        is_phrase = role == "name" and isinstance(fields[label], str) and " " in fields[label]
         if role in _NAMES and not is_phrase:
             strict_stems.add(stem)
 
@@ -199,7 +199,9 @@ def _labels_next(items: list[Any], at: int, role: str, *, is_row: bool) -> bool:
         return True
     if role in _LISTS_OF_PAIRS and at % 2 == 0 and len(items) % 2 == 0:
         return not (isinstance(following, str) and following.isupper() and _is_name(following))
-    return role not in _LISTS_OF_NAMES and isinstance(following, str) and credentials.resembles_secret(following)
+    if role in _LISTS_OF_NAMES or not isinstance(following, str):
+        return False
+    return credentials.resembles_secret(following, items[at])
 
 
 def _string_without_secrets(text: str) -> str:

@@ -20,6 +20,7 @@ OBJECTS = [
     {"name1": "region", "value1": "kept", "name2": "TOKEN", "value2": "HIDDEN"},
     {"header_name": "Cookie", "header_value": "HIDDEN", "name": "region", "value": "kept"},
     {"columns": ["user", "password"], "rows": [["kept", "HIDDEN"], ["kept", "HIDDEN"]]},
+    {"fieldname": "password", "fieldvalue": "HIDDEN", "label": "API token", "answer": "HIDDEN"},
     {"names": ["TOKEN", "region"], "values": ["HIDDEN", "kept"]},
     {"facts": [{"name": "API key", "value": "HIDDEN"}, {"name": "Host", "value": "kept"}]},
     {"fields": [{"key": "password", "value": "HIDDEN"}, {"key": "Host", "value": "kept"}]},
@@ -28,7 +29,7 @@ OBJECTS = [
 LISTS = [
     [["X-Api-Key", "HIDDEN"], ["Accept", "kept"], ["Cookie", ["HIDDEN"]]],
     {"rawHeaders": ["Host", "kept", "Authorization", "HIDDEN", "Accept", "kept"]},
-    ["DB_PASSWORD", "HIDDEN-1"],
+    {"a": ["DB_PASSWORD", "HIDDEN"], "b": ["password", "HIDDEN-1"]},
     ["deploy", "--token", "HIDDEN", "kept", "--ask-password", "--kept"],
     ["API_KEY=HIDDEN", "PASSPHRASE=HIDDEN HIDDEN", "HOST=kept"],
 ]
@@ -38,7 +39,7 @@ STRINGS = [
     "https://ci.test/?api_key=HIDDEN&job=kept",
     "Host: kept\nCookie: a=HIDDEN; b=HIDDEN\nAPI key: HIDDEN\nkept",
     "curl -H 'X-Auth-Token: HIDDEN' --password HIDDEN kept",
-    "kept with password: HIDDEN-1 kept",
+    "kept with password: HIDDEN-1 kept, DB_PASSWORD: HIDDEN",
     "{'name': 'TOKEN', 'value': 'HIDDEN', 'secret': 'HIDDEN', 'scope': 'kept'}",
     "- name: DB_PASSWORD\n  value: HIDDEN\n- name: HOST\n  value: kept",
     "private_key: -----BEGIN KEY-----\nHIDDEN\n-----END KEY-----\nkept",
@@ -53,6 +54,7 @@ INNOCENT = [
     {"metric": "expired_token", "value": "kept"},
     {"title": "Ann has changed her own password", "value": "kept"},
     {"changed": ["password", "kept"], "tags": ["secret", "kept-2"], "missing": ["TOKEN", "S3_BUCKET", "kept"]},
+    "Password: must be kept long",
     "Invalid token: kept, and the password kept; if token == kept",
 ]
 OTHER_BODIES = [
