@@ -403,7 +403,7 @@ class RetryingClient:
             failures.add(target, attempt, is_cut_short=left_s < timer.attempt_timeout_s)
             if attempt.timed_out and left_s > ATTEMPT_MIN_S:
                 nodes.record_timeout(target, self._scheduler.now())
-                timer.record_timeout()
+                timer.record_timeout(was_connecting=attempt.was_connecting)
 
             urls = [only] if only else nodes.urls
             is_invalid = attempt.outcome is AttemptOutcome.INVALID or failures.need_https(urls)

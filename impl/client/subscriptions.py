@@ -91,7 +91,7 @@ async def open_stream(
             raise RequestRejected(attempt.value, attempts=attempts, node=0, detail=attempt.detail)
         failures.add(url, attempt, is_cut_short=timer.deadline - timer.now() < timer.attempt_timeout_s)
         if attempt.timed_out:
-            timer.record_timeout()
+            timer.record_timeout(was_connecting=attempt.was_connecting)
         if attempt.outcome is AttemptOutcome.INVALID or failures.need_https(source.urls):
             raise RequestInvalid(attempt.status, attempt.problem or {}, attempts=attempts, node=0)
         if not await source.pause(attempts, timer.deadline):

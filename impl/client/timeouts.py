@@ -8,6 +8,10 @@ therefore multiplied by one factor, which is 1 on a fast link. A working cluster
 Once more attempts of a call have timed out, the link is the likelier cause, and each timeout doubles the factor. A long
 transfer raises it too, because other requests queue behind its packets. Later calls begin with the factor that has
 worked, until a prompt response lowers it.
+
+*Stalls.* A node that stalls and then responds looks like a slow link too, but it usually accepts connections at once.
+So unless connecting was slow, one response to a small request raises the factor only a little. And until a later call
+has confirmed the factor, it prolongs a call only while the client keeps receiving something.
 """
 
 from __future__ import annotations
@@ -28,6 +32,9 @@ only after a second."""
 
 MAX_SLOWNESS = 32.0
 """It gives an attempt about the minute that a node allows for a chunk."""
+
+MAX_UNPROVEN_GROWTH = 1.5
+"""How much a late response raises the slowness if it may have come from a stalled node."""
 
 MAX_SILENCE_S = MAX_SLOWNESS * ATTEMPT_TIMEOUT_S
 
@@ -56,6 +63,8 @@ class Timeouts:
         self.attempt_s = attempt_s
         self.connect_s = connect_s
         self.slowness: dict[_Route, float] = {}  # empty until the link has been slow
+        self.explained_until_s: dict[str | None, float] = {}
+        """Until when a slow link explains that nothing arrives, by the URL of its route. Infinite for a long link."""
         self.prompt_body_bytes = 0.0
         """The largest body that should need no more than half an attempt, at the rate of the last one."""
 
@@ -63,7 +72,9 @@ class Timeouts:
         """Return how long any call may now go without progress."""
         if self.call_s is not None:
             return self.call_s
-        return CALL_TIMEOUT_S * max(self.slowness.copy().values(), default=1.0)  # other threads may add to it
+        slowness = max(self.slowness.copy().values(), default=1.0)  # other threads may add to it
+        explained_s = self.explained_until_s.get(None, 0.0) - self.now()
+        return max(min(CALL_TIMEOUT_S * slowness, explained_s), CALL_TIMEOUT_S)
 
 
 class CallTimer:
@@ -83,7 +94,10 @@ class CallTimer:
         self._link: _Route = (only, False)
         self._route = self._link  # of the latest attempt
         self._body_bytes = 0
-        self._slowness = 1.0
+        self._slowness = 1.0  # of the latest attempt
+        self._min_slowness = 1.0  # after this call's own timeouts
+        self._initial_slowness = timeouts.slowness.get(self._link, 1.0)
+        self._has_connected_slowly = False
         self.work_s = 0.0
         """What each attempt gets beyond its usual timeout; see ``Request.work_s``."""
         self._silent_nodes_left = 0 if only else nodes // 2
@@ -97,7 +111,9 @@ class CallTimer:
     def deadline(self) -> float:
         """When the call ends unless it makes progress. It moves on if the link turns out to be slow."""
         if self._timeouts.slowness and self._deadline < self.limit:
-            self._deadline = max(self._deadline, self.began_s + CALL_TIMEOUT_S * self._learned())
+            prolonged = self.began_s + CALL_TIMEOUT_S * self._learned()
+            explained_until_s = self._timeouts.explained_until_s.get(self._only, 0.0)
+            self._deadline = max(self._deadline, min(prolonged, explained_until_s))
         return self._deadline
 
     def _learned(self) -> float:
@@ -116,19 +132,24 @@ class CallTimer:
         has_large_body = body_bytes >= LARGE_BODY_BYTES
         self._route = (self._only, has_large_body)
         self._body_bytes = body_bytes
-        self._slowness = max(self._slowness, self._learned())
+        learned = self._learned()
+        if learned > 1 and self.limit == math.inf:  # a silent minority must leave time for the other nodes
+            learned = min(learned, (self.deadline - self.now()) / ATTEMPT_TIMEOUT_S - self._silent_nodes_left)
+        self._slowness = max(self._min_slowness, learned)
 
         given_s = self._timeouts.connect_s
         connect_s = CONNECT_TIMEOUT_S * self._slowness if given_s is None else given_s
         may_leave_slowly = has_large_body and body_bytes > self._timeouts.prompt_body_bytes
         return AttemptTimer(self, connect_s, may_be_slow=may_leave_slowly or self._slowness > 1)
 
-    def record_timeout(self) -> None:
+    def record_timeout(self, *, was_connecting: bool = False) -> None:
         self._timeouts.prompt_body_bytes = 0
+        self._has_connected_slowly |= was_connecting
         if self._silent_nodes_left:
             self._silent_nodes_left -= 1
         else:
             self._slowness = min(2 * self._slowness, MAX_SLOWNESS)
+            self._min_slowness = self._slowness
 
     def record_reply(self, taken_s: float) -> None:
         """Keep the slowness that has worked for later calls, as far as the time of the attempt justifies it."""
@@ -138,14 +159,27 @@ class CallTimer:
             return
 
         justified = max(2 * taken_s / CONNECT_TIMEOUT_S, 1.0)  # an attempt takes at least a round trip
+        worked = self._slowness
+        if not self._has_connected_slowly and self._route == self._link:
+            worked = min(worked, MAX_UNPROVEN_GROWTH * self._initial_slowness)
+        kept = min(max(worked, self._learned()), justified)
+
+        is_link_long = min(self._initial_slowness, kept) > MAX_UNPROVEN_GROWTH  # slow before this call, and still slow
+        self._timeouts.explained_until_s[self._only] = math.inf if is_link_long else self.now() + CALL_TIMEOUT_S
+
         slowness = self._timeouts.slowness
-        slowness[self._route] = min(max(self._slowness, self._learned()), justified)
+        slowness[self._route] = kept
         slowness[self._link] = min(slowness.get(self._link, 1.0), justified)
 
     def record_queueing(self, delay_s: float) -> None:
         """Let all calls allow for a delay that a transfer may cause."""
+        factor = delay_s / ATTEMPT_TIMEOUT_S
         slowness = self._timeouts.slowness
-        slowness[self._link] = max(slowness.get(self._link, 1.0), delay_s / ATTEMPT_TIMEOUT_S)
+        slowness[self._link] = max(slowness.get(self._link, 1.0), factor)
+
+        explained_until_s = self._timeouts.explained_until_s
+        until_s = self.now() + CALL_TIMEOUT_S * factor
+        explained_until_s[self._only] = max(explained_until_s.get(self._only, 0.0), until_s)
 
 
 class AttemptTimer:

@@ -4,6 +4,7 @@ import json
 import socket
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from queue import SimpleQueue
 from random import Random
 
@@ -31,6 +32,8 @@ class Link(httpx2.AsyncBaseTransport):
         self.piece_bytes = piece_bytes
         self.silent = silent
         self.upload_s = upload_s
+        self.stalled_until_s = 0  # the nodes accept connections meanwhile
+        self.proxy_delay_s = 0  # of each response, but not of connecting
         self.attempts_s = []  # the duration of each, up to its headers
 
     def client(self, hosts="abc", **options):
@@ -44,7 +47,8 @@ class Link(httpx2.AsyncBaseTransport):
             if connecting.cancelled_caught:
                 raise httpx2.ConnectTimeout("")
             await trio.sleep(self.upload_s if len(request.content) == CHUNK_BYTES else 0)
-            await trio.sleep(1e6 if request.url.host in self.silent else self.round_trip_s)
+            await trio.sleep_until(self.stalled_until_s)
+            await trio.sleep(1e6 if request.url.host in self.silent else self.round_trip_s + self.proxy_delay_s)
         finally:
             self.attempts_s.append(round(trio.current_time() - began_s, 3))
 
@@ -146,6 +150,99 @@ async def test_silent_or_trickling_nodes_do_not_prolong_calls(fault, autojump_cl
     for _ in range(2):
         with pytest.raises(NotDone), trio.fail_after(CALL_TIMEOUT_S + 0.1):
             await client.read(1)
+
+
+async def stall(link, client, call=CALLS["read"]):
+    link.stalled_until_s = trio.current_time() + 7.9
+    await call(client)
+
+
+async def stall_twice(link, client):
+    await stall(link, client)
+    await stall(link, client)
+
+
+async def connect_slowly(link, client):
+    """An outage or a stalled TLS handshake looks like a long link."""
+    link.round_trip_s = 1.5
+    await client.read(1)
+    link.round_trip_s = 0.001
+
+
+async def transfer(link, client, pauses_s):
+    link.pauses_s = pauses_s
+    await client.read(1)
+    link.pauses_s = ()
+
+
+def put_chunk(client):
+    return client.execute(PutChunk(7, 1, 1, 0, bytes(CHUNK_BYTES)))
+
+
+DELAYS = {
+    "stall": stall,
+    "two stalls": stall_twice,
+    "stall while connecting": connect_slowly,
+    "stalled chunk": partial(stall, call=put_chunk),
+    "stalled sends": partial(stall, call=send_concurrently),
+    "stalled subscription": partial(stall, call=subscribe),
+    "stall within a response": partial(transfer, pauses_s=[1.9]),
+    "long transfer": partial(transfer, pauses_s=[1] * 30),
+}
+
+
+@pytest.mark.parametrize("hosts", ["a", "abc"])
+@pytest.mark.parametrize("delay", DELAYS)
+async def test_past_delay_does_not_prolong_a_call_to_silent_nodes(delay, hosts, autojump_clock):
+    for call in (CALLS["read"], put_chunk):
+        link = Link()
+        client = link.client(hosts)
+        await DELAYS[delay](link, client)
+
+        link.silent = hosts
+        with pytest.raises((NotDone, OutcomeUnknown)), trio.fail_after(CALL_TIMEOUT_S + 0.1):
+            await call(client)
+
+
+@pytest.mark.parametrize("delay", DELAYS)
+@pytest.mark.parametrize("working", "abcde")
+async def test_past_delay_leaves_time_to_pass_a_silent_minority(delay, working, autojump_clock):
+    link = Link()
+    client = link.client("abcde")
+    await DELAYS[delay](link, client)
+
+    link.silent = (2 * "abcde").partition(working)[2][:2]
+    with trio.fail_after(CALL_TIMEOUT_S):
+        await client.read(1)
+
+
+async def test_one_stall_hardly_delays_the_next_attempt(autojump_clock):
+    link = Link()
+    client = link.client("a")
+    await stall(link, client, send_concurrently)
+
+    link.attempts_s.clear()
+    await stall(link, client)
+    assert link.attempts_s[0] <= 1.5 * ATTEMPT_TIMEOUT_S
+
+
+async def test_slow_link_behind_a_local_proxy_is_learned_in_a_few_calls(autojump_clock):
+    link = Link()
+    link.proxy_delay_s = 3.5
+    client = link.client()
+    for _ in range(3):
+        link.attempts_s.clear()
+        await client.read(1)
+    assert len(link.attempts_s) == 1
+
+
+async def test_long_link_prolongs_a_call_that_meets_a_silent_node(autojump_clock):
+    link = Link(1.5)
+    client = link.client()
+    for silent in ("", "", "a", "b", "c"):
+        link.silent = silent
+        await client.read(1)
+    assert max(link.attempts_s) + 2 * link.round_trip_s > CALL_TIMEOUT_S
 
 
 async def test_given_deadline_ends_a_response_that_keeps_arriving(autojump_clock):
