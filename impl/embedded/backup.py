@@ -101,7 +101,8 @@ def recover(
 ) -> Recovered:
     """Write a backup from the best copies in the directories of stopped nodes, which may be damaged. Blocks.
 
-    The result's ``losses`` say what may be lost. Raises like ``backup_directory``, but accepts a partial copy.
+    The result's ``losses`` say what may be lost, apart from what the nodes wrote after a directory was copied. Raises
+    like ``backup_directory``, but accepts a partial copy.
     """
     check_machine(machine)
     if isinstance(data_dirs, str | os.PathLike) or not data_dirs:

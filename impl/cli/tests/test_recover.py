@@ -16,7 +16,7 @@ from impl.cli.backup import save
 from impl.cli.doctor.inspection import examine
 from impl.cli.doctor.report import format_report
 from impl.cli.init import format_node
-from impl.cli.recover import NOTHING_LOST, recover
+from impl.cli.recover import FIRST_COPY, LATER_WRITES, NOTHING_LOST, recover
 from impl.cli.tests.stopped_nodes import MEMBERS, config, dated, entry, stopped_follower, users_in
 from impl.node.backups.offline_backup import PartialCopy
 from impl.node.backups.restore import CannotRestore, check_backup
@@ -115,6 +115,32 @@ def test_recovery_promises_no_loss_only_if_the_absent_voters_are_a_minority(tmp_
     first, *others = [member(tmp_path, node_id) for node_id in range(1, survivors + 1)]
     recover([first], tmp_path / "saved", [other.data_dir for other in others])
     assert (NOTHING_LOST in capfd.readouterr().out) == (survivors == 2)
+
+
+@pytest.mark.parametrize(
+    ("stored", "applied", "second"),
+    [
+        pytest.param((5, 5, 5), 2, 5, id="stopped together"),
+        pytest.param((5, 4, 3), 2, 4, id="a majority may have gone on without the last entry"),
+        pytest.param((5, 3), 2, 3, id="so may the absent voter"),
+        pytest.param((5, 3, 3), 5, 5, id="the last entry is committed"),
+    ],
+)
+def test_recovery_says_up_to_which_time_copies_lose_nothing(tmp_path, capfd, stored, applied, second):
+    first = member(tmp_path, stored=stored[0], applied=applied)
+    others = [member(tmp_path, node_id, stored=count) for node_id, count in enumerate(stored[1:], 2)]
+    recover([first], tmp_path / "saved", [other.data_dir for other in others])
+
+    printed = capfd.readouterr().out
+    assert f"{NOTHING_LOST} 2025-01-01 00:00:{second:02} UTC.\n{LATER_WRITES}" in printed
+    assert f"the writes up to {dated(5)}" in printed
+
+
+def test_recovery_without_a_known_time_promises_nothing_after_the_first_copy(tmp_path, capfd):
+    nodes = [member(tmp_path, node_id, stored=stored, applied=0) for node_id, stored in ((1, 5), (2, 0))]
+    write(nodes[1], [Entry(1, 3, b"")])
+    recover(nodes, tmp_path / "saved")
+    assert f"{NOTHING_LOST} {FIRST_COPY}." in capfd.readouterr().out
 
 
 def test_existing_file_restores_further_nodes_unless_they_hold_more(tmp_path):

@@ -52,7 +52,8 @@ class Recovered(NamedTuple):
     term: int
     last_index: int
     losses: tuple[str, ...]
-    """A sentence for each way in which acknowledged writes may be missing or changed. Empty if none is."""
+    """A sentence for each way in which acknowledged writes may be missing or changed. Empty if none is up to the
+    moment when the first directory was stopped or copied. A volume snapshot cannot show that later writes are lost."""
 
 
 @contextmanager
@@ -158,7 +159,7 @@ def _losses(copy: Copy, newest: Inventory, inventories: Sequence[Inventory]) -> 
         yield known_loss(last_kept, newest)
     elif copy.end.log_index < committed_index:
         yield f"The writes after {last_kept} are lost: a peer had committed {describe_entry(committed_index, None)}."
-    elif unaccounted := _unaccounted_majority(inventories):
+    elif unaccounted := _unaccounted_majority(inventories, inventories):
         names = ", ".join(f"node {node_id}" for node_id in unaccounted)
         yield (
             f"Any writes after {last_kept} are lost. There may have been some, because the end of the "
@@ -176,6 +177,33 @@ def _losses(copy: Copy, newest: Inventory, inventories: Sequence[Inventory]) -> 
             yield f"The log in {inventory.integrity.unrepaired} was damaged, and {inventory.integrity.unrepaired_loss}."
 
 
+def complete_until_ms(inventories: Sequence[Inventory], recovered: Recovered) -> int | None:
+    """Return a Unix time up to which a recovery without losses holds every acknowledged write, if one is known.
+
+    The directories may be copies from different moments. The time of the last entry will not do: a deposed leader may
+    have proposed it after its successor had acknowledged writes that no copy holds.
+    """
+    assert not recovered.losses
+    end = Position(recovered.term, recovered.last_index)
+    best = next(copy for copy in all_copies(inventories) if copy.end == end)
+    time_of = inventories[0].time_of
+
+    # An applied entry is committed, so it follows all that was acknowledged when it was proposed.
+    states = [state for inventory in inventories for state in inventory.states if not best.excludes(state.position)]
+    applied = max(states, key=lambda state: state.position)
+    until_ms = time_of(Copy(applied, [])) or 0
+
+    # A directory was copied after its own last write. Those copied since some time must meet every majority.
+    last_writes_ms = [time_of(inventory.copies()[0]) or 0 for inventory in inventories]
+    for time_ms in last_writes_ms:
+        later = [one for one, last_ms in zip(inventories, last_writes_ms, strict=True) if last_ms >= time_ms]
+        if not _unaccounted_majority(later, inventories):
+            until_ms = max(until_ms, time_ms)
+
+    # A database's time has no checksum.
+    return min(until_ms, time_of(best) or 0) or None
+
+
 def _is_contradicted(inventory: Inventory, witnesses: Sequence[Inventory]) -> bool:
     """Return whether a directory may have been formatted again or rolled back."""
     own = inventory.own_pin
@@ -188,14 +216,14 @@ def _is_contradicted(inventory: Inventory, witnesses: Sequence[Inventory]) -> bo
     return not inventory.end.index
 
 
-def _unaccounted_majority(inventories: Sequence[Inventory]) -> list[NodeId]:
-    """Return the voters whose last entries are unknown, if they are enough to have committed more."""
+def _unaccounted_majority(current: Sequence[Inventory], inventories: Sequence[Inventory]) -> list[NodeId]:
+    """Return the voters whose last entries none of ``current`` shows, if they are enough to have committed more."""
     configuration = _latest_end(inventories).configuration
     if not configuration.voters:
         return sorted({inventory.identity.node_id for inventory in inventories})
 
     unaccounted = set(all_voters(configuration))
-    for inventory in inventories:
+    for inventory in current:
         member = configuration.member(inventory.identity.node_id)
         if member is None or inventory.may_lack_end or _is_contradicted(inventory, inventories):
             continue
