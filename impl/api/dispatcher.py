@@ -46,6 +46,7 @@ from impl.http.parser import Head, Malformed
 from impl.http.problems import Problem
 from impl.http.redaction import redacted_target
 from impl.http.responses import CompleteResponse, encoded, header_lines
+from impl.node.service import detached
 from impl.runtime.byte_limit import STEP_BYTES
 from impl.runtime.event_loop import next_turn
 from impl.ui.web import static_files
@@ -228,7 +229,7 @@ class RequestDispatcher(Application):
         units = costs.body_cost(content)
         refusal = overload(self._service, units)
         if refusal is not None:
-            raise refusal
+            raise detached(refusal)
         return units
 
     def _without_operation(self, head: Head, path: str, verdict: cross_site.Verdict) -> CompleteResponse | Response:
@@ -275,8 +276,8 @@ class RequestDispatcher(Application):
             if has_started:  # the server aborts a response that is left unfinished
                 error_mapping.unexpected(request_id, scope["method"], path)
                 return
-            problem = _problem_of(error, request_id, scope["method"], path)
-            await Response(problem.kind.status, _headers_of(problem), problem.body())(scope, receive, send_with_headers)
+            refusal = _asgi_response(_problem_of(error, request_id, scope["method"], path))
+            await refusal(scope, receive, send_with_headers)
 
 
 def _in_origin_form(path: str, head: Head) -> tuple[str, HeaderSummary]:
@@ -351,8 +352,12 @@ def _headers_of(problem: Problem) -> dict[str, str]:
     return {"Content-Type": PROBLEM_MEDIA_TYPE, **problem.headers}
 
 
+def _asgi_response(problem: Problem) -> Response:
+    return Response(problem.kind.status, _headers_of(problem), problem.body())
+
+
 def _problem_response(problem: Problem) -> CompleteResponse | Response:
     headers = _headers_of(problem)
     if "Connection" in headers or "Upgrade" in headers:  # the server has to act on these
-        return Response(problem.kind.status, headers, problem.body())
+        return _asgi_response(problem)
     return CompleteResponse(problem.kind.status, header_lines(encoded(headers.items())) + CACHING_LINES, problem.body())

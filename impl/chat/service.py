@@ -11,7 +11,7 @@ import trio
 
 from impl.chat.commands import Command, FoundMessages, Reply, Write, in_session
 from impl.node import reasons
-from impl.node.service import Consistency, Leadership, NodeStatus, NotDone, OutcomeUnknown
+from impl.node.service import Consistency, Leadership, NodeStatus, NotDone, OutcomeUnknown, detached
 
 if TYPE_CHECKING:
     from impl.chat.search_index import SearchQuery  # clients have no use for a database
@@ -106,7 +106,7 @@ async def execute_each(service: ChatService, sends: Sequence[Write], *, timeout_
             try:
                 outcomes[position] = await service.execute(sends[position], timeout_s=remaining_s)
             except (NotDone, OutcomeUnknown) as error:
-                outcomes[position] = error
+                outcomes[position] = detached(error)
 
     by_chat: dict[int, list[int]] = {}
     for position, send in enumerate(sends):

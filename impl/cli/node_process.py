@@ -60,7 +60,8 @@ HAND_OVER_ELECTION_TIMEOUTS = 7
 
 GARBAGE_THRESHOLDS = (50_000, 50, 100)
 """Arguments for ``gc.set_threshold``. Requests create almost no cycles, yet at the default of 700 objects a busy node
-spends a tenth of its time collecting, with pauses of several ms. 50,000 objects take a few MB."""
+spends a tenth of its time collecting, with pauses of several ms. 50,000 objects take a few MB, as long as no cycle
+holds a buffer (``impl.node.service.detached``)."""
 
 SWITCH_INTERVAL_S = 0.0005
 """How long a thread may keep the GIL while another waits for it. A request releases the GIL dozens of times, in system

@@ -14,6 +14,7 @@ parsed once and cached.
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from functools import lru_cache
 from typing import Any
 
@@ -322,7 +323,8 @@ class ChunkedBody(Body):
         super().__init__(0)
         self.is_complete = False
         self._line = b""  # the beginning of a line between chunks
-        self._read_line = self._size  # the method that reads this line
+        # The method that reads this line. A bound one would be a reference cycle, which keeps the buffer in memory.
+        self._read_line: Callable[[ChunkedBody, bytes], None] = ChunkedBody._size
 
     def add(self, data: bytes) -> bytes:
         self.seen_bytes += len(data)
@@ -344,7 +346,7 @@ class ChunkedBody(Body):
                     if len(self._line) >= LINE_MAX_BYTES:
                         raise Malformed
                     break
-                self._read_line(data[at:end])
+                self._read_line(self, data[at:end])
                 at = end + 2
         return data[at:] if self.is_complete else b""
 
@@ -353,12 +355,12 @@ class ChunkedBody(Body):
         if found is None or not is_text(line, 0):
             raise Malformed
         self._left = int(found[1], 16)
-        self._read_line = self._end_of_chunk if self._left else self._trailer
+        self._read_line = ChunkedBody._end_of_chunk if self._left else ChunkedBody._trailer
 
     def _end_of_chunk(self, line: bytes) -> None:
         if line:
             raise Malformed
-        self._read_line = self._size
+        self._read_line = ChunkedBody._size
 
     def _trailer(self, line: bytes) -> None:
         """Discard a trailer field, as RFC 9110, section 6.5.1, allows."""

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
-from typing import Literal, NamedTuple, Protocol, TypeAlias
+from copy import copy
+from typing import Literal, NamedTuple, Protocol, TypeAlias, TypeVar
 
 import msgspec
 
@@ -48,6 +49,19 @@ class OutcomeUnknown(Exception):
     def __init__(self, detail: str) -> None:
         super().__init__(detail)
         self.detail = detail
+
+
+Failure = TypeVar("Failure", bound=Exception)
+
+
+def detached(failure: Failure) -> Failure:
+    """Return a copy of a request's failure without its traceback and context.
+
+    A raised exception refers to the frames that it has passed. If one of them keeps it in a variable, that cycle holds
+    the request's body in memory until the garbage collector runs. So keep a copy of a caught failure, and raise a copy
+    of a kept one.
+    """
+    return copy(failure)
 
 
 ComparisonResult: TypeAlias = Literal["confirmed", "diverged", "disputed", "alone", "unconfirmed"]

@@ -197,7 +197,10 @@ class Waiter(Generic[T]):
                 task._abort_func = self._abort
                 task.custom_sleep_data = _WAIT
                 if (cancellation := (yield _WAIT)) is not None:  # trio has resumed the task
-                    cancellation.unwrap()
+                    try:
+                        cancellation.unwrap()
+                    finally:
+                        del cancellation  # or a cycle through the traceback keeps the task's frames in memory
             else:
                 self.task = trio.lowlevel.current_task()
                 yield from _wait_for_trio(self._abort).__await__()

@@ -147,7 +147,7 @@ class EndpointGroup(msgspec.Struct):
         ``admit`` returns the ``Turn`` of each attempt. Raises ``error_mapping.ApiError``.
         """
         execute = self._service.execute if is_write(command) else partial(read_locally, self._service)
-        unknown: OutcomeUnknown | None = None  # a later failure must not hide that this attempt may have taken effect
+        unknown: str | None = None  # a later failure must not hide that an attempt may have taken effect
         while True:
             try:
                 async with admit():
@@ -155,15 +155,17 @@ class EndpointGroup(msgspec.Struct):
                 break
             except (Problem, NotDone, OutcomeUnknown) as error:
                 if isinstance(error, OutcomeUnknown):
-                    unknown = error
+                    unknown = error.detail
                 pause_s = _retry_pause_s(error)
                 if pause_s is None or not retries or self._turn.has_ended():
-                    raise unknown or error from None
+                    if unknown is not None:
+                        raise OutcomeUnknown(unknown) from None
+                    raise
             retries -= 1
             await trio.sleep(pause_s)
 
         if unknown is not None and masks_stored_response(reply):
-            raise unknown
+            raise OutcomeUnknown(unknown)
         return expect(command, reply, expected)
 
     async def _finish(self, command: Command, reply: Reply) -> Reply:

@@ -40,7 +40,7 @@ from impl.http import header_formats, problems
 from impl.http.limits import BATCH_MAX_BYTES
 from impl.http.problems import Problem
 from impl.node import reasons
-from impl.node.service import Consistency, NotDone, OutcomeUnknown
+from impl.node.service import Consistency, NotDone, OutcomeUnknown, detached
 from impl.runtime.event_loop import current_time
 from impl.runtime.steps import EntryPacer
 
@@ -402,7 +402,7 @@ class ChatEndpoints(EndpointGroup):
             outcomes = await self._execute_in_slices(sends)
 
         if isinstance(outcomes[0], NotDone) and all(isinstance(outcome, NotDone) for outcome in outcomes):
-            raise outcomes[0]  # cheaper under overload than encoding each error
+            raise detached(outcomes[0])  # cheaper under overload than encoding each error
         return schemas.sent_batch(map(_outcome, sends, outcomes))
 
     async def _execute_in_slices(self, sends: Sequence[commands.Send]) -> list[Outcome]:

@@ -214,18 +214,21 @@ class FileEndpoints(EndpointGroup):
 
         if numbers.stop > ID_MAX:
             raise Problem(problems.WRONG_CHUNK, "No file has that many chunks: they are numbered from 0.")
-        async with trio.open_nursery() as nursery:
-            try:
-                with reading:
-                    number = first
-                    while data := await body.read(CHUNK_BYTES):
-                        slot = await self._admit_chunk(len(data))
-                        nursery.start_soon(put, commands.PutChunk(actor, chat, file_id, number, data), slot)
-                        number += 1
-            except Exception as error:
-                errors.append(error)
-        if errors:
-            raise errors[0]
+        try:
+            async with trio.open_nursery() as nursery:
+                try:
+                    with reading:
+                        number = first
+                        while data := await body.read(CHUNK_BYTES):
+                            slot = await self._admit_chunk(len(data))
+                            nursery.start_soon(put, commands.PutChunk(actor, chat, file_id, number, data), slot)
+                            number += 1
+                except Exception as error:
+                    errors.append(error)
+            if errors:
+                raise errors[0]
+        finally:
+            errors.clear()  # or they and this frame would refer to each other, and keep the body in memory
         return as_of
 
     async def _admit_chunk(self, size_bytes: int) -> Slot:

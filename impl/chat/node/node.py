@@ -82,7 +82,7 @@ from impl.node import reasons
 from impl.node.environment import Environment
 from impl.node.node import Network, Node, NodeStatistics
 from impl.node.requests.request_routing import RequestKind
-from impl.node.service import Consistency, NodeStatus, NotDone, OutcomeUnknown
+from impl.node.service import Consistency, NodeStatus, NotDone, OutcomeUnknown, detached
 from impl.node.state_machine import Application, Bulk
 from impl.raft.messages import NOBODY
 from impl.runtime.config import NodeConfig
@@ -344,7 +344,7 @@ class ChatNode:
         except (NotDone, OutcomeUnknown) as error:
             if isinstance(error, NotDone) and error.reason == reasons.EARLIER_RELEASE and schema == BATCH_SCHEMA:
                 return await execute_each(self, commands, timeout_s=timeout_s)
-            return [error] * len(commands)
+            return [detached(error)] * len(commands)
 
     def write_batch(self, batch: BatchEntry, deadline: float) -> Awaitable[tuple[Reply, ...]]:
         """On the leader, make one attempt to commit several writes in one log entry, and return their replies."""

@@ -20,6 +20,7 @@ from impl.http.tests.assertions import assert_only_get_has_a_body
 from impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
 from impl.http.tests.tls import client_context, encrypted
 from impl.runtime.limits import Limits
+from impl.runtime.tests.garbage import leaving_no_cycles
 from impl.transport.stream import DirectStream
 from impl.transport.tls.session import Session
 from impl.transport.tls.tests.authority import files
@@ -219,3 +220,13 @@ async def test_tls_1_2_client_completes_its_handshake_and_is_answered(tmp_path, 
         stream = trio.SSLStream(server.connect(), context, server_hostname="localhost")
         assert (await PlainClient(stream).ask(STATUS)).json["node_id"] == 2
         assert stream.version() == "TLSv1.2"
+
+
+async def test_connection_that_ends_with_a_damaged_record_leaves_no_cycle(tmp_path, autojump_clock):
+    async with serving(tmp_path) as server:
+        with leaving_no_cycles():
+            inner = server.connect()
+            assert (await PlainClient(encrypted(inner)).ask(STATUS)).status == 200
+            await inner.send_all(b"\x17\x03\x03\x00\x20" + bytes(32))
+            await trio.sleep(1)
+            assert server.counters.open_connections == 0

@@ -72,7 +72,10 @@ class Future(Waiter[T | Exception]):
         """Wait for the outcome, and return it, or raise it if it is an exception."""
         outcome = await self.outcome()
         if isinstance(outcome, Exception):
-            raise outcome
+            try:
+                raise outcome
+            finally:
+                del outcome  # its traceback refers to this frame
         return outcome
 
 

@@ -23,7 +23,7 @@ from impl.node.alarms import Alarms
 from impl.node.replication.applier import Applier
 from impl.node.replication.driver import Driver
 from impl.node.replication.futures import DeadlineExceeded, Futures, Tokens
-from impl.node.service import Consistency, NotDone
+from impl.node.service import Consistency, NotDone, detached
 from impl.raft.events import ReadReady, Reason, Refused
 from impl.runtime.event_loop import Wakeup, sleep
 
@@ -112,7 +112,7 @@ class Reads:
             self.in_doubt.notify()
             raise NotDone(reasons.READ_TIMEOUT, REFUSAL_DETAILS[reasons.READ_TIMEOUT])
         self._counters.refused += is_counted
-        raise outcome
+        raise detached(outcome)
 
     def poll_soon(self) -> None:
         """Start polling the leader for the commit index, because subscribers wait for newly stored entries."""

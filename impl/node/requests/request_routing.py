@@ -26,7 +26,7 @@ import trio
 from impl.node import reasons
 from impl.node.replication.driver import Driver
 from impl.node.replication.futures import DeadlineExceeded, Futures, LeaderChanged, Tokens
-from impl.node.service import Consistency, NotDone, OutcomeUnknown
+from impl.node.service import Consistency, NotDone, OutcomeUnknown, detached
 from impl.raft.events import Token
 from impl.raft.messages import NOBODY, NodeId
 from impl.runtime.event_loop import current_time
@@ -180,7 +180,7 @@ class RequestRouter:
         try:
             response = await call
         except (NotDone, OutcomeUnknown) as error:
-            request.outcome = error
+            request.outcome = detached(error)
             raise
         else:
             request.outcome = response
@@ -224,10 +224,10 @@ class RequestRouter:
             while True:
                 try:
                     if failed is not None:
-                        raise failed  # handled like an attempt of this loop
+                        raise detached(failed)  # handled like an attempt of this loop
                     answer = await attempt()
                 except NotDone as error:
-                    problem = error
+                    problem = detached(error)
                 except OutcomeUnknown as error:
                     if has_effect:
                         raise
@@ -249,7 +249,7 @@ class RequestRouter:
                 if final is not None:
                     if maybe_done:
                         raise OutcomeUnknown(f"an earlier attempt may have succeeded; the last: {final.detail}")
-                    raise final
+                    raise detached(final)
 
                 failed = None
                 await trio.sleep(self._limits.retry_pause_s)
@@ -329,7 +329,7 @@ class RequestRouter:
                 raise NotDone(reasons.NO_LEADER, f"node {self._node_id} has no connection to the leader, node {leader}")
             outcome = await future.outcome()
             if isinstance(outcome, Exception):
-                raise outcome
+                raise detached(outcome)
             return kind.decode_response(outcome)
         except DeadlineExceeded:
             raise OutcomeUnknown(f"the leader, node {leader}, did not respond in time") from None
@@ -419,7 +419,7 @@ class RequestRouter:
         try:
             outcome = await forwarded.kind.execute(forwarded.request, forwarded.deadline)
         except (NotDone, OutcomeUnknown, LeaderChanged) as error:
-            outcome = error
+            outcome = detached(error)
         self._respond(forwarded, outcome)
 
     def _respond(self, forwarded: ForwardedRequest, outcome: object) -> None:

@@ -24,7 +24,7 @@ from impl.node.replication.admission_control import PendingWrite
 from impl.node.replication.driver import Driver
 from impl.node.replication.futures import CLOSED, LeaderChanged, Tokens
 from impl.node.requests.request_routing import RequestKind, RequestRouter
-from impl.node.service import NotDone, OutcomeUnknown
+from impl.node.service import NotDone, OutcomeUnknown, detached
 from impl.node.state_machine import Application
 from impl.raft.events import Accepted, Refused, Token
 from impl.raft.messages import Base, Entry
@@ -95,7 +95,7 @@ class Writes:
             self._alarms.check_in_service()
             return await requests.ask(self.kind, command, deadline)
         except (NotDone, OutcomeUnknown, LeaderChanged) as error:
-            failure = error
+            failure = detached(error)
         finally:
             requests.open -= 1
         return await requests.run_on_leader(self.kind, command, deadline, failed=failure)
@@ -115,7 +115,7 @@ class Writes:
             write.value = CLOSED
 
         if isinstance(outcome, Exception):
-            raise outcome
+            raise detached(outcome)
         return outcome
 
     def submit(
@@ -137,7 +137,7 @@ class Writes:
             if self._queue.wait_s(now_s) > self._limits.long_wait_s:
                 raise NotDone(reasons.OVERLOADED, QUEUE_FULL_DETAIL)
         except NotDone as error:
-            self._refuse(write, error)
+            self._refuse(write, detached(error))
         else:
             self._driver.propose(write)
             tokens.deadlines.watch(write, deadline, now_s)
@@ -198,7 +198,7 @@ class Writes:
                 payload = self.encode_entry(group)
             except NotDone as error:
                 if len(group) == 1:
-                    self._refuse(first, error)
+                    self._refuse(first, detached(error))
                 else:
                     may_share = False  # the refusal may concern only some of the writes, or only their sharing
                 continue

@@ -16,6 +16,7 @@ from trio.testing import wait_all_tasks_blocked
 from impl.node.replication.futures import Futures, Tokens
 from impl.runtime import event_loop
 from impl.runtime.event_loop import MAX_EVENTS_PER_POLL, Alarm, Readable, Wakeup
+from impl.runtime.tests.garbage import leaving_no_cycles
 
 
 class Steps(trio.abc.Instrument):
@@ -189,6 +190,19 @@ async def test_a_task_that_waits_for_something_of_another_library_ends_with_an_e
     with pytest.RaisesGroup(pytest.RaisesExc(TypeError, match="asyncio")):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(Echo(pipe, wait).run)
+
+
+async def test_a_canceled_wait_leaves_no_cycle(quick, pipe):
+    async def time_out():
+        with leaving_no_cycles():
+            with trio.move_on_after(0.001):
+                await Wakeup().wait()
+            await trio.lowlevel.checkpoint()  # trio holds the cancellation until the task's next step
+        scope.cancel()
+
+    os.write(pipe[1], b".")
+    with trio.CancelScope() as scope:
+        await Echo(pipe, time_out).run()
 
 
 async def test_a_timeout_of_trio_ends_in_time(quick, pipe):

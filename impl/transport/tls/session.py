@@ -97,7 +97,7 @@ class Session:
 
     def _fail(self, error: ssl.SSLError) -> None:
         self.has_ended = True
-        self.error = error
+        self.error = error.with_traceback(None)  # whose frames refer to this session and its buffers
         self._on_error(error)
 
 

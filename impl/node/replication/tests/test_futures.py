@@ -10,6 +10,7 @@ import trio.testing
 
 from impl.node.replication.futures import DeadlineExceeded, Futures, LeaderChanged, Tokens
 from impl.runtime.limits import Limits
+from impl.runtime.tests.garbage import leaving_no_cycles
 
 
 async def ended(waiting):
@@ -19,6 +20,12 @@ async def ended(waiting):
     except (LeaderChanged, DeadlineExceeded) as error:
         outcome = type(error)
     return trio.current_time(), outcome
+
+
+async def test_failed_wait_leaves_no_cycle():
+    with leaving_no_cycles(), Futures(Tokens()).open() as future:
+        future.put(LeaderChanged())
+        assert (await ended(future))[1] is LeaderChanged
 
 
 async def test_each_request_ends_with_its_first_outcome_or_at_its_deadline(autojump_clock):
