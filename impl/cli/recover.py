@@ -16,7 +16,7 @@ from impl.chat.store.database import StateUnusable, check_sqlite_version
 from impl.cli.backup import CannotSave, chat_inventories, owner_of, progress_display, save_inventories
 from impl.cli.ownership import keeping_owner
 from impl.cli.restore import restore_chat
-from impl.node.backups.offline_backup import CHOOSE_HISTORY, complete_until_ms, known_loss
+from impl.node.backups.offline_backup import CHOOSE_HISTORY, Recovered, complete_until_ms, known_loss
 from impl.node.backups.restore import CannotRestore, check_backup
 from impl.node.disk.copies import Copy, Inventory, StoredState, ranked_copies
 from impl.node.disk.data_directory import check_owner
@@ -41,9 +41,7 @@ NOTHING_LOST = "No acknowledged write is lost up to"
 
 FIRST_COPY = "the moment when the first of these directories was stopped or copied"
 
-LATER_WRITES = (
-    "If these directories are copies of nodes that went on running, such as volume snapshots, later writes may be lost."
-)
+IF_COPIES = "if these directories are copies of nodes that went on running, such as volume snapshots"
 
 
 def recover(configs: Sequence[NodeConfig], file: Path, copies: Sequence[Path] = ()) -> None:
@@ -146,15 +144,12 @@ def _save(file: Path, config: NodeConfig, directories: Sequence[Path]) -> None:
         _check_name(inventories[0].identity.cluster, config, directories[0])
         _, recovered = save_inventories(inventories, folder, config, file, report, accepts_partial=True)
         states = [one.damage or f"intact up to {one.describe(Position.of(one.end))}" for one in inventories]
-        outcome = "\n".join(recovered.losses)
-        if not outcome:
-            outcome = f"{NOTHING_LOST} {describe_time(complete_until_ms(inventories, recovered)) or FIRST_COPY}."
+        outcome = _describe_losses(inventories, recovered)
     for inventory, state in zip(inventories, states, strict=True):
         print_confirmation(f"{inventory.directory}: {state}")
     last = describe_entry(recovered.last_index, time_of_backup(file))
     print_confirmation(f"{file}: the writes up to {last}, term {recovered.term}")
     print_confirmation(outcome)
-    print_confirmation(LATER_WRITES)
 
     used = {directory.resolve() for directory in directories}
     unused = [folder for one in directories for folder in _set_aside_in(one) if folder.resolve() not in used]
@@ -163,6 +158,13 @@ def _save(file: Path, config: NodeConfig, directories: Sequence[Path]) -> None:
             f"Not used: {', '.join(map(str, unused))}. If one may hold later writes of this cluster, recover into a "
             "new file with --copy FOLDER."
         )
+
+
+def _describe_losses(inventories: Sequence[Inventory], recovered: Recovered) -> str:
+    if recovered.losses:
+        return "\n".join([*recovered.losses, f"More may be lost {IF_COPIES}."])
+    until = describe_time(complete_until_ms(inventories, recovered)) or FIRST_COPY
+    return f"{NOTHING_LOST} {until}.\nWrites from that second on may be lost {IF_COPIES}."
 
 
 def _check_name(cluster: str, config: NodeConfig, source: Path) -> None:

@@ -16,7 +16,7 @@ from impl.cli.backup import save
 from impl.cli.doctor.inspection import examine
 from impl.cli.doctor.report import format_report
 from impl.cli.init import format_node
-from impl.cli.recover import FIRST_COPY, LATER_WRITES, NOTHING_LOST, recover
+from impl.cli.recover import FIRST_COPY, IF_COPIES, NOTHING_LOST, recover
 from impl.cli.tests.stopped_nodes import MEMBERS, config, dated, entry, stopped_follower, users_in
 from impl.node.backups.offline_backup import PartialCopy
 from impl.node.backups.restore import CannotRestore, check_backup
@@ -132,7 +132,8 @@ def test_recovery_says_up_to_which_time_copies_lose_nothing(tmp_path, capfd, sto
     recover([first], tmp_path / "saved", [other.data_dir for other in others])
 
     printed = capfd.readouterr().out
-    assert f"{NOTHING_LOST} 2025-01-01 00:00:{second:02} UTC.\n{LATER_WRITES}" in printed
+    assert f"{NOTHING_LOST} 2025-01-01 00:00:{second:02} UTC." in printed
+    assert IF_COPIES in printed
     assert f"the writes up to {dated(5)}" in printed
 
 
