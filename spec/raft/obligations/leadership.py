@@ -23,7 +23,8 @@ def is_bridged(silent_ticks: float, timing: Timing, *, is_mid_message: bool) -> 
 
     A contact is a sign of life that overtakes delayed messages. It postpones an election and a step-down as a message
     would, but confirms no entry, read or lease. It counts only for a while, so that a leader whose messages never
-    arrive is replaced. A large message that is partly there may take longer; the transport limits that.
+    arrive is replaced. A large message that is partly there may take longer; the transport limits that. A leader with
+    entries to send must also make progress (``stalls``).
     """
     return is_mid_message or silent_ticks < CONTACT_TIMEOUTS * timing.election_ticks
 
@@ -66,6 +67,11 @@ class Leadership:
         since = now - self._timing.election_ticks
         return any(at > since for j, at in self._answered_at.items() if j in self._configuration.voters)
 
+    def others_can_elect(self, now: int) -> bool:
+        """Return whether the servers that were heard within an election timeout are a quorum without this one."""
+        since = now - self._timing.election_ticks
+        return is_quorum(self._configuration, [j for j, at in self._heard_at.items() if at > since])
+
     def check_tick(self, now: int, stalled_ticks: int) -> None:
         """A leader sends heartbeats, and notices within an election timeout that a quorum has been silent for one."""
         if self._is_hung(stalled_ticks):
@@ -84,7 +90,7 @@ class Leadership:
             raise Breach("leader-timer", "still leads, although the loss of its vote is committed")
 
     def cause_of_step_down(self, now: int, stalled_ticks: int, *, is_removed: bool, is_tick: bool) -> str:
-        """Within its term and its incarnation, a leader steps down only for one of three causes."""
+        """Within its term and its incarnation, a leader that is not stalled steps down only for three causes."""
         if is_removed:
             return REMOVED
         if self._is_hung(stalled_ticks):
