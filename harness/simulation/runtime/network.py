@@ -7,7 +7,8 @@ and a bandwidth (see ``links``).
 
 A *cut* from one host to another holds the bytes in that direction until it heals, as retransmission would. Connecting
 and keepalive depend only on the direction from the dialing host, so a one-way cut can last, as behind a firewall or a
-proxy. A host that is powered off sends nothing, not even a FIN.
+proxy. A host that is powered off sends nothing, not even a FIN. A *black hole* holds only the writes that need a large
+packet, and what follows them on their connection, as a tunnel with a small MTU does.
 
 The backlog of a listener and the options in ``socket_options`` work as on Linux. Any other option is an error.
 ``Network.draw_error`` can make any call of a socket fail, with the errors that ``ERRORS`` lists for it.
@@ -50,6 +51,9 @@ FIN = b""
 
 SYN_RETRY_S = 1.0
 """Linux retransmits an unanswered SYN after a second."""
+
+SMALL_PACKET_BYTES = 1400
+"""The largest write that passes a black hole."""
 
 DELAYED_ACK_S = 0.04
 """How long a receiver waits for data of its own to carry an acknowledgment."""
@@ -111,6 +115,7 @@ class Network(trio.abc.SocketFactory):
         self._link_of: Callable[[Route], Link | None] = lambda _: None
         self._bottlenecks: dict[Route, Bottleneck | None] = {}
         self._cuts: Counter[Route] = Counter()
+        self._black_holes: Counter[Route] = Counter()
         self._powered_off: set[str] = set()
         self._listeners: dict[tuple[str, int], Socket] = {}
         self._time_wait_until_s: dict[str, dict[int, float]] = {}  # by host and port
@@ -151,6 +156,19 @@ class Network(trio.abc.SocketFactory):
     def heal(self, routes: Iterable[Route]) -> None:
         self._cuts -= Counter(routes)
         self._retransmit()
+
+    def drop_large_writes(self, routes: Iterable[Route]) -> None:
+        """Put a black hole on these routes. They nest like cuts: each needs its own ``pass_large_writes``."""
+        self._black_holes += Counter(routes)
+
+    def pass_large_writes(self, routes: Iterable[Route]) -> None:
+        self._black_holes -= Counter(routes)
+        self._retransmit()
+
+    def _drops(self, route: Route, segment: Segment) -> bool:
+        if self.is_cut(route):
+            return True
+        return route in self._black_holes and isinstance(segment, bytes) and len(segment) > SMALL_PACKET_BYTES
 
     def is_cut(self, route: Route) -> bool:
         return route in self._cuts or route[1] in self._powered_off
@@ -609,8 +627,8 @@ class Socket(trio.socket.SocketType):
             return
 
         # To keep the stream in order, a segment also waits behind any earlier one that is held or lost.
-        is_cut = network.is_cut(self.route)
-        if is_cut or self._held or self._has_lost_data:
+        is_dropped = network._drops(self.route, segment)
+        if is_dropped or self._held or self._has_lost_data:
             if self._is_forgotten:
                 self._has_lost_data = True  # nothing retransmits it, so later segments cannot be delivered either
                 return
@@ -618,7 +636,7 @@ class Socket(trio.socket.SocketType):
             if self.held_since_s == math.inf:
                 self.held_since_s = network.clock.now
                 self._schedule_timeout()
-            if is_cut:
+            if is_dropped:
                 network._holding[self] = None
             return
 
