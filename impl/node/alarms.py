@@ -80,6 +80,13 @@ FILES_MISSING = AlarmKind(
     "can. Otherwise restart the node, or replace it if its whole directory is gone",
     stops_service=True,
 )
+LINK_STALLED = AlarmKind(
+    "link-stalled",
+    Action.FIX,
+    "Check that those nodes run, and that the network between them passes large packets in both directions. A tunnel "
+    "may need a lower MTU. No restart is needed",
+    stops_service=True,
+)
 CLOCK_SKEW = AlarmKind(
     "clock-skew", Action.FIX, "Synchronize the clocks (NTP); no restart is needed", stops_service=False
 )

@@ -31,6 +31,9 @@ class ChunkSchedule:
         self.silent_ticks += count
         self._window.tick(count)
 
+    def allow_for_losses(self, loss_ticks: int) -> None:
+        self._window.loss_ticks = loss_ticks
+
     def reported(self, stored_bytes: int) -> None:
         if stored_bytes == self.stored_bytes:
             return

@@ -100,13 +100,18 @@ class Contact(msgspec.Struct, frozen=True):
     """The driver has heard, outside of the stream of messages, that ``peer`` is in ``term`` and has this leader.
 
     Between a leader and its follower, that postpones an election and a step-down while their messages are delayed. It
-    confirms no entry, read or lease.
+    confirms no entry, read or lease. The driver may add what it knows about the link.
     """
 
     peer: NodeId
     term: int
     leader_id: NodeId
     is_mid_message: bool = False  # a large message between the two has partly arrived
+    has_moved: bool = (
+        False  # further bytes of this node's messages have reached the peer, and its answers are not stuck
+    )
+    is_large: bool = False  # a large message has just passed between the two, whatever their terms
+    loss_ticks: int = 0  # the delay of their messages that is due to lost packets, and so shows no queue
 
 
 class Reconfigure(msgspec.Struct, frozen=True):

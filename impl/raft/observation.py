@@ -53,6 +53,7 @@ class HiddenState(msgspec.Struct, frozen=True, omit_defaults=True):
     heard: tuple[int, ...] = ()  # the peers whose answers count
     receiving: tuple[int, int, int, int] | None = None  # the snapshot that is coming in: source, term, index, round
     transferring_to: int = 0
+    stalled_links: tuple[int, ...] = ()  # the peers because of which it has given way, and does not stand
 
 
 def hidden_state(core: Core) -> HiddenState:
@@ -63,6 +64,7 @@ def hidden_state(core: Core) -> HiddenState:
         tuple(sorted(set(core.progress) if core.leader is not None else members)),
         None if receiving is None else (receiving.source, receiving.term, receiving.base.index, receiving.round),
         core.leader.transferring_to if core.leader is not None else NOBODY,
+        core.stalled_links,
     )
 
 

@@ -21,6 +21,7 @@ from typing import Literal
 from impl.raft.chunk_schedule import ChunkSchedule
 from impl.raft.messages import NO_ROUND, Base, Entry
 from impl.raft.settings import PeerStatistics
+from impl.raft.stall import Stall
 from impl.raft.window import Window
 
 MIN_APPENDS = 3
@@ -33,11 +34,18 @@ class Progress:
     """The leader's record of replication to one other member: its log position and the appends in flight."""
 
     def __init__(
-        self, next_index: int, window: int, window_bytes: int = 1 << 62, incarnation: int = 1, election_ticks: int = 0
+        self,
+        next_index: int,
+        window: int,
+        window_bytes: int = 1 << 62,
+        incarnation: int = 1,
+        election_ticks: int = 0,
+        heartbeat_ticks: int = 0,
     ) -> None:
         """Start in state *probe*. At most ``window`` non-empty appends, and ``window_bytes`` of payload, may be in
         flight."""
         self.in_flight = Window(window, window_bytes, election_ticks)
+        self.stall = Stall(heartbeat_ticks)
         self.incarnation = incarnation
         self.match = 0
         self.match_round = NO_ROUND  # the leader's newest round when that was learned
@@ -86,6 +94,7 @@ class Progress:
         is_new = index > self.match
         if is_new:
             self.match = index
+            self.stall.end()
         if not self.replicating and self.snapshot is None:
             self.replicating = True
             self.next = self.match + 1
@@ -101,6 +110,8 @@ class Progress:
         """
         if self.snapshot is not None or index <= self.match or (not self.replicating and index != self.next - 1):
             return False
+        if self.replicating:  # otherwise the leader is still looking for the place where the logs agree
+            self.stall.lost()
         self.probe(min(retry_next, index))
         return True
 
@@ -114,6 +125,7 @@ class Progress:
         """Record that a message to the member was lost, and enter the state *probe*. No new snapshot transfer begins
         until the member responds; otherwise one that is down would be sent the first chunk with every heartbeat."""
         self.reachable = False
+        self.stall.lost()
         if self.replicating or self.snapshot is not None:
             self.probe(self.match + 1)
 

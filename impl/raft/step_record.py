@@ -53,6 +53,7 @@ class RecordedStart(msgspec.Struct, frozen=True, omit_defaults=True, tag_field="
     after: Observed
     aside: HiddenState
     timing: tuple[int, int, int] | None = None  # election ticks, heartbeat ticks, lease in ms; not in older traces
+    gives_way: bool = False  # whether a leader whose entries reach no quorum steps down; it does since 0.8.0
 
 
 class RecordedStep(msgspec.Struct, frozen=True, omit_defaults=True, tag_field="record", tag="step"):
@@ -107,6 +108,7 @@ class TraceEncoder:
                 after=observed(core),
                 aside=hidden_state(core),
                 timing=(core.settings.election_ticks, core.settings.heartbeat_ticks, core.settings.lease_ms),
+                gives_way=True,
             )
         )
 

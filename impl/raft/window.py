@@ -4,6 +4,9 @@ Too few leave a long link idle, and too many queue ahead of later messages. The 
 until an acknowledgment. Any further delay is queueing. A window that is in use doubles with each
 round trip while there is none, grows more slowly as queueing nears its target, and shrinks if it stays beyond that.
 From then on, it moves only to the size at which a full link would meet the target.
+
+Lost packets delay messages too, and a smaller window would only leave the link idle meanwhile. The driver can tell how
+much delay they explain (``loss_ticks``), which is none once the link is full.
 """
 
 from __future__ import annotations
@@ -43,6 +46,7 @@ class Window:
         self.max_link_ticks: int | None = None
         """A bound on the link's current delay, if one is known. Any further delay is that of the peer's disk."""
         self.link_error_ticks = 0  # by how much that bound may exceed the delay
+        self.loss_ticks = 0
         self._now = 0
         self._shortest_delays: deque[int] = deque(maxlen=BASE_PERIODS)
         self._idle_ticks = 0
@@ -103,14 +107,15 @@ class Window:
             elif delay < self._shortest_delays[-1]:
                 self._shortest_delays[-1] = delay
 
-            queue_ticks = max(delay - error_ticks - min(self._shortest_delays), 0)
+            queue_ticks = max(delay - error_ticks - self.loss_ticks - min(self._shortest_delays), 0)
             spare_ticks = self._target_ticks - queue_ticks
             self._late_bytes = self._late_bytes + size_bytes if spare_ticks < 0 else 0
             has_standing_queue = self._late_bytes > ahead_bytes + size_bytes  # one stall delays only what is in flight
             self._has_filled_link |= has_standing_queue
             if has_standing_queue or (is_in_use and spare_ticks > 0):
                 # On a full link, the delay is proportional to the window. A larger step would make it oscillate.
-                scale_ticks = max(delay, self._target_ticks) if self._has_filled_link else self._target_ticks
+                is_full = self._has_filled_link and not self.loss_ticks  # what seemed a queue may have been losses
+                scale_ticks = max(delay, self._target_ticks) if is_full else self._target_ticks
                 change_bytes = max(size_bytes * spare_ticks // scale_ticks, -size_bytes // 2)
                 self._resize(self._limit_bytes + change_bytes)
 

@@ -29,10 +29,11 @@ CHAT_VERSIONS: Final = {
     8: ChatVersions(database=8, snapshot=7, commands=7),  # the time of the last scrub, which earlier releases ignore
     9: ChatVersions(database=9, snapshot=8, commands=8),  # files, bots, notification levels, push, join links
     10: ChatVersions(database=10, snapshot=9, commands=9),  # backup tokens
+    11: ChatVersions(database=10, snapshot=9, commands=9),  # unchanged
 }
 """By format."""
 
-FORMAT: Final = 10
+FORMAT: Final = 11
 """The format of this release."""
 
 FORMAT_6: Final = 6
@@ -46,6 +47,9 @@ FORMAT_9: Final = 9
 
 FORMAT_10: Final = 10
 """The first format whose nodes accept a second connection from each peer, for pings."""
+
+FORMAT_11: Final = 11
+"""The first format whose nodes accept a third connection, for pings that test whether large messages pass."""
 
 # The other files of a data directory.
 LOG_SEGMENT: Final = 2

@@ -7,7 +7,8 @@ A stream carries messages in one direction, from the node that dialed, and start
 its target closes the stream. Besides Raft messages, nodes forward client requests to the leader (``Forward``) and
 return the outcome (``ForwardReply``): done, certainly not done, or unknown.
 
-From format 10 on, a node also dials a second stream, which starts with a ``PingHello`` and carries only pings.
+From format 10 on, a node also dials a second stream, which starts with a ``PingHello`` and carries only pings. From
+format 11 on, it dials a third if it has padded pings, which a bad link could hold up.
 """
 
 from __future__ import annotations
@@ -107,6 +108,14 @@ class PingHello(msgspec.Struct, frozen=True, array_like=True, tag=13):
 
     source: NodeId
     run_id: str
+    is_padded: bool = False  # whether its pings are
+
+
+class Traffic(msgspec.Struct, frozen=True, array_like=True):
+    """The counters of a node's main streams to and from one peer. Only their changes have a meaning."""
+
+    sent_bytes: int
+    received_bytes: int
 
 
 @final
@@ -121,6 +130,10 @@ class Ping(msgspec.Struct, frozen=True, array_like=True, tag=14):
     is_reply: bool
     is_for_heartbeat: bool = False  # a leader asks because the answer to a heartbeat is late; a reply repeats it
     is_mid_message: bool = False  # set by the transport at either end, if it has a part of a large frame from the other
+    padding: bytes = b""  # to find out whether large messages pass; a reply repeats it
+    traffic: Traffic | None = None  # set by the transport that sends it, from format 11 on
+    loss_delay_s: float = 0.0  # by which lost packets hold up a main stream; the transport at either end raises it
+    has_moved: bool = False  # set by the transport that receives it; see ``impl.raft.events.Contact``
 
 
 WireMessage: TypeAlias = Message | Forward | ForwardReply | Ping

@@ -23,6 +23,7 @@ import trio
 
 from impl.runtime.direct_socket import direct_socket
 from impl.runtime.event_loop import give_way
+from impl.runtime.socket_progress import Path, path_of
 from impl.transport.tls.certificates import describe_ssl_error
 from impl.transport.tls.session import Session
 
@@ -74,6 +75,8 @@ class DirectStream(trio.abc.AsyncResource):
         self.tls = tls
         self.unsent = bytearray()
         """The bytes that wait for ``flush``, already encrypted. Callers bound it, by not sending while it has any."""
+        self.received_bytes = 0
+        """Counted before decryption, so it also grows while a record of TLS is incomplete."""
         self._refuse_plaintext = refuse_plaintext
         self._has_begun_handshake = False
         self._is_negotiating = tls is not None  # until ``receive`` has taken what came with the handshake
@@ -91,8 +94,11 @@ class DirectStream(trio.abc.AsyncResource):
             if self._direct is not None:
                 await self._direct.wait()
                 data = self.receive_now()
-            elif (data := await self._receive_raw()) and self.tls is not None:
-                data = self._decrypt(self.tls, data)
+            else:
+                data = await self._receive_raw()
+                self.received_bytes += len(data)
+                if data and self.tls is not None:
+                    data = self._decrypt(self.tls, data)
         return data
 
     def receive_now(self) -> bytes | None:
@@ -107,6 +113,7 @@ class DirectStream(trio.abc.AsyncResource):
             return None
         except OSError:
             return b""
+        self.received_bytes += len(data)
         return data if self.tls is None or not data else self._decrypt(self.tls, data)
 
     def _decrypt(self, tls: Session, data: bytes) -> bytes | None:
@@ -251,6 +258,10 @@ class DirectStream(trio.abc.AsyncResource):
         if isinstance(self._inner, trio.SocketStream) and self._inner.socket.fileno() != -1:
             with suppress(OSError):
                 self._inner.setsockopt(level, option, value)
+
+    def path(self) -> Path | None:
+        """Return the kernel's measurements of the socket, if there are any."""
+        return path_of(self._inner.socket) if isinstance(self._inner, trio.SocketStream) else None
 
     # --- ending ------------------------------------------------------------------------------------------------------
 

@@ -16,7 +16,7 @@ from non-peers (*strangers*, see ``links``) are accepted too; responses go to th
 in the ``Hello``.
 
 *Pings* must not wait behind other messages, so the first one opens a second stream. That lasts only as long as the main
-stream, at both ends, and its losses are not reported.
+stream, at both ends, and its losses are not reported. Padded pings get a third stream of the same kind.
 
 The accepting side writes only its own ``Hello``, to a node that it rejects or that has just been removed. That node may
 have no other way to learn that it was replaced or removed: the cluster may have forgotten its address, and if it was
@@ -31,7 +31,7 @@ import math
 import socket
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from random import Random
 
@@ -56,11 +56,13 @@ from impl.transport.framing import (
     Hello,
     Ping,
     PingHello,
+    Traffic,
     WireMessage,
     encode,
 )
 from impl.transport.links import LINGER_S, Address, Links
 from impl.transport.peer_tls import PeerSecurity, dial
+from impl.transport.retransmissions import Retransmissions
 from impl.transport.stream import DirectStream
 
 CONNECT_TIMEOUT_S = 2.0
@@ -176,11 +178,39 @@ class _Inbound:
 
     reader: _TimedReader
     hello: Hello
-    ping_scope: trio.CancelScope  # of the stream of pings from the same process
+    ping_scopes: dict[PingHello, trio.CancelScope] = field(default_factory=dict)  # of the same process's other streams
+    _last_traffic: Traffic | None = None  # of the peer, at the previous answer for a heartbeat
+    _last_received_bytes = 0  # here, at the same time
 
-    def marked(self, ping: Ping) -> Ping:
-        """Return a ping to or from this peer, which says so if a large frame has partly arrived."""
-        return msgspec.structs.replace(ping, is_mid_message=True) if self.reader.is_mid_frame else ping
+    def stamped(self, ping: Ping, link: _Link) -> Ping:
+        """Return a ping to this peer, with the state of the main streams."""
+        traffic = Traffic(link.statistics().sent_bytes, self.reader.stream.received_bytes)
+        return msgspec.structs.replace(
+            ping, is_mid_message=self.reader.is_mid_frame, traffic=traffic, loss_delay_s=link.loss_delay_s()
+        )
+
+    def assessed(self, ping: Ping, link: _Link | None) -> Ping:
+        """Return a ping from this peer, with what both ends together know about the main streams."""
+        has_moved = ping.is_reply and ping.is_for_heartbeat and self._note_traffic(ping)
+        is_mid_message = ping.is_mid_message or self.reader.is_mid_frame
+        loss_delay_s = ping.loss_delay_s if link is None else max(ping.loss_delay_s, link.loss_delay_s())
+        return msgspec.structs.replace(
+            ping, is_mid_message=is_mid_message, loss_delay_s=loss_delay_s, has_moved=has_moved
+        )
+
+    def _note_traffic(self, ping: Ping) -> bool:
+        """Return whether the peer has received further bytes since the last call, and none of its own are stuck."""
+        before = self._last_traffic
+        now = ping.traffic
+        has_received = self.reader.stream.received_bytes != self._last_received_bytes
+        self._last_traffic = now
+        self._last_received_bytes = self.reader.stream.received_bytes
+
+        if now is None:  # format 10 tells no more than this
+            return ping.is_mid_message
+        if before is None or now.received_bytes == before.received_bytes:
+            return False
+        return has_received or now.sent_bytes == before.sent_bytes
 
 
 class _TimedReader:
@@ -236,7 +266,8 @@ class _Link:
         self._wake = Wakeup()
         self._stream: DirectStream | None = None  # while the link is up
         self._nursery: trio.Nursery | None = None  # of that stream
-        self._pings: _Link | None = None
+        self._retransmissions = Retransmissions()  # likewise
+        self._pings: dict[PingHello, _Link] = {}
         self._next_overflow_report_s = -math.inf
         self._is_unresolvable = False  # at the last lookup
         self._peer_dialed_in = trio.Event()  # since the last attempt to connect began
@@ -250,14 +281,16 @@ class _Link:
         return queued
 
     def send_ping(self, ping: Ping, hello: PingHello, random: Random) -> bool:
-        """Send a ping on the second stream. Return False if it was dropped, as it is until that stream is open."""
+        """Send a ping on the stream of ``hello``. Return False if it was dropped, as it is until that is open."""
         if self._nursery is None:
             return False
-        if self._pings is None:
-            self._pings = replace(self, _introduce=lambda _: hello, _on_loss=lambda _: None)
-            self._nursery.start_soon(self._pings.run, random)
-        is_queued = self._pings.queue(ping)
-        self._pings.push()
+        link = self._pings.get(hello)
+        if link is None:
+            link = replace(self, _introduce=lambda _: hello, _on_loss=lambda _: None)
+            self._pings[hello] = link
+            self._nursery.start_soon(link.run, random)
+        is_queued = link.queue(ping)
+        link.push()
         return is_queued
 
     def queue(self, message: WireMessage) -> bool:
@@ -294,6 +327,12 @@ class _Link:
         self._queued_bytes = 0
         if not stream.send_now(data):
             self._wake.notify()
+
+    def loss_delay_s(self) -> float:
+        """Return how long lost packets may be holding up the messages on this link."""
+        if self._stream is None:
+            return 0.0
+        return self._retransmissions.delay_s(self._stream.path(), trio.current_time())
 
     def check_invariants(self) -> None:
         assert not self.cancel_scope.cancel_called, "a link that was closed is no longer in use"
@@ -379,6 +418,7 @@ class _Link:
                 _enable_keepalive(stream)
                 stream.send_now(encode(self._introduce(self._peer)))
                 self._stream = stream
+                self._retransmissions = Retransmissions()
                 self._connections += 1
                 nursery.start_soon(self._read_until_closed, stream, nursery.cancel_scope)
                 self._nursery = nursery
@@ -388,7 +428,7 @@ class _Link:
                     nursery.cancel_scope.cancel()
                 finally:
                     self._nursery = None
-                    self._pings = None
+                    self._pings = {}
         self._stream = None
         self._frames.clear()
         self._queued_bytes = 0
@@ -513,9 +553,8 @@ class TcpNetwork:
         inbound = self._inbound.get(ping.target)
         if inbound is None or inbound.hello.format < FORMAT_10:
             return False
-        return link.send_ping(
-            inbound.marked(ping), PingHello(self._identity.node_id, self._identity.run_id), self._random
-        )
+        hello = PingHello(self._identity.node_id, self._identity.run_id, is_padded=bool(ping.padding))
+        return link.send_ping(inbound.stamped(ping, link), hello, self._random)
 
     def send_together(self, messages: Sequence[WireMessage]) -> None:
         """Send several messages, with one write per target."""
@@ -636,7 +675,7 @@ class TcpNetwork:
             await reader.stream.send_last(encode(self._introduce(hello.source)))
             return
 
-        inbound = _Inbound(reader, hello, trio.CancelScope())
+        inbound = _Inbound(reader, hello)
         source = self._accept(hello, inbound)
         try:
             while True:
@@ -647,7 +686,8 @@ class TcpNetwork:
                 if self._links.to(source) is None:
                     self._link_to_stranger(hello)  # a former peer is still sending
         finally:
-            inbound.ping_scope.cancel()
+            for scope in inbound.ping_scopes.values():
+                scope.cancel()
             if self._inbound.get(source) is inbound:
                 del self._inbound[source]
                 self._links.forget(source)
@@ -657,11 +697,13 @@ class TcpNetwork:
         inbound = self._inbound.get(hello.source)
         if inbound is None or inbound.hello.run_id != hello.run_id:
             return  # it dials again
-        inbound.ping_scope.cancel()
-        inbound.ping_scope = reader.cancel_scope
+        if hello in inbound.ping_scopes:
+            inbound.ping_scopes[hello].cancel()
+        inbound.ping_scopes[hello] = reader.cancel_scope
 
         while frames := frames or await reader.read():
-            pings: list[Frame] = [inbound.marked(frame) for frame in frames if type(frame) is Ping]
+            link = self._links.to(hello.source)
+            pings: list[Frame] = [inbound.assessed(frame, link) for frame in frames if type(frame) is Ping]
             if len(pings) < len(frames):
                 raise BadFrame("a stream of pings carries another message")
             await self._deliver_all(pings, hello.source)

@@ -104,6 +104,7 @@ class Lockstep(ShadowState):
         hidden: HiddenState,
         timing: tuple[int, int, int] | None = None,
         *,
+        gives_way: bool = True,
         incarnation: int = values.FIRST_INCARNATION,
         may_be_rolled_back: bool = False,
     ) -> None:
@@ -142,7 +143,7 @@ class Lockstep(ShadowState):
 
         self.timed.pop(node_id, None)
         if timing is not None:
-            self.timed[node_id] = TimingCheck(node_id, Timing(*timing), after)
+            self.timed[node_id] = TimingCheck(node_id, Timing(*timing), after, gives_way=gives_way)
 
     def _check_timing(self, step: StepCheck, hidden: HiddenState) -> None:
         """Check the obligations about time. This cannot be undone, so a breach ends these checks for the process."""

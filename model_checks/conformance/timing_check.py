@@ -1,4 +1,4 @@
-"""Compares the steps of one core with the obligations about time: leases, check-quorum, heartbeats and transfers.
+"""Compares the steps of one core with the obligations about time: leases, heartbeats, step-downs and transfers.
 
 It needs only what a trace records, so simulated cores and real nodes are held to the same rules.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 from typing import NamedTuple
 
-from impl.raft.events import Contact, DiskSpace, Effects, Event, Forgot, Persisted, Read, Tick, Transfer
+from impl.raft.events import Contact, DiskSpace, Effects, Event, Forgot, Persisted, Read, Tick, Transfer, Unreachable
 from impl.raft.messages import (
     NO_ROUND,
     AppendEntries,
@@ -23,9 +23,10 @@ from impl.raft.observation import HiddenState, Observed
 from spec.raft.obligations import Timing
 from spec.raft.obligations.leadership import FORGOT, Leadership, is_bridged
 from spec.raft.obligations.leases import Lease, VotePromise
+from spec.raft.obligations.stalls import STALLED, Abstention, ReplicationProgress
 from spec.raft.obligations.transfers import Transfers, check_departure
-from spec.raft.rules import all_voters
-from spec.raft.state import LEADER, Configuration
+from spec.raft.rules import all_members, all_voters, replaced_members
+from spec.raft.state import FOLLOWER, LEADER, Configuration
 
 
 class TimedStep(NamedTuple):
@@ -45,6 +46,7 @@ class _Term(NamedTuple):
 
     first_index: int
     leadership: Leadership
+    progress: ReplicationProgress
     lease: Lease
     transfers: Transfers
 
@@ -52,11 +54,15 @@ class _Term(NamedTuple):
 class TimingCheck:
     """Follows one process from before its first step."""
 
-    def __init__(self, node_id: NodeId, timing: Timing, start: Observed) -> None:
+    def __init__(self, node_id: NodeId, timing: Timing, start: Observed, *, gives_way: bool = True) -> None:
+        """``gives_way`` is false for the trace of a release whose stalled leaders stayed in office."""
+        self._gives_way = gives_way
         self._node_id = node_id
         self._timing = timing
         self._before = start
+        self._configuration = Configuration(())
         self._configuration_index = 0
+        self._abstention = Abstention()
         self._promise = VotePromise(timing, has_past=start.current_term > 0)
         self._term: _Term | None = None
 
@@ -77,13 +83,17 @@ class TimingCheck:
         if step.after.role == LEADER:
             self._term = self._term or self._begin_term(step)
             self._note_contacts(self._term, step)
+            self._note_progress(self._term.progress, step)
             self._check_leader(self._term, step)
         elif self._term is not None:
             self._note_contacts(self._term, step)
+            self._note_progress(self._term.progress, step)
             cause = self._check_step_down(self._term, step)
             self._term = None
+        self._check_abstention(step)
 
         self._before = step.after
+        self._configuration = step.configuration
         self._configuration_index = step.configuration_index
         return cause
 
@@ -126,6 +136,7 @@ class TimingCheck:
         return _Term(
             first_index=self._before.last_index + 1,
             leadership=Leadership(self._node_id, self._timing, step.configuration, self._ticks),
+            progress=ReplicationProgress(self._node_id, self._timing),
             lease=Lease(self._node_id, self._timing),
             transfers=Transfers(self._timing),
         )
@@ -154,12 +165,43 @@ class TimingCheck:
             elif type(sent) is TimeoutNow:
                 term.lease.give_up()
 
+    def _note_progress(self, progress: ReplicationProgress, step: TimedStep) -> None:
+        message = step.message
+        event = step.event
+        after = step.after
+        if self._before.role != LEADER or step.configuration_index != self._configuration_index:
+            followers = [j for j in all_members(step.configuration) if j != self._node_id]
+            progress.track(followers, replaced_members(self._configuration, step.configuration))
+
+        if isinstance(message, AppendEntriesResponse | InstallSnapshotResponse) and message.term == after.current_term:
+            match_index = dict(after.match_index).get(message.source, 0)
+            if isinstance(message, AppendEntriesResponse):
+                progress.answered(message.source, match_index, is_rejection=not message.success)
+            else:
+                progress.answered(message.source, match_index, snapshot=(message.index, message.offset))
+        elif type(event) is Contact and (event.term, event.leader_id) == (after.current_term, self._node_id):
+            if event.has_moved:
+                progress.bytes_arrived(event.peer)
+        elif type(event) is Unreachable:
+            progress.lost(event.peer)
+        elif type(event) is Tick:
+            progress.tick(event.count, after.last_index)
+
+    def _check_abstention(self, step: TimedStep) -> None:
+        if type(step.event) is Contact and step.event.is_large:
+            self._abstention.passed_large_message(step.event.peer)
+        self._abstention.reconsider(step.configuration)
+        self._abstention.check(step.hidden.stalled_links, stands=step.after.role != FOLLOWER)
+
     def _check_leader(self, term: _Term, step: TimedStep) -> None:
         event = step.event
         has_committed = step.after.commit_index >= term.first_index
         term.leadership.check_stay(is_removed=self._is_removed(step))
         if type(event) is Tick:
             term.leadership.check_tick(self._ticks, self._stalled_ticks)
+            if self._gives_way:
+                others_can_elect = term.leadership.others_can_elect(self._ticks)
+                term.progress.check_stay(step.configuration, self._ticks, others_can_elect=others_can_elect)
         elif type(event) is Read and event.lease and event.tokens:
             is_served = any(ready.token in event.tokens for ready in step.effects.reads)
             term.lease.check_read(step.configuration, self._now_ms, has_committed=has_committed, is_served=is_served)
@@ -192,6 +234,10 @@ class TimingCheck:
             return ""
         if type(step.event) is Forgot:
             return FORGOT
+        if blamed := step.hidden.stalled_links:
+            term.progress.check_give_way(step.configuration, blamed)
+            self._abstention.begin(blamed)
+            return STALLED
         return term.leadership.cause_of_step_down(
             self._ticks, self._stalled_ticks, is_removed=is_removed, is_tick=type(step.event) is Tick
         )

@@ -43,6 +43,7 @@ from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft import Core
 from impl.raft.chunk_schedule import ChunkSchedule
 from impl.raft.events import Accepted
+from impl.raft.leader import Leader
 from impl.raft.messages import Base, Entry, HardState
 from impl.raft.read_index_requests import ReadIndexRequests
 from impl.runtime.event_loop import current_time
@@ -248,6 +249,11 @@ def _with_one_slot(original: Original, self: ChunkWindow, max_bytes: int, **opti
     original(self, CHUNK_BYTES, **options)
 
 
+def _never_stalled(original: Original, self: Leader, election_timeouts: int) -> Any:
+    """Injected bug: any response or contact keeps a leader in office, as in version 0.7.0."""
+    return ()
+
+
 DISTANCE_BUGS = _by_name(
     Bug(
         "expired-read-index",
@@ -268,6 +274,11 @@ DISTANCE_BUGS = _by_name(
         "serial-upload",
         "an upload commits one chunk at a time",
         (wrap(ChunkWindow, "__init__", _with_one_slot),),
+    ),
+    Bug(
+        "stuck-leader",
+        "a leader whose entries reach no quorum stays in office",
+        (wrap(Leader, "stalled_voters", _never_stalled),),
     ),
 )
 """These show only on slow links, as in the simulator's theme ``distance``."""

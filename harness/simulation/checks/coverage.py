@@ -26,7 +26,7 @@ from harness.simulation.checks import (
 )
 from harness.simulation.cluster import clients, dense_actions, nemesis, plugin_clients
 from harness.simulation.cluster.client_mix import route_events
-from harness.simulation.cluster.faults import FAULT_KINDS, PLUGIN_KINDS
+from harness.simulation.cluster.faults import ADDED_KINDS, FAULT_KINDS, PLUGIN_KINDS
 from harness.simulation.workloads.api import catalog
 from harness.simulation.workloads.snapshots import contents
 
@@ -36,7 +36,7 @@ def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
 
     ``has_state_machine`` means that the nodes run a user's state machine in place of the built-in chat service.
     """
-    fault_kinds = PLUGIN_KINDS if has_state_machine else tuple(FAULT_KINDS)
+    fault_kinds = PLUGIN_KINDS if has_state_machine else [kind for kind in FAULT_KINDS if kind not in ADDED_KINDS]
     common = (
         *(f"fault: {kind}" for kind in fault_kinds),
         *nemesis.COVERAGE,

@@ -59,6 +59,9 @@ DOWNLOAD = Promise("slow-download", 4, 4, 0.2, DOWNLOAD_BYTES_PER_S)
 CATCH_UP = Promise("slow-catch-up", 14, 0, 1.5)
 """From the start of a node, which its leader has yet to dial."""
 
+FAILOVER = Promise("stalled-leader", 30, 2, 3.0)
+"""A write behind an entry that the leader cannot send. On long links, the election may take many attempts."""
+
 TIME_FACTOR = 1.3
 """How much longer bytes may take than the link needs for them."""
 

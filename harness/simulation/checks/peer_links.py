@@ -73,7 +73,7 @@ class PeerLinks:
 
     async def check_at_rest(self) -> None:
         """Check that a healthy cluster has every link, also those between followers, which only elections need.
-        A link has one stream for messages and one for pings."""
+        A link has one stream for messages and one for pings. One that was probed may keep a third."""
         if problem := await wait_out(self._missing_link, CONNECT_S):
             self._journal.fail("peer-reconnect", f"{CONNECT_S:g} s after the last request, {problem}")
 
@@ -84,6 +84,6 @@ class PeerLinks:
             dialed = [sock.dialed for sock in self._cluster.network.connections_of(process.host)]
             for other in running:
                 streams = dialed.count((other.host, other.machine.peer_port))
-                if other is not process and streams != 2:
+                if other is not process and streams not in (2, 3):
                     return f"node {process.node_id} has {streams} streams to node {other.node_id} instead of two"
         return ""

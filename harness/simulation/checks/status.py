@@ -17,7 +17,7 @@ SAMPLE_STEPS = 40
 
 STOPPING_ALARMS = frozenset(
     {"state-diverged", "fenced", "log-diverged", "disk-hung", "state-machine-hung", "files-missing", "superseded"}
-    | {"state-rebuilding"}
+    | {"state-rebuilding", "link-stalled"}
 )
 SERVING_ALARMS = frozenset(
     {"state-disputed", "snapshot-lost", "snapshots-differ", "clock-skew", "log-end-lost", "foreign-peer"}
@@ -74,7 +74,7 @@ def _reasons_to_refuse_reads(process: NodeProcess) -> Collection[str]:
         return {*reasons, "disk-full"}
     if core.leader_id and raft.driver.catch_up.backlog:
         return {*reasons, "catching-up"}
-    return {*reasons, "read-timeout" if core.leader_id and raft.read_probe.has_failed else ""}
+    return {*reasons, "read-timeout" if core.leader_id and raft.read_probe.times_out else ""}
 
 
 def _possible_memberships(process: NodeProcess) -> Collection[str]:

@@ -81,6 +81,18 @@ PLUGIN_CYCLE = ("calm", "aimed", "mixed", "mixed", "storm", "mixed")
 ADDED_SCENARIOS = ("notifications", "links")
 """General plans play these beyond the gate's seeds, if they have the administrator that join links need."""
 
+BLACK_HOLE_SHARE = 0.3
+"""Beyond the gate's seeds, this share of the one-way cuts drops only large writes."""
+
+
+def _with_black_holes(plan: Plan) -> Plan:
+    random = substream(plan.seed, "black holes")
+    faults = []
+    for fault in plan.faults:
+        is_changed = fault.kind in ("one-way", "one-way-link") and random.random() < BLACK_HOLE_SHARE
+        faults.append(replace(fault, kind="black-hole") if is_changed else fault)
+    return replace(plan, faults=tuple(faults))
+
 
 def draw_plan(seed: int, *, bug: str = "", state_machine: str = "", service: str = "", theme: str = "") -> Plan:
     """Return the plan for a seed. With a ``theme``, every seed has that one."""
@@ -96,6 +108,8 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "", service: str
         cycle = tuple("busy" if name == "distance" else name for name in cycle)
     turn = cycles * cycle.count(theme) + cycle[:remainder].count(theme)
     plan = replace(ALL_THEMES[theme](seed, turn), bug=bug, theme=theme)
+    if seed >= FIXED_SEEDS:
+        plan = _with_black_holes(plan)
     if plan.visits:
         plan = replace(plan, visits={**plan.visits, **draw_added_calls(seed)})
     if not state_machine:

@@ -22,7 +22,11 @@ GENERAL_KINDS: FaultKinds = network.KINDS | processes.KINDS | disks.KINDS
 PLUGIN_KINDS = tuple(kind for kind in GENERAL_KINDS if kind != "flipped-database")
 """Those of them that can hit a node with a plug-in, which does not check its database against its log."""
 
+ADDED_KINDS: FaultKinds = {"black-hole": network.drop_large_writes}
+"""Only seeds beyond those of the gate draw these, so a campaign does not require them."""
+
 FAULT_KINDS: FaultKinds = {
+    **ADDED_KINDS,
     **GENERAL_KINDS,
     **call_errors.KINDS,
     **database_errors.KINDS,

@@ -26,6 +26,7 @@ DISTANT = Plan(seed=0, duration_s=0.1, clients=1, rate_per_client=0.1, limits=LA
 MESSAGES = replace(DISTANT, workloads={"distant-requests": 1})
 SCENARIOS = replace(DISTANT, workloads={"distant-requests": 11})
 READINESS = replace(DISTANT, workloads={"distant-readiness": 1})
+BLACK_HOLES = replace(DISTANT, peer_link=Link(0.002), workloads={"distant-black-hole": 3})
 SMALL_FILE = replace(DISTANT, workloads={"distant-files": 6})
 FILE = replace(DISTANT, workloads={"distant-files": 24})
 FAR_CLIENT = replace(DISTANT, peer_link=Link(0.2, 3), client_link=Link(0.6, 2), workloads={"distant-files": 24})
@@ -60,6 +61,7 @@ CAUGHT = (
     (BUGS["expired-read-index"], MESSAGES, "slow-request"),
     (BUGS["resent-snapshot-chunk"], SNAPSHOT, "slow-catch-up"),
     (BUGS["confirmed-download-chunk"], SMALL_FILE, "slow-download"),
+    (BUGS["stuck-leader"], BLACK_HOLES, "stalled-leader"),
     (BUGS["serial-upload"], FILE, "slow-upload"),
     (bug("short-runs", wrap(uploads, "target_for", lambda original, _: original(0))), FAR_CLIENT, "slow-upload"),
     (bug("always-ready", wrap(ReadProbe, "run", never_probing)), READINESS, "wrong-readiness"),
@@ -75,7 +77,7 @@ CAUGHT = (
 
 
 @pytest.mark.long
-@pytest.mark.nightly_except("expired-read-index", "resent-snapshot-chunk", "confirmed-download-chunk")
+@pytest.mark.nightly_except("expired-read-index", "resent-snapshot-chunk", "confirmed-download-chunk", "stuck-leader")
 @pytest.mark.parametrize(("mutant", "plan", "violated"), CAUGHT, ids=[mutant.name for mutant, *_ in CAUGHT])
 def test_plan_fails_with_the_injected_bug(mutant, plan, violated):
     with injected(mutant):
@@ -86,7 +88,9 @@ def test_plan_fails_with_the_injected_bug(mutant, plan, violated):
 
 @pytest.mark.long
 @pytest.mark.nightly
-@pytest.mark.parametrize("plan", [MESSAGES, SCENARIOS, READINESS, SMALL_FILE, FILE, FAR_CLIENT, WIDE_SNAPSHOT])
+@pytest.mark.parametrize(
+    "plan", [MESSAGES, SCENARIOS, READINESS, SMALL_FILE, FILE, FAR_CLIENT, WIDE_SNAPSHOT, BLACK_HOLES]
+)
 def test_plan_passes_without_a_bug(plan):
     assert run_plan(plan).failure is None
 

@@ -64,6 +64,10 @@ def _readiness(plan: Plan, _: Random) -> Plan:
     return replace(plan, voters=3, workloads={"distant-readiness": len(UNSUPPORTED_ROUND_TRIPS_S)})
 
 
+def _black_holes(plan: Plan, _: Random) -> Plan:
+    return replace(plan, workloads={"distant-black-hole": 3})
+
+
 def _with_events(plan: Plan, random: Random, kinds: tuple[str, ...]) -> Plan:
     """Add three faults or actions, one after the other."""
     faults = [
@@ -81,7 +85,7 @@ def _failures(plan: Plan, random: Random) -> Plan:
     return replace(_with_events(plan, random, FAULTS), mode="majority")
 
 
-SUBJECTS = (_snapshot, _files, _requests, _log, _operations, _snapshot, _files, _failures, _readiness)
+SUBJECTS = (_snapshot, _files, _requests, _log, _operations, _snapshot, _files, _failures, _readiness, _black_holes)
 
 
 def draw_distance(seed: int, turn: int) -> Plan:

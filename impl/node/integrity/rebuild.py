@@ -100,6 +100,7 @@ class Rebuilder:
     environment: Environment
     run_blocking: RunBlocking
     notify: Callable[[NodeId, int, bytes], None]
+    loss_ticks: Callable[[NodeId], int]  # see ``Pings.loss_ticks``
 
     def __post_init__(self) -> None:
         # This node may have a wrong snapshot with the same name.
@@ -265,6 +266,7 @@ class Rebuilder:
                 deadline = now_s + timeout_s + min(now_s - started_s, stalled_s)
 
             schedule.tick(int(trio.current_time() / self.tick_s) - int(began_s / self.tick_s))
+            schedule.allow_for_losses(self.loss_ticks(source))
             schedule.reported(stored_bytes)
 
         self._extra_wait_s = min(2 * self._extra_wait_s + MIN_EXTRA_WAIT_S, MAX_EXTRA_WAIT_S)

@@ -6,6 +6,8 @@ answered its previous heartbeat, and both pass the contact to their cores (``eve
 
 Every node also pings each peer until it has measured a short round trip, and while it has no leader. It raises an alarm
 if the shortest recent round trip leaves no room in the election timeout. Releases before format 10 get no pings.
+
+A node that has given way as a leader also sends the large pings of ``stalled_links``.
 """
 
 from __future__ import annotations
@@ -16,6 +18,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from impl.node.alarms import LONG_ROUND_TRIP, Alarms
+from impl.node.membership.stalled_links import StalledLinks
 from impl.node.replication.driver import Driver
 from impl.raft.events import Contact
 from impl.raft.leader import Leader
@@ -48,16 +51,26 @@ class _RoundTrips:
     samples_s: deque[float] = field(default_factory=lambda: deque(maxlen=MAX_SAMPLES))
     next_ping_s: float = -math.inf
     next_sample_s: float = -math.inf  # earlier pings can only shorten the last sample
+    loss_delay_s: float = 0.0  # as in the latest reply
+    is_watched: bool = False  # that was asked for since the last check
 
 
 class Pings:
     """Sends and answers the pings of one node."""
 
-    def __init__(self, config: NodeConfig, driver: Driver, alarms: Alarms, send: Callable[[Ping], bool]) -> None:
+    def __init__(
+        self,
+        config: NodeConfig,
+        driver: Driver,
+        alarms: Alarms,
+        send: Callable[[Ping], bool],
+        takes_probes: Callable[[NodeId], bool],
+    ) -> None:
         self._driver = driver
         self._core = driver.core
         self._alarms = alarms
         self._send = send
+        self._stalled_links = StalledLinks(config, driver, alarms, takes_probes)
         self._tick_s = config.tick_ms / 1000
         self._election_timeout_s = config.election_ticks * self._tick_s
         self._max_round_trip_s = MAX_TIMEOUT_SHARE * self._election_timeout_s
@@ -69,6 +82,7 @@ class Pings:
 
     def check(self) -> None:
         """Send the pings that are due. Called on Raft ticks."""
+        self._stalled_links.update_alarm()
         now_s = current_time()
         if now_s < self._next_check_s:
             return
@@ -82,6 +96,10 @@ class Pings:
         self._peers = {peer: self._peers.get(peer) or _RoundTrips() for peer in self._core.peers}
         for peer, round_trips in self._peers.items():
             self._sample(peer, round_trips, now_s)
+            if round_trips.is_watched:
+                round_trips.is_watched = False
+                self._ping(peer, now_s)
+        self._stalled_links.probe(now_s, lambda peer, padding: self._ping(peer, now_s, padding=padding))
         if LONG_ROUND_TRIP in self._alarms:  # the peer may be gone
             self._update_alarm()
 
@@ -100,17 +118,48 @@ class Pings:
         if now_s >= round_trips.next_ping_s and self._ping(peer, now_s):
             round_trips.next_ping_s = now_s + SAMPLE_INTERVAL_S
 
-    def _ping(self, peer: NodeId, sent_s: float, *, is_reply: bool = False, is_for_heartbeat: bool = False) -> bool:
+    def _ping(
+        self,
+        peer: NodeId,
+        sent_s: float,
+        *,
+        is_reply: bool = False,
+        is_for_heartbeat: bool = False,
+        padding: bytes = b"",
+    ) -> bool:
         core = self._core
-        return self._send(Ping(core.node_id, peer, core.term, core.leader_id, sent_s, is_reply, is_for_heartbeat))
+        ping = Ping(core.node_id, peer, core.term, core.leader_id, sent_s, is_reply, is_for_heartbeat, padding=padding)
+        return self._send(ping)
 
     def receive(self, ping: Ping) -> None:
-        if ping.is_reply:
-            self._measure(ping)
+        if not ping.is_reply:
+            self._ping(
+                ping.source, ping.sent_s, is_reply=True, is_for_heartbeat=ping.is_for_heartbeat, padding=ping.padding
+            )
+        elif ping.padding:
+            self._stalled_links.answered(ping.source, ping.sent_s)
         else:
-            self._ping(ping.source, ping.sent_s, is_reply=True, is_for_heartbeat=ping.is_for_heartbeat)
+            self._measure(ping)
         if ping.is_for_heartbeat:
-            self._driver.take(Contact(ping.source, ping.term, ping.leader_id, ping.is_mid_message))
+            self._driver.take(self._contact(ping))
+
+    def _contact(self, ping: Ping) -> Contact:
+        return Contact(
+            peer=ping.source,
+            term=ping.term,
+            leader_id=ping.leader_id,
+            is_mid_message=ping.is_mid_message,
+            has_moved=ping.has_moved,
+            loss_ticks=round(ping.loss_delay_s / self._tick_s),
+        )
+
+    def loss_ticks(self, peer: NodeId) -> int:
+        """Return the delay that lost packets cause between this node and a peer. Asking keeps that up to date."""
+        round_trips = self._peers.get(peer)
+        if round_trips is None:
+            return 0
+        round_trips.is_watched = True
+        return round(round_trips.loss_delay_s / self._tick_s)
 
     def forget(self, peer: NodeId) -> None:
         """Discard the measurements of a peer that may have stopped or moved."""
@@ -121,6 +170,7 @@ class Pings:
         round_trips = self._peers.get(reply.source)
         if round_trips is None:
             return
+        round_trips.loss_delay_s = reply.loss_delay_s
         now_s = current_time()
         samples_s = round_trips.samples_s
         if reply.sent_s >= round_trips.next_sample_s:

@@ -20,6 +20,9 @@ from impl.runtime.limits import Limits
 PROBE_DELAY_S = 1.0
 """The delay of a scheduled probe, which limits the rate of probes."""
 
+STALLED_ELECTION_TIMEOUTS = 2
+"""A leader whose entries have reached no quorum for this long needs no probe to know that its reads are stuck too."""
+
 
 class ReadProbe:
     """The outcome of this node's latest attempt to read."""
@@ -30,6 +33,12 @@ class ReadProbe:
         self._limits = limits
         self._on_change = on_change
         self.has_failed = False
+
+    @property
+    def times_out(self) -> bool:
+        """Whether a read at this node should be expected to time out."""
+        leader = self._driver.core.leader
+        return self.has_failed or (leader is not None and bool(leader.stalled_voters(STALLED_ELECTION_TIMEOUTS)))
 
     def schedule(self) -> None:
         self._reads.in_doubt.notify()

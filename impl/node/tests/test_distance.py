@@ -2,11 +2,13 @@
 
 import re
 from dataclasses import replace
+from itertools import permutations
 
 import pytest
 import trio
 
 from harness.simulation.cluster.machines import SIMULATED_LIMITS
+from harness.simulation.faults.network import black_hole
 from harness.simulation.runtime.links import Link
 from impl.node.integrity.tests import summing_cluster
 from impl.node.tests.chatting import chatting
@@ -40,6 +42,90 @@ async def test_pings_keep_the_leader_while_messages_are_held_up(format_number, i
 
         await trio.sleep(2.0)
         assert not any(machine.node.status().leader_id for machine in machines), "pings alone keep no leader"
+
+
+def routes_between(*machines):
+    return list(permutations([machine.host for machine in machines], 2))
+
+
+def links_of(node, machines):
+    return [route for route in routes_between(*machines) if node.host in route]
+
+
+async def send_large(chat, machine):
+    await machine.execute(chat.new_message("tea " * 800), timeout_s=0.01)
+
+
+@pytest.mark.parametrize(("election_ticks", "within_s"), [(15, 3), (30, 6), (75, 12)])  # of 20 ms
+async def test_a_leader_whose_large_writes_vanish_is_replaced_until_its_links_work(
+    election_ticks, within_s, tmp_path, virtual_clock
+):
+    async with chatting(tmp_path, election_ticks=election_ticks) as chat:
+        machines = await chat.cluster.by_role()
+        leader, *others = machines
+        await trio.sleep(0.5)
+
+        with black_hole(chat.cluster, links_of(leader, machines)):
+            await send_large(chat, leader)
+            with trio.fail_after(within_s):
+                await until(lambda: leader.node.status().refuses_reads)
+                assert leader.node.status().role == "leader"
+                await until(lambda: any(other.node.status().role == "leader" for other in others))
+                assert (await others[0].execute(chat.new_message())).message_id
+
+            term = others[0].node.status().term
+            await trio.sleep(6)
+            assert others[0].node.status().term == term
+            response = await leader.http("GET", "/readyz")
+            assert (response.status_code, response.json()["reason"]) == (503, "link-stalled")
+            assert all(f"to node {other.node_id}" in response.text for other in others)
+
+        await until(lambda: not leader.node.status().refuses_reads, within_s=within_s + 3)
+
+
+async def test_a_leader_gives_way_if_large_requests_hold_up_the_answers_of_its_followers(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        leader, *others = await chat.cluster.by_role()
+        await trio.sleep(0.5)
+        with black_hole(chat.cluster, [(other.host, leader.host) for other in others]):
+            for other in others:
+                await send_large(chat, other)
+            await leader.execute(chat.new_message(), timeout_s=0.01)
+            await until(lambda: any(other.node.status().role == "leader" for other in others), within_s=3)
+            await trio.sleep(6)
+            assert "link-stalled" in leader.node.status().alarms
+
+
+async def test_a_bad_link_to_the_only_other_voter_causes_no_elections(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        leader, follower, stopped = await chat.cluster.by_role()
+        await chat.cluster.stop(stopped.node_id)
+        term = leader.node.status().term
+        with black_hole(chat.cluster, routes_between(leader, follower)):
+            await send_large(chat, leader)
+            await trio.sleep(15)
+            assert (leader.node.status().term, [*leader.node.status().alarms]) == (term, ["link-stalled"])
+        await until(lambda: leader.node.status().role == "leader" and not leader.node.status().alarms, within_s=6)
+
+
+@pytest.mark.parametrize("format_number", [10, 11])
+async def test_elections_become_rare_if_probes_miss_the_fault(format_number, tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        for machine in chat.cluster.machines.values():
+            machine.release = {"format": format_number}
+            machine.restart()
+        leader, follower, stopped = await chat.cluster.by_role()
+        await chat.cluster.stop(stopped.node_id)
+        term = leader.node.status().term
+
+        def drops_entries(message):
+            has_command = type(message) is AppendEntries and any(entry.payload for entry in message.entries)
+            return [] if has_command else direct(message)
+
+        leader.route = follower.route = drops_entries
+        await send_large(chat, leader)
+        await trio.sleep(40)
+        assert 1 <= leader.node.status().term - term <= 4
 
 
 async def test_a_round_trip_beyond_the_timeout_raises_an_alarm_until_it_is_short_again(tmp_path, virtual_clock):

@@ -216,6 +216,7 @@ def test_a_trace_begins_with_what_was_on_the_disk():
         },
         "aside": {"heard": [1, 2, 4]},
         "timing": [core.settings.election_ticks, core.settings.heartbeat_ticks, core.settings.lease_ms],
+        "gives_way": True,
     }
     ends = [json.loads(line) for line in (encoder.step(core, Tick(0), Effects()), encoder.end("enough"))]
     assert [record["seq"] for record in ends] == [1, 2]

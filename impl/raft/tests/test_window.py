@@ -22,7 +22,7 @@ class BusyLink:
         self._now = self._free_at = self._sent_bytes = 0
         self._acknowledgments = deque()
 
-    def run(self, round_trip_ticks, bytes_per_tick):
+    def run(self, round_trip_ticks, bytes_per_tick, repair_ticks=0):
         """Return the share of the bandwidth that is used, and the longest queue in ticks."""
         before = self._sent_bytes
         longest = 0
@@ -36,7 +36,9 @@ class BusyLink:
                 self._sent_bytes += size_bytes
                 self.window.add(self._sent_bytes, size_bytes)
                 self._free_at = max(self._free_at, self._now) + size_bytes / bytes_per_tick
-                self._acknowledgments.append((self._free_at + round_trip_ticks, self._sent_bytes))
+                is_lost = self._sent_bytes > MIN_WINDOW_BYTES  # a packet of every message but the first small ones
+                arrival = self._free_at + round_trip_ticks + is_lost * repair_ticks
+                self._acknowledgments.append((arrival, self._sent_bytes))
             assert self.window.size_bytes <= MAX_BYTES
             longest = max(longest, self._free_at - self._now)
         return (self._sent_bytes - before) / bytes_per_tick / TICKS, longest
@@ -62,6 +64,20 @@ def test_the_queue_leaves_room_in_a_buffer_of_one_long_round_trip():
     link.run(15, 20 * 1250)
     _, queue_ticks = link.run(15, 20 * 1250)
     assert queue_ticks < 10
+
+
+@pytest.mark.parametrize(("loss_ticks", "is_filled"), [(0, False), (30, True)])
+def test_a_window_fills_a_lossy_link_if_it_knows_the_delay_of_retransmissions(loss_ticks, is_filled):
+    link = BusyLink()
+    link.window.loss_ticks = loss_ticks
+    share, _ = link.run(10, 20 * 1250, repair_ticks=20)
+    assert (share > 0.8) == is_filled
+
+
+def test_a_leader_passes_the_delay_of_retransmissions_to_its_window():
+    core = in_office(leads=True)
+    core.step(Contact(2, core.term, 1, loss_ticks=30))
+    assert [progress.in_flight.loss_ticks for progress in core.progress.values()] == [30, 0]
 
 
 def in_office(leads):

@@ -303,6 +303,7 @@ class Search:
                 body.after,
                 body.hidden,
                 body.start.timing,
+                gives_way=body.start.gives_way,
                 incarnation=body.start.incarnation,
                 may_be_rolled_back=line.number in trace.rollbacks,
             )

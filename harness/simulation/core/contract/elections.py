@@ -88,9 +88,11 @@ class ElectionRules:
                 self._check_answer(sent)
 
     def _is_eligible(self) -> bool:
-        """Return whether the node can write, and is a voter in a configuration that may still be in force."""
+        """Return whether the node can write and replicate, and votes in a configuration that may still be in force."""
         core = self._core
         if self._history.is_disk_full:
+            return False
+        if core.stalled_links:  # ``TimingCheck`` verifies these
             return False
         latest = core.log.configuration.member(core.node_id)
         if latest is not None and latest.incarnation != self._history.incarnation:

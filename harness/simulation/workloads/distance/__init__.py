@@ -4,6 +4,7 @@ from functools import partial
 
 from harness.chat.workloads.files import LARGEST
 from harness.simulation.cluster.plan import Plan
+from harness.simulation.workloads.distance.black_holes import stall_leaders
 from harness.simulation.workloads.distance.catch_up import catch_up
 from harness.simulation.workloads.distance.files import transfer_files
 from harness.simulation.workloads.distance.requests import make_requests, move_out_of_reach
@@ -15,6 +16,7 @@ KINDS: WorkloadKinds = {
     "distant-readiness": partial(run_as_user, move_out_of_reach),
     "distant-files": partial(run_as_user, transfer_files),
     "distant-catch-up": partial(run_as_user, catch_up),
+    "distant-black-hole": partial(run_as_user, stall_leaders, keeps_leader=False),
 }
 
 MAX_STEPS = LARGEST // STEP_BYTES

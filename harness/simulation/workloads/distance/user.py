@@ -99,12 +99,15 @@ async def background() -> AsyncIterator[trio.Nursery]:
         nursery.cancel_scope.cancel()
 
 
-async def run_as_user(work: Callable[[DistantUser], Awaitable[None]], workload: Workload) -> None:
-    """Run a workload, during which the leader must stay the same."""
+async def run_as_user(
+    work: Callable[[DistantUser], Awaitable[None]], workload: Workload, *, keeps_leader: bool = True
+) -> None:
+    """Run a workload, by default one during which the leader must stay the same."""
     assert isinstance(workload.clients, ChatClients)
     workload.clients.end_history()
     user = DistantUser(workload)
     async with user.http, background() as nursery:
-        nursery.start_soon(user.checks.forbid_elections)
+        if keeps_leader:
+            nursery.start_soon(user.checks.forbid_elections)
         await user.set_up()
         await work(user)
