@@ -145,7 +145,13 @@ class ServiceCaller:
             client = client.in_session(token)
         if f == BATCH:
             return await _send_batch(client, request["requests"], timeout_s)
-        return await _completion(request, partial(client.call, command_of(f, request), timeout_s=timeout_s))
+
+        completion = await _completion(request, partial(client.call, command_of(f, request), timeout_s=timeout_s))
+        if not token and completion.reply.get("reason") == "session-needed":
+            # A guest has made logins required. The history's model has no sessions, so only the replay checks this.
+            value = completion.value
+            return failed("fail", request, "session-needed", "", value["attempts"], value.get("node", 0))
+        return completion
 
     async def register(self, request: Value, password: str, *, timeout_s: float) -> Completion:
         """Run ``create_user`` with a password. Registration needs no session."""

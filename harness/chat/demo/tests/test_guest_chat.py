@@ -1,13 +1,31 @@
 """The nodes of a finished run are restarted without their proxies."""
 
+from unittest.mock import AsyncMock, create_autospec
+
 import httpx2
 import pytest
 import trio
 
+from harness.chat.cluster import Cluster
+from harness.chat.demo import guest_chat
 from harness.chat.demo.guest_chat import restart_for_guests
 from harness.chat.system import prepare
+from impl.chat.commands import Rejected
+from impl.client.errors import RequestRejected
 
 pytestmark = pytest.mark.long
+
+
+async def test_chat_that_a_guest_has_deleted_is_reported_without_an_error(tmp_path, monkeypatch):
+    refusal = RequestRejected(Rejected("unknown-chat", 0), attempts=1, node=1)
+    cluster = create_autospec(Cluster, instance=True)
+    cluster.client_urls.return_value = {1: "http://127.0.0.1:1"}
+    monkeypatch.setattr(guest_chat, "_without_proxies", lambda _: cluster)
+    monkeypatch.setattr(guest_chat, "open_chat", AsyncMock(side_effect=refusal))
+
+    said = []
+    await restart_for_guests(tmp_path, said.append)
+    assert said == [f"The chat cannot be opened again: {refusal}"]
 
 
 @pytest.mark.nightly

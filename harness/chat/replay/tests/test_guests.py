@@ -203,6 +203,17 @@ def test_guest_is_not_blamed_on_the_service_and_hides_no_violation_elsewhere(tmp
 
 
 @pytest.mark.long
+def test_guest_who_makes_logins_required_leaves_a_history_that_can_be_checked(tmp_path):
+    async def becomes_administrator(scene):
+        await scene.guest.set_password("", PASSWORD)
+        await scene.guest.set_administrator(scene.guest.user_id)
+
+    for place in recorded(tmp_path, becomes_administrator):
+        result = checked(place)
+        assert result.verdict == "valid", result.reason
+
+
+@pytest.mark.long
 def test_violation_in_a_visited_chat_is_found_if_it_precedes_the_guests(tmp_path):
     for place in recorded(tmp_path, joins):
         assert "without 1 chat that guests changed, or lookups of their 1 user" in checked(place).reason
