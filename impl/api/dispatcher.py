@@ -143,11 +143,13 @@ class RequestDispatcher(Application):
             raise Problem(problems.UNKNOWN_PARAMETER, binding.query_error)
         content = channel.content
         body_kind = operation.body_kind
+        is_streamed = False
         if body_kind == "none" and content != b"":
             await require_no_body(head, channel)
             content = b""
         elif body_kind in ("raw", "stream"):
             _check_file_headers(binding, head, tail)
+            is_streamed = body_kind == "stream" or (head.length or 0) > operation.body_max_bytes
         elif summary.may_be_partial and body_kind == "json":
             require_whole_body(head)
 
@@ -156,7 +158,6 @@ class RequestDispatcher(Application):
         for index, read in binding.readers:
             arguments[index] = read(request)
 
-        is_streamed = body_kind == "stream" or (body_kind == "raw" and (head.length or 0) > operation.body_max_bytes)
         if is_streamed:
             arguments.append(BodyStream(head, channel, operation.body_timeout_s))
             content = b""

@@ -44,7 +44,7 @@ class Progress:
     ) -> None:
         """Start in state *probe*. At most ``window`` non-empty appends, and ``window_bytes`` of payload, may be in
         flight."""
-        self.in_flight = Window(window, window_bytes, election_ticks)
+        self.in_flight = Window(window, window_bytes, election_ticks, link_error_ticks=heartbeat_ticks)
         self.stall = Stall(heartbeat_ticks)
         self.incarnation = incarnation
         self.match = 0
@@ -95,12 +95,12 @@ class Progress:
         if is_new:
             self.match = index
             self.stall.end()
+            self.in_flight.acknowledge(index)
         if not self.replicating and self.snapshot is None:
             self.replicating = True
             self.next = self.match + 1
         elif self.next <= self.match:
             self.next = self.match + 1
-        self.in_flight.acknowledge(index)
         return is_new
 
     def rejected(self, index: int, retry_next: int) -> bool:

@@ -36,7 +36,7 @@ queue never raises the base, and neither does one stall, but a longer route does
 class Window:
     """The unacknowledged messages to one peer. Each is known by its *end*: a log index, or an offset in a snapshot."""
 
-    def __init__(self, max_messages: int, max_bytes: int, election_ticks: int) -> None:
+    def __init__(self, max_messages: int, max_bytes: int, election_ticks: int, link_error_ticks: int = 0) -> None:
         self._max_messages = max_messages
         self._max_bytes = max_bytes
         self._target_ticks = max(election_ticks // QUEUE_DELAYS_PER_ELECTION_TIMEOUT, 1)
@@ -45,7 +45,7 @@ class Window:
         self.size_bytes = 0
         self.max_link_ticks: int | None = None
         """A bound on the link's current delay, if one is known. Any further delay is that of the peer's disk."""
-        self.link_error_ticks = 0  # by how much that bound may exceed the delay
+        self._link_error_ticks = link_error_ticks  # by how much that bound may exceed the delay
         self.loss_ticks = 0
         self._now = 0
         self._shortest_delays: deque[int] = deque(maxlen=BASE_PERIODS)
@@ -91,9 +91,10 @@ class Window:
 
     def acknowledge(self, end: int) -> None:
         """Remove the messages up to ``end``, and adapt the limit to how long they took."""
+        messages = self._messages
         is_in_use = 2 * self.size_bytes >= self._limit_bytes
-        while self._messages and self._messages[0][0] <= end:
-            _, size_bytes, sent_at, ahead_bytes = self._messages.popleft()
+        while messages and messages[0][0] <= end:
+            _, size_bytes, sent_at, ahead_bytes = messages.popleft()
             self.size_bytes -= size_bytes
             self._idle_ticks = 0
 
@@ -101,11 +102,15 @@ class Window:
             error_ticks = 0
             if self.max_link_ticks is not None and delay > self.max_link_ticks:
                 delay = self.max_link_ticks
-                error_ticks = self.link_error_ticks
+                error_ticks = self._link_error_ticks
             if ahead_bytes < MIN_WINDOW_BYTES:
                 self._shortest_delays.append(delay)
             elif delay < self._shortest_delays[-1]:
                 self._shortest_delays[-1] = delay
+
+            if delay <= self._target_ticks and not is_in_use:  # as for nearly all messages on a short link
+                self._late_bytes = 0
+                continue
 
             queue_ticks = max(delay - error_ticks - self.loss_ticks - min(self._shortest_delays), 0)
             spare_ticks = self._target_ticks - queue_ticks

@@ -221,27 +221,36 @@ class _TimedReader:
         self.stream = stream
         self.cancel_scope = cancel_scope
         self.read_bytes = 0  # by the latest ``read``
-        self.is_mid_frame = False  # at least ``LARGE_FRAME_BYTES`` of an incomplete frame have arrived
         self._frames = FrameReader()
-        self._is_first = True
+        self._partial_bytes = 0  # that have arrived since the last complete frame
+        self._timed_bytes = math.inf  # what the current deadline is for; 0 without one
+
+    @property
+    def is_mid_frame(self) -> bool:
+        return self._partial_bytes >= LARGE_FRAME_BYTES
 
     async def read(self) -> list[Frame]:
         """Return the next frames, or none at the end of the stream. Raises ``BadFrame``."""
         self.read_bytes = 0
-        timed_bytes = math.inf if self._is_first else 0  # what the current deadline is for; 0 without one
-        self._is_first = False
         while data := await self.stream.receive():
             self.read_bytes += len(data)
-            if frames := self._frames.feed(data):
-                if timed_bytes:
-                    self.cancel_scope.deadline = math.inf
-                    self.is_mid_frame = False
+            if frames := self.feed(data):
                 return frames
-            self.is_mid_frame = self.read_bytes >= LARGE_FRAME_BYTES
-            if self.read_bytes > timed_bytes:
-                timed_bytes += FRAME_STEP_BYTES
-                self.cancel_scope.deadline = trio.current_time() + FRAME_TIMEOUT_S
         return []
+
+    def feed(self, data: bytes) -> list[Frame]:
+        """Return the frames that the stream's next ``data`` completes. Raises ``BadFrame``."""
+        frames = self._frames.feed(data)
+        if not frames:
+            self._partial_bytes += len(data)
+            if self._partial_bytes > self._timed_bytes:
+                self._timed_bytes += FRAME_STEP_BYTES
+                self.cancel_scope.deadline = trio.current_time() + FRAME_TIMEOUT_S
+        elif self._timed_bytes:
+            self._partial_bytes = 0
+            self._timed_bytes = 0
+            self.cancel_scope.deadline = math.inf
+        return frames
 
 
 @dataclass(eq=False)
@@ -678,13 +687,15 @@ class TcpNetwork:
         inbound = _Inbound(reader, hello)
         source = self._accept(hello, inbound)
         try:
-            while True:
-                self._received_bytes[source] = self._received_bytes.get(source, 0) + reader.read_bytes
-                await self._deliver_all(frames, source)
-                if not (frames := await reader.read()):
-                    return
-                if self._links.to(source) is None:
+            self._received_bytes[source] = self._received_bytes.get(source, 0) + reader.read_bytes
+            await self._deliver_all(frames, source)
+
+            while data := await reader.stream.receive():  # ``reader.read`` would cost a coroutine for each message
+                self._received_bytes[source] += len(data)
+                frames = reader.feed(data)
+                if frames and self._links.to(source) is None:
                     self._link_to_stranger(hello)  # a former peer is still sending
+                await self._deliver_all(frames, source)
         finally:
             for scope in inbound.ping_scopes.values():
                 scope.cancel()

@@ -17,6 +17,7 @@ from contextlib import suppress
 from typing import Any, Final, TypeAlias
 
 import msgspec
+import trio
 
 from impl.node import reasons
 from impl.node.alarms import Alarms
@@ -96,19 +97,20 @@ class Reads:
         """Return the log index that must be applied before a read that starts now is answered. Raises ``NotDone`` if
         the leader cannot confirm its leadership in time. ``is_counted`` adds the outcome to the statistics."""
         future = self._futures.open(deadline)
-        outcome = None
         try:
             self._driver.read(future.token, lease=lease)
             outcome = await future.outcome()
+        except trio.Cancelled:
+            self._driver.withdraw(future.token)
+            raise
         finally:
             future.close()
-            if not isinstance(outcome, (int, NotDone)):  # timed out or cancelled
-                self._driver.withdraw(future.token)
 
         if isinstance(outcome, int):
             self._counters.confirmed += is_counted
             return outcome
         if isinstance(outcome, DeadlineExceeded):
+            self._driver.withdraw(future.token)
             self.in_doubt.notify()
             raise NotDone(reasons.READ_TIMEOUT, REFUSAL_DETAILS[reasons.READ_TIMEOUT])
         self._counters.refused += is_counted
