@@ -11,7 +11,8 @@ worked, until a prompt response lowers it.
 
 *Stalls.* A node that stalls and then responds looks like a slow link too, but it usually accepts connections at once.
 So unless connecting was slow, one response to a small request raises the factor only a little. And until a later call
-has confirmed the factor, it prolongs a call only while the client keeps receiving something.
+has confirmed the factor, it prolongs a call only while the client keeps receiving something. That call must be able to
+succeed, so its first attempt gets the time that the late response has taken.
 """
 
 from __future__ import annotations
@@ -35,6 +36,9 @@ MAX_SLOWNESS = 32.0
 
 MAX_UNPROVEN_GROWTH = 1.5
 """How much a late response raises the slowness if it may have come from a stalled node."""
+
+REPLY_MARGIN = 1.25
+"""How much longer than the last response the next one may take on the same link."""
 
 MAX_SILENCE_S = MAX_SLOWNESS * ATTEMPT_TIMEOUT_S
 
@@ -63,6 +67,8 @@ class Timeouts:
         self.attempt_s = attempt_s
         self.connect_s = connect_s
         self.slowness: dict[_Route, float] = {}  # empty until the link has been slow
+        self.last_needed: dict[_Route, float] = {}
+        """The slowness that the last response has needed. It is at most 1 for a prompt one."""
         self.explained_until_s: dict[str | None, float] = {}
         """Until when a slow link explains that nothing arrives, by the URL of its route. Infinite for a long link."""
         self.prompt_body_bytes = 0.0
@@ -98,6 +104,7 @@ class CallTimer:
         self._min_slowness = 1.0  # after this call's own timeouts
         self._initial_slowness = timeouts.slowness.get(self._link, 1.0)
         self._has_connected_slowly = False
+        self._has_timed_out = False
         self.work_s = 0.0
         """What each attempt gets beyond its usual timeout; see ``Request.work_s``."""
         self._silent_nodes_left = 0 if only else nodes // 2
@@ -135,6 +142,8 @@ class CallTimer:
         learned = self._learned()
         if learned > 1 and self.limit == math.inf:  # a silent minority must leave time for the other nodes
             learned = min(learned, (self.deadline - self.now()) / ATTEMPT_TIMEOUT_S - self._silent_nodes_left)
+        if not self._has_timed_out:
+            learned = max(learned, self._timeouts.last_needed.get(self._route, 1.0))
         self._slowness = max(self._min_slowness, learned)
 
         given_s = self._timeouts.connect_s
@@ -144,6 +153,7 @@ class CallTimer:
 
     def record_timeout(self, *, was_connecting: bool = False) -> None:
         self._timeouts.prompt_body_bytes = 0
+        self._has_timed_out = True
         self._has_connected_slowly |= was_connecting
         if self._silent_nodes_left:
             self._silent_nodes_left -= 1
@@ -164,12 +174,21 @@ class CallTimer:
             worked = min(worked, MAX_UNPROVEN_GROWTH * self._initial_slowness)
         kept = min(max(worked, self._learned()), justified)
 
-        is_link_long = min(self._initial_slowness, kept) > MAX_UNPROVEN_GROWTH  # slow before this call, and still slow
+        needed = min(REPLY_MARGIN * taken_s / ATTEMPT_TIMEOUT_S, self._slowness)
+        is_still_slow = min(self._initial_slowness, kept) > MAX_UNPROVEN_GROWTH
+        is_link_long = is_still_slow or (needed > 1 and self._expected_late_reply())
         self._timeouts.explained_until_s[self._only] = math.inf if is_link_long else self.now() + CALL_TIMEOUT_S
+        self._timeouts.last_needed[self._route] = needed
 
         slowness = self._timeouts.slowness
         slowness[self._route] = kept
         slowness[self._link] = min(slowness.get(self._link, 1.0), justified)
+
+    def _expected_late_reply(self) -> bool:
+        """Return whether the link was known to be long, or this call has taken about as long as the last late one."""
+        if self._timeouts.explained_until_s.get(self._only) == math.inf:
+            return True
+        return not self._has_timed_out and self._timeouts.last_needed.get(self._route, 1.0) > 1
 
     def record_queueing(self, delay_s: float) -> None:
         """Let all calls allow for a delay that a transfer may cause."""

@@ -236,6 +236,31 @@ async def test_slow_link_behind_a_local_proxy_is_learned_in_a_few_calls(autojump
     assert len(link.attempts_s) == 1
 
 
+@pytest.mark.parametrize(("round_trip_s", "proxy_delay_s"), [(0.001, 3.5), (1, 5), (1.5, 3.5)])
+async def test_delay_that_one_call_has_overcome_fails_no_later_call(round_trip_s, proxy_delay_s, autojump_clock):
+    link = Link(round_trip_s)
+    link.proxy_delay_s = proxy_delay_s
+    client = link.client("abcde")
+    await client.read(1)
+
+    link.attempts_s.clear()
+    for _ in range(3):
+        await client.read(1)
+    assert len(link.attempts_s) == 3
+
+
+async def test_repeated_late_responses_prolong_a_call_with_a_buffered_body(autojump_clock):
+    link = Link(upload_s=3)
+    link.proxy_delay_s = 2.2
+    client = link.client()
+    for _ in range(2):
+        await client.read(1)
+
+    link.attempts_s.clear()
+    await put_chunk(client)
+    assert sum(link.attempts_s) > CALL_TIMEOUT_S
+
+
 async def test_long_link_prolongs_a_call_that_meets_a_silent_node(autojump_clock):
     link = Link(1.5)
     client = link.client()
