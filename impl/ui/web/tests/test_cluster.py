@@ -96,3 +96,21 @@ def test_requests_on_a_slow_link_succeed_and_learn_its_delay_once(response, atte
     }""")
     page.run(300_000)
     assert (page.call("() => globalThis.value"), len(requests)) == (7, attempts)
+
+
+@pytest.mark.parametrize(
+    ("late_rounds", "timeout_ms"), [(1, 6000), (2, 12_000)], ids=["a node stalls", "the link becomes slow"]
+)
+def test_late_responses_on_a_fast_link_raise_the_timeout_only_if_they_go_on(late_rounds, timeout_ms):
+    delay_ms = 0
+    page = Engine("cluster.js", answer=lambda _: {"status": 200, "content": 7, "delay_ms": delay_ms})
+    page.call("() => { globalThis.nodes = new cluster.Cluster('http://a'); nodes.request('GET', '/'); }")
+    page.run(1000)
+
+    delay_ms = 8000
+    for _ in range(late_rounds):
+        page.call(
+            "() => { Promise.all([1, 2].map(() => nodes.request('GET', '/'))).then((all) => (nodes.all = all)); }"
+        )
+        page.run(30_000)
+    assert page.call("() => [nodes.all, nodes.timeoutFor(6000)]") == [[7, 7], timeout_ms]

@@ -105,6 +105,7 @@ export class Cluster {
     this.session = new AbortController(); // cancels the requests that were made with the token
     this.timeouts = new Map(); // what this link needs, by the usual timeout
     this.fastest_ms = null; // of all requests
+    this.lateSince_ms = Infinity; // when the first of the late responses since the last prompt one arrived
     this.transfers = new Transfers();
   }
 
@@ -158,6 +159,16 @@ export class Cluster {
     return Math.max(usual_ms, this.timeouts.get(usual_ms) ?? 0, this.timeouts.get(REQUEST_TIMEOUT_MS) ?? 0);
   }
 
+  /**
+   * Keep the timeout that a response has needed for later requests. On a link that has been fast, a late response more likely
+   * comes from a node that had stalled. So it counts only if its request began after another late one, or had a large body.
+   */
+  learnTimeout(usual_ms, needed_ms, { began_ms, isLarge }) {
+    const isLate = needed_ms > usual_ms;
+    if (!isLate || isLarge || this.isLinkSlow || began_ms >= this.lateSince_ms) this.timeouts.set(usual_ms, needed_ms);
+    this.lateSince_ms = isLate ? Math.min(this.lateSince_ms, performance.now()) : Infinity;
+  }
+
   headers(others) {
     return { ...(this.token && { Authorization: `Bearer ${this.token}` }), ...others };
   }
@@ -169,7 +180,7 @@ export class Cluster {
    * after every failed attempt, even without a response, and may throw to give up. ``bytes`` is a body that is not JSON.
    *
    * An attempt ends after ``attempt_ms`` of silence. If more than a minority of the nodes seem silent, the link is the
-   * likelier cause, so that time doubles. Later requests keep it until one gets a prompt response.
+   * likelier cause, so that time doubles. Later requests may keep it until one gets a prompt response.
    */
   async request(method, path, { body, bytes, transaction, timeout_ms = 20_000, attempt_ms = REQUEST_TIMEOUT_MS, signal, onRetry, onFailure, isNewRoute = false } = {}) {
     const writes = method !== "GET";
@@ -179,12 +190,13 @@ export class Cluster {
       ...(bytes && { "Content-Type": "application/octet-stream" }),
       ...(writes && { "Idempotency-Key": transaction ?? newTransactionId() }),
     });
+    const began_ms = performance.now();
     const deadline = Date.now() + timeout_ms;
     let reason = null; // of the last problem that led to a retry
     let silence_ms = this.timeoutFor(attempt_ms);
     let silences = 0;
     for (let attempt = 0; ; attempt++) {
-      const began = performance.now();
+      const sent_ms = performance.now();
       const watchdog = new Watchdog(AbortSignal.any(cancels), silence_ms);
       const { url } = this;
       try {
@@ -196,9 +208,9 @@ export class Cluster {
           signal: watchdog.signal,
         });
         const content = await readJson(response, watchdog, silence_ms);
-        const took_ms = performance.now() - began;
-        this.timeouts.set(attempt_ms, Math.min(silence_ms, 2 * took_ms));
+        const took_ms = performance.now() - sent_ms;
         this.fastest_ms = Math.min(this.fastest_ms ?? took_ms, took_ms);
+        this.learnTimeout(attempt_ms, Math.min(silence_ms, 2 * took_ms), { began_ms, isLarge: Boolean(bytes) });
         if (response.ok) return content;
         const lacksRoute = isNewRoute && kindOf(content) === "not-found";
         const isTemporary = response.status >= 500 || response.status === 429 || (bytes && response.status === 408);
