@@ -54,6 +54,9 @@ _ASSIGNMENT: Final = re.compile(r"[\w.-]++=")
 _NEXT_ASSIGNMENT: Final = re.compile(r"[\s&;,][\w.-]++=")
 _WORDS: Final = re.compile(r"[^\W\d]++(?:[ '][^\W\d]++)*+[.,:;!?)]*+")
 _SENTENCE: Final = re.compile(r"[a-z]++ [a-z]++ \S")
+_CAPITALIZED_SENTENCE: Final = re.compile(r"[A-Z]?[a-z]++ [A-Za-z]++ [A-Za-z]++(?![^\s.,:])")
+_NUMBER: Final = re.compile(r"-?[0-9]++(?:\.[0-9]++)?(?:e[+-]?[0-9]++)?")
+_ELEMENT_TEXT: Final = re.compile(r"[^<]*+(?=</)")
 _VARIABLE: Final = re.compile(r"[A-Z][A-Z0-9]*+_[A-Z0-9_]++")
 
 
@@ -75,6 +78,11 @@ def resembles_secret(text: str, name: str) -> bool:
     if len(text) < MIN_SECRET_CHARACTERS or _VARIABLE.fullmatch(text):
         return False
     return _is_identifier(name) or not _WORDS.fullmatch(text)
+
+
+def resembles_reading(text: str) -> bool:
+    """Return whether a text is a number or a state, such as ``17.5`` or ``ALARM``."""
+    return len(text) < MIN_SECRET_CHARACTERS or any(form.fullmatch(text) for form in (_NUMBER, _WORDS))
 
 
 def redacted(text: str) -> str:
@@ -110,6 +118,11 @@ def without_assigned_value(item: str) -> str:
 def _value_of(name: re.Match[str]) -> re.Match[str] | None:
     """Find the value after the name of a credential. In a sentence such as "Invalid token: expired" there is none."""
     text = name.string
+    if text.endswith("<", 0, name.start()) and text.startswith(">", name.end()):
+        return _ELEMENT_TEXT.match(text, name.end() + 1)
+    if name[0] in ("PWD", "OLDPWD") and text.startswith("=/", name.end()):  # a working directory, as sudo logs it
+        return None
+
     link = _LINK_TO_VALUE.match(text, name.end())
     if link is None or (link["space"] and not name[0].startswith("-")):
         return None
@@ -119,11 +132,17 @@ def _value_of(name: re.Match[str]) -> re.Match[str] | None:
 
     # The value of a header may have spaces. The header is a line, or the quoted argument of a command.
     if _LINE_START.search(text, max(name.start() - _MAX_MARGIN_CHARACTERS, 0), name.start()):
-        is_word = not _is_identifier(name[0]) and name[0].lower() != "passphrase"
-        return None if is_word and _SENTENCE.match(text, link.end()) else _REST_OF_LINE.match(text, link.end())
+        return None if _begins_sentence(name[0], text, link.end()) else _REST_OF_LINE.match(text, link.end())
     if text.endswith(('"', "'"), 0, name.start()):
         return _REST_OF_QUOTE.match(text, link.end())
     return value if resembles_secret(value[0], name[0]) else None
+
+
+def _begins_sentence(name: str, text: str, start: int) -> bool:
+    """Return whether a line such as ``ExpiredToken: It is too old`` is prose. A password may consist of words."""
+    if _folded(name).endswith(("token", "secrets", "credentials")) and _CAPITALIZED_SENTENCE.match(text, start):
+        return True
+    return not _is_identifier(name) and name.lower() != "passphrase" and bool(_SENTENCE.match(text, start))
 
 
 def _is_identifier(name: str) -> bool:

@@ -24,11 +24,11 @@ from impl.api.slack.credentials import REDACTED
 MAX_NAME_WORDS: Final = 4
 """A longer text that ends in a word such as "password" is a sentence, and labels nothing."""
 
-_VALUES: Final = frozenset({"value", "values", "val", "v", "string"})
+_VALUES: Final = frozenset({"value", "values", "val", "v", "string", "answer"})
 """The last words of keys that hold what any name in their object labels. No known format shows them as its text."""
 
 _CONTENTS: Final = frozenset(
-    {"content", "contents", "data", "text", "plaintext", "raw", "default", "answer", "rows", "spec"}
+    {"content", "contents", "data", "text", "plaintext", "raw", "default", "input", "rows", "spec"}
     | {"old", "new", "from", "to", "before", "after", "previous", "current"}
 )
 """The same for keys that hold other things too, and so need a label under one of ``_NAMES``."""
@@ -39,6 +39,12 @@ _NAMES: Final = frozenset(
 )
 _PROSE: Final = frozenset({"description", "message", "msg", "summary", "reason", "error", "event", "metric", "unit"})
 """The last words of keys whose text describes something, and names no value."""
+
+_MONITORS: Final = frozenset({"alarm", "alert", "check", "metric", "monitor", "rule", "service", "trigger"})
+"""The words of keys that name what is being watched. An alert about tokens has a count or a state as its value."""
+
+_KINDS_OF_SECRETS: Final = ("api ", "access ", "auth ", "client ", "database ", "private ", "secret ")
+"""The beginnings of phrases that name a credential. Other phrases, such as "Reset password", may name an event."""
 
 _LISTS_OF_PAIRS: Final = frozenset({"header", "env", "environment", "variable", "var", "parameter", "param", "pair"})
 _LISTS_OF_NAMES: Final = frozenset({"tag", "label", "scope", "name", "key", "column", "added", "modified", "removed"})
@@ -125,8 +131,7 @@ def _labeled_keys(fields: dict[str, Any], *, is_labeled: bool = False) -> set[st
         role, stem = _parsed(label)
         stem = stem if stem in value_stems else ()
         stems.add(stem)
-        is_phrase = role == "name" and isinstance(fields[label], str) and " " in fields[label]
-        if role in _NAMES and not is_phrase:
+        if role in _NAMES and not (role == "name" and _may_be_event(fields[label])):
             strict_stems.add(stem)
 
     labeled = set()
@@ -137,7 +142,20 @@ def _labeled_keys(fields: dict[str, Any], *, is_labeled: bool = False) -> set[st
             is_secret = stem in strict_stems
         if is_secret:
             labeled.add(key)
+
+    if not is_labeled and all(map(_names_monitor, labels)):
+        return {key for key in labeled if not credentials.resembles_reading(str(fields[key]))}
     return labeled
+
+
+def _may_be_event(name: Any) -> bool:
+    return isinstance(name, str) and " " in name and not name.lower().startswith(_KINDS_OF_SECRETS)
+
+
+def _names_monitor(key: str) -> bool:
+    """Return whether a key is like ``rule`` or ``AlarmName``, and unlike ``service_variable``."""
+    role, stem = _parsed(key)
+    return role in _MONITORS or (role in ("name", "id") and not _MONITORS.isdisjoint(stem[-1:]))
 
 
 def _is_label(key: str, item: Any) -> bool:
@@ -201,6 +219,9 @@ def _labels_next(items: list[Any], at: int, role: str, *, is_row: bool) -> bool:
         return not (isinstance(following, str) and following.isupper() and _is_name(following))
     if role in _LISTS_OF_NAMES or not isinstance(following, str):
         return False
+    folder, slash, _ = items[at].partition("/")
+    if folder and slash and following.startswith(folder + slash):  # a list of paths
+        return False
     return credentials.resembles_secret(following, items[at])
 
 
@@ -224,6 +245,9 @@ def _json_without_secrets(text: str) -> str:
 def _is_name(item: Any) -> bool:
     if not isinstance(item, str) or "=" in item or ": " in item:  # that is a name with its value
         return False
+    if "://" in item or item.startswith("refs/"):  # an endpoint such as /oauth/token, or a branch such as fix-token
+        return False
+    item = item.rstrip(" *?")  # as in a form
     return credentials.is_credential(item) and item.count(" ") < MAX_NAME_WORDS
 
 

@@ -130,6 +130,8 @@ def visible_part(payload: dict[str, Any]) -> dict[str, Any]:
 def _has_only_foreign_fields(visible: dict[str, Any]) -> bool:
     """Return whether ``fields`` is all that a payload shows, without Slack's titles. Forms are reported that way."""
     fields = visible.get("fields")
+    if isinstance(fields, dict):
+        fields = [fields]
     if not isinstance(fields, list) or any(item for key, item in visible.items() if key != "fields"):
         return False
     return not any(isinstance(field, dict) and "title" in field for field in fields)

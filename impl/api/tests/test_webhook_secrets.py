@@ -25,6 +25,12 @@ OBJECTS = [
     {"facts": [{"name": "API key", "value": "HIDDEN"}, {"name": "Host", "value": "kept"}]},
     {"fields": [{"key": "password", "value": "HIDDEN"}, {"key": "Host", "value": "kept"}]},
     {"env[API_KEY]": "HIDDEN", "token_value": "HIDDEN", "env[HOST]": "kept"},
+    {"fields": {"name": "password", "value": "HIDDEN"}},
+    {"items": [{"question": "Your password?", "answer": "HIDDEN"}, {"label": "Password *", "input": "HIDDEN"}]},
+    {"name": "API token", "data": "HIDDEN", "owner": "kept"},
+    {"Name": "/prod/db/password", "Value": "HIDDEN"},
+    {"rule": "AWS access key", "value": "HIDDEN-1", "file": "kept"},
+    {"service_variable": "DB_PASSWORD", "value": "HIDDEN"},
 ]
 LISTS = [
     [["X-Api-Key", "HIDDEN"], ["Accept", "kept"], ["Cookie", ["HIDDEN"]]],
@@ -43,6 +49,8 @@ STRINGS = [
     "{'name': 'TOKEN', 'value': 'HIDDEN', 'secret': 'HIDDEN', 'scope': 'kept'}",
     "- name: DB_PASSWORD\n  value: HIDDEN\n- name: HOST\n  value: kept",
     "private_key: -----BEGIN KEY-----\nHIDDEN\n-----END KEY-----\nkept",
+    "<user>kept</user><password>HIDDEN HIDDEN</password> kept",
+    "DB_PASSWORD: HIDDEN is long\nX-Token: Bearer HIDDEN-1\nkept",
     json.dumps([{"value": "HIDDEN", "key": "TOKEN"}, {"value": "kept", "key": "HOST"}]),
 ]
 INNOCENT = [
@@ -54,6 +62,13 @@ INNOCENT = [
     {"metric": "expired_token", "value": "kept"},
     {"title": "Ann has changed her own password", "value": "kept"},
     {"changed": ["password", "kept"], "tags": ["secret", "kept-2"], "missing": ["TOKEN", "S3_BUCKET", "kept"]},
+    {"ref": "refs/heads/fix-token", "before": "kept", "after": "kept"},
+    {"AlarmName": "api-invalid-token", "NewStateValue": "kept_state", "OldStateValue": "kept"},
+    {"rule": "Leaked credentials", "value": "kept"},
+    {"url": "https://api.test/oauth/token", "value": "kept"},
+    {"urls": ["https://api.test/token", "https://kept.test"], "failed": ["tests/a.py::test_token", "tests/kept.py"]},
+    "ExpiredToken: The token is kept\nsecrets: Add a kept backend\nauth-token: refresh the kept one",
+    "PWD=/home/kept ; USER=kept ; pass <token> to be kept",
     "Password: must be kept long",
     "Invalid token: kept, and the password kept; if token == kept",
 ]
@@ -94,6 +109,11 @@ async def test_labeled_value_in_a_form_or_in_xml_is_withheld(body):
 async def test_name_of_a_withheld_value_is_posted():
     _, texts = await post(json.dumps({"variables": [{"key": "TOKEN", "value": 123456, "masked": True}]}))
     assert texts == ["variables:\n  key: TOKEN\n  value: [redacted]\n  masked: True"]
+
+
+async def test_measurement_of_an_alert_about_tokens_is_posted():
+    _, texts = await post('{"alertname": "ExpiredToken", "value": 1234.5678}')
+    assert texts == ["alertname: ExpiredToken\nvalue: 1234.5678"]
 
 
 @pytest.mark.parametrize(
