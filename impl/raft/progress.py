@@ -45,7 +45,7 @@ class Progress:
         """Start in state *probe*. At most ``window`` non-empty appends, and ``window_bytes`` of payload, may be in
         flight."""
         self.in_flight = Window(window, window_bytes, election_ticks, link_error_ticks=heartbeat_ticks)
-        self.stall = Stall(heartbeat_ticks)
+        self.stall = Stall(election_ticks)
         self.incarnation = incarnation
         self.match = 0
         self.match_round = NO_ROUND  # the leader's newest round when that was learned
@@ -94,7 +94,6 @@ class Progress:
         is_new = index > self.match
         if is_new:
             self.match = index
-            self.stall.end()
             self.in_flight.acknowledge(index)
         if not self.replicating and self.snapshot is None:
             self.replicating = True

@@ -1,46 +1,44 @@
-"""Measure for how long a leader's entries have made no progress toward one follower.
+"""Measure for how long a leader has made no progress with one follower.
 
 A link keeps messages in order. So while heartbeats are answered, the entries before them have arrived, and wait only
 for a disk. While a slow link holds the heartbeats up, the driver reports that bytes still arrive (``Contact``). Both
-end a stall.
+*signs of delivery* end a stall.
 
-That does not hold after a loss. For example, a link drops all large packets, the connection times out, and a heartbeat
-on the next one gets ahead of the entries. From a loss until the follower acknowledges further data, such signs
-therefore only pause the count.
+That does not hold right after a loss. For example, a link drops all large packets, the connection times out, and a few
+heartbeats on the next one get ahead of the entries. The signs count again once they have gone on for a while.
 """
 
 from __future__ import annotations
 
-PAUSE_HEARTBEATS = 2
-"""The heartbeat intervals after a sign of delivery that do not count. A link that works gives the next one sooner."""
+OVERTAKING_ELECTION_TIMEOUTS = 2
+"""How long the signs after a loss prove nothing. The leader sends the entries again within two round trips."""
 
 
 class Stall:
     """The leader's timer for one follower."""
 
-    def __init__(self, heartbeat_ticks: int) -> None:
+    def __init__(self, election_ticks: int) -> None:
         self.ticks = 0
-        self._pause_ticks = PAUSE_HEARTBEATS * heartbeat_ticks
-        self._paused_ticks = 0  # that remain
+        self._overtaking_ticks = OVERTAKING_ELECTION_TIMEOUTS * election_ticks
         self._is_resending = False
+        self._first_sign_ticks: int | None = None  # the value of ``ticks`` at the first sign after the latest loss
         self._furthest_snapshot = (0, 0)  # index and offset
 
-    def tick(self, count: int) -> None:
-        self.ticks += max(count - self._paused_ticks, 0)
-        self._paused_ticks = max(self._paused_ticks - count, 0)
-
     def delivered(self) -> None:
-        """Record that something has reached the follower."""
-        self._paused_ticks = self._pause_ticks
+        """Record a sign of delivery."""
         if not self._is_resending:
             self.ticks = 0
+        elif self._first_sign_ticks is None:
+            self._first_sign_ticks = self.ticks
+        elif self.ticks - self._first_sign_ticks >= self._overtaking_ticks:
+            self.end()
 
     def lost(self) -> None:
-        self._paused_ticks = 0
         self._is_resending = True
+        self._first_sign_ticks = None
 
     def end(self) -> None:
-        """Record that the follower has acknowledged further entries, or lacks none."""
+        """Record that the follower has acknowledged further entries, or all that there are."""
         self.ticks = 0
         self._is_resending = False
 

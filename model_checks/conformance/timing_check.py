@@ -17,6 +17,7 @@ from impl.raft.messages import (
     InstallSnapshotResponse,
     Message,
     NodeId,
+    RequestVote,
     TimeoutNow,
 )
 from impl.raft.observation import HiddenState, Observed
@@ -171,27 +172,38 @@ class TimingCheck:
         after = step.after
         if self._before.role != LEADER or step.configuration_index != self._configuration_index:
             followers = [j for j in all_members(step.configuration) if j != self._node_id]
-            progress.track(followers, replaced_members(self._configuration, step.configuration))
+            progress.track(followers, replaced_members(self._configuration, step.configuration), self._ticks)
 
         if isinstance(message, AppendEntriesResponse | InstallSnapshotResponse) and message.term == after.current_term:
+            progress.delivered(message.source, self._ticks)
+            if isinstance(message, AppendEntriesResponse) and not message.success:
+                progress.rejected(message.source)
+                return
             match_index = dict(after.match_index).get(message.source, 0)
-            if isinstance(message, AppendEntriesResponse):
-                progress.answered(message.source, match_index, is_rejection=not message.success)
-            else:
-                progress.answered(message.source, match_index, snapshot=(message.index, message.offset))
+            snapshot = (message.index, message.offset) if isinstance(message, InstallSnapshotResponse) else (0, 0)
+            progress.acknowledged(message.source, self._ticks, match_index, self._before.last_index, snapshot)
         elif type(event) is Contact and (event.term, event.leader_id) == (after.current_term, self._node_id):
             if event.has_moved:
-                progress.bytes_arrived(event.peer)
+                progress.delivered(event.peer, self._ticks)
         elif type(event) is Unreachable:
             progress.lost(event.peer)
-        elif type(event) is Tick:
-            progress.tick(event.count, after.last_index)
 
     def _check_abstention(self, step: TimedStep) -> None:
+        message = step.message
+        after = step.after
+        abstention = self._abstention
         if type(step.event) is Contact and step.event.is_large:
-            self._abstention.passed_large_message(step.event.peer)
-        self._abstention.reconsider(step.configuration)
-        self._abstention.check(step.hidden.stalled_links, stands=step.after.role != FOLLOWER)
+            abstention.passed_large_message(step.event.peer)
+        elif type(message) is RequestVote:
+            is_shorter = (message.last_log_term, message.last_log_index) < (after.last_term, after.last_index)
+            if message.pre_vote and is_shorter:
+                abstention.met_shorter_log(after.commit_index)
+        if after.leader:
+            abstention.knows_leader()
+
+        abstention.reconsider(step.configuration)
+        stands = self._before.role == FOLLOWER and after.role != FOLLOWER
+        abstention.check(step.hidden.stalled_links, stands=stands)
 
     def _check_leader(self, term: _Term, step: TimedStep) -> None:
         event = step.event
@@ -234,9 +246,10 @@ class TimingCheck:
             return ""
         if type(step.event) is Forgot:
             return FORGOT
-        if blamed := step.hidden.stalled_links:
-            term.progress.check_give_way(step.configuration, blamed)
-            self._abstention.begin(blamed)
+        blamed = step.hidden.stalled_links
+        if blamed and term.progress.may_give_way(step.configuration, self._ticks, blamed):
+            if self._abstention.blamed != set(blamed):  # otherwise it may have kept them from an earlier term
+                self._abstention.begin(blamed, step.after.commit_index)
             return STALLED
         return term.leadership.cause_of_step_down(
             self._ticks, self._stalled_ticks, is_removed=is_removed, is_tick=type(step.event) is Tick

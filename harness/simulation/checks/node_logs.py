@@ -20,6 +20,7 @@ from harness.simulation.faults import call_errors, file_damage, second_bootstrap
 from harness.simulation.faults.service_errors import InjectedBug
 from harness.simulation.faults.state_damage import explains_alarm
 from harness.simulation.runtime.scheduler import CURRENT_PROCESS
+from impl.node.alarms import LINK_STALLED
 from impl.node.membership.own_membership import MEMBERSHIP_LOST_MESSAGES
 from impl.node.membership.peer_verification import member_at
 from impl.raft import Core
@@ -148,6 +149,8 @@ class NodeLogs:
         """Return whether a log line is an error or a forbidden warning that no injected fault accounts for."""
         if any(explains(process, message, fields) for explains in self._cluster.explanations):
             return False
+        if fields.get("alarm") == LINK_STALLED.name:  # the core's contract checks when a leader may give way
+            return not any(event.kind == "fault" for event in self._journal.events)
         if message in UNEXPECTED_WARNINGS:
             return True
         return level == "error" and not self._is_explained(process, message, fields.get("peer", 0))

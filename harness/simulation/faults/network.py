@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Iterable
 from functools import partial
 from itertools import product
 
-from harness.simulation.cluster.machines import Machine, SimulatedCluster
+from harness.simulation.cluster.machines import Machine
 from harness.simulation.faults.injection import (
     FaultKinds,
     Injection,
     ids_of,
 )
 from harness.simulation.runtime.network import Route
-from impl.node.alarms import LINK_STALLED
 
 
 def _hosts(machines: Iterable[Machine]) -> list[str]:
@@ -117,17 +115,6 @@ async def _slow_link(injection: Injection) -> None:
         injection.supervisor.allow_delay(injection.target, 2 * extra_s)  # slow segments are still in transit
 
 
-@contextmanager
-def black_hole(cluster: SimulatedCluster, routes: Sequence[Route]) -> Iterator[None]:
-    """Make routes drop large writes and pass small ones. From then on, a leader may say that its links have stalled."""
-    cluster.explanations.append(lambda _process, _message, fields: fields.get("alarm") == LINK_STALLED.name)
-    cluster.network.drop_large_writes(routes)
-    try:
-        yield
-    finally:
-        cluster.network.pass_large_writes(routes)
-
-
 async def drop_large_writes(injection: Injection) -> None:
     """Put a black hole between the target and the other nodes, in one direction or both."""
     outbound = list(product([injection.target.host], _hosts(injection.others())))
@@ -137,7 +124,7 @@ async def drop_large_writes(injection: Injection) -> None:
         return
 
     links = f"the links of {injection.target_name}"
-    with black_hole(injection.cluster, routes):
+    with injection.cluster.network.black_hole(routes):
         await injection.sustain(f"{links} drop large writes", f"{links} pass large writes again")
 
 

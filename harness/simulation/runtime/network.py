@@ -21,7 +21,8 @@ import math
 import os
 import socket
 from collections import Counter, deque
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from itertools import count
 from random import Random
@@ -157,13 +158,15 @@ class Network(trio.abc.SocketFactory):
         self._cuts -= Counter(routes)
         self._retransmit()
 
-    def drop_large_writes(self, routes: Iterable[Route]) -> None:
-        """Put a black hole on these routes. They nest like cuts: each needs its own ``pass_large_writes``."""
+    @contextmanager
+    def black_hole(self, routes: Sequence[Route]) -> Iterator[None]:
+        """Make these routes drop large writes until the block ends."""
         self._black_holes += Counter(routes)
-
-    def pass_large_writes(self, routes: Iterable[Route]) -> None:
-        self._black_holes -= Counter(routes)
-        self._retransmit()
+        try:
+            yield
+        finally:
+            self._black_holes -= Counter(routes)
+            self._retransmit()
 
     def _drops(self, route: Route, segment: Segment) -> bool:
         if self.is_cut(route):

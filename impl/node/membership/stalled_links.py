@@ -1,6 +1,6 @@
 """Reports the links because of which this node has given way as a leader, and finds out when they work again.
 
-Such a node stands in no election (``Core.stalled_links``), and raises an alarm that takes it out of service. As a
+Such a node stays out of elections (``Core.abstains``), and raises an alarm that takes it out of service. As a
 follower it sends nothing large, so it could not tell when the fault ends. It therefore *probes* each of those links
 with a large ping, whose reply is as large.
 

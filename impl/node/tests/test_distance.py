@@ -8,7 +8,6 @@ import pytest
 import trio
 
 from harness.simulation.cluster.machines import SIMULATED_LIMITS
-from harness.simulation.faults.network import black_hole
 from harness.simulation.runtime.links import Link
 from impl.node.integrity.tests import summing_cluster
 from impl.node.tests.chatting import chatting
@@ -65,7 +64,7 @@ async def test_a_leader_whose_large_writes_vanish_is_replaced_until_its_links_wo
         leader, *others = machines
         await trio.sleep(0.5)
 
-        with black_hole(chat.cluster, links_of(leader, machines)):
+        with chat.cluster.network.black_hole(links_of(leader, machines)):
             await send_large(chat, leader)
             with trio.fail_after(within_s):
                 await until(lambda: leader.node.status().refuses_reads)
@@ -87,13 +86,27 @@ async def test_a_leader_gives_way_if_large_requests_hold_up_the_answers_of_its_f
     async with chatting(tmp_path) as chat:
         leader, *others = await chat.cluster.by_role()
         await trio.sleep(0.5)
-        with black_hole(chat.cluster, [(other.host, leader.host) for other in others]):
+        with chat.cluster.network.black_hole([(other.host, leader.host) for other in others]):
             for other in others:
                 await send_large(chat, other)
-            await leader.execute(chat.new_message(), timeout_s=0.01)
             await until(lambda: any(other.node.status().role == "leader" for other in others), within_s=3)
             await trio.sleep(6)
             assert "link-stalled" in leader.node.status().alarms
+
+
+async def test_a_node_that_gave_way_passes_on_the_entries_that_only_it_has(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        stalled, *others = await chat.cluster.by_role()
+        with chat.cluster.network.black_hole([(stalled.host, other.host) for other in others]):
+            await send_large(chat, stalled)
+            await trio.sleep(8)
+            behind, leader = sorted(others, key=lambda other: other.node.status().role == "leader")
+            with behind.isolated():
+                assert (await leader.execute(chat.new_message())).message_id
+                await chat.cluster.stop(leader.node_id)
+
+            await until(lambda: behind.node.status().role == "leader", within_s=6)
+            assert (await behind.execute(chat.new_message("tea " * 800))).message_id
 
 
 async def test_a_bad_link_to_the_only_other_voter_causes_no_elections(tmp_path, virtual_clock):
@@ -101,7 +114,7 @@ async def test_a_bad_link_to_the_only_other_voter_causes_no_elections(tmp_path, 
         leader, follower, stopped = await chat.cluster.by_role()
         await chat.cluster.stop(stopped.node_id)
         term = leader.node.status().term
-        with black_hole(chat.cluster, routes_between(leader, follower)):
+        with chat.cluster.network.black_hole(routes_between(leader, follower)):
             await send_large(chat, leader)
             await trio.sleep(15)
             assert (leader.node.status().term, [*leader.node.status().alarms]) == (term, ["link-stalled"])

@@ -1,6 +1,7 @@
 """A leader whose entries reach no quorum gives way, and stands again only once large messages pass."""
 
 import pytest
+from msgspec.structs import replace
 
 from harness.simulation.core.contract import ContractCore
 from harness.simulation.core.invariants import Violation
@@ -9,7 +10,7 @@ from impl.raft.leader import GIVE_WAY_ELECTION_TIMEOUTS, LAST_RESORT_ELECTION_TI
 from impl.raft.messages import AppendEntriesResponse, InstallSnapshotResponse, TimeoutNow
 from impl.raft.settings import Settings
 from impl.raft.stall import Stall
-from impl.raft.tests.single_member import acknowledge, append, committed, flushed, heard, leader
+from impl.raft.tests.single_member import acknowledge, append, ask, committed, flushed, heard, leader
 
 ELECTION_TICKS = 30
 HEARTBEAT_TICKS = 3
@@ -34,7 +35,7 @@ def timeouts_in_office(core, links):
             link(core, peer, ticks)
         core.step(Tick(0))
         if core.leader is None:
-            return ticks / ELECTION_TICKS
+            return (ticks + 1) / ELECTION_TICKS
     return FOREVER
 
 
@@ -80,6 +81,21 @@ def slow_disk_after_a_loss(core, peer, ticks):
     slow_disk(core, peer, ticks)
 
 
+def slow_disk_and_restarts(core, peer, ticks):
+    """Each outage is short, but together they are far longer than a stall may be."""
+    phase = ticks % (5 * ELECTION_TICKS)
+    if phase == 0:
+        core.step(Unreachable(peer))
+    if phase < ELECTION_TICKS:
+        pings_only(core, peer, ticks)
+    else:
+        slow_disk(core, peer, ticks)
+
+
+def busy_link(core, peer, _ticks):
+    core.step(Contact(peer, core.term, 1, is_mid_message=True, has_moved=True))
+
+
 def slow_link(core, peer, ticks):
     has_moved = ticks % (3 * ELECTION_TICKS) == 0
     core.step(Contact(peer, core.term, 1, is_mid_message=True, has_moved=has_moved))
@@ -91,18 +107,33 @@ def test_a_leader_whose_entries_reach_no_quorum_gives_way_and_names_the_links(li
     core = with_pending_entry(nodes)
     stuck = tuple(range(nodes // 2 + 1, nodes + 1))
     links = dict.fromkeys(range(2, nodes + 1), slow_disk) | dict.fromkeys(stuck, link)
-    assert GIVE_WAY_ELECTION_TIMEOUTS <= timeouts_in_office(core, links) <= 2 * GIVE_WAY_ELECTION_TIMEOUTS + 1
+    assert GIVE_WAY_ELECTION_TIMEOUTS <= timeouts_in_office(core, links) <= GIVE_WAY_ELECTION_TIMEOUTS + 1
     assert core.stalled_links == stuck
 
 
-@pytest.mark.parametrize("link", [slow_disk, slow_disk_after_a_loss, slow_link])
+@pytest.mark.parametrize("link", [slow_disk, slow_disk_after_a_loss, slow_disk_and_restarts, slow_link])
 def test_a_leader_stays_while_a_quorum_is_only_slow(link):
     assert timeouts_in_office(with_pending_entry(), {2: link, 3: pings_only}) == FOREVER
 
 
-def test_a_leader_without_pending_entries_does_not_stall():
+def test_a_leader_stays_while_its_followers_acknowledge_the_whole_log():
     core = committed(with_pending_entry(), 2, 3)
     assert timeouts_in_office(core, {2: reopened, 3: reopened}) == FOREVER
+
+
+def test_a_leader_without_pending_entries_gives_way_if_only_pings_get_through():
+    core = committed(with_pending_entry(), 2, 3)
+    assert timeouts_in_office(core, {2: pings_only, 3: pings_only}) <= GIVE_WAY_ELECTION_TIMEOUTS + 1
+    assert core.stalled_links == (2, 3)
+
+
+@pytest.mark.parametrize("link", [slow_disk, busy_link])
+def test_the_time_for_which_a_follower_was_down_does_not_count_once_it_is_back(link):
+    core = with_pending_entry()
+    core.step(Unreachable(2))
+    assert timeouts_in_office(core, {3: slow_disk}) == FOREVER
+    answer_heartbeat(core, 2)
+    assert timeouts_in_office(core, {2: link}) == FOREVER
 
 
 def test_a_leader_waits_longer_if_the_others_could_elect_nobody():
@@ -119,11 +150,11 @@ def test_a_leader_that_is_cut_off_blames_no_link():
 
 
 def test_only_further_bytes_of_a_snapshot_end_a_stall():
-    stall = Stall(HEARTBEAT_TICKS)
+    stall = Stall(ELECTION_TICKS)
     stall.stored_snapshot(7, 100)
     for offset, ticks in (100, 50), (0, 100), (101, 0):
         stall.lost()
-        stall.tick(50)
+        stall.ticks += 50
         stall.delivered()
         stall.stored_snapshot(7, offset)
         assert stall.ticks == ticks
@@ -160,13 +191,25 @@ def test_a_leader_that_gave_way_stands_only_after_large_messages_have_reached_a_
     assert stands(core)
 
 
+@pytest.mark.parametrize("has_later_commit", [False, True])
+def test_a_leader_that_gave_way_stands_if_only_it_has_what_a_later_leader_committed(has_later_commit):
+    core = with_pending_entry()
+    timeouts_in_office(core, {2: pings_only, 3: pings_only})
+    later = append(2, (1, 1), (2,))
+    heard(core, replace(later, leader_commit=2 if has_later_commit else 1))
+    assert not stands(core)
+
+    heard(core, ask(3, (1, 1), source=3, pre_vote=True))
+    assert stands(core) == has_later_commit
+
+
 @pytest.mark.parametrize(
     ("owner", "name", "wrong", "link", "breach"),
     [
         (Leader, "stalled_voters", lambda *_: (), pings_only, "reached no quorum"),
         (Stall, "lost", lambda _: None, reopened, "reached no quorum"),
-        (Stall, "delivered", lambda _: None, slow_disk, "although it makes progress"),
-        (Stall, "delivered", lambda _: None, slow_link, "although it makes progress"),
+        (Stall, "delivered", lambda _: None, slow_disk, "no quorum is overdue"),
+        (Stall, "delivered", lambda _: None, slow_link, "no quorum is overdue"),
     ],
 )
 def test_the_specification_rejects_a_leader_that_stays_or_goes_wrongly(owner, name, wrong, link, breach, monkeypatch):

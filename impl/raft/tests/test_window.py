@@ -102,7 +102,7 @@ def timeouts_with_a_leader(core, contact):
 def test_contacts_keep_a_leader_for_a_while_and_confirm_no_read(leads):
     core = in_office(leads)
     core.step(Read((7,)))
-    timeouts = timeouts_with_a_leader(core, Contact(2, core.term, core.leader_id))
+    timeouts = timeouts_with_a_leader(core, Contact(2, core.term, core.leader_id, has_moved=True))
     assert CONTACT_ELECTION_TIMEOUTS < timeouts <= CONTACT_ELECTION_TIMEOUTS + 2
 
 

@@ -23,8 +23,8 @@ def is_bridged(silent_ticks: float, timing: Timing, *, is_mid_message: bool) -> 
 
     A contact is a sign of life that overtakes delayed messages. It postpones an election and a step-down as a message
     would, but confirms no entry, read or lease. It counts only for a while, so that a leader whose messages never
-    arrive is replaced. A large message that is partly there may take longer; the transport limits that. A leader with
-    entries to send must also make progress (``stalls``).
+    arrive is replaced. A large message that is partly there may take longer; the transport limits that. A leader must
+    also make progress (``stalls``).
     """
     return is_mid_message or silent_ticks < CONTACT_TIMEOUTS * timing.election_ticks
 

@@ -92,7 +92,7 @@ class ElectionRules:
         core = self._core
         if self._history.is_disk_full:
             return False
-        if core.stalled_links:  # ``TimingCheck`` verifies these
+        if core.abstains:  # ``TimingCheck`` checks when it must
             return False
         latest = core.log.configuration.member(core.node_id)
         if latest is not None and latest.incarnation != self._history.incarnation:

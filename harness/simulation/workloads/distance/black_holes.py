@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from itertools import permutations
@@ -12,7 +11,6 @@ import trio
 
 from harness.simulation.checks.distance import FAILOVER, REQUEST
 from harness.simulation.cluster.machines import Machine
-from harness.simulation.faults.network import black_hole
 from harness.simulation.runtime.network import SMALL_PACKET_BYTES, Route
 from harness.simulation.runtime.scheduler import wait_out
 from harness.simulation.workloads.distance.user import DistantUser, background
@@ -23,6 +21,9 @@ LARGE_TEXT = "tea " * (SMALL_PACKET_BYTES // 2)
 
 WATCH_S = 6.0
 """Long enough for a stalled connection to be replaced twice."""
+
+LEADERS_PER_NODE = 2
+"""A node that has given way may lead once more, to pass on entries that only it has."""
 
 RECOVERY_S = 6.0
 """For a connection to time out, a probe, and an election."""
@@ -47,7 +48,7 @@ async def stall_leaders(user: DistantUser) -> None:
 def _dropping(user: DistantUser, routes: Sequence[Route], links: str) -> Iterator[None]:
     journal = user.workload.journal
     journal.note("fault", f"{links} drop large writes")
-    with black_hole(user.cluster, routes):
+    with user.cluster.network.black_hole(routes):
         yield
     journal.note("heal", f"{links} pass large writes again")
 
@@ -80,27 +81,26 @@ async def _replace_leader(user: DistantUser, leader: Machine, routes: Sequence[R
 
 
 async def _exhaust_leaders(user: DistantUser, routes: Sequence[Route]) -> None:
-    """Send each leader a large message. No node may lead twice, and one must raise the alarm."""
+    """Send each leader a large message. There may be only a few leaders, and a node must raise the alarm."""
     cluster = user.cluster
-    terms: dict[int, int] = {}  # by leader
+    max_leaders = LEADERS_PER_NODE * len(user.at)
+    terms: set[int] = set()
     with _dropping(user, routes, "all links"):
         async with background() as nursery:
-            with trio.move_on_after(len(user.at) * user.checks.limit_s(FAILOVER) + WATCH_S):
-                while True:
-                    await wait_out(lambda: not _has_new_leader(user, terms), math.inf)
-                    leader_id = cluster.leader_id()
-                    if leader_id in terms:
-                        user.checks.fail("needless-election", f"node {leader_id} leads again, although it has stalled")
-                    terms[leader_id] = cluster.nodes[leader_id].raft.driver.core.term
-                    nursery.start_soon(_send_large, user, cluster.machines[leader_id])
+            while not await wait_out(lambda: not _has_new_leader(user, terms), user.checks.limit_s(FAILOVER) + WATCH_S):
+                leader_id = cluster.leader_id()
+                terms.add(cluster.nodes[leader_id].raft.driver.core.term)
+                if len(terms) > max_leaders:
+                    user.checks.fail("needless-election", f"bad links cause more than {max_leaders} changes of leader")
+                nursery.start_soon(_send_large, user, cluster.machines[leader_id])
 
         if not _alarmed(user):
             user.checks.fail("missing-alarm", "no node raises an alarm, although all links drop large writes")
 
 
-def _has_new_leader(user: DistantUser, terms: dict[int, int]) -> bool:
+def _has_new_leader(user: DistantUser, terms: set[int]) -> bool:
     leader = user.cluster.leader()
-    return leader is not None and leader.raft.driver.core.term not in terms.values()
+    return leader is not None and leader.raft.driver.core.term not in terms
 
 
 def _alarmed(user: DistantUser) -> list[int]:
