@@ -2,7 +2,7 @@
 
 The leader's view is the authority, and any node forwards the request for it. Without a leader, or with one of an
 earlier release, the command asks each node for its own status instead. That shows only what this machine can reach,
-and gives no time of last contact.
+and gives no time of last contact. The command also asks each member whose alarms may not have reached the leader.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from impl.cli.members import CAUGHT_UP_ENTRIES, ClusterAdmin, runs_as, table
 from impl.cli.options import OPEN_REGISTRATION
 from impl.cli.safety_copies import describe_copy
 from impl.client.operator import POLL_S, STATUS_TIMEOUT_S, Json, NodeApi, OperatorError
-from impl.node.alarms import FENCED, SEE_MANUAL, Action
+from impl.node.alarms import FENCED, LINK_STALLED, SEE_MANUAL, Action
 from impl.node.service import MemberHealth, NodeStatus, SafetyCopy, cluster_status
 
 EXIT_CODES = {"healthy": 0, "degraded": 1, "unavailable": 3}
@@ -28,6 +28,8 @@ NO_LEADER = (
     "no leader was found: a majority of the voters may be down or cut off. Start them. If half or more are fenced or "
     f"gone for good, recover {SEE_MANUAL}"
 )
+
+SEE_LARGE_PACKETS = '(see "A link that drops large packets" in `telegraft manual operations/deployment`)'
 
 TWO_VOTERS = "the cluster has two voters, so it stops if either fails: add a third with `telegraft member add`"
 
@@ -112,14 +114,27 @@ async def _complete(
 
     view["members"] = [UNKNOWN_HEALTH | member for member in view["members"]]
     unknown = [member for member in view["members"] if member["state"] == "unknown"]
-    if unknown and not statuses:
-        urls = [member["url"] for member in unknown]
-        await _survey(api, urls if all(urls) else [*urls, *api.urls], statuses, step_s)
+    unheard = [member for member in view["members"] if _may_hide_alarms(member)]
+    is_view_complete = not statuses and not unknown
+    if (unknown or unheard) and not statuses:
+        urls = [member["url"] for member in (*unknown, *unheard)]
+        await _survey(api, urls if all(urls) and not unheard else [*urls, *api.urls], statuses, step_s)
+    if is_view_complete:  # the leader already says who is down, and its URLs need not work from this machine
+        statuses = {url: status for url, status in statuses.items() if isinstance(status, NodeStatus)}
+
+    for member in unheard:
+        member |= _alarms_from(statuses, member)
     for member in unknown:
         member |= _health_from(statuses, member, view)
         if member["behind"] == 0 and member["state"] in ("unreachable", "no-leader"):
             member["behind"] = 1  # as a leader of this release reports it
     return view | {"status": _verdict(view, silent), "detail": _detail(view, statuses, silent)}
+
+
+def _may_hide_alarms(member: Json) -> bool:
+    """Return whether the leader may lack a member's latest report, which travels on the same link as the entries."""
+    has_reported = member["applied_index"] is not None
+    return member["state"] in ("unreachable", "lagging") or (member["state"] == "healthy" and not has_reported)
 
 
 async def _replacement_view(
@@ -190,10 +205,28 @@ def _role_from(status: NodeStatus | None) -> str:
     return "unknown" if status is None or FENCED.name in status.alarms else status.membership
 
 
+def _status_of(statuses: Statuses, member: Json) -> NodeStatus | None:
+    with_its_id = [one for one in _responding(statuses) if one.node_id == member["node_id"]]
+    return next((one for one in with_its_id if runs_as(one, member)), None)
+
+
+def _alarm_state(status: NodeStatus) -> str:
+    return "out-of-service" if status.refuses_reads in status.alarms else "alarm"
+
+
+def _alarms_from(statuses: Statuses, member: Json) -> Json:
+    """Return the fields in which a member's own status corrects the leader's view. It stays unreachable if it is."""
+    status = _status_of(statuses, member)
+    if status is None:
+        return {}
+    if status.alarms and member["state"] != "unreachable":
+        return {"alarms": status.alarms, "state": _alarm_state(status)}
+    return {"alarms": status.alarms}
+
+
 def _health_from(statuses: Statuses, member: Json, view: Json) -> Json:
     """Return the fields of a member's health that its own status shows."""
-    with_its_id = [one for one in _responding(statuses) if one.node_id == member["node_id"]]
-    status = next((one for one in with_its_id if runs_as(one, member)), None)
+    status = _status_of(statuses, member)
     if status is None:
         is_down = isinstance(statuses.get(member["url"].rstrip("/")), OperatorError)
         return {"state": "unreachable", "reachable": False} if is_down else {}
@@ -201,10 +234,8 @@ def _health_from(statuses: Statuses, member: Json, view: Json) -> Json:
         state = "no-leader"
     elif status.refuses_reads == "disk-full":
         state = "disk-full"
-    elif status.refuses_reads in status.alarms:
-        state = "out-of-service"
     elif status.alarms:
-        state = "alarm"
+        state = _alarm_state(status)
     else:
         is_lagging = status.refuses_reads or status.applied_index + CAUGHT_UP_ENTRIES < view["commit_index"]
         state = "lagging" if is_lagging else "healthy"
@@ -224,25 +255,67 @@ def _why_no_leader(members: list[Json]) -> str:
         return "no member of a cluster responds"
     voters = [member for member in members if member["role"] != "learner"]
     fenced = sum(FENCED.name in member["alarms"] for member in voters)
-    if not fenced or 2 * fenced < len(voters):
-        return NO_LEADER
 
     # Without a leader, the list may lack members, and a fenced one does not know whether it votes.
-    ids = ", ".join(str(member["node_id"]) for member in voters)
+    if fenced and 2 * fenced >= len(voters):
+        return (
+            f"no leader was found, and {fenced} of {len(voters)} nodes are fenced. If the voters are {_names(voters)}, "
+            f"waiting will not help. Action: {Action.RECOVER} {SEE_MANUAL}"
+        )
+
+    running = [member for member in voters if member["reachable"] and FENCED.name not in member["alarms"]]
+    if 2 * len(running) <= len(voters):
+        return NO_LEADER
+    if stalled := _stalled(running):
+        return f"no leader was found. {_describe_stall(stalled)}"
+    if len(running) == 1:
+        return NO_LEADER
     return (
-        f"no leader was found, and {fenced} of {len(voters)} nodes are fenced. If the voters are nodes {ids}, waiting "
-        f"will not help. Action: {Action.RECOVER} {SEE_MANUAL}"
+        f"no leader was found, although {_names(running)} respond. Start any other voters, and check the network and "
+        f"the certificates between the nodes {SEE_MANUAL}"
     )
 
 
-def _detail(view: Json, statuses: Statuses, silent: list[str]) -> str:
-    """Say what is wrong, with one line for each alarm, node that this machine cannot reach, and safety copy."""
+def _stalled(members: list[Json]) -> list[Json]:
+    return [member for member in members if LINK_STALLED.name in member["alarms"]]
+
+
+def _describe_stall(stalled: list[Json]) -> str:
+    return (
+        f"The entries of {_names(stalled)} did not get through ({LINK_STALLED.name}). Check that the other nodes run, "
+        f"and the MTU of the links between them {SEE_LARGE_PACKETS}"
+    )
+
+
+def _names(members: list[Json]) -> str:
+    ids = ", ".join(str(member["node_id"]) for member in members)
+    return f"node {ids}" if len(members) == 1 else f"nodes {ids}"
+
+
+def _summary(view: Json, silent: list[str]) -> str:
+    if not view["leader_id"]:
+        return _why_no_leader(view["members"])
+
     problems = [f"node {one['node_id']}: {one['state']}" for one in view["members"] if one["state"] != "healthy"]
     problems += [f"{url}: unreachable" for url in silent]
     problems += ["a membership change is in progress"] * view["changing"]
     summary = ", ".join(problems) or f"node {view['leader_id']} leads, and every member is up to date"
-    if not view["leader_id"]:
-        summary = _why_no_leader(view["members"])
+
+    stalled = _stalled(view["members"])
+    is_leader_stalled = any(member["node_id"] == view["leader_id"] for member in stalled)
+    if is_leader_stalled or (stalled and _verdict(view, silent) == "unavailable"):
+        return f"{summary}. {_describe_stall(stalled)}"
+    return summary
+
+
+def _detail(view: Json, statuses: Statuses, silent: list[str]) -> str:
+    """Say what is wrong, with one line for each alarm, node that is cut off or silent, and safety copy."""
+    cut_off = [
+        f"  node {member['node_id']} responds to this command, but not to the leader. Check the network and the "
+        f"certificates between them. If an ordinary ping passes, check the MTU {SEE_LARGE_PACKETS}"
+        for member in view["members"]
+        if member["state"] == "unreachable" and _status_of(statuses, member)
+    ]
     errors = sorted(f"  {error}" for error in statuses.values() if isinstance(error, OperatorError))
     alarms = [
         f"  node {member['node_id']}, {name}: {detail}"
@@ -254,7 +327,7 @@ def _detail(view: Json, statuses: Statuses, silent: list[str]) -> str:
         for member in view["members"]
         for copy in member["safety_copies"]
     ]
-    return "\n".join([summary, *alarms, *errors, *copies])
+    return "\n".join([_summary(view, silent), *alarms, *cut_off, *errors, *copies])
 
 
 def report(group: Json, *, as_json: bool) -> str:

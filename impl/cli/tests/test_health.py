@@ -1,6 +1,7 @@
 """``cluster health``, ``member list`` and failover between URLs, against fake nodes in virtual time."""
 
 import json
+from pathlib import Path
 
 import httpx2
 import msgspec
@@ -11,6 +12,7 @@ from typer.testing import CliRunner
 
 from impl.api.tests.fake_service import STATUS
 from impl.cli.app import app
+from impl.cli.health import SEE_LARGE_PACKETS
 from impl.cli.options import URL_VARIABLE
 from impl.client.connections import Transport
 from impl.http.header_formats import NOT_DONE
@@ -31,6 +33,9 @@ class Nodes:
         self.changes = []  # the nodes that received one
         self.now_s = 0.0
         self.fenced = ()
+        self.stalled = ()  # the nodes with that alarm, of which the leader has no report
+        self.seen_as = {}  # node id -> the fields that differ in the leader's view
+        self.refuses_view = False
 
     async def answer(self, request):
         node_id, path = int(request.url.host.removeprefix("node-")), request.url.path
@@ -48,11 +53,13 @@ class Nodes:
             own |= {"cluster": "tea", "url": URLS[node_id], "peers": self.urls | {node_id: URLS[node_id]}}
             if node_id in self.fenced:
                 own |= {"alarms": {"fenced": ""}, "refuses_reads": "fenced"}
+            if node_id in self.stalled:
+                own |= {"alarms": {"link-stalled": "no large message"}, "refuses_reads": "link-stalled"}
             shared = {"leader_id": leader, "membership": "voter", "applied_index": 9, "commit_index": 9}
             return httpx2.Response(200, json=msgspec.to_builtins(STATUS) | own | shared)
         if path == "/v1/cluster/health" and self.is_old:
             return httpx2.Response(404, json={"detail": "no such path"})
-        if not leader:
+        if not leader or self.refuses_view:
             return httpx2.Response(503, json={"type": NOT_DONE, "detail": "no leader", "reason": "no-leader"})
         if path != "/v1/cluster/health" and self.needs_login:
             return httpx2.Response(401, json={"detail": "log in", "reason": "session-needed"})
@@ -67,7 +74,7 @@ class Nodes:
         url = self.urls.get(node_id, "")
         member = {"node_id": node_id, "incarnation": "1", "peer": "", "url": url, "role": "voter"}
         down = {"state": "unreachable", "reachable": False, "last_contact_ms": 30_000, "behind": 1}
-        health = HEALTH | (down if node_id in self.faults else {})
+        health = HEALTH | (down if node_id in self.faults else {}) | self.seen_as.get(node_id, {})
         return member | {"match_index": 9, "behind": 0} | ({} if self.is_old else health)
 
 
@@ -225,3 +232,62 @@ def test_two_healthy_voters_get_a_warning(nodes, monkeypatch):
     monkeypatch.delitem(URLS, 3)
     result = run("cluster health")
     assert (result.exit_code, "two voters" in result.stderr) == (0, True)
+
+
+ALL_URLS = f"--cluster {','.join(URLS.values())}"
+
+
+def headline(result):
+    return next(line for line in result.stdout.splitlines() if line.startswith(("degraded:", "unavailable:")))
+
+
+@pytest.mark.parametrize("command", ["cluster health", "member list"])
+@pytest.mark.parametrize(
+    ("seen_as", "state"),
+    [
+        ({"state": "unreachable", "reachable": False}, "unreachable"),
+        ({"state": "lagging"}, "out-of-service"),
+        ({"applied_index": None}, "out-of-service"),
+    ],
+)
+def test_alarm_that_has_not_reached_the_leader_is_shown(nodes, command, seen_as, state):
+    nodes.stalled, nodes.seen_as = (3,), {3: seen_as}
+    group = json.loads(run(f"{command} --json").stdout)
+    assert (group["status"], group["members"][2]["state"]) == ("degraded", state)
+    assert "node 3, link-stalled: no large message" in group["detail"]
+
+
+@pytest.mark.parametrize("urls", [{}, URLS | {3: "http://node-4"}], ids=["unknown", "not reachable from here"])
+def test_alarm_is_found_at_a_given_url_that_the_leader_does_not_list(nodes, urls):
+    nodes.urls, nodes.stalled, nodes.faults = urls, (3,), {4: "down"}
+    nodes.seen_as = {3: {"state": "unreachable", "reachable": False}}
+    assert "node 3, link-stalled" in run(f"cluster health {ALL_URLS}").stdout
+
+
+@pytest.mark.parametrize("fault", ["cut off", "down", "hangs"])
+def test_only_a_member_that_responds_to_the_command_is_referred_to_the_links(nodes, fault):
+    nodes.faults = {3: fault}
+    _, *lines = json.loads(run("cluster health --json").stdout)["detail"].splitlines()
+    assert [SEE_LARGE_PACKETS in line for line in lines] == ([True] if fault == "cut off" else [])
+
+
+def test_the_cited_section_on_links_exists():
+    page = Path(__file__).parents[3] / "docs/operations/deployment.md"
+    _, title, _ = SEE_LARGE_PACKETS.split('"')
+    assert f"## {title}\n" in page.read_text()
+
+
+@pytest.mark.parametrize("stalled", [(1,), (1, 2, 3)])
+@pytest.mark.parametrize("has_leader", [False, True])
+def test_headline_blames_the_links_if_they_stall_the_cluster(nodes, stalled, has_leader):
+    nodes.stalled, nodes.refuses_view = stalled, True
+    nodes.faults = {} if has_leader else dict.fromkeys(URLS, "cut off")
+    line = headline(run("cluster health"))
+    assert SEE_LARGE_PACKETS in line
+    assert ("Start them" in line, "recover" in line, "no leader" in line) == (False, False, not has_leader)
+
+
+@pytest.mark.parametrize(("fault", "stalled"), [("down", ()), ("down", (2,)), ("cut off", ())])
+def test_headline_says_to_start_the_voters_only_if_they_do_not_respond(nodes, fault, stalled):
+    nodes.faults, nodes.stalled = {1: fault, 3: fault}, stalled
+    assert ("Start them" in headline(run("cluster health"))) == (fault == "down")
