@@ -16,7 +16,13 @@ from impl.chat.store.database import StateUnusable, check_sqlite_version
 from impl.cli.backup import CannotSave, chat_inventories, owner_of, progress_display, save_inventories
 from impl.cli.ownership import keeping_owner
 from impl.cli.restore import restore_chat
-from impl.node.backups.offline_backup import CHOOSE_HISTORY, Recovered, complete_until_ms, known_loss
+from impl.node.backups.offline_backup import (
+    CHOOSE_HISTORY,
+    Recovered,
+    complete_until_ms,
+    known_loss,
+    lacks_only_later_writes,
+)
 from impl.node.backups.restore import CannotRestore, check_backup
 from impl.node.disk.copies import Copy, Inventory, StoredState, ranked_copies
 from impl.node.disk.data_directory import check_owner
@@ -161,9 +167,12 @@ def _save(file: Path, config: NodeConfig, directories: Sequence[Path]) -> None:
 
 
 def _describe_losses(inventories: Sequence[Inventory], recovered: Recovered) -> str:
-    if recovered.losses:
-        return "\n".join([*recovered.losses, f"More may be lost {IF_COPIES}."])
+    if recovered.losses and not lacks_only_later_writes(inventories, recovered):
+        return "\n".join([*recovered.losses, f"Writes made after the copying may be lost too, {IF_COPIES}."])
+
     until = describe_time(complete_until_ms(inventories, recovered)) or FIRST_COPY
+    if recovered.losses:
+        return "\n".join([f"{NOTHING_LOST} {until}.", "Writes from that second on may be lost.", *recovered.losses])
     return f"{NOTHING_LOST} {until}.\nWrites from that second on may be lost {IF_COPIES}."
 
 

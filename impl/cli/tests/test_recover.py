@@ -137,6 +137,44 @@ def test_recovery_says_up_to_which_time_copies_lose_nothing(tmp_path, capfd, sto
     assert f"the writes up to {dated(5)}" in printed
 
 
+def snapshots(tmp_path, seen_index, applied=4):
+    """Return three nodes that were copied one after another. The last has seen the others commit ``seen_index``."""
+    nodes = [stopped_follower(tmp_path, node_id=node_id, stored=node_id + 1) for node_id in (1, 2)]
+    nodes.append(stopped_follower(tmp_path, node_id=3, applied=applied))
+    for node in nodes:
+        Pins(RealDisk(), node.data_dir).add([Pin(4, 1, "a former peer")])
+    marks = dict.fromkeys((1, 2), Mark(1, "run", 1, 3, seen_index))
+    IntegrityFile(RealDisk(), nodes[2].data_dir).save(Integrity(1, marks=marks))
+    return nodes
+
+
+@pytest.mark.parametrize(
+    ("seen_index", "reason"), [(5, "node 1, node 2 is an older copy"), (6, "a peer had committed entry 6")]
+)
+def test_snapshots_that_show_each_other_outdated_lose_nothing_up_to_a_time(tmp_path, capfd, seen_index, reason):
+    recover(snapshots(tmp_path, seen_index), tmp_path / "saved")
+    printed = capfd.readouterr().out
+    assert f"{NOTHING_LOST} 2025-01-01 00:00:04 UTC." in printed
+    assert f"writes after {dated(5)} are lost" in printed
+    assert reason in printed
+    assert ("log is unknown" in printed, IF_COPIES in printed) == (False, False)
+
+
+def test_node_that_ran_on_after_a_rollback_does_not_date_the_promise(tmp_path, capfd):
+    nodes = snapshots(tmp_path, 5, applied=2)
+    write(nodes[0], [Entry(3, 4, entry(9, "later").payload)], applies=True)
+    recover(nodes, tmp_path / "saved")
+    assert f"{NOTHING_LOST} 2025-01-01 00:00:02 UTC." in capfd.readouterr().out
+
+
+def test_snapshots_with_an_earlier_loss_promise_nothing(tmp_path, capfd):
+    nodes = snapshots(tmp_path, 5)
+    (nodes[0].data_dir / "damaged-log-1").mkdir()
+    IntegrityFile(RealDisk(), nodes[0].data_dir).save(Integrity(1, unrepaired="damaged-log-1"))
+    recover(nodes, tmp_path / "saved")
+    assert NOTHING_LOST not in capfd.readouterr().out
+
+
 def test_recovery_without_a_known_time_promises_nothing_after_the_first_copy(tmp_path, capfd):
     nodes = [member(tmp_path, node_id, stored=stored, applied=0) for node_id, stored in ((1, 5), (2, 0))]
     write(nodes[1], [Entry(1, 3, b"")])

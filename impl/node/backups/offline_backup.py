@@ -160,11 +160,8 @@ def _losses(copy: Copy, newest: Inventory, inventories: Sequence[Inventory]) -> 
     elif copy.end.log_index < committed_index:
         yield f"The writes after {last_kept} are lost: a peer had committed {describe_entry(committed_index, None)}."
     elif unaccounted := _unaccounted_majority(inventories, inventories):
-        names = ", ".join(f"node {node_id}" for node_id in unaccounted)
-        yield (
-            f"Any writes after {last_kept} are lost. There may have been some, because the end of the "
-            f"log is unknown for {names}."
-        )
+        reason = _why_unaccounted(unaccounted, inventories)
+        yield f"Any writes after {last_kept} are lost. There may have been some, because {reason}."
 
     if copy.state.database is not None:
         last_applied = describe_entry(copy.state.position.log_index, newest.time_of(Copy(copy.state, [])))
@@ -177,19 +174,47 @@ def _losses(copy: Copy, newest: Inventory, inventories: Sequence[Inventory]) -> 
             yield f"The log in {inventory.integrity.unrepaired} was damaged, and {inventory.integrity.unrepaired_loss}."
 
 
+def _why_unaccounted(node_ids: Sequence[NodeId], inventories: Sequence[Inventory]) -> str:
+    intact = _intact_members(inventories, inventories)
+    older = ", ".join(f"node {node_id}" for node_id in node_ids if node_id in intact)
+    unknown = ", ".join(f"node {node_id}" for node_id in node_ids if node_id not in intact)
+    reasons = []
+    if unknown:
+        reasons.append(f"the end of the log is unknown for {unknown} (directory absent, damaged or replaced)")
+    if older:
+        reasons.append(f"the data of {older} is an older copy (a peer had seen later progress)")
+    return ", and ".join(reasons)
+
+
+def lacks_only_later_writes(inventories: Sequence[Inventory], recovered: Recovered) -> bool:
+    """Return whether the directories of all voters are here and intact, and were at worst copied too early.
+
+    Volume snapshots that are taken seconds apart are such a case: the last one shows that the others are outdated.
+    """
+    voters = set(all_voters(_latest_end(inventories).configuration))
+    if not voters or not voters <= _intact_members(inventories, inventories):
+        return False
+    end = Position(recovered.term, recovered.last_index)
+    if any(inventory.damage or inventory.reached > end for inventory in inventories):
+        return False
+    return not all(_is_outdated(inventory, inventories) for inventory in inventories)
+
+
 def complete_until_ms(inventories: Sequence[Inventory], recovered: Recovered) -> int | None:
-    """Return a Unix time up to which a recovery without losses holds every acknowledged write, if one is known.
+    """Return a Unix time up to which a recovery holds every acknowledged write, if one is known.
 
     The directories may be copies from different moments. The time of the last entry will not do: a deposed leader may
     have proposed it after its successor had acknowledged writes that no copy holds.
     """
-    assert not recovered.losses
+    assert not recovered.losses or lacks_only_later_writes(inventories, recovered)
     end = Position(recovered.term, recovered.last_index)
     best = next(copy for copy in all_copies(inventories) if copy.end == end)
     time_of = inventories[0].time_of
 
-    # An applied entry is committed, so it follows all that was acknowledged when it was proposed.
-    states = [state for inventory in inventories for state in inventory.states if not best.excludes(state.position)]
+    # An applied entry is committed, so it follows all that was acknowledged when it was proposed. That does not hold
+    # for a node that was rolled back and then went on running.
+    current = [inventory for inventory in inventories if not _is_outdated(inventory, inventories)]
+    states = [state for inventory in current for state in inventory.states if not best.excludes(state.position)]
     applied = max(states, key=lambda state: state.position)
     until_ms = time_of(Copy(applied, [])) or 0
 
@@ -204,16 +229,35 @@ def complete_until_ms(inventories: Sequence[Inventory], recovered: Recovered) ->
     return min(until_ms, time_of(best) or 0) or None
 
 
-def _is_contradicted(inventory: Inventory, witnesses: Sequence[Inventory]) -> bool:
-    """Return whether a directory may have been formatted again or rolled back."""
-    own = inventory.own_pin
+def _is_outdated(inventory: Inventory, witnesses: Sequence[Inventory]) -> bool:
+    """Return whether a peer has seen a node get further than its directory shows, as after a rollback."""
     for witness in witnesses:
         mark = witness.integrity.marks.get(inventory.identity.node_id)
         if mark is not None and (mark.index > inventory.end.index or 0 < inventory.integrity.runs < mark.runs):
             return True
+    return False
+
+
+def _is_replaced(inventory: Inventory, witnesses: Sequence[Inventory]) -> bool:
+    """Return whether a directory may have been formatted again."""
+    own = inventory.own_pin
+    for witness in witnesses:
         if own is not None and any(pin.key == own.key and pin.directory_id != own.directory_id for pin in witness.pins):
             return True
     return not inventory.end.index
+
+
+def _intact_members(candidates: Sequence[Inventory], inventories: Sequence[Inventory]) -> set[NodeId]:
+    """Return the members whose own directory is among ``candidates``, with all the entries that it once had."""
+    configuration = _latest_end(inventories).configuration
+    intact = set()
+    for inventory in candidates:
+        member = configuration.member(inventory.identity.node_id)
+        if member is None or inventory.may_lack_end or _is_replaced(inventory, inventories):
+            continue
+        if is_same_directory(member.incarnation, inventory.identity.incarnation):
+            intact.add(member.node_id)
+    return intact
 
 
 def _unaccounted_majority(current: Sequence[Inventory], inventories: Sequence[Inventory]) -> list[NodeId]:
@@ -222,13 +266,8 @@ def _unaccounted_majority(current: Sequence[Inventory], inventories: Sequence[In
     if not configuration.voters:
         return sorted({inventory.identity.node_id for inventory in inventories})
 
-    unaccounted = set(all_voters(configuration))
-    for inventory in current:
-        member = configuration.member(inventory.identity.node_id)
-        if member is None or inventory.may_lack_end or _is_contradicted(inventory, inventories):
-            continue
-        if is_same_directory(member.incarnation, inventory.identity.incarnation):
-            unaccounted.discard(member.node_id)
+    up_to_date = [inventory for inventory in current if not _is_outdated(inventory, inventories)]
+    unaccounted = set(all_voters(configuration)) - _intact_members(up_to_date, inventories)
 
     # A joint configuration may have been undone or completed since, so each half counts by itself.
     halves = filter(None, (configuration.voters, configuration.outgoing))
