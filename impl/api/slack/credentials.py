@@ -17,7 +17,21 @@ _KEY_ENDINGS: Final = (
     *("token", "secret", "secrets", "password", "passwd", "passphrase", "authpass", "credential", "credentials"),
     *("apikey", "accesskey", "secretkey", "privatekey", "routingkey", "tlskey", "signingkey", "encryptionkey"),
     *("authorization", "cookie", "cookies", "pwd", "dsn", "connectionstring", "webhookurl"),
+    *("secretkeybase", "masterkey", "appkey", "authkey", "accountkey", "clientkey", "deploykey", "licensekey"),
+    *("sshkey", "gpgkey", "hmackey", "jwtkey", "sharedkey", "stripekey", "passcode", "passwordhash"),
+    *("passwordconfirmation", "dbpass", "databasepass", "sqlpass", "pgpass", "postgrespass", "redispass", "mongopass"),
+    *("smtppass", "mailpass", "ftppass", "ldappass", "sshpass", "adminpass", "rootpass", "userpass", "storepass"),
 )
+_ABBREVIATIONS: Final = ("_PASS", "_PW", "_PAT")
+"""These end a credential's name only in a variable such as ``GRAFANA_PASS``. Elsewhere they are words."""
+
+_OTHER_PASS: Final = re.compile(
+    r"(?:^|_)(?:TESTS?|CHECKS?|BUILD|LINT|QA|CI|RESULT|STATUS|ALL|NUM|COUNT|TOTAL|MUST|SHOULD|NOT?|BY"
+    r"|FIRST|SECOND|LAST|FINAL|ONE|TWO|SINGLE|MULTI|RENDER)_PASS$"
+)
+_QUALIFIER: Final = re.compile(r"(?:_(?:PROD|PRODUCTION|STAGING|DEV|OLD|NEW|B64|BASE64|HEX|V?[0-9]{1,2})|[0-9])$")
+"""The end of a variable such as ``API_KEY_PROD``, which tells one credential from another."""
+
 _SEPARATORS: Final = str.maketrans("", "", " _-.[]:")
 _IN_TEXT: Final = (  # each begins with a literal, which makes the search fast
     re.compile(r"(://[^\s/:@]*+:)[^\s/@]++(?=@)"),
@@ -62,12 +76,23 @@ _VARIABLE: Final = re.compile(r"[A-Z][A-Z0-9]*+_[A-Z0-9_]++")
 
 def is_credential(key: str) -> bool:
     """Return whether a key names a credential, in any spelling: ``api_key``, ``X-API-Key`` or ``env[API_KEY]``."""
+    if _VARIABLE.fullmatch(key):
+        key = _QUALIFIER.sub("", key)
+        if key.endswith(_ABBREVIATIONS) and not _OTHER_PASS.search(key):
+            return True
     return _folded(key).removesuffix("value").endswith(_KEY_ENDINGS)
 
 
 def names_credential(text: str) -> bool:
     """Return whether the name of a credential occurs anywhere in a text. This is faster than searching for values."""
-    return any(map(_folded(text).__contains__, _KEY_ENDINGS))
+    return any(map(text.__contains__, _ABBREVIATIONS)) or any(map(_folded(text).__contains__, _KEY_ENDINGS))
+
+
+def is_password_under_pass(key: str, value: object) -> bool:
+    """Return whether a field is like ``"pass": "hunter2"``, and unlike a test's ``"pass": 12`` or ``"pass": "yes"``."""
+    if key.lower() != "pass" or not isinstance(value, str):
+        return False
+    return " " not in value and not resembles_reading(value.removesuffix("%"))
 
 
 def resembles_secret(text: str, name: str) -> bool:

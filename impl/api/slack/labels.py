@@ -28,7 +28,7 @@ _VALUES: Final = frozenset({"value", "values", "val", "v", "string", "answer"})
 """The last words of keys that hold what any name in their object labels. No known format shows them as its text."""
 
 _CONTENTS: Final = frozenset(
-    {"content", "contents", "data", "text", "plaintext", "raw", "default", "input", "rows", "spec"}
+    {"content", "contents", "body", "data", "text", "plaintext", "raw", "default", "input", "rows", "spec"}
     | {"old", "new", "from", "to", "before", "after", "previous", "current"}
 )
 """The same for keys that hold other things too, and so need a label under one of ``_NAMES``."""
@@ -37,6 +37,9 @@ _NAMES: Final = frozenset(
     {"name", "key", "k", "label", "field", "variable", "var", "env", "parameter", "param", "header", "column"}
     | {"property", "attribute", "setting", "option", "path", "ref"}
 )
+_KINDS_OF_NAMES: Final = _NAMES | {"secret", "credential"}
+"""The words of keys such as ``secret_name``. In contrast, ``thread_name`` does not name a message's text."""
+
 _PROSE: Final = frozenset({"description", "message", "msg", "summary", "reason", "error", "event", "metric", "unit"})
 """The last words of keys whose text describes something, and names no value."""
 
@@ -50,6 +53,8 @@ _LISTS_OF_PAIRS: Final = frozenset({"header", "env", "environment", "variable", 
 _LISTS_OF_NAMES: Final = frozenset({"tag", "label", "scope", "name", "key", "column", "added", "modified", "removed"})
 """The last words of keys, in the singular, whose lists alternate between names and values, or have only names."""
 
+_MESSAGE_TEXTS: Final = frozenset({"content", "body", "text"})
+_SENTENCE: Final = re.compile(r"(?!-----BEGIN)[^a-z\s]\S*+\s++\S++\s++\S")
 _WORD: Final = re.compile(r"[A-Z]?[a-z]+?(?=(?:name|value)s?(?![a-z])|[^a-z]|$)|[A-Z]+(?![a-z])|[0-9]+")
 
 
@@ -76,7 +81,7 @@ def without_secrets(value: Any, key: str = "", *, is_labeled: bool = False) -> A
     labeled = _labeled_keys(fields, is_labeled=is_labeled)
     kept = {}
     for name, item in fields.items():
-        if credentials.is_credential(name):
+        if credentials.is_credential(name) or credentials.is_password_under_pass(name, item):
             continue
         if name not in labeled:
             kept[name] = without_secrets(item, name)
@@ -90,13 +95,41 @@ def without_secrets(value: Any, key: str = "", *, is_labeled: bool = False) -> A
 def without_secret_values(pairs: Iterable[tuple[str, Any]]) -> Iterator[tuple[str, Any]]:
     """Withhold the labeled values among fields whose keys may repeat, as in ``name=a&value=1&name=TOKEN&value=2``.
 
-    This needs their order, so the parser calls it. Text that a known format would show stays.
+    This needs their order, so the parser calls it. Text that a known format would show stays, except for
+    ``secret_texts``.
     """
     for record in _records(pairs):
         labeled = _labeled_keys(record)
+        texts = secret_texts(record)
         for key, value in record.items():
-            is_secret = key in labeled and _parsed(key).role in _VALUES
+            is_secret = key in texts or (key in labeled and _parsed(key).role in _VALUES)
             yield key, _withheld(value) if is_secret else value
+
+
+def secret_texts(fields: dict[str, Any]) -> set[str]:
+    """Return the visible keys that hold a credential, as in ``{"name": "TOKEN", "content": "a"}``.
+
+    A name that has a value of its own, as in ``{"name": "TOKEN", "value": "a", "content": "Done"}``, labels only that.
+    """
+    texts = [key for key, item in fields.items() if key.lower() in _MESSAGE_TEXTS and not isinstance(item, dict)]
+    if not texts:
+        return set()
+
+    labels = [key for key, item in fields.items() if _is_name(item) and not _may_be_event(item)]
+    names = [fields[key] for key in labels if _KINDS_OF_NAMES.issuperset((_parsed(key).role, *_parsed(key).stem))]
+    if not names or any(_parsed(key).role in _VALUES for key in fields):
+        return set()
+
+    is_variable = any(name.isupper() for name in names)
+    return {key for key in texts if not _is_message(key, str(fields[key]), is_variable=is_variable)}
+
+
+def _is_message(key: str, text: str, *, is_variable: bool) -> bool:
+    """Return whether a text beside a credential's name was written for people. Under Slack's key, most are."""
+    if key.lower() == "text":
+        has_words = " " in text and not text.startswith("-----BEGIN")
+        return has_words or credentials.resembles_reading(text)
+    return not is_variable and bool(_SENTENCE.match(text))
 
 
 def _records(pairs: Iterable[tuple[str, Any]]) -> Iterator[dict[str, Any]]:

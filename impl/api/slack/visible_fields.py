@@ -147,12 +147,13 @@ def _select(value: Any, kind: str) -> Any:
         return value if kind in _TEXT_KINDS else None
 
     fields = _fields_of(value, kind)
+    secrets = labels.secret_texts(value) if kind in ("message", "attachment") else set()
     visible = {}
     for key, item in value.items():
         name = key.rstrip()  # the parser appends a space to a repeated key
         uncapitalized = name[:1].lower() + name[1:]  # programs in Go and PowerShell capitalize their keys
         item_kind = fields.get(name) or fields.get(uncapitalized, "hidden")
-        if item_kind != "hidden":
+        if item_kind != "hidden" and key not in secrets:
             visible[key] = _select(item, item_kind)
     return visible
 

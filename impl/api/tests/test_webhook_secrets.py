@@ -31,6 +31,12 @@ OBJECTS = [
     {"Name": "/prod/db/password", "Value": "HIDDEN"},
     {"rule": "AWS access key", "value": "HIDDEN-1", "file": "kept"},
     {"service_variable": "DB_PASSWORD", "value": "HIDDEN"},
+    {"name": "DB_PASSWORD", "content": "HIDDEN", "owner": "kept"},
+    {"Key": "tls.key", "Content": "-----BEGIN PRIVATE KEY-----\nHIDDEN", "owner": "kept"},
+    {"secret_name": "PASSPHRASE", "body": "HIDDEN is too long", "owner": "kept"},
+    {"name": "db_password", "text": "HIDDEN-1", "owner": "kept"},
+    {"attachments": [{"name": "DB_PASSWORD", "content": "HIDDEN"}], "owner": "kept"},
+    {"user": "kept", "pass": "HIDDEN-1"},
 ]
 LISTS = [
     [["X-Api-Key", "HIDDEN"], ["Accept", "kept"], ["Cookie", ["HIDDEN"]]],
@@ -56,6 +62,7 @@ STRINGS = [
 INNOCENT = [
     {"name": "auth_method", "value": "password", "note": "kept"},
     {"name": "DEPLOY_TOKEN", "status": "kept", "value": ""},
+    {"result": "pass", "value": "kept", "pass": "kept"},
     {"name": "tokens_left", "value": "kept"},
     {"type": "user.reset_password", "data": {"user": "kept"}},
     {"name": "reset_password", "data": {"user": "kept"}},
@@ -76,6 +83,7 @@ OTHER_BODIES = [
     "job=kept&env[0][key]=TOKEN&env[0][value]=HIDDEN&env[1][key]=HOST&env[1][value]=kept",
     "name=A&value=kept&name=TOKEN&value=HIDDEN&name=B&value=kept2&name=A&value=kept2x",
     "name=TOKEN&value=HIDDEN&name=A&value=kept",
+    "name=TOKEN&content=HIDDEN&name=A&content=kept",
     "name=A&value=kept&name=TOKEN&value=HIDDEN",
     '<?xml version="1.0"?><a><p value="HIDDEN" name="TOKEN"/><p name="HOST" value="kept"/></a>',
     '<?xml version="1.0"?><a><p name="TOKEN">HIDDEN</p><p name="HOST">kept</p></a>',
@@ -127,3 +135,37 @@ async def test_measurement_of_an_alert_about_tokens_is_posted():
 )
 async def test_visible_text_is_posted_whatever_labels_it(payload):
     await assert_only_secrets_withheld(json.dumps(payload))
+
+
+def with_name(name, value):
+    return json.dumps({"a": {"name": name, "value": value}, "b": {name: value}, "c": f"run {name}={value}"})
+
+
+@pytest.mark.parametrize(
+    "name", ["DB_PASS", "GRAFANA_PASS", "smtpPass", "ADMIN_PW", "GH_PAT", "SECRET_KEY_BASE", "APP_KEY", "API_KEY_PROD"]
+)
+async def test_common_name_of_a_credential_labels_its_value(name):
+    await assert_only_secrets_withheld(with_name(name, "HIDDEN"))
+
+
+@pytest.mark.parametrize(
+    "name", ["pass", "PASS", "bypass", "CACHE_BYPASS", "passed", "TESTS_PASS", "first_pass", "CACHE_KEY", "LOG_PATH"]
+)
+async def test_similar_name_labels_nothing(name):
+    await assert_only_secrets_withheld(with_name(name, "kept"))
+
+
+@pytest.mark.parametrize(
+    "payload",
+    [
+        {"name": "deploy", "content": "v1.2.3"},
+        {"thread_name": "", "channel_name": "top-secret", "username": "token", "content": "v1.2.3"},
+        {"name": "DB_PASSWORD", "value": "HIDDEN", "content": "Rotated"},
+        {"name": "reset_password", "content": "Ann has a new one"},
+        {"name": "Reset password", "content": "Done"},
+        {"name": "DB_PASSWORD", "text": "expires soon"},
+    ],
+)
+async def test_message_beside_a_name_that_does_not_label_it_is_posted_alone(payload):
+    _, texts = await post(json.dumps(payload))
+    assert texts == [payload.get("content") or payload["text"]]
