@@ -94,6 +94,7 @@ class Unreachable(msgspec.Struct, frozen=True):
     """A message to this peer was lost, so the leader must stop pipelining and find out where the peer's log ends."""
 
     peer: NodeId
+    is_link_at_fault: bool = True  # false if the driver did not send it, because its snapshot is gone
 
 
 class Contact(msgspec.Struct, frozen=True):

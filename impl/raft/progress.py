@@ -124,7 +124,6 @@ class Progress:
         """Record that a message to the member was lost, and enter the state *probe*. No new snapshot transfer begins
         until the member responds; otherwise one that is down would be sent the first chunk with every heartbeat."""
         self.reachable = False
-        self.stall.lost()
         if self.replicating or self.snapshot is not None:
             self.probe(self.match + 1)
 

@@ -185,7 +185,7 @@ class TimingCheck:
         elif type(event) is Contact and (event.term, event.leader_id) == (after.current_term, self._node_id):
             if event.has_moved:
                 progress.delivered(event.peer, self._ticks)
-        elif type(event) is Unreachable:
+        elif type(event) is Unreachable and event.is_link_at_fault:
             progress.lost(event.peer)
 
     def _check_abstention(self, step: TimedStep) -> None:

@@ -209,11 +209,11 @@ class Actions(InvariantChecker):
         self.journal.append(("withdraw", node_id, token))
         self._step(self.members[node_id], Withdraw(token))
 
-    def contact(self, node_id: NodeId, peer: NodeId) -> None:
+    def contact(self, node_id: NodeId, peer: NodeId, is_large: bool = False) -> None:
         """Tell a node the term and the leader of a running peer, as a ping does."""
-        self.journal.append(("contact", node_id, peer))
+        self.journal.append(("contact", node_id, peer, is_large))
         sender = self.core(peer)
-        self._step(self.members[node_id], Contact(peer, sender.term, sender.leader_id))
+        self._step(self.members[node_id], Contact(peer, sender.term, sender.leader_id, is_large=is_large))
 
     def unreachable(self, node_id: NodeId, peer: NodeId) -> None:
         self.journal.append(("unreachable", node_id, peer))

@@ -128,7 +128,7 @@ class SnapshotTransfers:
         if self._may_renew(request) and await self._renew():
             self._renewed_for.add(peer)
             self._requests.discard(peer)
-            self._driver.post(Unreachable(peer))
+            self._driver.post(Unreachable(peer, is_link_at_fault=False))
             return
 
         try:
@@ -144,7 +144,7 @@ class SnapshotTransfers:
             self.progress.end(peer)
             self._requests.discard(peer)
             self._missing(request.base, error)
-            self._driver.post(Unreachable(peer))
+            self._driver.post(Unreachable(peer, is_link_at_fault=False))
             return
 
         assert len(data) <= request.limit_bytes, "a chunk is no larger than requested"

@@ -55,7 +55,7 @@ def step(core=None, event=None, effects=None):
         (Tick(7, 50, 3), {"now_ms": 50, "count": 3}),
         (Read((7, 8), True, 50), {"tokens": [7, 8], "lease": True, "now_ms": 50}),
         (Persisted(3), {"sequence": 3}),
-        (Unreachable(2), {"peer": 2}),
+        (Unreachable(2), {"peer": 2, "is_link_at_fault": True}),
         (Transfer(7, 2), {"token": 7, "target": 2}),
         (DiskSpace(full=True), {"full": True}),
         (Propose(((7, b"x"), (8, b"y"))), {"proposals": [[7, digest(b"x")], [8, digest(b"y")]]}),

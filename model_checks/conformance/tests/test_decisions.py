@@ -113,7 +113,20 @@ def flow_control(world):
     world.unreachable(1, 2)
 
 
-SCENES = (reads, transfers, snapshots, flow_control)
+def stalls(world):
+    world.elect(1)
+    world.settle()
+    world.propose(1)
+    while world.core(1).leader is not None:
+        world.contact(1, 2)
+        world.contact(1, 3)
+        world.tick(1)
+    world.tick(1, 6)
+    world.contact(1, 2, is_large=True)
+    world.tick(1, 6)
+
+
+SCENES = (reads, transfers, snapshots, flow_control, stalls)
 
 
 @cache

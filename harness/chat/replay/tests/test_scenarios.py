@@ -15,7 +15,7 @@ from harness.chat.workloads.api_calls import ALL_CALLS
 from harness.chat.workloads.client_calls import PASSWORD
 from harness.chat.workloads.scenarios import SCENARIOS, Scenarios
 from harness.chat.workloads.sessions import ADMINISTRATOR
-from impl.api.endpoints import webhooks
+from impl.api.slack import messages as slack_messages
 from impl.chat.commands import Done, RevokeJoinLink, SendAsBot, in_session
 from impl.chat.rules import accounts, admission, chats, reset_codes
 from impl.chat.rules.dispatch import HANDLERS
@@ -150,7 +150,7 @@ def test_write_that_loses_its_session_is_explained_as_such(tmp_path):
 
 @pytest.mark.long
 def test_webhook_that_drops_its_attachments_is_invalid(tmp_path, monkeypatch):
-    monkeypatch.setattr(webhooks, "message_text", lambda payload, _mentions: payload["text"])
+    monkeypatch.setattr(slack_messages, "message_text", lambda payload, _mentions: payload["text"])
     record(tmp_path, play_scenarios)
     assert checked(tmp_path).verdict == "invalid"
 

@@ -195,7 +195,7 @@ def test_an_aimed_fault_strikes_at_its_moment():
 
 @pytest.mark.long
 def test_plans_use_every_kind_moment_mode_and_cluster_size():
-    plans = [draw_plan(seed) for seed in range(72)]
+    plans = [draw_plan(seed) for seed in (*range(72), *range(100, 148))]  # later seeds have further kinds
     plans += [draw_mixed(seed, seed) for seed in range(200)]  # about 1 in 40 has six machines
     faults = [fault for plan in plans if not plan.service for fault in plan.faults]
     assert {fault.kind for fault in faults} == {*FAULT_KINDS, *ALL_ACTIONS}
