@@ -110,7 +110,7 @@ async def test_a_snapshot_that_is_gone_is_reported_and_the_next_one_asked_for_is
     parts.transfers.send_chunk(chunk(0, target=3))
     assert parts.transfers.progress.sends_until_s() == DEFAULT_LIMITS.transfer_active_s
     await trio.testing.wait_all_tasks_blocked()
-    assert parts.posted == [Unreachable(2)]
+    assert parts.posted == [Unreachable(2, is_link_at_fault=False)]
     ((base, why),) = parts.missing
     assert base == GONE
     assert "snapshot-40" in why
@@ -123,7 +123,7 @@ async def test_old_snapshot_is_renewed_once_for_each_transfer_that_interrupts_no
         parts.sent.clear()
         parts.transfers.send_chunk(chunk(offset, target=target))
         await trio.testing.wait_all_tasks_blocked()
-        assert parts.posted == ([] if parts.sent else [Unreachable(target)])
+        assert parts.posted == ([] if parts.sent else [Unreachable(target, is_link_at_fault=False)])
         return not parts.sent
 
     parts.is_old = True
