@@ -72,6 +72,10 @@ class Recording:
         for path in copies:
             path.unlink()
 
+        # A bulk writer counts as a guest, but its chats are known. Without this, a copy of the history is unknown.
+        if self.unread_chats and not self.has_seen_guests:
+            self.note_influence(Influence(chats=set(map(str, self.unread_chats))))
+
     def find_influence(self, deadline_s: float) -> Influence | None:
         """After ``finish``, return what guests have changed, or None if the replay of the log fails. This is slow."""
         return find_influence(self._folder, self._run_id, self._guests, deadline_s)

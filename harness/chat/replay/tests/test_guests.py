@@ -250,3 +250,27 @@ def test_following_an_unfinished_run_does_not_blame_a_guest_on_the_service(tmp_p
 
     assert run_command(Arguments(history, "chat", as_json=True, follow=True)) == 3
     assert "without --follow" in json.loads(capsys.readouterr().out)["reason"]
+
+
+@pytest.mark.long
+def test_copied_history_of_a_run_with_a_bulk_writer_keeps_its_violation(tmp_path):
+    async def script(run):
+        ann = (await run.call("create_user", username="ann", txn_id="a"))["user_id"]
+        bulk = (await run.call("create_chat", actor=ann, name="filling", txn_id="b"))["chat_id"]
+        run.recording.admit_guests()
+        run.recording.unread_chats = {int(bulk)}
+
+        chat = (await run.call("create_chat", actor=ann, name="tea", txn_id="c"))["chat_id"]
+        await run.call("send", actor=ann, chat=chat, text="elsewhere", txn_id="d")
+        await run.call("read", actor=ann, chat=chat, after=0, limit=9)
+
+    folder = tmp_path / "run"
+    alone = tmp_path / "alone"
+    folder.mkdir()
+    alone.mkdir()
+    record(folder, script)
+    (alone / "history.jsonl").write_bytes((folder / "history.jsonl").read_bytes())
+
+    assert checked(alone).verdict == "valid"
+    garble(alone, "elsewhere")
+    assert checked(alone).verdict == "invalid"
