@@ -108,9 +108,7 @@ class Contact(msgspec.Struct, frozen=True):
     term: int
     leader_id: NodeId
     is_mid_message: bool = False  # a large message between the two has partly arrived
-    has_moved: bool = (
-        False  # further bytes of this node's messages have reached the peer, and its answers are not stuck
-    )
+    has_moved: bool = False  # further bytes have reached the peer, and its responses are not stuck
     is_large: bool = False  # a large message has just passed between the two, whatever their terms
     loss_ticks: int = 0  # the delay of their messages that is due to lost packets, and so shows no queue
 

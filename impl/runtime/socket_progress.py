@@ -25,7 +25,7 @@ class Carried(NamedTuple):
     received_bytes: int
 
 
-class Path(NamedTuple):
+class PathStatistics(NamedTuple):
     round_trip_s: float  # a recent average
     shortest_round_trip_s: float
     retransmitted_packets: int
@@ -46,13 +46,13 @@ def carried(connected: Socket | None) -> Carried | None:
     return None if counters is None else Carried(*counters)
 
 
-def path_of(connected: Socket | None) -> Path | None:
+def path_statistics(connected: Socket | None) -> PathStatistics | None:
     """Return what the kernel has measured while sending on a connection, under the same conditions."""
     figures = _tcp_info(connected, _TCP_PATH)
     if figures is None:
         return None
     round_trip_us, retransmitted_packets, shortest_us = figures
-    return Path(round_trip_us / 1e6, shortest_us / 1e6, retransmitted_packets)
+    return PathStatistics(round_trip_us / 1e6, shortest_us / 1e6, retransmitted_packets)
 
 
 def carried_bytes(connected: Socket | None) -> int | None:

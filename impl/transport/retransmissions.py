@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import math
 
-from impl.runtime.socket_progress import Path
+from impl.runtime.socket_progress import PathStatistics
 
 DELAY_ROUND_TRIPS = 3
 """A packet is seldom lost more than twice, and noticing each loss takes a little more than a round trip."""
@@ -28,7 +28,7 @@ class Retransmissions:
         self._count = 0
         self._noticed_s = -math.inf
 
-    def delay_s(self, path: Path | None, now_s: float) -> float:
+    def delay_s(self, path: PathStatistics | None, now_s: float) -> float:
         """Take the kernel's current figures, and return the delay that losses explain."""
         if path is None:
             return 0.0

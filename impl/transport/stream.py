@@ -23,7 +23,7 @@ import trio
 
 from impl.runtime.direct_socket import direct_socket
 from impl.runtime.event_loop import give_way
-from impl.runtime.socket_progress import Path, path_of
+from impl.runtime.socket_progress import PathStatistics, path_statistics
 from impl.transport.tls.certificates import describe_ssl_error
 from impl.transport.tls.session import Session
 
@@ -259,9 +259,9 @@ class DirectStream(trio.abc.AsyncResource):
             with suppress(OSError):
                 self._inner.setsockopt(level, option, value)
 
-    def path(self) -> Path | None:
+    def path(self) -> PathStatistics | None:
         """Return the kernel's measurements of the socket, if there are any."""
-        return path_of(self._inner.socket) if isinstance(self._inner, trio.SocketStream) else None
+        return path_statistics(self._inner.socket) if isinstance(self._inner, trio.SocketStream) else None
 
     # --- ending ------------------------------------------------------------------------------------------------------
 

@@ -180,7 +180,7 @@ class _Inbound:
     hello: Hello
     ping_scopes: dict[PingHello, trio.CancelScope] = field(default_factory=dict)  # of the same process's other streams
     _last_traffic: Traffic | None = None  # of the peer, at the previous answer for a heartbeat
-    _last_received_bytes = 0  # here, at the same time
+    _last_received_bytes: int = 0  # here, at the same time
 
     def stamped(self, ping: Ping, link: _Link) -> Ping:
         """Return a ping to this peer, with the state of the main streams."""

@@ -52,7 +52,7 @@ class _RoundTrips:
     next_ping_s: float = -math.inf
     next_sample_s: float = -math.inf  # earlier pings can only shorten the last sample
     loss_delay_s: float = 0.0  # as in the latest reply
-    is_watched: bool = False  # that was asked for since the last check
+    is_watched: bool = False  # whether ``loss_ticks`` was called since the last check
 
 
 class Pings:

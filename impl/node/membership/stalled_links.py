@@ -50,7 +50,7 @@ class StalledLinks:
         self._next_probe_s: dict[NodeId, float] = {}
 
     def update_alarm(self) -> None:
-        """Raise, reword or clear the alarm. Call it after the core may have changed its mind."""
+        """Raise, reword or clear the alarm. Call it whenever ``Core.stalled_links`` may have changed."""
         peers = self._core.stalled_links
         if not peers:
             self._alarms.clear(LINK_STALLED)
@@ -75,7 +75,7 @@ class StalledLinks:
         self._next_probe_s.clear()
 
     def probe(self, now_s: float, send: Callable[[NodeId, bytes], bool]) -> None:
-        """Send the probes that are due. A peer whose release takes none gets the benefit of the doubt instead."""
+        """Send the probes that are due. If a peer's release accepts none, assume that its link works."""
         for peer in self._core.stalled_links:
             if now_s < max(self._first_probe_s, self._next_probe_s.get(peer, -math.inf)):
                 continue

@@ -20,7 +20,7 @@ from impl.runtime.limits import Limits
 PROBE_DELAY_S = 1.0
 """The delay of a scheduled probe, which limits the rate of probes."""
 
-STALLED_ELECTION_TIMEOUTS = 2
+UNREADY_ELECTION_TIMEOUTS = 2
 """A leader whose entries have reached no quorum for this long needs no probe to know that its reads are stuck too."""
 
 
@@ -38,7 +38,7 @@ class ReadProbe:
     def times_out(self) -> bool:
         """Whether a read at this node should be expected to time out."""
         leader = self._driver.core.leader
-        return self.has_failed or (leader is not None and bool(leader.stalled_voters(STALLED_ELECTION_TIMEOUTS)))
+        return self.has_failed or (leader is not None and bool(leader.stalled_voters(UNREADY_ELECTION_TIMEOUTS)))
 
     def schedule(self) -> None:
         self._reads.in_doubt.notify()

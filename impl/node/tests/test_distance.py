@@ -2,7 +2,7 @@
 
 import re
 from dataclasses import replace
-from itertools import permutations
+from itertools import count, permutations
 
 import pytest
 import trio
@@ -14,7 +14,10 @@ from impl.node.tests.chatting import chatting
 from impl.node.tests.scripted_cluster import direct, until
 from impl.node.tests.snapshotting import files
 from impl.raft.messages import AppendEntries, ReadIndex
+from impl.raft.window import Window
+from impl.runtime.socket_progress import PathStatistics
 from impl.transport.framing import Ping
+from impl.transport.stream import DirectStream
 
 pytestmark = pytest.mark.long
 
@@ -244,6 +247,41 @@ async def test_a_diverged_node_fetches_a_snapshot_once_at_the_speed_of_its_link(
         await until(lambda: far.rebuilds, within_s=1.3 * size_bytes * 8 / 1e6 / link.mbit_per_s)
         carried = [cluster.network.bottleneck((source.host, far.host)).carried_bytes for source in (leader, other)]
         assert sum(carried) < 1.1 * size_bytes
+
+
+@pytest.mark.parametrize("transfer", ["from the leader", "fetched"])
+async def test_retransmissions_reach_the_window_of_a_snapshot(transfer, tmp_path, virtual_clock, monkeypatch):
+    packets = count(1)
+    monkeypatch.setattr(DirectStream, "path", lambda _: PathStatistics(0.2, 0.2, next(packets)))
+    allowed_ticks = set()
+    acknowledge = Window.acknowledge
+
+    def observe(window, end):
+        if window.max_link_ticks is None:  # only the windows of appends have that bound
+            allowed_ticks.add(window.loss_ticks)
+        acknowledge(window, end)
+
+    monkeypatch.setattr(Window, "acknowledge", observe)
+    link = Link(round_trip_s=0.2)
+    if transfer == "fetched":
+        monkeypatch.setattr(summing_cluster, "PADDING", b" " * 2000)
+        monkeypatch.setattr(summing_cluster, "LIMITS", replace(summing_cluster.LIMITS, snapshot_chunk_bytes=100))
+        async with summing_cluster.summing(tmp_path) as (cluster, _, _, far):
+            cluster.set_links(link, distant_node=far.node_id)
+            far.damage()
+            await cluster.write()
+            await until(lambda: far.rebuilds)
+    else:
+        async with chatting(
+            tmp_path, limits=replace(SIMULATED_LIMITS, snapshot_chunk_bytes=100), keep_entries=0
+        ) as chat:
+            leader, _, far = await chat.cluster.by_role()
+            with far.down():
+                await chat.send_many(leader.node, "a", 30)
+                await leader.backup()
+                chat.cluster.set_links(link, distant_node=far.node_id)
+            await chat.cluster.by_role()
+    assert max(allowed_ticks) > 0
 
 
 async def test_a_transfer_is_not_repeated_after_another_has_undone_it(tmp_path, virtual_clock):
