@@ -15,6 +15,12 @@ from telegraft.compat import MOVED, released_name
 
 ROOT = Path(__file__).parents[2]
 
+MOVED_TWICE = {
+    "harness.simulation.campaigns": "impl.raft.tests.campaigns",
+    "model_checks.tests.lockstep_campaign": "model_checks.conformance.tests.lockstep_campaign",
+}
+"""The second alias of a module, and the one that files and JSON output use."""
+
 
 def python(folder: Path, *arguments: str) -> str:
     """Run Python with ``folder`` first on the import path, as for a user's program there."""
@@ -28,8 +34,7 @@ def test_every_name_of_a_moved_module_gives_the_same_object(old: str, new: str):
     module = import_module(old)
     assert module is import_module(new) is import_module(f"telegraft.{new}")
     assert module.__name__ == module.__spec__.name == new
-    oldest = {"harness.simulation.campaigns": "impl.raft.tests.campaigns"}.get(old, old)  # it has moved twice
-    assert released_name(new) == released_name(f"telegraft.{new}") == oldest
+    assert released_name(new) == released_name(f"telegraft.{new}") == MOVED_TWICE.get(old, old)
     assert not ROOT.joinpath(*old.split(".")).with_suffix(".py").exists(), "the alias would hide this module"
 
 

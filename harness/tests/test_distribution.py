@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from harness.tests.installation import ROOT, USER_MODULES, activated, build_wheel, create_environment, pip, write_files
+from harness.tools.public_surface.record import load
 from hatch_build import LABELS, relocate
 from impl.cli.manual import LINK, pages
 from telegraft.compat import MOVED, PACKAGES
@@ -44,6 +45,14 @@ NEEDS_A_LIBRARY = {
 
 TOOLS = {"api_fuzzing 1": "dev", "browser_check": "browser", "rolling_upgrade telegraft": "certs"}
 """The maintainers' tools that work in an installation, and their extras."""
+
+NEED_A_CHECKOUT = (
+    "harness.mutation",
+    "harness.tools.api_reference",
+    "harness.tools.browser.page_load",
+    "harness.tools.public_surface",
+)
+"""The public modules that the wheel leaves out."""
 
 TAKES_A_MODULE_NAME = {"import_module", "__import__", "find_spec", "files", "run_module", "resolve_name"}
 
@@ -213,9 +222,26 @@ def test_every_link_of_the_installed_manual_leads_to_a_file_or_folder(run):
         assert [link for link in links if not (page.parent / link).exists()] == [], page
 
 
+def test_every_public_name_imports_when_installed_in_both_spellings(run):
+    modules = {item.partition(" ")[2] for item in load() if item.startswith(("module ", "program "))}
+    modules = {name for name in modules if MOVED.get(name, name) not in {*NEED_A_CHECKOUT, *NEEDS_A_LIBRARY}}
+    # Members are left out, because fields exist only in instances.
+    owned = (item.removeprefix("python ").rpartition(".") for item in load() if item.startswith("python "))
+    names = modules | {f"{module}:{name}" for module, _, name in owned if module in modules}
+    assert {"harness.run.runner:Run", "harness.systems.verdicts", "spec.by_hand:Cluster"} <= names
+
+    program = f"""
+from pkgutil import resolve_name
+for name in {sorted(names)}:
+    value = resolve_name(name)
+    if name.partition(".")[0] in {PACKAGES}:
+        assert resolve_name("telegraft." + name) is value, name
+"""
+    run("python", "-c", program)
+
+
 def test_old_names_work_when_installed(run):
-    need_a_checkout = ("harness.tools.api_reference", "harness.tools.public_surface")
-    moved = {old: new for old, new in MOVED.items() if new not in need_a_checkout}
+    moved = {old: new for old, new in MOVED.items() if new not in NEED_A_CHECKOUT}
     program = f"""
 import impl.client.client, pickle, sys, telegraft
 from importlib import import_module

@@ -1,11 +1,19 @@
 """A program written against an earlier release keeps working: nothing of the public surface goes."""
 
 import re
+from pkgutil import resolve_name
 
 import pytest
 
-from harness.tools.public_surface import LIST, MODULES, PACKAGES, broken, load, merged, surface
+from harness.tools.public_surface import surface
+from harness.tools.public_surface.python_api import PACKAGES, checkout_name
+from harness.tools.public_surface.record import LIST, broken, load, merged
 from telegraft.compat import released_name
+
+ROOT = LIST.parents[2]
+PACKAGE = f"(?:{'|'.join(PACKAGES)})"
+IMPORT = re.compile(rf"\bfrom ({PACKAGE}[\w.]*) import \(?\s*(\w+(?:,\s+\w+)*)")
+DOTTED_NAME = re.compile(rf"(?<![\w/.-]){PACKAGE}(?:\.\w+)+")
 
 
 def test_public_surface_matches_the_recorded_list():
@@ -36,18 +44,52 @@ def test_additions_break_nothing():
     assert broken({"python f": ["!a", "*b"]}, {"python f": ["a", "b", "c", "*d"], "python g": ["!x"]}) == []
 
 
-def test_every_name_that_the_docs_import_is_listed():
-    root = LIST.parents[2]
-    pages = [root / "README.md", root / "linearizability" / "README.md", *(root / "docs").rglob("*")]
-    pages += (root / "harness").rglob("template.txt")
-    text = "\n".join(page.read_text(encoding="utf-8") for page in pages if page.suffix in (".md", ".py", ".txt"))
-    imports = re.findall(rf"\bfrom ((?:{'|'.join(PACKAGES)})[\w.]*) import (\w+(?:, \w+)*)", text)
-    names = {f"{released_name(module)}.{name}" for module, imported in imports for name in imported.split(", ")}
-    listed = (
-        {thing.removeprefix("python ") for thing in load()}
-        | set(map(released_name, MODULES))
-        | {"linearizability.UNKNOWN"}
-    )
-    assert len(names) > 15
-    assert names - listed - {"linearizability.UNKNOWN"} == set()
-    assert {module.partition(".")[0] for module, _ in imports} == {"telegraft", "linearizability"}
+def manual() -> str:
+    """Return the text of all that users read. The pages for contributors point to source files, which are no API."""
+    pages = [ROOT / "README.md", ROOT / "linearizability" / "README.md", *(ROOT / "harness").rglob("template.txt")]
+    pages += [page for page in (ROOT / "docs").rglob("*") if page.parent.name != "internals"]
+    return "\n".join(page.read_text("utf-8") for page in pages if page.suffix in (".md", ".py", ".toml", ".txt"))
+
+
+def is_importable(name: str) -> bool:
+    try:
+        resolve_name(name)
+    except (ImportError, AttributeError):  # a file or a host, such as telegraft.pth
+        return False
+    return True
+
+
+def unlisted_names(text: str) -> set[str]:
+    """Return the importable names in ``text`` that the list has in no spelling."""
+    imported = {f"{module}.{name.strip()}" for module, names in IMPORT.findall(text) for name in names.split(",")}
+    listed = {item.partition(" ")[2] for item in load() if item.startswith(("python ", "module ", "program "))}
+
+    def is_listed(name: str) -> bool:
+        module, _, attribute = name.rpartition(".")
+        return checkout_name(name) in listed or f"{released_name(module)}.{attribute}" in listed
+
+    mentioned = set(DOTTED_NAME.findall(IMPORT.sub("", text)))
+    return {name for name in imported | mentioned if not is_listed(name) and is_importable(name)}
+
+
+def test_every_importable_name_in_the_manual_is_listed():
+    assert unlisted_names(manual()) == set(), "add it in harness/tools/public_surface, or do not name it"
+
+
+@pytest.mark.parametrize(
+    ("text", "name"),
+    [
+        ("Call `harness.run.runner.run`.", "harness.run.runner.run"),
+        ("python -m telegraft.harness.verify.nightly", "telegraft.harness.verify.nightly"),
+        (
+            "from linearizability.values import (\n    Keyword,\n    annotations,\n)",
+            "linearizability.values.annotations",
+        ),
+    ],
+)
+def test_an_unlisted_name_is_found_in_prose_commands_and_imports(text: str, name: str):
+    assert unlisted_names(f"See `telegraft.pth` and `telegraft.Client`. {text}") == {name}
+
+
+def test_the_manual_imports_only_from_the_two_installed_packages():
+    assert {module.partition(".")[0] for module, _ in IMPORT.findall(manual())} == {"telegraft", "linearizability"}

@@ -41,10 +41,12 @@ MOVED = {
     "model_checks.models.two_phase": "model_checks.profiles.two_phase",
     "model_checks.story.telling": "model_checks.counterexamples.annotated_trace",
     "model_checks.story.text": "model_checks.counterexamples.text",
+    "model_checks.tests.lockstep_campaign": "harness.campaign.raft_core.lockstep",
     "spec.by_hand": "spec.raft.interactive",
     "spec.constants": "spec.raft.constants",
 }
-"""The compatibility table: the released name of each public module that has moved, and its name in the checkout."""
+"""The compatibility table: the released name of each public module that has moved, and its name in the checkout.
+A module that ``public_surface.txt`` does not list moves without an entry."""
 
 _HERE = os.path.dirname(__file__)
 _IS_WHEEL = os.path.isdir(os.path.join(_HERE, "spec"))

@@ -1,0 +1,21 @@
+"""The public names of node options, metrics, history formats, models and profiles."""
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+from harness.tools.public_surface.record import Item, marked
+from impl.api import metrics
+from impl.runtime.config import NodeConfig
+from linearizability import formats, models
+from model_checks import profiles
+
+
+def items() -> Iterator[Item]:
+    options = NodeConfig.model_fields.items()
+    yield "options of a node", [marked(name, field.is_required()) for name, field in options]
+    source = Path(metrics.__file__).read_text(encoding="utf-8")
+    yield "metrics", sorted(set(re.findall(r'"(telegraft_[a-z_]+)"', source)))
+    yield "formats of histories", list(formats.FORMATS)
+    yield "models", models.names()
+    yield "profiles", list(profiles.PROFILES)
