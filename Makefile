@@ -14,7 +14,7 @@ TEST_LIMIT_S ?= 300
 SOAK_S ?= 600
 MINUTES ?= 30
 SEEDS ?= 1..5
-TEST_LOGS := runs/tests
+FAILED_LOGS := runs/failed
 REPORTS ?= runs/verify
 NEWEST_PYTHON ?= 3.15
 CONDA ?= $(firstword $(foreach program,micromamba mamba conda,$(shell command -v $(program))))
@@ -27,6 +27,23 @@ export PYTHONPYCACHEPREFIX := $(CURDIR)/$(VENV)/compiled
 .DEFAULT_GOAL := help
 .PHONY: help setup setup-newest-python demo simulate soak verify nightly mutation track-record generate lint check style types clean
 .PHONY: test test-default test-long test-smoke test-nightly test-newest-python test-slow test-browser test-deploy
+
+LOGGED := test test-% check lint style types verify nightly mutation track-record simulate soak generate
+LOG :=
+
+# If a goal is in LOGGED, make calls itself for each goal with LOG set, and copies the output to that file. Only success
+# removes the file, so it also survives Ctrl-C and a kill. A pipeline has the status of its last command, hence the marker.
+ifneq ($(if $(LOG),,$(filter $(LOGGED),$(MAKECMDGOALS))),)
+.NOTPARALLEL:
+.PHONY: $(MAKECMDGOALS)
+$(MAKECMDGOALS):
+	@mkdir -p $(FAILED_LOGS) || exit; \
+	log=$(FAILED_LOGS)/$(@F)-$$(date +%Y%m%d-%H%M%S)-$$$$.log; \
+	trap : INT; \
+	{ $(MAKE) --no-print-directory $@ LOG=$$log && touch $$log.passed; } 2>&1 | tee -i $$log; \
+	test -e $$log.passed || { echo "FAILED: make $@; its output is kept in $$log"; exit 1; }; \
+	rm -f $$log $$log.passed
+else
 
 help:
 	@echo "make demo          30 s of chat on three real nodes under random faults, then the verdict"
@@ -109,18 +126,14 @@ types: $(READY)
 	$(BIN)/mypy
 
 # mypy uses one core, so the checks run in parallel with the tests. Their output is printed only if they fail.
-# A pipeline has the status of its last command, so a file records that the tests passed.
 test: $(READY)
-	@mkdir -p $(TEST_LOGS) && rm -f $(TEST_LOGS)/.passed
-	@$(MAKE) --no-print-directory --keep-going check > $(TEST_LOGS)/checks.log 2>&1 & checks_pid=$$!; \
-	{ $(MAKE) --silent test-default && touch $(TEST_LOGS)/.passed; } 2>&1 | tee $(TEST_LOGS)/tests.log; \
-	verdict=PASSED; tests=passed; checks=passed; \
-	test -e $(TEST_LOGS)/.passed || { verdict=FAILED; tests=failed; }; \
-	wait $$checks_pid || { verdict=FAILED; checks=failed; cat $(TEST_LOGS)/checks.log; }; \
-	echo; \
+	@verdict=PASSED; tests=passed; checks=passed; \
+	output=$$(mktemp) || exit; \
+	trap 'rm -f "$$output"' EXIT; \
+	$(MAKE) --keep-going check > "$$output" 2>&1 & checks_pid=$$!; \
+	$(MAKE) --silent test-default || { verdict=FAILED; tests=failed; }; \
+	wait $$checks_pid || { verdict=FAILED; checks=failed; cat "$$output"; }; \
 	echo "$$verdict: the tests $$tests, and the checks of style, types and imports $$checks."; \
-	sed -n 's/^=* \(.* in [0-9].*[s)]\) =*$$/tests: \1/p' $(TEST_LOGS)/tests.log | tail -n 1; \
-	echo "logs:  $(TEST_LOGS)/tests.log, $(TEST_LOGS)/checks.log"; \
 	test $$verdict = PASSED
 
 test-default: $(READY)
@@ -181,3 +194,5 @@ track-record: $(RUNTIME)
 
 clean:
 	rm -rf $(VENV)
+
+endif
