@@ -182,6 +182,8 @@ def test_push_key_is_created_with_the_extra(shell, installation):
 @pytest.mark.smoke("manual")
 def test_manual_prints_an_installed_page(shell):
     assert shell.run("manual operations/recovery") == (DOCS / "operations/recovery.md").read_text()
+    assert shell.run("manual examples/services/etcd.toml") == (DOCS / "examples/services/etcd.toml").read_text()
+    assert "faults/power_loss" in shell.run("manual fsync")
 
 
 @pytest.mark.nightly

@@ -125,15 +125,19 @@ def statemachine(
 @app.command()
 def manual(
     page: Annotated[
-        str | None, typer.Argument(help="A page or example, as a message or a link names it. Default: the index.")
+        str | None,
+        typer.Argument(help="A page or example, as a message or a link names it, or a word. Default: the index."),
     ] = None,
     path: Annotated[bool, typer.Option("--path", help="Print the path of the file, to open it elsewhere.")] = False,
 ) -> None:
     """Print a page of the manual, in Markdown.
 
+    If no page has that name, list the pages that contain the word.
+
     Examples:
         telegraft manual
         telegraft manual operations/recovery
+        telegraft manual fsync
         telegraft manual examples/kv.py --path
     """
     from impl.cli import manual as command
