@@ -30,7 +30,7 @@ from harness.cluster.ld_preload import SteppedClock, merge_environments
 from harness.cluster.network.links import Links
 from harness.cluster.network.ports import is_free
 from harness.cluster.process_tree import ProcessTree
-from harness.cluster.traced_disk import TracedDisk
+from harness.cluster.tracer.traced_disk import TracedDisk
 from impl.runtime.supervisor import (
     POLL_S,
     REAP_TIMEOUT_S,

@@ -11,7 +11,7 @@ from dataclasses import replace
 import trio
 
 from harness.cluster.disk_control import DiskState
-from harness.cluster.tracer_messages import SyncFault
+from harness.cluster.tracer.messages import SyncFault
 from harness.faults.family import Draw, FaultMissed, FaultPlan, NodeFamily, Target, Track, describe_kill, format_nodes
 
 SLOW_MS = (40, 150, 400)

@@ -18,8 +18,8 @@ import trio
 from msgspec.structs import replace
 
 from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.traced_disk import TracedDisk
 from harness.cluster.tracer.crash_points import CrashPoint
+from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.faults.family import PLAIN_KILL, POWER_LOSS, FaultPlan, NodeFamily, Target, describe_kill, format_nodes
 from linearizability.report.formatting import visible
 

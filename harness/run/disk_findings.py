@@ -6,9 +6,9 @@ import os
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from harness.cluster.traced_disk import TracedDisk
 from harness.cluster.tracer.lost_files import DATA_DROPPED, DATA_LOST
-from harness.cluster.tracer_messages import LostFile
+from harness.cluster.tracer.messages import LostFile
+from harness.cluster.tracer.traced_disk import TracedDisk
 from linearizability.report.formatting import plural, visible
 
 FILES_NAMED = 3

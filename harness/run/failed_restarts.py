@@ -27,9 +27,9 @@ import trio
 
 from harness.cluster.fault_interface import NodeFailed
 from harness.cluster.node import CRASH_POLL_S, SupervisedCluster, SupervisedNode
-from harness.cluster.traced_disk import TracedDisk
 from harness.cluster.tracer.lost_files import DATA_DROPPED
-from harness.cluster.tracer_messages import LostFile
+from harness.cluster.tracer.messages import LostFile
+from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.report.node_logs import ANSI_COLOR, MAX_COLUMNS, NUMBER, format_line
 from harness.run.disk_findings import describe_files, lost_files
 from linearizability.report.formatting import shortened, visible

@@ -38,7 +38,7 @@ from harness import report as reports
 from harness.cluster import log_timestamps
 from harness.cluster.fault_interface import FaultUnsupported, NodeFailed
 from harness.cluster.node import CRASH_POLL_S, NodeState, SupervisedCluster, SupervisedNode
-from harness.cluster.traced_disk import TracedDisk
+from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.faults.adapter_fault import AdapterFamily
 from harness.faults.chain import longest_chain_s
 from harness.faults.family import Family, FaultPlan, Target

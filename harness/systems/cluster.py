@@ -15,8 +15,8 @@ from harness.cluster.ld_preload import SteppedClock
 from harness.cluster.network.links import Links, dedicated_routes
 from harness.cluster.network.ports import free_ports, own_hosts
 from harness.cluster.node import HOST, SupervisedCluster, SupervisedNode
-from harness.cluster.traced_disk import TracedDisk
-from harness.cluster.tracer_messages import TracerSettings
+from harness.cluster.tracer.messages import TracerSettings
+from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.run.adapter_error import call_method, describe_method, wrong_result
 from harness.systems.shared_proxies import SharedProxies
 from harness.systems.system import Site, System

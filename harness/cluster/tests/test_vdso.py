@@ -19,8 +19,8 @@ from harness.cluster.machines.image import unpack
 from harness.cluster.machines.tests.local_images import programs, save_image
 from harness.cluster.machines.tests.test_node_root import Node, as_ordinary_user
 from harness.cluster.tests.test_stepped_clock import Clocks
-from harness.cluster.traced_disk import TracedDisk
-from harness.cluster.tracer_messages import TracerSettings
+from harness.cluster.tracer.messages import TracerSettings
+from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.systems.cluster import prepare
 
 pytestmark = [pytest.mark.long, pytest.mark.skipif(platform.machine() != "x86_64", reason="needs x86-64")]

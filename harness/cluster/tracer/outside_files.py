@@ -22,9 +22,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from harness.cluster.tracer.file_tree import EVENTS_DROPPED, FileId, Inotify
+from harness.cluster.tracer.messages import UnjudgedFile
 from harness.cluster.tracer.open_file import MEMORY_FILE_SYSTEMS, OpenFile
 from harness.cluster.tracer.sync_calls import Name
-from harness.cluster.tracer_messages import UnjudgedFile
 
 MAX_FILES = 10_000
 """The most files and names of one node that are recorded."""

@@ -32,11 +32,11 @@ from harness.cluster.tracer.durable_names import Change, DurableNames
 from harness.cluster.tracer.ext4_journal import Commit, Ext4Journal
 from harness.cluster.tracer.file_tree import BLOCK_BYTES, PAGE_BYTES, ZERO_BLOCK, Content, FileId, Rewrite, Tree
 from harness.cluster.tracer.lost_files import Image
+from harness.cluster.tracer.messages import Loss, TracerSettings, TracerStatus, UnjudgedFile
 from harness.cluster.tracer.open_file import MEMORY_FILE_SYSTEMS, OpenFile
 from harness.cluster.tracer.outside_files import OutsideFiles
 from harness.cluster.tracer.sync_calls import Name
 from harness.cluster.tracer.tree_watcher import ITSELF, Slot, TreeWatcher
-from harness.cluster.tracer_messages import Loss, TracerSettings, TracerStatus, UnjudgedFile
 
 MAX_UNSYNCED_NAMES = 50_000
 MAX_REMOVED_BYTES = 32 * 2**20

@@ -28,12 +28,7 @@ from harness.cluster.tracer.crash_points import CallCounts, CrashPoint, DiskCall
 from harness.cluster.tracer.downtime import Downtime
 from harness.cluster.tracer.failing_syncs import FailingSyncs
 from harness.cluster.tracer.file_calls import FileCalls, Watched
-from harness.cluster.tracer.outside_files import OutsideFiles
-from harness.cluster.tracer.power_loss import PowerLoss, Sync
-from harness.cluster.tracer.ptrace import Call, Event, Exec, Exit, Return, Tracer
-from harness.cluster.tracer.seccomp import FOREIGN_CALL
-from harness.cluster.tracer.sync_calls import FOREIGN_PROGRAM
-from harness.cluster.tracer_messages import (
+from harness.cluster.tracer.messages import (
     Aim,
     Attach,
     Begin,
@@ -46,6 +41,11 @@ from harness.cluster.tracer_messages import (
     TracerStatus,
     UnjudgedFile,
 )
+from harness.cluster.tracer.outside_files import OutsideFiles
+from harness.cluster.tracer.power_loss import PowerLoss, Sync
+from harness.cluster.tracer.ptrace import Call, Event, Exec, Exit, Return, Tracer
+from harness.cluster.tracer.seccomp import FOREIGN_CALL
+from harness.cluster.tracer.sync_calls import FOREIGN_PROGRAM
 
 POLL_S = 0.005
 """How often the disk's faults are read while a sync is held."""

@@ -12,8 +12,8 @@ from typer.testing import CliRunner
 
 from harness import cli
 from harness.chat.run import ChatRun
-from harness.cluster.traced_disk import TracedDisk
-from harness.cluster.tracer_messages import TracerSettings
+from harness.cluster.tracer.messages import TracerSettings
+from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.faults.nemesis import Nemesis
 from harness.faults.registry import FAMILIES
 from harness.faults.schedule import GAP_S, Schedule, draw_schedule, fault_interval

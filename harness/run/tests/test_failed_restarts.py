@@ -8,8 +8,8 @@ import pytest
 import trio
 
 from harness.cluster.node import SupervisedCluster, SupervisedNode
-from harness.cluster.traced_disk import TracedDisk
-from harness.cluster.tracer_messages import Loss, LostFile, TracerSettings
+from harness.cluster.tracer.messages import Loss, LostFile, TracerSettings
+from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.faults.tests.support import target
 from harness.report import write_report
 from harness.report.tests.fixtures import History

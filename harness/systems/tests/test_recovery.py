@@ -12,8 +12,8 @@ from harness.chat.workloads.chat import ChatWorkload
 from harness.chat.workloads.client_calls import failed
 from harness.chat.workloads.tests.spec_service import SpecifiedService
 from harness.cli import harness_app
-from harness.cluster.traced_disk import TracedDisk
-from harness.cluster.tracer_messages import TracerSettings
+from harness.cluster.tracer.messages import TracerSettings
+from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.faults.schedule import draw_schedule
 from harness.faults.tests.support import target
 from harness.run.built_in_workloads import MIXES

@@ -10,10 +10,10 @@ import pytest
 from harness.cluster.fault_interface import FaultUnsupported
 from harness.cluster.tracer import power_loss
 from harness.cluster.tracer.file_tree import BLOCK_BYTES, PAGE_BYTES, Content
+from harness.cluster.tracer.messages import TracerSettings, TracerStatus
 from harness.cluster.tracer.open_file import OpenFile
 from harness.cluster.tracer.outside_files import OutsideFiles
 from harness.cluster.tracer.power_loss import PowerLoss
-from harness.cluster.tracer_messages import TracerSettings, TracerStatus
 
 pytestmark = pytest.mark.long
 

@@ -9,9 +9,9 @@ from contextlib import contextmanager
 from functools import partial
 
 from harness.cluster.disk_control import DiskControl
-from harness.cluster.traced_disk import TracedDisk
 from harness.cluster.tracer import seccomp
-from harness.cluster.tracer_messages import TracerSettings
+from harness.cluster.tracer.messages import TracerSettings
+from harness.cluster.tracer.traced_disk import TracedDisk
 
 COLUMN = seccomp.ARCHITECTURES[platform.machine()][0]
 

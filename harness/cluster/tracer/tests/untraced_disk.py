@@ -2,10 +2,10 @@
 
 import os
 
+from harness.cluster.tracer.messages import TracerSettings, TracerStatus
 from harness.cluster.tracer.open_file import OpenFile
 from harness.cluster.tracer.outside_files import OutsideFiles
 from harness.cluster.tracer.power_loss import PowerLoss
-from harness.cluster.tracer_messages import TracerSettings, TracerStatus
 
 
 class UntracedDisk:

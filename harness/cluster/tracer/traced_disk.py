@@ -19,7 +19,7 @@ from typing import TypeVar
 from harness.cluster.fault_interface import FaultUnsupported
 from harness.cluster.tracer import aimed_calls, ptrace, seccomp, sync_calls
 from harness.cluster.tracer.crash_points import CrashPoint
-from harness.cluster.tracer_messages import (
+from harness.cluster.tracer.messages import (
     Aim,
     Attach,
     Begin,
@@ -112,7 +112,7 @@ class TracedDisk:
         self._connection, theirs = Pipe()
         with theirs:
             self.process = subprocess.Popen(
-                [sys.executable, "-P", "-m", f"{__package__}.tracer.tracer_main", str(theirs.fileno())],
+                [sys.executable, "-P", "-m", f"{__package__}.tracer_main", str(theirs.fileno())],
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
                 pass_fds=[theirs.fileno()],
