@@ -10,6 +10,7 @@ WORKERS ?= 2
 # Not `?=`: an unrelated environment variable must not narrow the default tier.
 PACKAGES :=
 BUGS :=
+BASE :=
 TEST_LIMIT_S ?= 300
 SOAK_S ?= 600
 MINUTES ?= 30
@@ -26,7 +27,7 @@ export PYTHONPYCACHEPREFIX := $(CURDIR)/$(VENV)/compiled
 
 .DEFAULT_GOAL := help
 .PHONY: help setup setup-newest-python demo simulate soak verify nightly mutation track-record generate lint check style types clean
-.PHONY: test test-default test-long test-smoke test-nightly test-newest-python test-slow test-browser test-deploy
+.PHONY: test test-changed test-default test-long test-smoke test-nightly test-newest-python test-slow test-browser test-deploy
 
 LOGGED := test test-% check lint style types verify nightly mutation track-record simulate soak generate
 LOG :=
@@ -51,6 +52,7 @@ help:
 	@echo "make soak          ten minutes with TLS, logins, subscribers and all faults (SOAK_S=60: one minute)"
 	@echo "make verify        check that the code conforms to the specification; reports go to $(REPORTS)"
 	@echo "make test          linters, types, import rules and the default test tier (WORKERS=1: on one core)"
+	@echo "make test-changed  the default and long tests that your changes can reach (BASE=main: since that revision)"
 	@echo "make test-long     tests that take seconds each: real nodes, whole campaigns, smoke tests"
 	@echo "make test-smoke    one short run of every command"
 	@echo "make test-nightly  the tests that the gate leaves to every nightly run"
@@ -144,6 +146,10 @@ test-default: $(READY)
 test-long: $(READY)
 	$(BIN)/python -m pytest -m "(long or smoke) and not nightly and not slow" -n $$((3 * $(WORKERS) / 2)) --dist worksteal \
 		-o faulthandler_timeout=$(TEST_LIMIT_S)
+
+test-changed: $(READY)
+	@$(BIN)/python -m harness.tools.changed_tests --base='$(BASE)' -- -m "not nightly and not slow and not deploy" \
+		-n $(WORKERS) --dist worksteal --continue-on-collection-errors -o faulthandler_timeout=$(TEST_LIMIT_S)
 
 test-nightly: $(READY)
 	$(BIN)/python -m pytest -m "nightly and not slow" -n $(WORKERS) --dist worksteal

@@ -1,0 +1,1 @@
+"""``make test-changed``: runs the tests that a change can reach. See docs/internals/ci.md."""
