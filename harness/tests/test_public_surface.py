@@ -1,6 +1,10 @@
 """A program written against an earlier release keeps working: nothing of the public surface goes."""
 
+import ast
+import inspect
 import re
+from collections.abc import Iterator
+from itertools import chain
 from pkgutil import resolve_name
 
 import pytest
@@ -42,6 +46,45 @@ def test_incompatible_change_is_reported(now: dict[str, list[str]], words: str):
 
 def test_additions_break_nothing():
     assert broken({"python f": ["!a", "*b"]}, {"python f": ["a", "b", "c", "*d"], "python g": ["!x"]}) == []
+
+
+@pytest.mark.parametrize("now", [["string"], ["integer", "null"], ["absent", "integer"]])
+def test_another_type_of_a_json_key_is_reported(now: list[str]):
+    (message,) = broken({"json f .a": ["integer"]}, {"json f .a": now})
+    assert message == f"json f .a: the type changed from integer to {' or '.join(now)}"
+
+
+def test_an_optional_json_key_may_become_permanent():
+    assert broken({"json f .a": ["absent", "integer"]}, {"json f .a": ["integer"]}) == []
+
+
+def written_keys(source: str) -> Iterator[str]:
+    """Yield the strings that functions use as keys, in the literal of a dict or in an assignment to one."""
+    definitions = [node for node in ast.parse(source).body if isinstance(node, ast.FunctionDef | ast.ClassDef)]
+    for node in chain.from_iterable(map(ast.walk, definitions)):
+        match node:
+            case ast.Dict(keys=keys):
+                yield from (key.value for key in keys if isinstance(key, ast.Constant) and isinstance(key.value, str))
+            case ast.Subscript(slice=ast.Constant(value=str(key)), ctx=ast.Store()):
+                yield key
+
+
+@pytest.mark.parametrize(
+    ("command", "writer"),
+    [
+        ("check", "linearizability.command.summary"),
+        ("check", "linearizability.command.outcome"),
+        ("model check", "model_checks.cli.check:to_json"),
+        ("model trace", "model_checks.cli.conformance:_trace_json"),
+        ("model trace", "model_checks.conformance.program_logs.report"),
+        ("verify", "harness.verify.runner:Results"),
+    ],
+)
+def test_the_examples_show_every_key_that_the_code_can_print(command: str, writer: str):
+    listed = {item.rpartition(".")[2] for item in load() if item.startswith(f"json {command} (")}
+    written = set(written_keys(inspect.getsource(resolve_name(writer))))
+    assert written
+    assert written - listed == set(), "add an example to harness/tools/public_surface/json_outputs.py"
 
 
 def manual() -> str:

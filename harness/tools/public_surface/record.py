@@ -11,6 +11,9 @@ Item: TypeAlias = tuple[str, list[str]]
 
 Surface: TypeAlias = dict[str, list[str]]
 
+ABSENT = "absent"
+"""Among the types of a JSON key: the key may be missing."""
+
 
 def marked(name: str, is_required: bool) -> str:
     return f"!{name}" if is_required else name
@@ -22,6 +25,11 @@ def broken(released: Surface, now: Surface) -> list[str]:
     for item, parts in released.items():
         if item not in now:
             messages.append(f"{item} was removed")
+            continue
+
+        if item.startswith("json"):
+            if not keeps_types(parts, now[item]):
+                messages.append(f"{item}: the type changed from {' or '.join(parts)} to {' or '.join(now[item])}")
             continue
 
         present = {part.lstrip("!*"): part for part in now[item]}
@@ -44,6 +52,11 @@ def broken_parts(before: dict[str, str], present: dict[str, str]) -> Iterator[st
     for name, part in present.items():
         if "!" in part and name not in before:
             yield f"{name} is new and required"
+
+
+def keeps_types(before: list[str], present: list[str]) -> bool:
+    """Return whether a JSON key has the same types. An optional key may become a permanent one."""
+    return set(present) in (set(before), set(before) - {ABSENT})
 
 
 def keeps_order(before: dict[str, str], present: dict[str, str]) -> bool:
