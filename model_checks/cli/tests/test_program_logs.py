@@ -140,16 +140,33 @@ def test_silent_steps_have_a_bound_and_states_a_limit(setting, exit_code, messag
     assert message in result.output
 
 
+SERVERS = "State.servers = property(lambda state: (0, state.level))\n"
+LOW_LEVEL = {
+    "Always": "lambda c, state: state.level < 2",
+    "EachServer": "lambda c, i, level: level < 2",
+    "EachPair": "lambda c, i, one, j, other: one + other < 2",
+    "EachStep": "lambda c, before, action, after: after.level < 2",
+    "EachServerStep": "lambda c, i, before, action, after: after < 2",
+}
+"""For each kind of invariant, one that the second liter violates."""
+
+
+@pytest.mark.parametrize("kind", LOW_LEVEL)
 @pytest.mark.parametrize(
-    "addition",
-    [
-        "def properties(c): yield Always('low', '', lambda c, state: state.level < 2)",
-        "def properties(c): yield EachStep('low', '', lambda c, before, action, after: before.level < 1)",
-        "def properties(c): yield Terminal('low', '', lambda c, state: False)\n"
-        "def actions(c, state): return [Action('Fill', 1)] * (state.level < 2)",
-    ],
+    ("lines", "setting", "line"), [(FILL * 3, "", 2), (DRAW, "SILENT = {'Fill'}", 1)], ids=["logged", "silent"]
 )
-def test_safety_property_is_checked_at_each_line(addition):
+def test_invariant_is_checked_at_each_step(kind, lines, setting, line):
+    addition = f"{SERVERS}CONSTANTS = 3\n{setting}\ndef properties(c): yield {kind}('low', '', {LOW_LEVEL[kind]})"
+    result = trace(lines, "--json", addition)
+    [log] = json.loads(result.stdout)["logs"]
+    assert (result.exit_code, log["verdict"], log["line"], log["violated"]) == (1, "invalid", line, "low")
+
+
+def test_deadlock_is_invalid_at_its_line():
+    addition = (
+        "def properties(c): yield Terminal('low', '', lambda c, state: False)\n"
+        "def actions(c, state): return [Action('Fill', 1)] * (state.level < 2)"
+    )
     [log] = json.loads(trace(FILL * 3, "--json", addition).stdout)["logs"]
     assert (log["verdict"], log["line"], log["violated"]) == ("invalid", 2, "low")
 
