@@ -12,16 +12,18 @@ from __future__ import annotations
 
 import heapq
 import random
+from collections import defaultdict
 from dataclasses import dataclass, field, replace
 from typing import Any
 
 from harness.chat.oracle.commands import ABOUT, BY_NAME, DESCRIBE, name_of
 from harness.chat.oracle.history_records import REQUESTS, reply_record
+from harness.chat.oracle.tests.falsifications import falsifications
+from harness.chat.oracle.tests.plain_records import plain_record, plain_reply
 from linearizability import UNKNOWN, Operation, Outcome
 from spec import chat as spec
 
 NS_PER_MS = 1_000_000
-TEXTS = ("text", "txn_id", "name", "username")
 STRANGER = 999_999
 """An id that no user and no chat has."""
 
@@ -97,9 +99,6 @@ PRIVATE = replace(
 
 KINDS = {"send_about": ABOUT, "describe": DESCRIBE}
 """Of commands that are several."""
-
-WRONG_REASONS = ("unknown-user", "unknown-chat", "username-taken", "not-a-member", "transaction-reused")
-"""Of falsified refusals: those that most commands may have."""
 
 
 @dataclass
@@ -290,24 +289,13 @@ def perturbed(operations: list[Operation], draw: random.Random, *, replies: int 
     return sorted(result, key=lambda op: (op.call, op.index))
 
 
-def _falsified(reply: dict[str, Any], draw: random.Random) -> dict[str, Any]:
-    """Another answer: one value is changed, an item is missing, or nothing was done."""
-    choices: list[dict[str, Any]] = [
-        {"type": "unchanged", "as_of": reply["as_of"]},
-        {"type": "rejected", "reason": draw.choice(WRONG_REASONS), "as_of": reply["as_of"]},
-    ]
-    if "seq" in reply:
-        seq = max(0, reply["seq"] + draw.choice((-1, 1)))
-        choices.append({**reply, "seq": seq, "as_of": seq})
-    for key, value in reply.items():
-        if isinstance(value, list) and value:
-            at = draw.randrange(len(value))
-            choices.append({**reply, key: value[:at] + value[at + 1 :]})
-            if isinstance(value[at], dict):
-                other = {**value[at], draw.choice([k for k in value[at] if k in TEXTS]): draw.choice(["t1", "t4", "x"])}
-                choices.append({**reply, key: [*value[:at], other, *value[at + 1 :]]})
-        elif isinstance(value, int):
-            choices.append({**reply, key: max(0, value + draw.choice((-1, 1)))})
-        elif key.endswith("_id"):
-            choices.append({**reply, key: str(max(1, int(value) + draw.choice((-1, 1)) * (1 << 21)))})
-    return draw.choice(choices)
+def _falsified(record: dict[str, Any], draw: random.Random) -> dict[str, Any]:
+    """Another answer. The field is drawn first, because a long list has far more falsifications than a number.
+
+    Its type changes only to those that say that nothing was done. Most others are wrong in any state.
+    """
+    groups = defaultdict(list)
+    for one in falsifications(plain_reply(record)):
+        if one.path or isinstance(one.value, spec.Rejected | spec.Unchanged):
+            groups[one.fields, type(one.value)].append(one.value)
+    return plain_record(draw.choice(draw.choice(list(groups.values()))))
