@@ -1,4 +1,4 @@
-"""Finds and unpacks the data in ``released/``."""
+"""Finds and unpacks the data in ``released/``, and compares it with what the code gives today."""
 
 import tarfile
 from functools import cache, partial
@@ -38,3 +38,12 @@ def unpack(archive: Path, folder: Path) -> None:
                 file.seek(number * len(EMPTY_BLOCK))
                 file.write(block)
         path.chmod(member.mode)
+
+
+def includes(found, wanted) -> bool:
+    """Whether two JSON values are equal, except for fields that only ``found`` has."""
+    if isinstance(found, dict) and isinstance(wanted, dict):
+        return all(key in found and includes(found[key], value) for key, value in wanted.items())
+    if isinstance(found, list) and isinstance(wanted, list):
+        return len(found) == len(wanted) and all(map(includes, found, wanted))
+    return found == wanted

@@ -2,15 +2,13 @@
 
 ``format_1`` was written by commit d55c160. ``group.tar.xz``: the directories of three nodes, stopped in order, each
 with a snapshot, a log and ``chat.db``; ``chat.backup`` was taken on the way. ``expected.json``: what the API answered
-at the end. ``run/``: a recorded run of the harness, with traces of a cluster in virtual time. ``format_2`` has
-accounts, sessions, roles, direct chats, read markers, profiles, messages about others, and rows of a custom state
-machine.
+at the end. ``format_2`` has accounts, sessions, roles, direct chats, read markers, profiles, messages about others, and
+rows of a custom state machine.
 
 ``format_2_70af380`` was written by commit 70af380. It requires logins, and adds administrators, API tokens, closed
 accounts, deleted chats and texts, batches and a search index. Nodes 2 and 3 have chat operations both in a snapshot and
 in the log after it. ``requests`` in ``expected.json`` are recorded HTTP responses, without ``as_of`` and error
-messages. ``run.tar.xz`` is a ``--sessions --trace`` run of real processes. Left out: lock files, ``log.reserve-*``, the
-option ``state_machine`` (``PROGRAM``), and the data directories of the run.
+messages. Left out: lock files, ``log.reserve-*``, and the option ``state_machine`` (``PROGRAM``).
 
 ``format_3`` was written by commit e270315c, in the same way. It adds deletions that took several steps, and two chats
 that were made private with more members than one step handles, which gives them rows in ``implicit_guests``.
@@ -24,17 +22,14 @@ From format 10 on, ``safety_copies`` is what each node listed in its status.
 
 import hashlib
 import json
-import shutil
 import sqlite3
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 from structlog.testing import capture_logs
-from typer.testing import CliRunner
 
-from harness.run.run_folder import load_params
-from harness.tests.released_folders import FOLDER, RELEASED, format_of, unpack
+from harness.tests.released_folders import FOLDER, RELEASED, format_of, includes, unpack
 from impl.api.app import create_app
 from impl.api.tests.asgi import call
 from impl.chat.commands import (
@@ -54,7 +49,6 @@ from impl.chat.store import derived
 from impl.chat.store.database import FORMAT_3_USER_VERSION, FORMAT_4_USER_VERSION, Origin, open_read_only
 from impl.chat.store.migration import ADDITIONS, FORMAT_3_SCHEMA, FORMAT_5_SCHEMA, FORMAT_6_SCHEMA, REPLACEMENTS
 from impl.chat.store.tests.files import copy_of
-from impl.cli.app import build
 from impl.cli.restore import restore
 from impl.client.credentials import session_of
 from impl.node.tests.scripted_cluster import ScriptedCluster, ask
@@ -67,7 +61,6 @@ from spec.chat import notifications, timeline
 pytestmark = pytest.mark.long
 
 PROGRAM = Path(__file__).parents[2] / "docs" / "examples" / "kv.py"
-RUNS = [run for folder in RELEASED for run in folder.glob("run*")]
 MIGRATED = [folder for folder in RELEASED if format_of(folder) < max(ADDITIONS | REPLACEMENTS)]
 
 
@@ -93,15 +86,6 @@ class StoredCluster(ScriptedCluster):
 
 def add_plug_in(home: Path) -> None:
     (home / "node.toml").write_text(f"state_machine = {json.dumps(str(PROGRAM))}\n" + (home / "node.toml").read_text())
-
-
-def includes(found, wanted) -> bool:
-    """Whether two JSON values are equal, except for fields that only ``found`` has."""
-    if isinstance(found, dict) and isinstance(wanted, dict):
-        return all(key in found and includes(found[key], value) for key, value in wanted.items())
-    if isinstance(found, list) and isinstance(wanted, list):
-        return len(found) == len(wanted) and all(map(includes, found, wanted))
-    return found == wanted
 
 
 async def wrong_responses(node: ChatNode, expected, requests) -> list[str]:
@@ -318,23 +302,3 @@ async def test_released_backup_is_restored(released: Path, tmp_path: Path, virtu
 
         by_link = [write for write in expected.get("later_writes", ()) if "join_secret" in (write["sent"] or ())]
         assert await wrong_responses(leader, expected, [write | {"status": 403} for write in by_link]) == []
-
-
-@pytest.mark.nightly_except("format_1")
-@pytest.mark.parametrize("run", RUNS, ids=lambda run: run.parent.name)
-def test_released_run_folder_is_still_readable(run: Path, tmp_path: Path):
-    folder = tmp_path / "run"
-    if run.is_dir():
-        shutil.copytree(run, folder)
-    else:
-        unpack(run, tmp_path)
-    assert load_params(folder).seed == 3
-    assert not (folder / "report.html").exists()
-    for command in (
-        ["check", f"{folder / 'history.jsonl'}", "--model", "chat"],
-        ["harness", "report", f"{folder}"],
-        ["model", "trace", f"{folder}"],
-    ):
-        done = CliRunner().invoke(build(), command)
-        assert done.exit_code == 0, done.output
-    assert (folder / "report.html").exists()

@@ -9,7 +9,7 @@ import pytest
 
 from harness.tests.released_folders import FOLDER
 from harness.tools import stored_formats
-from harness.tools.released_data import embedded
+from harness.tools.released_data import embedded, runs
 from harness.tools.stored_formats import ROOT, current, problems, recorded
 from impl.chat.store import epochs
 from impl.runtime.formats import FORMAT
@@ -53,6 +53,16 @@ def test_each_released_format_has_recorded_data():
             f"harness/tests/released/format_{number} is incomplete. Install that release with the extra push "
             f"in old/, and run python -m harness.tools.released_data --format {number} --python old/bin/python. "
             f"If format {number} is unreleased, extend it instead of adding another"
+        )
+
+
+def test_each_release_has_recorded_runs_even_if_it_keeps_the_format():
+    releases = [release for release in stored_formats.released_commits() if release.format >= runs.FIRST_FORMAT]
+    assert releases[0].version == "0.7.0"
+    for number, version, _ in releases:
+        assert (FOLDER / f"format_{number}" / runs.archive_name(version)).is_file(), (
+            f"harness/tests/released has no run folders of {version}. Install that release in old/, "
+            f"and run python -m harness.tools.released_data --format {number} --python old/bin/python"
         )
 
 

@@ -1,9 +1,10 @@
-"""Has a release write a chat cluster and an embedded service, and saves their directories with their responses.
+"""Has a release write a chat cluster, an embedded service and two run folders, and saves them with their responses.
 
     python -m harness.tools.released_data
     python -m harness.tools.released_data --format 8 --python old/bin/python
 
-From format 9 on, the release needs the extra ``push``. The tool never replaces what is recorded already.
+From format 9 on, the release needs the extra ``push``. The runs need Linux with user namespaces. The tool never
+replaces what is recorded already.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from harness.cluster.network.ports import free_ports
-from harness.tools.released_data import chat, embedded
+from harness.tools.released_data import chat, embedded, runs
 from harness.tools.released_data.cluster import running_cluster
 from impl.runtime.formats import FORMAT
 
@@ -42,6 +43,12 @@ def record_embedded(python: Path, format_number: int, scratch: Path, target: Pat
     folder.mkdir()
     subprocess.run([python, "-P", embedded.__file__, *arguments], cwd=folder, check=True, timeout=TIMEOUT_S)
     _pack(folder, target)
+
+
+def record_runs(python: Path, format_number: int, scratch: Path, target: Path) -> None:
+    project = scratch.resolve() / "project"
+    runs.record(python, project)
+    _pack(project, target / runs.archive_name(runs.version_of(python)))
 
 
 def _pack(folder: Path, target: Path) -> None:
@@ -73,6 +80,8 @@ def main(arguments: Sequence[str] | None = None) -> None:
     recorders = {"group.tar.xz": record_chat}
     if options.format >= embedded.FIRST_FORMAT:
         recorders["embedded.tar.xz"] = record_embedded
+    if options.format >= runs.FIRST_FORMAT:
+        recorders[runs.archive_name(runs.version_of(python))] = record_runs
     for name, record in recorders.items():
         if (target / name).exists():
             print(f"kept {target / name}")
