@@ -1,0 +1,52 @@
+"""Saved runs of the chat, a plug-in, an adapter and a TOML file keep their schedules, commands and screens.
+
+After an intended change of wording, edit ``screen.txt`` and ``ci.txt``. The JSON files stay as they were saved.
+"""
+
+import hashlib
+import io
+import json
+from pathlib import Path
+
+import pytest
+from rich.console import Console
+
+from harness.faults.schedule import draw_schedule
+from harness.report.counts import totals_sentence
+from harness.run.params import RUNS
+from harness.run.run_folder import load_params
+from harness.run.summary import headline_text, show
+
+FOLDERS = sorted(Path(__file__).with_name("recordings").iterdir())
+
+pytestmark = pytest.mark.parametrize("folder", FOLDERS, ids=lambda folder: folder.name)
+
+
+def read(file):
+    return json.loads(file.read_text())
+
+
+def test_fixed_seeds_give_the_recorded_schedules(folder):
+    params = load_params(folder)
+    digest = hashlib.sha256()
+    for seed in range(5):
+        for changes in ({}, {"faults": params.default_faults, "duration_s": 60}):
+            digest.update(draw_schedule(params.model_copy(update={"seed": seed, **changes})).encode())
+    assert digest.hexdigest() == (folder / "schedules.sha256").read_text().strip()
+
+
+def test_the_parameters_are_saved_and_repeated_as_recorded(folder):
+    params = load_params(folder)
+    environment = ("telegraft", "python", "system", "started")
+    recorded = {key: value for key, value in read(folder / "params.json").items() if key not in environment}
+    assert recorded.items() <= params.saved().items()
+    assert params.replay_command(RUNS) == read(folder / "verdict.json")["replay"]
+
+
+def test_the_verdict_gives_the_recorded_screen_and_ci_report(folder):
+    record = read(folder / "verdict.json")
+    console = Console(file=io.StringIO(), width=100)
+    show(record, console)
+    lines = [line.rstrip() for line in console.file.getvalue().splitlines()]
+    assert lines == (folder / "screen.txt").read_text().splitlines()
+    assert f"{headline_text(record)}\n{totals_sentence(record)}\n" == (folder / "ci.txt").read_text()
