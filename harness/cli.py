@@ -20,22 +20,20 @@ from typing import TYPE_CHECKING, Annotated, ClassVar, Literal
 import msgspec
 import typer
 
+from harness.chat.options import check_workload, validated_params
+from harness.chat.params import DEFAULT_CHATS, ChatParams, PluginParams
 from harness.faults.family import TARGETS
 from harness.run.options import (
     campaign_command,
-    check_workload,
     parse_fault_duration,
     parse_faults,
     parse_shape,
     parse_targets,
-    require_certificates,
     require_system,
     split_names,
-    validated_params,
 )
 from harness.run.params import (
     ALL_FAULTS,
-    DEFAULT_CHATS,
     DEFAULT_CLIENTS,
     DEFAULT_FAULTS,
     DEFAULT_RATE,
@@ -45,8 +43,7 @@ from harness.run.params import (
     MIN_DURATION_S,
     OPTIONAL_FAULTS,
     RUNS,
-    CustomParams,
-    RunParams,
+    Params,
 )
 from harness.shape import Shape, part_name
 from impl.cli.help import Application, PlainCommand, PlainGroup
@@ -167,13 +164,8 @@ def demo(
         telegraft demo
         telegraft demo --bug stale-read --seed 1
     """
-    params = RunParams(
-        seed=choose_seed(seed),
-        bug=validate_bug(bug),
-        duration_s=duration,
-        nodes=nodes,
-        trace=trace,
-        sessions=bug in IN_SESSIONS,
+    params = ChatParams.of_demo(
+        seed=choose_seed(seed), bug=validate_bug(bug), duration_s=duration, nodes=nodes, trace=trace
     )
     status = execute_run(params, out, json=json, report=not no_report)
     if sys.stdout.isatty() and not json and not bug and status != EXIT_INTERRUPTED:
@@ -417,7 +409,7 @@ def run_command(
     needs_sessions = sessions or secured or bug in IN_SESSIONS
     load = {"clients": clients, "chats": chats, "rate_per_client": rate}
     given_load = {field: value for field, value in load.items() if value is not None}
-    params = validated_params(
+    params: Params = validated_params(
         name=name,
         seed=choose_seed(seed),
         bug=validate_bug(bug),
@@ -438,7 +430,7 @@ def run_command(
         secured=secured,
     )
     if state_machine is not None:
-        params = CustomParams(**params.model_dump(), state_machine=str(state_machine.resolve()), model="kv")
+        params = PluginParams(**params.model_dump(), state_machine=str(state_machine.resolve()), model="kv")
     if system:
         params = with_system(params, system, model, option or [], adapter_faults)
     if unsynced_loss is not None:
@@ -629,8 +621,6 @@ def replay_command(
         schedule = load_schedule(single_run(run_dir), params)
     except NotARunFolder as error:
         raise typer.BadParameter(str(error), param_hint="RUN_DIR") from None
-    if params.secured:
-        require_certificates("RUN_DIR")
     params = with_local_code(params, CodeFinder(single_run(run_dir), code, out))
     raise typer.Exit(execute_run(params, out, json=json, report=not no_report, schedule=schedule))
 
@@ -733,7 +723,7 @@ def day_command(
 
 
 def execute_run(
-    params: RunParams,
+    params: Params,
     out: Path,
     *,
     json: bool,

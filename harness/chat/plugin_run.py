@@ -19,6 +19,7 @@ from typing import Any
 import trio
 
 from harness.chat.cluster import Cluster
+from harness.chat.params import PluginParams
 from harness.chat.run import ChatRun
 from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, Service, failed
 from harness.randomness import substream
@@ -26,7 +27,7 @@ from harness.run.built_in_workloads import MIXES
 from harness.run.checker_process import HistoryCheck
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.node_status import StatusObserver
-from harness.run.params import CustomParams, RunParams
+from harness.run.params import Params
 from harness.run.recorded_calls import PINNED_WRITERS, Completion
 from harness.run.recorder import Value
 from harness.run.verdict import NOT_DETERMINISTIC, Findings
@@ -125,7 +126,7 @@ class Digests:
 class PluginRun(ChatRun):
     """A fault-injection run against a state machine plug-in."""
 
-    params: CustomParams
+    params: PluginParams
     activity = "working"
     programs_killed = 0
     digests = Digests(())
@@ -173,7 +174,7 @@ class PluginRun(ChatRun):
     def verdict_extras(self) -> dict[str, Any]:
         return super().verdict_extras() | {"programs_killed": self.programs_killed, "pinned_writers": PINNED_WRITERS}
 
-    async def run_clients(self, cluster: Cluster, params: RunParams) -> None:
+    async def run_clients(self, cluster: Cluster, params: Params) -> None:
         urls = cluster.client_urls()
         timeout_s = params.operation_timeout_s
         attempt_timeout_s = ATTEMPT_TIMEOUT_S * self.time_scale

@@ -10,7 +10,7 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AbstractContextManager, asynccontextmanager, suppress
-from typing import Any
+from typing import Any, cast
 
 import httpx2
 import msgspec
@@ -20,6 +20,7 @@ from harness.chat.cluster import Cluster
 from harness.chat.demo.guest_chat import open_chat
 from harness.chat.demo.web_access import FaultFeed, RedirectServer
 from harness.chat.oracle.commands import COMMANDS
+from harness.chat.params import NodeParams
 from harness.chat.replay.coverage import ADMINISTRATIVE, accepted_counts, required_names
 from harness.chat.replay.recording import Recording
 from harness.chat.replicas import unexplained_divergence, wait_until_equal, wait_until_purged
@@ -37,7 +38,7 @@ from harness.faults.schedule import Schedule
 from harness.run.checker_process import HistoryCheck
 from harness.run.display import Display
 from harness.run.node_status import NodeView, StatusObserver
-from harness.run.params import RunParams
+from harness.run.params import Params
 from harness.run.recorded_calls import PINNED_WRITERS
 from harness.run.recorder import Recorder
 from harness.run.run_folder import RunFolder
@@ -158,10 +159,11 @@ def chat_effects(f: str, request: Any, reply: Any) -> list[Effect]:
 class ChatRun(Run[Cluster]):
     """A fault-injection run of the chat workload."""
 
+    params: NodeParams
     activity = "chatting"
 
     def __init__(
-        self, params: RunParams, schedule: Schedule, folder: RunFolder, recorder: Recorder, display: Display
+        self, params: NodeParams, schedule: Schedule, folder: RunFolder, recorder: Recorder, display: Display
     ) -> None:
         super().__init__(params, schedule, folder, recorder, display)
         self.users = ChatUsers(params, recorder, self._users_time_limit, self.enter)
@@ -262,11 +264,11 @@ class ChatRun(Run[Cluster]):
             transports=[recording.recorded(Transport(cluster.tls), urls)],
         )
 
-    async def run_clients(self, cluster: Cluster, params: RunParams) -> None:
+    async def run_clients(self, cluster: Cluster, params: Params) -> None:
         users = self.users
         self.recording = Recording(self.folder.path, self.recorder)
         async with self._recorded_service(cluster, self.recording) as service:
-            await users.set_up(service, params, lambda: _claims_of(cluster))
+            await users.set_up(service, cast("NodeParams", params), lambda: _claims_of(cluster))
             if self.params.secured:  # as ``telegraft auth new-claim`` does
                 (cluster.nodes[min(cluster.serving)].data_dir / CLAIM_REQUEST_FILE).touch()
             await users.add_scenarios()

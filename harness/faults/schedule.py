@@ -60,7 +60,7 @@ LEADER_FAMILIES: tuple[str, ...] = ("kill", "partition", "pause")
 
 
 class ScheduleParams(Protocol):
-    """The parameters of a run that determine its schedule; see ``harness.run.params.RunParams``."""
+    """The parameters of a run that determine its schedule; see ``harness.run.params.Params``."""
 
     seed: int
     duration_s: float

@@ -18,7 +18,7 @@ from rich.text import Text
 from harness.cluster.node import SupervisedCluster
 from harness.faults.nemesis import Nemesis
 from harness.run.node_status import StatusObserver
-from harness.run.params import RunParams
+from harness.run.params import Params
 from harness.run.recorder import Recorder
 
 REFRESH_S = 0.25
@@ -40,7 +40,7 @@ PLAIN_LINE_EVERY_S = 5.0
 class View:
     """The current state of a fault-injection run, for progress displays. Fields are filled in as the run starts up."""
 
-    params: RunParams
+    params: Params
     recorder: Recorder
     planned_s: float | None = None  # workload duration; None if a scripted day determines it
     phase: str = "starting"
@@ -74,7 +74,7 @@ class View:
 
     @property
     def has_leader(self) -> bool:
-        return getattr(self.params, "has_leader", True)
+        return self.params.subject.has_leader
 
     def sample(self) -> None:
         """Record the current time and number of completed operations, from which ``rate`` computes the throughput."""
@@ -171,7 +171,7 @@ class LiveDisplay(Display):
 
     def render(self, view: View) -> Group:
         params = view.params
-        bug = f", injected bug: {params.bug}" if params.bug else ""
+        bug = f", injected bug: {params.subject.bug}" if params.subject.bug else ""
         head = Text.assemble(
             ("telegraft ", "bold"), (params.name, "bold"), f"  seed {params.seed}{bug}\n", (view.phase, "cyan")
         )

@@ -17,7 +17,7 @@ import trio
 from harness.randomness import substream
 from harness.run.checked_workload import CheckedWorkload
 from harness.run.operation_effects import OperationEffects
-from harness.run.params import RunParams
+from harness.run.params import Params
 from harness.run.recorded_calls import (
     FINAL_READ_TIMEOUT_S,
     PINNED_SHARE,
@@ -77,7 +77,7 @@ class KeyedWorkload:
 
     def __init__(
         self,
-        params: RunParams,
+        params: Params,
         recorder: Recorder,
         caller_of: Callable[[int], Caller],
         workload: Workload,

@@ -5,7 +5,6 @@ from __future__ import annotations
 import shlex
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
 
 import pydantic
 import typer
@@ -13,12 +12,10 @@ import typer
 from harness.faults.corrupt_file import DamageFamily
 from harness.faults.family import TARGETS, group_sizes
 from harness.faults.registry import FAMILIES
-from harness.run.params import ALL_FAULTS, DEFAULT_FAULTS, RUNS, RunParams
+from harness.run.params import ALL_FAULTS, DEFAULT_FAULTS, RUNS, Params
 from harness.shape import Shape, part_name
 from impl.cli.arguments import given_arguments
 from impl.cli.portable_paths import portable
-from impl.runtime.extras import missing_for_certificates
-from model_checks.mutants.demo_bug_names import IN_SESSIONS
 
 LINK_FAULTS = frozenset({"partition", "partial-partition", "slow-link", "client-link"})
 
@@ -78,41 +75,6 @@ def describe_invalid_part(invalid: pydantic.ValidationError) -> str:
     return f"invalid {part_name(str(error['loc'][0]))}={error['input']}: {error['msg'].lower()}"
 
 
-def require_certificates(parameter: str) -> None:
-    """Raise ``BadParameter`` if this installation cannot create the certificates of a secured run."""
-    if missing := missing_for_certificates():
-        raise typer.BadParameter(missing, param_hint=parameter)
-
-
-def check_workload(model: str, *, system: str, has_plugin: bool, sessions: bool, secured: bool, bug: str) -> None:
-    """Check that the options agree on what is tested: the chat, a plug-in or another system."""
-    _check_model(model, system=system, has_plugin=has_plugin)
-
-    if has_plugin and (sessions or bug in IN_SESSIONS):
-        raise typer.BadParameter(
-            "sessions require the chat workload and cannot be used with --state-machine",
-            param_hint="--sessions" if sessions else "--bug",
-        )
-    if secured and (system or has_plugin):
-        raise typer.BadParameter("--secured requires the chat workload", param_hint="--secured")
-    if secured:
-        require_certificates("--secured")
-
-    if system and (has_plugin or sessions or bug):
-        message = "--system cannot be combined with --state-machine, --sessions or --bug"
-        raise typer.BadParameter(message, param_hint="--system")
-
-
-def _check_model(model: str, *, system: str, has_plugin: bool) -> None:
-    if has_plugin and model not in ("", "kv"):
-        raise typer.BadParameter(f"invalid model {model!r}; --state-machine supports only kv", param_hint="--model")
-    if model not in ("", "chat") and not has_plugin and not system:
-        raise typer.BadParameter(
-            f"model {model!r} requires --state-machine or --system; the default workload always uses the chat model",
-            param_hint="--model",
-        )
-
-
 def require_system(system: str, options: Mapping[str, object]) -> None:
     """Check that these options are given only with ``--system``."""
     for name, value in options.items():
@@ -120,20 +82,7 @@ def require_system(system: str, options: Mapping[str, object]) -> None:
             raise typer.BadParameter(f"{name} requires --system", param_hint=name)
 
 
-def validated_params(**fields: Any) -> RunParams:
-    try:
-        return RunParams(**fields)
-    except pydantic.ValidationError as invalid:
-        error = invalid.errors()[0]
-        if error["loc"] == ("name",):
-            message = f"invalid name {fields['name']!r}; use letters, digits, dots, dashes and underscores"
-            raise typer.BadParameter(message, param_hint="--name") from None
-        raise typer.BadParameter(
-            ": ".join([*map(str, error["loc"]), error["msg"].removeprefix("Value error, ")])
-        ) from None
-
-
-def check_faults(params: RunParams, source: str) -> None:
+def check_faults(params: Params, source: str) -> None:
     """Check that the faults suit the other options. ``source`` is the option that chose them."""
     for name in params.faults:
         family = params.families.get(name)
@@ -153,7 +102,7 @@ def check_faults(params: RunParams, source: str) -> None:
         raise typer.BadParameter(message, param_hint="--file-system")
 
 
-def _check_targets(params: RunParams) -> None:
+def _check_targets(params: Params) -> None:
     if (params.targets or params.fault_duration_s) and not params.faults:
         raise typer.BadParameter("--targets and --fault-duration require faults", param_hint="--faults")
 
@@ -170,7 +119,7 @@ def campaign_command(context: typer.Context, seeds: range) -> str:
     return shlex.join(["telegraft", "harness", "run", "--seeds", f"{seeds[0]}..{seeds[-1]}", *options])
 
 
-def schedule_command(params: RunParams, schedule: Path, seeds: str) -> str:
+def schedule_command(params: Params, schedule: Path, seeds: str) -> str:
     """Return the command that runs ``seeds`` with a schedule file, and with every other option that still applies."""
     if params.planned_s is None:  # a scripted scenario takes no schedule
         return ""

@@ -14,7 +14,7 @@ from typing import Protocol
 
 import trio
 
-from harness.run.params import RunParams
+from harness.run.params import Params
 from harness.run.recorder import EndType, Recorder, Value
 from harness.shape import Shape
 from impl.runtime import event_loop
@@ -44,7 +44,7 @@ BATCH = "batch"
 ``requests``. Its completion has one ``Completion`` for each in ``parts``, unless it failed as a whole."""
 
 
-def pinned_nodes(params: RunParams) -> range:
+def pinned_nodes(params: Params) -> range:
     """Return the nodes that have pinned writers. Those of node n belong to client n - 1; the last client has none."""
     return range(1, min(params.nodes + 1, params.clients))
 

@@ -40,17 +40,9 @@ import msgspec
 
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.report.configuration import ADAPTER_COPY
-from harness.run.params import RunParams, SystemParams
+from harness.run.params import KINDS, Params
 from harness.run.user_code import save_code
 from impl.cli.portable_paths import portable
-
-KINDS = {
-    "run": "harness.run.params:RunParams",
-    "day": "harness.chat.day.params:DayParams",
-    "state-machine": "harness.run.params:CustomParams",
-    "system": "harness.run.params:SystemParams",
-}
-"""The parameter class of each ``kind`` in params.json, imported on demand."""
 
 CAMPAIGN_FILE = "campaign.txt"
 """The file that marks the folder of a campaign of real runs."""
@@ -74,7 +66,7 @@ class RunFolder:
         self.verdict = path / "verdict.json"
         self.report = path / "report.html"
         self.client_log = path / "client.log"
-        self.traces = path / "traces"  # only with ``RunParams.trace``
+        self.traces = path / "traces"  # only with ``Params.trace``
         self.error = path / "harness-error.txt"  # the traceback, only if the harness or the adapter failed
 
     def write_json(self, path: Path, value: Any) -> None:
@@ -88,7 +80,7 @@ class NotARunFolder(ValueError):
     """The path is not a run folder, or cannot be read."""
 
 
-def create(out: Path, params: RunParams, schedule: Schedule, now: datetime | None = None) -> RunFolder:
+def create(out: Path, params: Params, schedule: Schedule, now: datetime | None = None) -> RunFolder:
     """Create a run folder under ``out``, with the parameters, the schedule and the replay command."""
     folder = new_folder(out, params.name, params.seed, now)
     path = folder.path
@@ -113,9 +105,8 @@ def create(out: Path, params: RunParams, schedule: Schedule, now: datetime | Non
         "started": datetime.now(UTC).isoformat(timespec="seconds"),
     }
     folder.write_json(folder.params, params.saved() | environment)
-    adapter_options = params.options if isinstance(params, SystemParams) else {}
-    save_code(path, params.user_file, params.workdir, adapter_options.values())
-    if isinstance(params, SystemParams) and os.path.isfile(params.user_file):
+    save_code(path, params.user_file, params.workdir, params.subject.options.values())
+    if params.subject.has_adapter and os.path.isfile(params.user_file):
         shutil.copyfile(params.user_file, path / ADAPTER_COPY)
     folder.schedule.write_bytes(schedule.encode())
     mark_latest(folder)
@@ -136,7 +127,7 @@ def mark_latest(folder: RunFolder, *, everywhere: bool = True) -> None:
         update_symlink(folder.root / "latest", str(folder.path.relative_to(folder.root)))
 
 
-def replay_command(folder: RunFolder, params: RunParams, schedule: Schedule) -> str:
+def replay_command(folder: RunFolder, params: Params, schedule: Schedule) -> str:
     """Return the command that repeats the run, naming its seed if that reproduces ``schedule``, else its folder."""
     if params.schedule is None and schedule == draw_schedule(params):
         return params.replay_command(folder.root)
@@ -175,8 +166,8 @@ def single_run(path: Path) -> Path:
     return path / COUNTEREXAMPLE if os.path.isdir(path / COUNTEREXAMPLE) else path
 
 
-def load_params(path: Path) -> RunParams:
-    """Load params.json as the ``RunParams`` class that its ``kind`` field names. Raises ``NotARunFolder``."""
+def load_params(path: Path) -> Params:
+    """Load params.json as the ``Params`` class that its ``kind`` field names. Raises ``NotARunFolder``."""
     file = path / "params.json"
     try:
         values = msgspec.json.decode(file.read_bytes(), type=dict[str, Any])
@@ -184,7 +175,7 @@ def load_params(path: Path) -> RunParams:
         name = values.get("kind", "day" if "duration_scale" in values else "run")
         if name not in KINDS:
             raise ValueError(f"unknown run kind {name!r}; expected one of {', '.join(KINDS)}")
-        kind: type[RunParams] = resolve_name(KINDS[name])
+        kind: type[Params] = resolve_name(KINDS[name])
         return kind.model_validate({key: values[key] for key in kind.model_fields if key in values})
     except (FileNotFoundError, NotADirectoryError):
         if path.is_dir():
@@ -198,7 +189,7 @@ def load_params(path: Path) -> RunParams:
         raise NotARunFolder(f"{file} cannot be read: {error}") from None
 
 
-def load_schedule(path: Path, params: RunParams) -> Schedule:
+def load_schedule(path: Path, params: Params) -> Schedule:
     """Load a run's recorded fault schedule, since another release may generate a different one from the same seed.
 
     Generate a new one if the file is missing or does not match an edited params.json. Raises ``NotARunFolder``.

@@ -52,7 +52,7 @@ from harness.run.display import CRASH_COLOR, FAULT_COLOR, HEALED_COLOR, REFRESH_
 from harness.run.failed_restarts import RestartCheck
 from harness.run.machine_load import BUSY_SLOWDOWN, LoadMonitor
 from harness.run.node_status import StatusObserver
-from harness.run.params import RunParams, SystemParams
+from harness.run.params import Params
 from harness.run.rate_monitor import RateMonitor
 from harness.run.recorded_calls import SetUpFailed
 from harness.run.recorder import Recorder
@@ -99,7 +99,7 @@ class RunResult:
 
 
 async def run(
-    params: RunParams,
+    params: Params,
     out: Path,
     display: Display,
     kind: type[Run[Any]],
@@ -167,7 +167,7 @@ class Run(ABC, Generic[C]):
     activity = "working"
 
     def __init__(
-        self, params: RunParams, schedule: Schedule, folder: RunFolder, recorder: Recorder, display: Display
+        self, params: Params, schedule: Schedule, folder: RunFolder, recorder: Recorder, display: Display
     ) -> None:
         self.params = params
         self.schedule = schedule
@@ -211,7 +211,7 @@ class Run(ABC, Generic[C]):
         """Create the observer that polls the nodes' status and tracks the leader, without starting it."""
 
     @abstractmethod
-    async def run_clients(self, cluster: C, params: RunParams) -> None:
+    async def run_clients(self, cluster: C, params: Params) -> None:
         """Run the clients' setup, workload and final reads. The timeout in ``params`` allows for machine load."""
 
     def fault_target(self, cluster: C, observer: StatusObserver) -> Target:
@@ -385,7 +385,7 @@ class Run(ABC, Generic[C]):
             await self.restarts.start_again(cluster, excused)
         finally:
             await cluster.stop()
-        has_adapter = isinstance(self.params, SystemParams)
+        has_adapter = self.params.subject.has_adapter
         await self.restarts.conclude(control_in=self.folder.path / "nodes" if has_adapter else None)
 
     async def _with_nodes(self, cluster: C) -> None:

@@ -21,12 +21,13 @@ import trio
 
 from harness.randomness import substream
 from harness.run.checked_workload import CheckedWorkload
-from harness.run.params import RUNS, SYSTEM_FILES, RunParams, SystemParams
+from harness.run.params import DEFAULT_NODES, RUNS, SYSTEM_FILES
 from harness.run.recorded_calls import PROGRESS_TIMEOUT_S, RETRY_PAUSE_S, Completion
 from harness.run.recorder import Tally
 from harness.run.verdict import Findings
 from harness.run.workload import Client, Request
 from harness.systems.adapter_calls import NO_CONNECTION, TIMED_OUT, TIMEOUT_ADVICE, SystemCaller, call_adapter
+from harness.systems.params import SystemParams
 from harness.systems.system import Site, System
 from impl.cli.portable_paths import portable
 from impl.runtime.supervisor import TimeLimit
@@ -85,7 +86,7 @@ def next_command(params: SystemParams, system: System, root: Path) -> str:
         parts += ["--model", params.model]
     for name, value in params.options.items():
         parts += ["--option", f"{name}={value}"]
-    if params.nodes != RunParams.model_fields["nodes"].default:
+    if params.nodes != DEFAULT_NODES:
         parts += ["--nodes", str(params.nodes)]
     if params.lose_unsynced:
         parts += ["--lose-unsynced"]

@@ -9,13 +9,12 @@ from typing import TYPE_CHECKING, Any
 import typer
 
 from harness.faults.schedule_file import InvalidSchedule, read_schedule
-from harness.run.built_in_workloads import MIXES
 from harness.run.options import check_faults
-from harness.run.params import DEFAULT_FAULTS, CustomParams, RunParams, SystemParams
+from harness.run.params import DEFAULT_FAULTS, Params
 from harness.run.user_code import CodeFinder, CodeNotFound
-from harness.run.workload import Workload
 from harness.shape import ShapeRanges, part_name
-from harness.systems.registry import SystemUnusable, create, load, params_for, with_current_model, with_seed
+from harness.systems.params import params_for
+from harness.systems.registry import SystemUnusable, load
 
 if TYPE_CHECKING:
     from harness.run.runner import Run
@@ -25,7 +24,7 @@ BURSTS = (1, 1, 4, 10)
 VALUE_BYTES = (0, 0, 128, 1024, 4096, 16384)
 
 
-def with_system(params: RunParams, system: str, model: str, options: list[str], adapter_faults: list[str]) -> RunParams:
+def with_system(params: Params, system: str, model: str, options: list[str], adapter_faults: list[str]) -> Params:
     """Apply ``--system``, ``--model`` and ``--option``. Raises ``BadParameter``."""
     chose_faults = not set(params.faults).issuperset(DEFAULT_FAULTS)
     try:
@@ -34,7 +33,7 @@ def with_system(params: RunParams, system: str, model: str, options: list[str], 
         raise typer.BadParameter(str(error), param_hint=error.option) from None
 
 
-def with_schedule_file(params: RunParams, schedule: Path | None) -> RunParams:
+def with_schedule_file(params: Params, schedule: Path | None) -> Params:
     """Apply ``--schedule``, if given, and check that the faults suit the other options. Raises ``BadParameter``."""
     if schedule is None:
         check_faults(params, "--faults")
@@ -45,48 +44,35 @@ def with_schedule_file(params: RunParams, schedule: Path | None) -> RunParams:
     except InvalidSchedule as error:
         raise typer.BadParameter(str(error), param_hint="--schedule") from None
 
-    if isinstance(params, SystemParams):
-        on_disk = [name for name in params.faults if params.families[name].requires == "disk"]
-        if on_disk and not load(params.adapter).capabilities.disk_faults:
-            message = f"this system does not support {', '.join(on_disk)}; remove these faults from {schedule}"
-            raise typer.BadParameter(message, param_hint="--schedule")
+    on_disk = [name for name in params.faults if params.families[name].requires == "disk"]
+    if on_disk and not load(params.system_name).capabilities.disk_faults:
+        message = f"this system does not support {', '.join(on_disk)}; remove these faults from {schedule}"
+        raise typer.BadParameter(message, param_hint="--schedule")
     check_faults(params, "--schedule")
     return params
 
 
-def with_local_code(params: RunParams, finder: CodeFinder) -> RunParams:
+def with_local_code(params: Params, finder: CodeFinder) -> Params:
     """Return a saved run's parameters with the files of this checkout. Raises ``BadParameter``."""
     try:
         file = finder.file(params.user_file)
         finder.warn_if_unused()
-        if isinstance(params, CustomParams):
-            return params.model_copy(update={"state_machine": file})
-        if isinstance(params, SystemParams):
-            options = {name: finder.option(name, value) for name, value in params.options.items()}
-            return with_current_model(params.model_copy(update={"adapter": file or params.adapter, "options": options}))
+        return params.with_local_code(file, finder)
     except (CodeNotFound, SystemUnusable) as error:
         raise typer.BadParameter(str(error), param_hint="RUN_DIR") from None
-    return params
 
 
-def params_of_seed(params: RunParams, schedule: Path | None, seed: int, *, draws_all: bool = False) -> RunParams:
+def params_of_seed(params: Params, schedule: Path | None, seed: int, *, draws_all: bool = False) -> Params:
     """Return what ``--seed`` would give: the seed also draws the system's options, and completes the schedule file."""
     try:
-        return with_schedule_file(with_seed(params, seed, draws_all=draws_all), schedule)
+        return with_schedule_file(params.with_seed(seed, draws_all=draws_all), schedule)
     except SystemUnusable as error:
         raise typer.BadParameter(str(error), param_hint=error.option) from None
 
 
-def workload_of(params: RunParams) -> Workload | None:
-    """Return the run's workload, or None for the chat's own."""
-    if isinstance(params, SystemParams):
-        return create(params.adapter, params.model, params.all_options).workload()
-    return MIXES[params.model] if isinstance(params, CustomParams) else None
-
-
-def shape_ranges(params: RunParams) -> ShapeRanges:
+def shape_ranges(params: Params) -> ShapeRanges:
     """Return the parts of the shape that apply to the run, with the values that a campaign draws."""
-    workload = workload_of(params)
+    workload = params.workload()
     ranges = {"burst": BURSTS, **(workload.shape_ranges() if workload else {})}
     sizes = ranges.pop("value_bytes", VALUE_BYTES)
     if limit := _max_value_bytes(params):
@@ -94,11 +80,11 @@ def shape_ranges(params: RunParams) -> ShapeRanges:
     return ranges
 
 
-def _max_value_bytes(params: RunParams) -> int:
-    return load(params.adapter).max_value_bytes if isinstance(params, SystemParams) else 0
+def _max_value_bytes(params: Params) -> int:
+    return load(params.system_name).max_value_bytes if params.subject.has_adapter else 0
 
 
-def check_shape(params: RunParams) -> None:
+def check_shape(params: Params) -> None:
     """Raise ``BadParameter`` if the run would ignore a part of ``--shape``."""
     if not params.shape.parts:
         return
@@ -108,26 +94,26 @@ def check_shape(params: RunParams) -> None:
         problem = f"takes at most {limit} bytes" if limit else "does not pad its values"
         raise typer.BadParameter(f"this system {problem}; see `max_value_bytes` of adapters", param_hint="--shape")
     supported = [part_name(name) for name in shape_ranges(params)]
-    if workload_of(params) is None:
+    if params.subject.distances:
         supported += ["round-trip-ms", "bandwidth-mbit"]
     if ignored := [name for name in params.shape.parts if name not in (*supported, "value-bytes")]:
         message = f"{ignored[0]} does not apply to this workload; expected any of {', '.join(supported)}"
         raise typer.BadParameter(message, param_hint="--shape")
 
 
-def run_class(params: RunParams) -> type[Run[Any]]:
+def run_class(params: Params) -> type[Run[Any]]:
     """Return the ``Run`` subclass for these parameters: the tested system's own if it has one, else ``SystemRun``."""
     runs = load(params.system_name).capabilities.runs
     run: type[Run[Any]] = resolve_name(runs.get(params.kind, "harness.systems.system_run:SystemRun"))
     return run
 
 
-def enter_network(params: RunParams) -> None:
+def enter_network(params: Params) -> None:
     """If the nodes have networks of their own, move this process out of the host's. Raises ``SystemUnusable``.
 
     Call this before the run starts any thread.
     """
-    if not isinstance(params, SystemParams) or not load(params.adapter).own_network:
+    if not load(params.system_name).own_network:
         return
     from harness.cluster.machines.private_network import describe_obstacle, leave_host_network
 

@@ -25,7 +25,7 @@ from harness.run.checker_process import UNREADABLE, HistoryCheck
 from harness.run.client_log import logging_to
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.node_status import StatusObserver
-from harness.run.params import DEFAULT_CLIENTS, RunParams, SystemParams
+from harness.run.params import DEFAULT_CLIENTS, Params
 from harness.run.recorded_calls import PINNED_WRITERS, Caller, SetUpFailed
 from harness.run.runner import Run
 from harness.run.verdict import Findings
@@ -48,6 +48,7 @@ from harness.systems.adapter_check import (
 from harness.systems.bypass_detection import udp_socket
 from harness.systems.cluster import SystemCluster, prepare
 from harness.systems.damaged_leader import needs_promotion, promote_damaged_node
+from harness.systems.params import SystemParams
 from harness.systems.paused_calls import PausedCalls
 from harness.systems.shared_proxies import SharedProxies
 from harness.systems.signal_reach import ReachCheck
@@ -225,7 +226,7 @@ class SystemRun(Run[SystemCluster]):
                 await trio.sleep(POLL_S)
         raise FaultMissed(last)
 
-    async def run_clients(self, cluster: SystemCluster, params: RunParams) -> None:
+    async def run_clients(self, cluster: SystemCluster, params: Params) -> None:
         self.enter("waiting for a healthy cluster")
         if self.system.set_up_first:
             await self._set_up(cluster, retry=True)

@@ -13,7 +13,7 @@ import msgspec
 from harness.faults.family import POWER_LOSS
 from harness.faults.registry import FAMILIES
 from harness.report.violation_headline import BEFORE, DURING
-from harness.run.params import RunParams
+from harness.run.params import Params
 from harness.run.workload import FINAL_READ, Request
 from linearizability import Operation, Outcome, models
 from linearizability.formats import jsonl
@@ -56,12 +56,12 @@ class Loss(NamedTuple):
     having: frozenset[int | None] = frozenset()
 
 
-def can_lose_writes(params: RunParams) -> bool:
+def can_lose_writes(params: Params) -> bool:
     """Return whether ``lost_writes`` applies to the history of this run."""
     return params.model_name in COLLECTIONS and params.partition_by == "key"
 
 
-def lost_writes(history: Path, params: RunParams | None = None) -> str:
+def lost_writes(history: Path, params: Params | None = None) -> str:
     """Describe the acknowledged writes that a set or a queue has lost, on any node; empty if there are none.
 
     Without the run's ``params``, only the built-in faults are considered as causes.
@@ -92,7 +92,7 @@ def lost_writes(history: Path, params: RunParams | None = None) -> str:
     return message + _faults_around(worst[len(worst) // 2].operation, HistoryView(recorded), params)
 
 
-def _faults_around(write: Operation, recording: HistoryView, params: RunParams | None) -> str:
+def _faults_around(write: Operation, recording: HistoryView, params: Params | None) -> str:
     """Return clauses that name the faults during a lost write, and the next kill if that may have erased it."""
     active = faults_at(recording.faults, [write], recording.origin).active
     clauses = DURING + "; ".join(active) if active else ""

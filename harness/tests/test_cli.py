@@ -15,10 +15,11 @@ from harness import cli
 from harness.chat.day.params import DayParams
 from harness.chat.day.run import DayRun
 from harness.chat.demo import guest_chat
+from harness.chat.params import ChatParams
 from harness.chat.run import ChatRun
 from harness.cli import register
 from harness.faults.schedule import Schedule, draw_schedule
-from harness.run.params import DEFAULT_FAULTS, RunParams
+from harness.run.params import DEFAULT_FAULTS
 from harness.run.run_folder import create
 from harness.systems import run_setup
 from model_checks.mutants.demo_bug_names import DEMONSTRATED
@@ -85,10 +86,10 @@ def test_a_file_of_a_run_that_cannot_be_read_is_named(command: str, file: str, t
 
 
 @pytest.mark.parametrize(
-    ("params", "kind"), [(DayParams(seed=4, duration_scale=0.5), DayRun), (RunParams(name="mine", seed=4), ChatRun)]
+    ("params", "kind"), [(DayParams(seed=4, duration_scale=0.5), DayRun), (ChatParams(name="mine", seed=4), ChatRun)]
 )
 def test_a_replay_uses_the_run_kind_of_the_folder(
-    params: RunParams, kind: type, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    params: ChatParams, kind: type, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     asked: list[Any] = []
 
@@ -146,7 +147,7 @@ def test_a_replay_runs_the_recorded_schedule(tmp_path: Path, monkeypatch: pytest
             raise OSError("the disk is full")
 
     monkeypatch.setattr(run_setup, "run_class", lambda params: Unwritable)
-    params = RunParams(seed=7, duration_s=12)
+    params = ChatParams(seed=7, duration_s=12)
     recorded = create(tmp_path / "old", params, Schedule(7, 12.0, draw_schedule(params).faults[:1]))
     runner.invoke(app, ["harness", "replay", str(recorded.path), "--out", str(tmp_path)])
     assert (tmp_path / "latest" / "schedule.json").read_bytes() == recorded.schedule.read_bytes()

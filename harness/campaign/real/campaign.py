@@ -37,7 +37,7 @@ from harness.faults.ledger import OUTCOMES
 from harness.report.counts import fault_totals, not_tried_sentence, operation_totals, with_outcomes
 from harness.report.violation_headline import file_system_hint, startup_names_hint
 from harness.run.options import schedule_command
-from harness.run.params import RunParams
+from harness.run.params import Params
 from harness.run.run_folder import COUNTEREXAMPLE, NotARunFolder, RunFolder, load_params, update_symlink
 from harness.run.summary import headline
 from impl.cli.portable_paths import portable
@@ -106,7 +106,7 @@ class Summary(BaseSummary, kw_only=True):
 class Campaign:
     """The seeds to run and their options. ``budget_s`` covers the search and the shrinking."""
 
-    params_of: Callable[[int], RunParams]  # raises ``BadParameter``
+    params_of: Callable[[int], Params]  # raises ``BadParameter``
     command: Callable[[range], str]  # returns the command that runs these seeds
     seeds: range
     budget_s: float = math.inf
@@ -139,7 +139,7 @@ class CampaignRun:
         self._name = params.name
         self.summary = summary = Summary(
             first_seed=campaign.seeds[0],
-            bug=params.bug,
+            bug=params.subject.bug,
             system=portable(params.system_name),
             run_dir=str(self.folder.path),
         )
@@ -324,7 +324,7 @@ def _reproduction(plan: RunPlan, outcome: RunOutcome, violation: str, original_f
         faults=faults,
         original_faults=original_faults,
         duration_s=plan.params.duration_s,
-        options=getattr(plan.params, "all_options", {}),
+        options=dict(plan.params.subject.options),
         shape=plan.params.shape_record,
         folder=str(outcome.folder),
         schedule=str(schedule),

@@ -16,7 +16,6 @@ from harness.campaign.real.pace import OVERHEAD_S, Pace
 from harness.campaign.real.processes import FORK_SERVER, RunOutcome, run_plans
 from harness.campaign.real.report import detail_lines, write_report
 from harness.campaign.real.suspects import read_timeline
-from harness.run.options import require_certificates
 from harness.run.run_folder import CAMPAIGN_FILE, RunFolder, load_params, load_schedule, mark_latest, new_folder
 from harness.run.user_code import CodeFinder
 from harness.systems.run_setup import with_local_code
@@ -80,8 +79,6 @@ def recorded_campaign(path: Path, finder: CodeFinder, shrink_s: float, *, report
         read_timeline(params, outcome)
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise typer.BadParameter(f"{path} cannot be shrunk: {error}", param_hint="RUN_DIR") from None
-    if params.secured:
-        require_certificates("RUN_DIR")
 
     params = with_local_code(params, finder)
     command = shlex.join(["telegraft", "harness", "shrink", portable(outcome.folder)])

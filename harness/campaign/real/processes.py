@@ -22,7 +22,7 @@ from rich.console import Console
 from harness.campaign.processes import ForkServer, Jobs, NoResult, Results, call_in_child, run_in_processes
 from harness.cluster.reaper import adopt_orphans, kill_descendants
 from harness.run.display import PlainLines
-from harness.run.params import RunParams
+from harness.run.params import Params
 from harness.run.runner import run
 from harness.systems.run_setup import enter_network, run_class
 
@@ -37,7 +37,7 @@ STOP_GRACE_S = 6.0
 class RunPlan(msgspec.Struct, frozen=True):
     """A run to execute in a new folder under ``out``."""
 
-    params: RunParams
+    params: Params
     out: Path
     report: bool = False
     is_remote: bool = False  # whether its files travel in the outcome

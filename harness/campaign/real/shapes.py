@@ -9,12 +9,10 @@ from __future__ import annotations
 from collections.abc import Collection
 from pathlib import Path
 
-from harness.cluster.network.wire import Distance
 from harness.randomness import substream
-from harness.run.params import DEFAULT_CLIENTS, DEFAULT_RATE, RunParams
-from harness.run.workload import Workload
+from harness.run.params import DEFAULT_CLIENTS, DEFAULT_RATE, Params
 from harness.shape import Shape
-from harness.systems.run_setup import params_of_seed, shape_ranges, workload_of
+from harness.systems.run_setup import params_of_seed, shape_ranges
 
 DEFAULT_LOAD = (DEFAULT_CLIENTS, DEFAULT_RATE)
 
@@ -24,15 +22,6 @@ writers and final reads, 24 clients of nine nodes stay below 100 connections, wh
 
 FAULT_FREE_LOADS = ((8, 200.0), (16, 100.0), (16, 200.0), (24, 50.0), (24, 100.0))
 """Without faults, only operations that overlap can reveal a bug."""
-
-CHAT_LOADS = (DEFAULT_LOAD, (10, 25.0), (8, 40.0))
-"""One action of a chat client may be many operations."""
-
-CHATS = (4, 6)
-"""With fewer, more operations overlap in each chat, and the check takes much longer."""
-
-DISTANCES = (Distance(30, 5), Distance(150, 20), Distance(150, 100), Distance(200, 5))
-"""Between the chat's nodes, up to the longest round trip that their default options support."""
 
 DISTANT_SHARE = 0.2
 
@@ -52,21 +41,20 @@ MAX_DATA_BYTES = 192 * 2**20
 
 
 def campaign_params(
-    params: RunParams, schedule: Path | None, seed: int, *, draws_shape: bool, given: Collection[str]
-) -> RunParams:
+    params: Params, schedule: Path | None, seed: int, *, draws_shape: bool, given: Collection[str]
+) -> Params:
     """Return the parameters of a campaign's seed. ``given`` names the fields of ``params`` that must not be drawn."""
     params = params_of_seed(params, schedule, seed, draws_all=draws_shape).model_copy(update={"in_campaign": True})
     return with_drawn_shape(params, given) if draws_shape else params
 
 
-def with_drawn_shape(params: RunParams, given: Collection[str] = ()) -> RunParams:
+def with_drawn_shape(params: Params, given: Collection[str] = ()) -> Params:
     """Draw the load and the shape from the seed, except for the fields ``given`` and the parts that are set."""
-    workload = workload_of(params)
-    load = _draw_load(params, workload)
+    load = _draw_load(params)
     parts = {
         name: substream(params.seed, "shape", name).choice(values) for name, values in shape_ranges(params).items()
     }
-    if workload is None:
+    if params.subject.distances:
         parts |= _draw_distance(params)
     drawn = _with_parts(params.model_copy(update=load), parts)
     if drawn.planned_operations > MAX_OPERATIONS:
@@ -78,15 +66,13 @@ def with_drawn_shape(params: RunParams, given: Collection[str] = ()) -> RunParam
     return _with_data_limit(result, MAX_DATA_BYTES) if params.shape.value_bytes is None else result
 
 
-def _draw_load(params: RunParams, workload: Workload | None) -> dict[str, float]:
+def _draw_load(params: Params) -> dict[str, float]:
     rng = substream(params.seed, "shape", "load")
-    if workload is None:
-        clients, rate = rng.choice(CHAT_LOADS)
-        load: dict[str, float] = {"chats": rng.choice(CHATS)}
-    else:
-        clients, rate = rng.choice(LOADS if params.faults else FAULT_FREE_LOADS)
+    subject = params.subject
+    clients, rate = rng.choice(subject.loads or (LOADS if params.faults else FAULT_FREE_LOADS))
+    load: dict[str, float] = {name: rng.choice(values) for name, values in subject.load_ranges.items()}
+    if workload := params.workload():
         clients = min(clients, workload.max_clients)
-        load = {}
 
     max_total_rate = MAX_OPERATIONS / params.duration_s
     if clients * DEFAULT_RATE > max_total_rate:
@@ -95,20 +81,20 @@ def _draw_load(params: RunParams, workload: Workload | None) -> dict[str, float]
     return load | {"clients": clients, "rate_per_client": rate}
 
 
-def _draw_distance(params: RunParams) -> dict[str, float]:
+def _draw_distance(params: Params) -> dict[str, float]:
     # A given schedule or an injected bug is meant to reproduce something, which other links could prevent.
-    is_reproduction = params.schedule is not None or bool(params.bug)
+    is_reproduction = params.schedule is not None or bool(params.subject.bug)
     if is_reproduction or params.nodes == 1 or not MIN_DISTANT_S <= params.duration_s <= MAX_DISTANT_S:
         return {}
     rng = substream(params.seed, "shape", "distance")
-    return rng.choice(DISTANCES)._asdict() if rng.random() < DISTANT_SHARE else {}
+    return rng.choice(params.subject.distances)._asdict() if rng.random() < DISTANT_SHARE else {}
 
 
-def _with_parts(params: RunParams, parts: dict[str, float]) -> RunParams:
+def _with_parts(params: Params, parts: dict[str, float]) -> Params:
     return params.model_copy(update={"shape": Shape.model_validate(parts)})
 
 
-def _with_data_limit(params: RunParams, limit_bytes: int) -> RunParams:
+def _with_data_limit(params: Params, limit_bytes: int) -> Params:
     """Reduce the size of values until all that the run may write fit into the limit."""
     shape = params.shape
     if not shape.value_bytes:

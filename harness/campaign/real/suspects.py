@@ -12,7 +12,7 @@ from harness.campaign.real.processes import RunOutcome
 from harness.faults.chain import STEP
 from harness.faults.family import FaultPlan
 from harness.faults.schedule import draw_schedule
-from harness.run.params import RunParams
+from harness.run.params import Params
 from harness.run.recorder import CLUSTER, NEMESIS
 from harness.run.run_folder import RunFolder
 
@@ -32,7 +32,7 @@ class Timeline:
     """For each operation that proves the violation, how many faults had started when it ended."""
 
 
-def read_timeline(params: RunParams, outcome: RunOutcome) -> Timeline:
+def read_timeline(params: Params, outcome: RunOutcome) -> Timeline:
     """Raises ``OSError``, or ``ValueError`` for a damaged history."""
     timeline = Timeline()
     planned = list(draw_schedule(params).faults)
@@ -68,7 +68,7 @@ def read_timeline(params: RunParams, outcome: RunOutcome) -> Timeline:
     return timeline
 
 
-def suspects(params: RunParams, timeline: Timeline) -> Iterator[Sequence[FaultPlan]]:
+def suspects(params: Params, timeline: Timeline) -> Iterator[Sequence[FaultPlan]]:
     """Yield groups of consecutive faults that may have caused the violation, the most likely first.
 
     Faults that take nodes out of the quorum are more likely than the others, which run alongside them.

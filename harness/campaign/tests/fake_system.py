@@ -8,8 +8,8 @@ from harness.campaign.real.campaign import Campaign, CampaignRun
 from harness.campaign.real.pace import OVERHEAD_S, Pace
 from harness.campaign.real.processes import RunOutcome
 from harness.campaign.real.shrink import faults_of
-from harness.run.params import SystemParams
 from harness.run.run_folder import new_folder
+from harness.systems.params import SystemParams
 
 STRETCH = 3
 """How many times later than planned the faults start and end."""

@@ -11,8 +11,8 @@ from harness.campaign.processes import NoResult
 from harness.campaign.real import processes
 from harness.campaign.real.report import detail_lines
 from harness.campaign.tests.fake_system import FakeSystem
+from harness.chat.params import ChatParams
 from harness.faults.schedule import draw_schedule
-from harness.run.params import RunParams
 from harness.run.run_folder import create
 
 pytestmark = pytest.mark.long
@@ -47,7 +47,7 @@ def test_an_interrupted_run_has_a_result_only_if_it_found_a_violation(verdict, e
         )
 
     monkeypatch.setattr(processes, "run", interrupted_run)
-    assert isinstance(processes._execute(processes.RunPlan(RunParams(seed=1), tmp_path)), expected)
+    assert isinstance(processes._execute(processes.RunPlan(ChatParams(seed=1), tmp_path)), expected)
 
 
 @pytest.mark.parametrize("is_interrupted", [False, True])

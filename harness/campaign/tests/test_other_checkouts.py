@@ -14,13 +14,14 @@ from harness import cli
 from harness.campaign.simulated.campaign import Campaign, run_campaign
 from harness.campaign.simulated.replay import load_campaign
 from harness.campaign.simulated.tests.stand_ins import outcome_of
+from harness.chat.params import ChatParams, PluginParams
 from harness.faults.schedule import draw_schedule
-from harness.run.params import CustomParams, RunParams
 from harness.run.run_folder import create, new_folder
 from harness.run.user_code import CodeFinder, CodeNotFound, save_code
 from harness.run.wrappers import Wrapper, read_wrapper, write_wrapper
 from harness.simulation.service.loading import load_service
-from harness.systems.registry import load, params_for
+from harness.systems.params import params_for
+from harness.systems.registry import load
 from harness.systems.run_setup import with_local_code
 
 FILE = "checks/shop.py"
@@ -143,7 +144,7 @@ def test_choice_for_a_plan_is_reported_only_if_it_has_no_effect(ci, capfd, servi
 
 
 def test_choice_for_a_real_run_without_user_code_is_reported(ci, capfd):
-    with_local_code(RunParams(seed=1), CodeFinder(ci, ci))
+    with_local_code(ChatParams(seed=1), CodeFinder(ci, ci))
     assert "ignoring --code" in capfd.readouterr().err
 
 
@@ -241,17 +242,17 @@ def replayed(laptop, monkeypatch, tmp_path):
 
 
 def test_real_run_gets_the_local_plugin(ci, laptop, replayed):
-    assert replayed(CustomParams(seed=1, state_machine=str(ci / FILE))).state_machine == str(laptop / FILE)
+    assert replayed(PluginParams(seed=1, state_machine=str(ci / FILE))).state_machine == str(laptop / FILE)
     assert files_that_name(ci, laptop / "run") == []
 
 
 def test_real_run_gets_the_local_adapter_and_model(ci, laptop, replayed):
-    params = replayed(params_for(RunParams(seed=1, faults=()), FILE, "", []))
+    params = replayed(params_for(ChatParams(seed=1, faults=()), FILE, "", []))
     assert (params.adapter, params.model_name) == (str(laptop / FILE), f"{laptop / FILE}:Stock")
     assert files_that_name(ci, laptop / "run") == []
 
 
 def test_paths_in_options_follow_the_checkout_only_if_they_lead_into_it(ci, laptop, replayed):
     options = [f"server=/bin/sh {ci}/serve --route=/checks/", f"library={ci}/checks"]
-    params = replayed(params_for(RunParams(seed=1, faults=()), FILE, "", options))
+    params = replayed(params_for(ChatParams(seed=1, faults=()), FILE, "", options))
     assert params.options == {"server": f"/bin/sh {laptop}/serve --route=/checks/", "library": f"{laptop}/checks"}

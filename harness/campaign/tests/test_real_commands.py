@@ -18,11 +18,11 @@ from harness.campaign.processes import NoResult
 from harness.campaign.real.processes import FORK_SERVER, RunPlan, run_plans
 from harness.campaign.testing import assert_valid_under_faults
 from harness.campaign.tests.support import DaskCluster, wait_until
+from harness.chat.params import ChatParams
 from harness.cli import harness_app
 from harness.faults.schedule import draw_schedule
 from harness.run.options import schedule_command
-from harness.run.params import RunParams
-from harness.systems.registry import params_for
+from harness.systems.params import params_for
 from harness.systems.tests import small_system
 
 pytestmark = pytest.mark.long
@@ -126,7 +126,7 @@ def test_ctrl_c_ends_parallel_runs_and_their_nodes(tmp_path):
 
 @pytest.mark.nightly
 def test_a_run_that_reaches_its_deadline_has_no_result_and_waits_for_no_earlier_one(tmp_path):
-    params = params_for(RunParams(seed=1, duration_s=600, nodes=1, faults=()), STORE, "", [], chose_faults=True)
+    params = params_for(ChatParams(seed=1, duration_s=600, nodes=1, faults=()), STORE, "", [], chose_faults=True)
     plans = [RunPlan(params, tmp_path / str(limit_s), deadline=time.time() + limit_s) for limit_s in (120, 3)]
     try:
         with closing(run_plans(plans, 2)) as results:

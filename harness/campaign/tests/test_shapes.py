@@ -11,9 +11,9 @@ from harness import cli
 from harness.campaign.real.pace import OVERHEAD_S, Pace
 from harness.campaign.real.processes import RunOutcome, RunPlan
 from harness.campaign.real.shrink import with_faults
+from harness.chat.params import ChatParams
 from harness.faults.schedule import draw_schedule
 from harness.run.options import schedule_command
-from harness.run.params import RunParams
 from harness.run.run_folder import create, load_params
 from harness.run.verdict import Findings, sanity_rows, success_row
 from harness.shape import Shape
@@ -212,8 +212,8 @@ def test_a_subclass_with_its_own_ask_gets_no_padding():
 
 
 def test_heavy_seeds_after_a_light_one_get_fewer_jobs_and_more_time(tmp_path):
-    light = RunPlan(RunParams(seed=1), tmp_path)
-    heavy = RunPlan(RunParams(seed=2, rate_per_client=200, shape=Shape(key_updates=2)), tmp_path)
+    light = RunPlan(ChatParams(seed=1), tmp_path)
+    heavy = RunPlan(ChatParams(seed=2, rate_per_client=200, shape=Shape(key_updates=2)), tmp_path)
     pace = Pace(2, adapts=True)
     pace.add(light, RunOutcome(tmp_path, {}, elapsed_s=30 + OVERHEAD_S, cpu_s=4))
     assert pace.jobs() == 8

@@ -8,8 +8,7 @@ from typing import ClassVar
 
 from pydantic import Field
 
-from harness.run.params import RunParams
-from impl.cli.portable_paths import portable
+from harness.chat.params import ChatParams
 
 NAME = "day"
 
@@ -24,7 +23,7 @@ MIN_SCALE = 0.02
 MAX_SCALE = 20.0
 
 
-class DayParams(RunParams):
+class DayParams(ChatParams):
     """Run parameters for the scripted day. ``duration_scale`` scales only the pauses and the amount of data."""
 
     kind: ClassVar[str] = "day"
@@ -55,6 +54,4 @@ class DayParams(RunParams):
         parts = ["telegraft", "harness", "day", "--seed", str(self.seed)]
         if self.duration_scale != 1:
             parts += ["--duration-scale", f"{self.duration_scale:g}"]
-        if out != Path("runs"):
-            parts += ["--out", portable(out)]
-        return shlex.join(parts)
+        return shlex.join([*parts, *self._out_option(out)])

@@ -5,9 +5,9 @@ from __future__ import annotations
 import httpx2
 import pytest
 
+from harness.chat.params import PluginParams
 from harness.chat.plugin_run import MAX_DIGESTS, Digests, PluginRun
 from harness.run.display import Display
-from harness.run.params import CustomParams
 from harness.run.runner import run
 from impl.chat.rules.plugin import DIGESTS_KEPT
 from impl.chat.tests.custom import KV
@@ -71,7 +71,7 @@ async def test_nondeterministic_plugin_is_detected_during_the_run(tmp_path, monk
     assert put in KV.read_text()
     drawn = put.replace("return", "state['drawn'] = __import__('random').random()\n            return")
     program.write_text(KV.read_text().replace(put, drawn))
-    params = CustomParams(seed=1, duration_s=3, faults=(), state_machine=str(program))
+    params = PluginParams(seed=1, duration_s=3, faults=(), state_machine=str(program))
     record = (await run(params, tmp_path, Display(), PluginRun, report=False)).record
     assert (record["verdict"], record["class"], record["history_verdict"]) == ("invalid", "not-deterministic", "valid")
     assert record["reason"].startswith("At log entry ")

@@ -15,12 +15,12 @@ import httpx2
 import pytest
 import trio
 
+from harness.chat.params import PluginParams
 from harness.chat.plugin_run import KeyValueCaller
 from harness.faults.schedule import draw_schedule
 from harness.run.built_in_workloads import MIXES
 from harness.run.checker_process import HistoryCheck, check_history
 from harness.run.keyed_workload import KeyedWorkload
-from harness.run.params import CustomParams
 from harness.run.recorder import Recorder, Tally
 from harness.run.run_folder import create, load_params
 from harness.run.tests.sample_findings import all_tested
@@ -36,7 +36,7 @@ from impl.client.client import Client
 from impl.plugin.process import PluginProcess
 from impl.runtime.supervisor import children_of
 
-PARAMS = CustomParams(seed=1, nodes=2, clients=4, state_machine=str(KV))
+PARAMS = PluginParams(seed=1, nodes=2, clients=4, state_machine=str(KV))
 
 PATIENCE_S = 240.0
 """For one short run on a machine that does other things as well."""

@@ -9,9 +9,10 @@ import pytest
 import trio
 import trio.testing
 
-from harness.run.params import SYSTEM_FAULTS, RunParams
+from harness.chat.params import ChatParams
 from harness.systems.cluster import prepare
-from harness.systems.registry import load, params_for
+from harness.systems.params import SYSTEM_FAULTS, params_for
+from harness.systems.registry import load
 
 PATIENCE_S = 240.0
 
@@ -29,8 +30,8 @@ def test_the_released_import_path_of_the_adapter_works():
 
 
 def test_with_a_generic_workload_disk_faults_run_on_request():
-    assert params_for(RunParams(seed=1), "chat", "", [], chose_faults=False).faults == SYSTEM_FAULTS
-    named = RunParams(seed=1, named_faults=("disk-full",))
+    assert params_for(ChatParams(seed=1), "chat", "", [], chose_faults=False).faults == SYSTEM_FAULTS
+    named = ChatParams(seed=1, named_faults=("disk-full",))
     assert params_for(named, "chat", "", [], chose_faults=False).faults == (*SYSTEM_FAULTS, "disk-full")
 
 

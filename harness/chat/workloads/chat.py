@@ -32,8 +32,8 @@ import trio
 
 from harness.chat.oracle.commands import ABOUT, BY_NAME, DESCRIBE, MANAGE
 from harness.chat.oracle.history_records import OPEN_DIRECTORY, REQUESTS
+from harness.chat.params import NodeParams
 from harness.randomness import substream
-from harness.run.params import RunParams
 from harness.run.recorded_calls import (
     FINAL_READ_TIMEOUT_S,
     PINNED_SHARE,
@@ -179,7 +179,7 @@ class ChatWorkload:
 
     def __init__(
         self,
-        params: RunParams,
+        params: NodeParams,
         recorder: Recorder,
         caller_of: Callable[[int], Caller],
         move_on_after: TimeLimit = trio.move_on_after,

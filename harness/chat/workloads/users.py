@@ -13,6 +13,7 @@ from contextlib import suppress
 
 import trio
 
+from harness.chat.params import NodeParams
 from harness.chat.workloads.chat import SET_UP_TIMEOUT_S, ChatWorkload
 from harness.chat.workloads.client_calls import CLIENT_ERRORS, Service
 from harness.chat.workloads.deletions import DeletionLog, Deletions, Pausable
@@ -24,7 +25,6 @@ from harness.chat.workloads.subscribers import Behavior, Subscribers
 from harness.chat.workloads.subscription import Observer, ignore
 from harness.chat.workloads.visitors import Visitors
 from harness.randomness import substream
-from harness.run.params import RunParams
 from harness.run.recorded_calls import FINAL_READ_TIMEOUT_S, Caller, SetUpFailed
 from harness.run.recorder import Recorder
 from impl.client.credentials import user_header
@@ -44,7 +44,7 @@ class ChatUsers:
 
     def __init__(
         self,
-        params: RunParams,
+        params: NodeParams,
         recorder: Recorder,
         move_on_after: TimeLimit = trio.move_on_after,
         announce: Callable[[str], None] = lambda _: None,
@@ -65,7 +65,7 @@ class ChatUsers:
         self.scenarios: Scenarios | None = None
 
     async def set_up(
-        self, service: Service, params: RunParams | None = None, claims: Callable[[], Sequence[str]] = tuple
+        self, service: Service, params: NodeParams | None = None, claims: Callable[[], Sequence[str]] = tuple
     ) -> None:
         """Create the users and chats and, in a secured run, make the nodes require a login. ``params`` replaces the
         run's parameters for the workload. ``claims`` returns those of ``require_login``. Raises ``SetUpFailed``."""

@@ -8,6 +8,7 @@ import trio
 import trio.testing
 
 from harness.chat.cluster import Cluster, Node
+from harness.chat.params import ChatParams
 from harness.cluster.disk_control import HEALTHY_DISK, DiskControl
 from harness.cluster.fault_interface import NodeFailed
 from harness.cluster.network.links import Links, dedicated_routes
@@ -15,9 +16,8 @@ from harness.cluster.network.proxy import Direction
 from harness.faults.family import FaultPlan, Target
 from harness.faults.nemesis import Nemesis
 from harness.faults.schedule import Schedule
-from harness.run.params import RunParams, SystemParams
 from harness.run.recorder import Recorder
-from harness.systems.registry import params_for
+from harness.systems.params import SystemParams, params_for
 from harness.systems.tests.scripted_system import SMALL
 
 NOWHERE = ("127.0.0.1", 1)
@@ -91,7 +91,7 @@ def state(here: Target) -> tuple[list[str], set[str]]:
 
 
 def params(**changes):
-    return params_for(RunParams(seed=1), str(SMALL), "", [], chose_faults=False).model_copy(update=changes)
+    return params_for(ChatParams(seed=1), str(SMALL), "", [], chose_faults=False).model_copy(update=changes)
 
 
 async def observed(fault, here, look):

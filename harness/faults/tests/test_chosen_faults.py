@@ -7,6 +7,7 @@ import re
 
 import pytest
 
+from harness.chat.params import ChatParams
 from harness.cluster.network.proxy import Direction
 from harness.faults.family import Target
 from harness.faults.nemesis import Nemesis
@@ -14,7 +15,6 @@ from harness.faults.schedule import Schedule, draw_schedule
 from harness.faults.schedule_file import MAX_FILE_BYTES, InvalidSchedule, read_schedule
 from harness.faults.tests.support import cut_pairs, observed, plan, state, system, target
 from harness.run.checker_process import HistoryCheck
-from harness.run.params import RunParams
 from harness.run.recorder import Recorder
 from harness.run.run_folder import create, load_params
 from harness.run.tests.sample_findings import findings, verdict
@@ -40,7 +40,7 @@ def test_schedules_of_a_system_kill_all_nodes():
 
 @pytest.mark.long
 def test_the_default_schedules_of_the_chat_are_those_of_the_last_release():
-    runs = [RunParams(seed=s, duration_s=d, nodes=n) for s in range(50) for d in (2, 9, 30, 120) for n in (1, 3, 5)]
+    runs = [ChatParams(seed=s, duration_s=d, nodes=n) for s in range(50) for d in (2, 9, 30, 120) for n in (1, 3, 5)]
     encoded = b"".join(draw_schedule(params).encode() for params in runs)
     without_new_keys = re.sub(rb',\s+"(seed|strength_offset)": \d+', b"", encoded)
     digest = hashlib.sha256(without_new_keys).hexdigest()
@@ -235,5 +235,5 @@ def test_a_run_with_an_empty_schedule_is_judged_like_any_other():
 
 @pytest.mark.parametrize(("started", "word"), [(1, "unknown"), (2, "valid")])
 def test_a_run_that_ends_before_its_supplied_schedule_is_unknown(started, word):
-    params = RunParams(seed=1).with_schedule([plan("kill", "one"), plan("kill", "all", index=1, start_ms=9000)])
+    params = ChatParams(seed=1).with_schedule([plan("kill", "one"), plan("kill", "all", index=1, start_ms=9000)])
     assert verdict(findings(faults={"kill": started}), params)[0] == word

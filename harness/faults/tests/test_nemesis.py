@@ -9,6 +9,7 @@ import pytest
 import trio
 import trio.testing
 
+from harness.chat.params import ChatParams
 from harness.cluster.disk_control import DiskState
 from harness.faults.disk import SLOW_MS
 from harness.faults.family import FaultPlan, draw_size, victims
@@ -17,7 +18,7 @@ from harness.faults.registry import FAMILIES
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.faults.tests.support import FakeNode, plan, state, target
 from harness.randomness import substream
-from harness.run.params import DEFAULT_FAULTS, OPTIONAL_FAULTS, RunParams
+from harness.run.params import DEFAULT_FAULTS, OPTIONAL_FAULTS
 from harness.run.recorder import Recorder
 from linearizability.report.palette import family_colors
 
@@ -112,7 +113,7 @@ async def test_a_node_that_does_not_come_back_is_a_problem(autojump_clock: trio.
 async def test_a_complete_schedule_leaves_nothing_broken(autojump_clock: trio.testing.MockClock) -> None:
     for seed in range(10):
         here = target()
-        schedule = draw_schedule(RunParams(seed=seed))
+        schedule = draw_schedule(ChatParams(seed=seed))
         nemesis = Nemesis(schedule, here, Recorder(io.BytesIO(), lanes=1))
         await nemesis.run()
         assert state(here) == (["up"] * 3, set())

@@ -13,11 +13,12 @@ import trio
 from harness.faults.nemesis import Nemesis
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.faults.tests.support import cut_pairs, observed, params, plan, state, target
-from harness.run.params import OPTIONAL_FAULTS, SYSTEM_FAULTS
+from harness.run.params import OPTIONAL_FAULTS
 from harness.run.recorder import Recorder
 from harness.run.tests.sample_findings import findings
 from harness.run.verdict import sanity_rows
 from harness.systems.cluster import prepare
+from harness.systems.params import SYSTEM_FAULTS
 from harness.systems.registry import load
 from harness.systems.tests.scripted_system import PATIENCE_S, SMALL
 

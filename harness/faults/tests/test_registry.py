@@ -6,11 +6,11 @@ import sys
 import pytest
 from typer.testing import CliRunner
 
+from harness.chat.params import ChatParams
 from harness.cli import harness_app
 from harness.faults.family import NodeFamily, Track
 from harness.faults.registry import FAMILIES
 from harness.faults.schedule import draw_schedule
-from harness.run.params import RunParams
 from harness.run.run_folder import load_params
 from harness.run.runner import Run
 from harness.systems.tests.table_system import VALID
@@ -62,10 +62,10 @@ def test_a_new_family_is_accepted_scheduled_injected_and_reported(tmp_path, monk
 
 def test_parameters_reject_an_unregistered_family():
     with pytest.raises(ValueError, match="unknown fault family 'hiccup'; expected one of kill, "):
-        RunParams(seed=1, faults=("hiccup",))
+        ChatParams(seed=1, faults=("hiccup",))
 
 
 def test_every_family_is_scheduled_in_a_minute():
     for seed in range(200):
-        schedule = draw_schedule(RunParams(seed=seed, duration_s=60, faults=tuple(FAMILIES)))
+        schedule = draw_schedule(ChatParams(seed=seed, duration_s=60, faults=tuple(FAMILIES)))
         assert {fault.family for fault in schedule.faults} == set(FAMILIES)

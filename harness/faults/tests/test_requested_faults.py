@@ -11,6 +11,7 @@ import trio
 from typer.testing import CliRunner
 
 from harness import cli
+from harness.chat.params import ChatParams
 from harness.chat.run import ChatRun
 from harness.cluster.tracer.messages import TracerSettings
 from harness.cluster.tracer.traced_disk import TracedDisk
@@ -20,11 +21,12 @@ from harness.faults.schedule import GAP_S, Schedule, draw_schedule, fault_interv
 from harness.faults.tests.support import params as system_params
 from harness.faults.tests.support import plan, target
 from harness.run.display import Display
-from harness.run.params import DEFAULT_FAULTS, SYSTEM_FAULTS, RunParams
+from harness.run.params import DEFAULT_FAULTS
 from harness.run.recorder import Recorder
 from harness.run.run_folder import create, load_params
 from harness.run.tests.sample_findings import findings
 from harness.run.verdict import verdict_record
+from harness.systems.params import SYSTEM_FAULTS
 from harness.systems.tests.scripted_system import SMALL
 
 QUORUM = ("kill", "pause", "partition")
@@ -90,7 +92,7 @@ async def verdict_after(params, plans, tmp_path, down=()):
 
 @pytest.mark.parametrize(("named", "verdict"), [((), "valid"), (("kill",), "valid"), (("pause",), "unknown")])
 async def test_the_reason_names_families_that_did_not_fire(named, verdict, tmp_path, autojump_clock):
-    record = await verdict_after(RunParams(seed=1, named_faults=named), (plan("kill", "one"),), tmp_path)
+    record = await verdict_after(ChatParams(seed=1, named_faults=named), (plan("kill", "one"),), tmp_path)
     assert record["verdict"] == verdict
     assert "did not fire: pause, partition, client-link, disk-full, disk-slow, disk-hung" in record["reason"]
     assert record["faults_missed"] == list(DEFAULT_FAULTS[1:])
@@ -106,7 +108,7 @@ async def test_the_reason_names_families_that_did_not_fire(named, verdict, tmp_p
 )
 async def test_a_fault_without_effect_does_not_count(family, kind, nodes, down, verdict, tmp_path, autojump_clock):
     fault = plan(family, kind, aim="anyone", order=tuple(range(1, nodes + 1)))
-    record = await verdict_after(RunParams(seed=1, nodes=nodes, faults=(family,)), (fault,), tmp_path, down)
+    record = await verdict_after(ChatParams(seed=1, nodes=nodes, faults=(family,)), (fault,), tmp_path, down)
     assert record["verdict"] == verdict
     assert (f"had no effect: {family}" in record["reason"]) == (verdict == "unknown")
 
@@ -115,8 +117,8 @@ async def test_a_fault_without_effect_does_not_count(family, kind, nodes, down, 
 @pytest.mark.parametrize(
     "params",
     [
-        RunParams(seed=0, duration_s=9),
-        RunParams(seed=0, duration_s=12, faults=QUORUM),
+        ChatParams(seed=0, duration_s=9),
+        ChatParams(seed=0, duration_s=12, faults=QUORUM),
         system_params(duration_s=12, fault_s=(2.5, 4.5)),
         system_params(duration_s=30, fault_s=(5.0, 8.0)),
         system_params(duration_s=30, fault_s=(8.0, 12.0)),
@@ -145,7 +147,7 @@ def test_a_kill_that_loses_unsynced_writes_is_called_a_power_loss(family):
 
 @pytest.mark.parametrize(("reply_s", "verdict"), [(0.5, "valid"), (4, "valid"), (7.5, "unknown"), (9, "unknown")])
 async def test_power_loss_before_any_success_proves_nothing(reply_s, verdict, tmp_path, autojump_clock):
-    params = RunParams(seed=1, faults=("kill", "pause"), lose_unsynced=True)
+    params = ChatParams(seed=1, faults=("kill", "pause"), lose_unsynced=True)
     starts = (("kill", 1000), ("kill", 5000), ("pause", 10_000))
     plans = tuple(plan(family, "one", index=at_ms, start_ms=at_ms) for family, at_ms in starts)
     schedule, recorder = Schedule(1, 15, plans), Recorder(io.BytesIO(), lanes=1)

@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
+from harness.chat.params import ChatParams
 from harness.report import contradiction_text, write_report
 from harness.report.next_steps import search_text
 from harness.report.recorded_run import WallClock
 from harness.report.tests.fixtures import ALICE, GENERAL, History
-from harness.run.params import RunParams
 from linearizability.report.tests.fixtures import data_of
 
 RUN_DIR = "runs/demo/20260101T120000Z-7"
@@ -43,7 +43,7 @@ def violation(folder: Path, *, utc: bool = True, logs: dict[str, str] | None = N
 
 @pytest.mark.parametrize("name", ["demo", "mine"])
 def test_the_next_run_has_the_seed_and_the_options_of_this_one(tmp_path: Path, name: str) -> None:
-    params = RunParams(name=name, seed=7, nodes=5, clients=3, bug="no-dedupe")
+    params = ChatParams(name=name, seed=7, nodes=5, clients=3, bug="no-dedupe")
     replay = params.replay_command(Path("kept"))
     found = commands(violation(tmp_path, replay=replay, run_dir=f"kept/{name}/x"))
     assert found["again"] == f"{replay} --trace"

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
+from harness.chat.params import ChatParams
 from harness.chat.run import chat_sanity_rows
 from harness.chat.workloads.chat import KINDS
 from harness.run.checker_process import HistoryCheck
-from harness.run.params import RunParams
 from harness.run.recorder import Tally
 from harness.run.verdict import Findings, decide, sanity_rows
 
-PARAMS = RunParams(seed=1)
+PARAMS = ChatParams(seed=1)
 
 
 def all_tested(faults: dict[str, int]) -> dict[str, dict[str, int]]:
@@ -33,5 +33,5 @@ def findings(markers_moved: int = 40, told: dict[str, int] | None = None, **chan
     return Findings(**(good | changes))
 
 
-def verdict(found: Findings, params: RunParams = PARAMS) -> tuple[str, str]:
+def verdict(found: Findings, params: ChatParams = PARAMS) -> tuple[str, str]:
     return decide(found, sanity_rows(params, found))

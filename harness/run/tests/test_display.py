@@ -13,11 +13,12 @@ import trio
 import trio.testing
 from rich.console import Console
 
+from harness.chat.params import ChatParams
 from harness.faults.tests.support import target
 from harness.run.display import FAULT_COLOR, LiveDisplay, PlainLines, View
-from harness.run.params import RunParams, SystemParams
 from harness.run.recorder import Recorder
 from harness.run.summary import show
+from harness.systems.params import SystemParams
 
 RECORD: dict[str, Any] = {
     "verdict": "invalid",
@@ -90,7 +91,7 @@ def view() -> View:
     recorder = Recorder(io.BytesIO(), lanes=2)
     recorder.invoke(0, "send", {})
     recorder.complete(0, "ok", {"reply": {"type": "posted"}})
-    return View(RunParams(seed=3, bug="early-ack"), recorder=recorder)
+    return View(ChatParams(seed=3, bug="early-ack"), recorder=recorder)
 
 
 async def test_plain_lines_are_plain_and_progress_comes_every_few_seconds(
@@ -149,7 +150,7 @@ def test_the_chat_addresses_are_printed_once_as_soon_as_there_are_any(kind):
 async def test_times_on_the_console_are_those_of_the_history(autojump_clock: trio.testing.MockClock) -> None:
     stream, written = io.StringIO(), io.BytesIO()
     recorder = Recorder(written, lanes=2, clock_ns=lambda: round(trio.current_time() * 1e9))
-    seen = View(RunParams(seed=3), planned_s=30, recorder=recorder)
+    seen = View(ChatParams(seed=3), planned_s=30, recorder=recorder)
     await trio.sleep(2)  # the nodes start
     seen.workload_began = trio.current_time()
     await trio.sleep(10)
@@ -165,7 +166,7 @@ async def test_times_on_the_console_are_those_of_the_history(autojump_clock: tri
 
 async def test_progress_never_exceeds_its_total(autojump_clock: trio.testing.MockClock) -> None:
     recorder = Recorder(io.BytesIO(), lanes=2, clock_ns=lambda: round(trio.current_time() * 1e9))
-    seen = View(RunParams(seed=3), planned_s=130, recorder=recorder, workload_began=trio.current_time())
+    seen = View(ChatParams(seed=3), planned_s=130, recorder=recorder, workload_began=trio.current_time())
     picture = LiveDisplay(Console(file=io.StringIO()))
     picture.close()
     for wait_s, progress in ((130, "  130 of 130 s"), (62, "starting  192 s")):

@@ -2,9 +2,9 @@
 
 import pytest
 
+from harness.chat.params import ChatParams
 from harness.chat.run import ChatRun
 from harness.run.display import Display
-from harness.run.params import RunParams
 from harness.run.runner import run
 from harness.shape import Shape
 
@@ -18,7 +18,7 @@ async def test_distant_nodes_all_serve_requests(tmp_path):
             wires.extend(self.cluster.links.wires.values())
 
     shape = Shape(round_trip_ms=200, bandwidth_mbit=5)
-    params = RunParams(name="far", seed=1, duration_s=20, faults=(), shape=shape)
+    params = ChatParams(name="far", seed=1, duration_s=20, faults=(), shape=shape)
     result = await run(params, tmp_path, Display(), Observed, report=False)
     assert result.record["verdict"] == "valid", result.record["reason"]
     assert sum(wire.distance == (200, 5) and wire.carried_bytes > 0 for wire in wires) == 6

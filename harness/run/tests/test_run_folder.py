@@ -10,19 +10,19 @@ import msgspec
 import pytest
 
 from harness.chat.day.params import DayParams
+from harness.chat.params import ChatParams
 from harness.faults.schedule import draw_schedule
-from harness.run.params import RunParams
 from harness.run.run_folder import NotARunFolder, create, load_params, load_schedule
 
 NOON = datetime(2026, 8, 1, 12, tzinfo=UTC)
 
 
-def make(out: Path, params: RunParams) -> Path:
+def make(out: Path, params: ChatParams) -> Path:
     return create(out, params, draw_schedule(params), NOON).path
 
 
 def test_a_new_folder_has_the_replay_command(tmp_path: Path) -> None:
-    params = RunParams(seed=7, duration_s=12, bug="early-ack")
+    params = ChatParams(seed=7, duration_s=12, bug="early-ack")
     path = make(tmp_path, params)
     assert path == tmp_path / "demo" / "20260801T120000Z-7"
     first_line = (path / "replay.txt").read_text().splitlines()[0]
@@ -32,16 +32,16 @@ def test_a_new_folder_has_the_replay_command(tmp_path: Path) -> None:
 
 
 def test_latest_points_at_the_newest_run_and_two_runs_of_one_second_do_not_share(tmp_path: Path) -> None:
-    first, second = make(tmp_path, RunParams(seed=7)), make(tmp_path, RunParams(seed=7))
+    first, second = make(tmp_path, ChatParams(seed=7)), make(tmp_path, ChatParams(seed=7))
     assert first != second
     assert (tmp_path / "latest").resolve() == second.resolve()
-    other = make(tmp_path, RunParams(name="long", seed=8))
+    other = make(tmp_path, ChatParams(name="long", seed=8))
     assert (tmp_path / "latest").resolve() == other.resolve()
     assert (tmp_path / "demo" / "latest").resolve() == second.resolve()
 
 
 def test_saved_parameters_are_loaded_for_a_replay(tmp_path: Path) -> None:
-    params = RunParams(name="mine", seed=9, nodes=5, clients=2, faults=("kill", "pause"), rate_per_client=3)
+    params = ChatParams(name="mine", seed=9, nodes=5, clients=2, faults=("kill", "pause"), rate_per_client=3)
     assert load_params(make(tmp_path, params)) == params
 
 
@@ -62,7 +62,7 @@ def test_unknown_run_kind_is_rejected(tmp_path: Path) -> None:
 
 
 def test_a_run_with_choices_of_its_own_is_replayed_by_harness_run() -> None:
-    params = RunParams(name="mine", seed=9, clients=2, faults=())
+    params = ChatParams(name="mine", seed=9, clients=2, faults=())
     command = params.replay_command(Path("runs"))
     assert command.startswith("telegraft harness run --name mine --seed 9")
     assert "--clients 2" in command
@@ -78,7 +78,7 @@ def test_a_path_that_is_not_a_run_folder_is_rejected(tmp_path: Path, content: st
 
 
 def test_a_schedule_of_an_earlier_release_is_kept_for_a_replay(tmp_path: Path) -> None:
-    params = RunParams(seed=7, duration_s=12)
+    params = ChatParams(seed=7, duration_s=12)
     drawn = draw_schedule(params)
     earlier = msgspec.structs.replace(drawn, faults=drawn.faults[:-1])
     path = create(tmp_path, params, earlier).path

@@ -11,19 +11,19 @@ from typing import Any
 import pytest
 
 from harness.chat.cluster import Cluster, Node
+from harness.chat.params import ChatParams
 from harness.chat.run import ChatRun
 from harness.cluster.network.links import Links, dedicated_routes
 from harness.cluster.network.ports import free_ports
 from harness.faults.schedule import draw_schedule
 from harness.run.checker_process import HistoryCheck
 from harness.run.display import Display
-from harness.run.params import RunParams
 from harness.run.recorder import Recorder
 from harness.run.run_folder import create
 from harness.run.runner import write_report
 from harness.run.verdict import doubts_about
 from harness.systems import cluster as system_cluster
-from harness.systems.registry import params_for
+from harness.systems.params import params_for
 from harness.systems.system_run import SystemRun
 from harness.systems.tests import small_system
 
@@ -32,7 +32,7 @@ NOWHERE = ("127.0.0.1", 1)
 
 async def stopped(manner: str, folder: Path, monkeypatch: pytest.MonkeyPatch, http=NOWHERE) -> ChatRun:
     """A run with nodes that behave in this manner, of which only the start and the stop are carried out."""
-    params = RunParams(seed=1)
+    params = ChatParams(seed=1)
     schedule = draw_schedule(params)
 
     async def prepare(directory: Path, **options: Any) -> Cluster:
@@ -67,7 +67,7 @@ def test_an_interrupted_report_costs_the_report_and_not_the_verdict(
         return run_dir / "report.html"
 
     monkeypatch.setattr("harness.report.write_report", write)
-    params = RunParams(seed=1)
+    params = ChatParams(seed=1)
     folder = create(tmp_path, params, draw_schedule(params))
     record: dict[str, Any] = {"verdict": "valid"}
     assert write_report(folder, record, enter) is not bool(interrupted)
@@ -108,7 +108,7 @@ async def test_start_is_retried_only_if_a_port_is_taken_whatever_the_node_prints
 @pytest.mark.long
 @pytest.mark.skipif(sys.platform != "linux", reason="--system requires Linux")
 async def test_another_system_whose_port_is_taken_runs_on_other_ports(tmp_path, monkeypatch):
-    params = params_for(RunParams(seed=1, nodes=2, duration_s=2, faults=()), small_system.__file__, "", [])
+    params = params_for(ChatParams(seed=1, nodes=2, duration_s=2, faults=()), small_system.__file__, "", [])
     schedule = draw_schedule(params)
     recorder = Recorder(io.BytesIO(), lanes=params.clients)
     run = SystemRun(params, schedule, create(tmp_path, params, schedule), recorder, Display())

@@ -14,10 +14,10 @@ from rich.console import Console
 from harness.chat.oracle import chat_model
 from harness.chat.oracle.tests.chat_histories import WIDE, perturbed, simulate
 from harness.chat.oracle.tests.chat_script import ANN, BOB, CHAT, Script, item, items, judged, request
+from harness.chat.params import ChatParams
 from harness.report import write_report
 from harness.report.tests.fixtures import ALICE, GENERAL, History
 from harness.run.checker_process import HistoryCheck, check_history
-from harness.run.params import RunParams
 from harness.run.recorder import Tally
 from harness.run.summary import headline, headline_text, show
 from harness.run.verdict import Findings, verdict_record
@@ -155,7 +155,7 @@ def test_the_headline_for_ci_reports_is_one_line_of_sentences() -> None:
 def test_the_terminal_has_the_whole_reason_once_and_the_title_of_verdict_json(lost: str, anomaly: str) -> None:
     history_check = HistoryCheck("invalid", "why. A caveat", core=[1], violations={"stale-read": 3, "lost-write": 2})
     findings = Findings(history_check, {}, {}, 0, lost=lost)
-    record = verdict_record(RunParams(seed=1), findings, run_dir="x", replay="y", duration_s=5) | {"lost": lost}
+    record = verdict_record(ChatParams(seed=1), findings, run_dir="x", replay="y", duration_s=5) | {"lost": lost}
     show(record, Console(file=(terminal := io.StringIO()), width=300))
     assert (record["anomaly"], record["violations"]["lost-write"]) == (anomaly, 2)
     assert terminal.getvalue().lower().startswith(f"invalid  {anomaly.replace('-', ' ')}.")
@@ -200,7 +200,7 @@ def test_verdict_json_counts_the_violations_of_the_history_and_of_the_other_chec
         workload_violations={"read-marker-regression": "it went back"},
         split_terms=["term 2", "term 5"],
     )
-    record = verdict_record(RunParams(seed=1), findings, run_dir="x", replay="y", duration_s=5)
+    record = verdict_record(ChatParams(seed=1), findings, run_dir="x", replay="y", duration_s=5)
     assert (record["class"], record["anomaly"]) == ("not-linearizable", "stale-read")
     assert record["violations"] == {"stale-read": 3, "read-marker-regression": 1, "election-safety": 2}
     assert record["active_faults"] == ["kill -9 of node 1"]
@@ -221,7 +221,7 @@ def test_different_instants_print_differently(gap_ns: int, began: str) -> None:
 @pytest.mark.parametrize("has_leader", [True, False])
 def test_the_summary_has_the_reports_outcomes_and_leader_changes_only_with_a_leader(has_leader: bool) -> None:
     found = Findings(HistoryCheck("valid", "fine"), {}, {}, 0)
-    record = verdict_record(RunParams(seed=1), found, run_dir="x", replay="y", duration_s=1)
+    record = verdict_record(ChatParams(seed=1), found, run_dir="x", replay="y", duration_s=1)
     show(record | {"has_leader": has_leader}, Console(file=(stream := io.StringIO()), width=200))
     assert ("\nleader changes" in stream.getvalue()) == has_leader
     assert "0 fail, 0 unknown" in stream.getvalue()
@@ -231,7 +231,7 @@ def screen(history_check: HistoryCheck, **more: Any) -> list[str]:
     """Return what a run with many kinds of operations prints on a terminal of 80 columns."""
     tallies = {f"kind {number}": Tally(ok=200, fail=1) for number in range(17)}
     findings = Findings(history_check, tallies, {}, 0)
-    record = verdict_record(RunParams(seed=1, faults=()), findings, run_dir="x", replay="y", duration_s=1)
+    record = verdict_record(ChatParams(seed=1, faults=()), findings, run_dir="x", replay="y", duration_s=1)
     show(record | {"report": "x/report.html"} | more, Console(file=(stream := io.StringIO()), width=80))
     return stream.getvalue().splitlines()
 

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
+from harness.chat.params import ChatParams
 from harness.chat.workloads.chat import KINDS
 from harness.run.checker_process import HistoryCheck, parse_checker_output
-from harness.run.params import RunParams
 from harness.run.recorder import Tally
 from harness.run.tests.sample_findings import PARAMS, findings, verdict
 from harness.run.verdict import anomaly_of, missed_faults, verdict_record
@@ -20,7 +20,7 @@ def test_a_good_run_is_valid() -> None:
 
 
 def test_a_run_that_did_nothing_is_unknown_even_if_nothing_contradicts_it() -> None:
-    word, reason = verdict(findings(operations={}, faults={}, leader_changes=0), RunParams(seed=1, faults=()))
+    word, reason = verdict(findings(operations={}, faults={}, leader_changes=0), ChatParams(seed=1, faults=()))
     assert word == "unknown"
     assert "operations that succeeded: 0 of at least 200" in reason
 
@@ -62,7 +62,7 @@ def test_every_doubt_is_unknown_and_reported(change: dict[str, Any], output: str
 def test_sanity_thresholds_do_not_grow_with_the_duration() -> None:
     little = findings(operations={kind: Tally(ok=25) for kind in KINDS}, faults={"kill": 1}, updates_until_healed=10)
     for duration_s in (2.0, 30.0, 3600.0):
-        assert verdict(little, RunParams(seed=1, duration_s=duration_s)) == ("valid", "all is explained")
+        assert verdict(little, ChatParams(seed=1, duration_s=duration_s)) == ("valid", "all is explained")
 
 
 def test_the_reason_names_the_first_cause_and_the_record_every_doubt() -> None:
@@ -103,7 +103,7 @@ def test_a_read_marker_that_went_back_is_a_violation() -> None:
 
 
 def test_a_control_run_without_faults_needs_neither_faults_nor_elections() -> None:
-    params = RunParams(seed=1, faults=())
+    params = ChatParams(seed=1, faults=())
     assert verdict(findings(faults={}, leader_changes=0), params)[0] == "valid"
 
 

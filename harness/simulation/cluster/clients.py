@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 import trio
 
+from harness.chat.params import ChatParams
 from harness.chat.replay.differences import shortened
 from harness.chat.workloads.chat import ChatWorkload
 from harness.chat.workloads.client_calls import Service
@@ -20,7 +21,6 @@ from harness.chat.workloads.users import ChatUsers
 from harness.randomness import substream
 from harness.run.checker_process import check_history
 from harness.run.keyed_workload import KeyedWorkload
-from harness.run.params import RunParams
 from harness.run.recorder import Recorder
 from harness.simulation.checks.client_conclusions import checked_client_class
 from harness.simulation.checks.committed_log import CommittedLog
@@ -74,7 +74,7 @@ class Clients:
             clock_ns=lambda: int(clock.now * 1e9),
             wall_clock=lambda: datetime.fromtimestamp(START_MS / 1000 + clock.now, UTC),
         )
-        self._params = RunParams(
+        self._params = ChatParams(
             seed=plan.seed,
             nodes=plan.voters,
             clients=plan.clients,

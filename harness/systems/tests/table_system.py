@@ -5,10 +5,10 @@ import trio
 from harness.faults.schedule import draw_schedule
 from harness.run.checker_process import HistoryCheck
 from harness.run.display import Display
-from harness.run.params import SystemParams
 from harness.run.recorder import Recorder
 from harness.run.run_folder import create
 from harness.systems import System
+from harness.systems.params import SystemParams
 from harness.systems.system_run import SystemRun
 from harness.systems.tests.scripted_system import SMALL
 

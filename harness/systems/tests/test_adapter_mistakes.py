@@ -8,12 +8,13 @@ import sys
 import pytest
 from typer.testing import CliRunner
 
+from harness.chat.params import ChatParams
 from harness.cli import harness_app
 from harness.run.checker_process import check_history
-from harness.run.params import RunParams
 from harness.run.runner import Run
 from harness.systems.cluster import _supervised_node
-from harness.systems.registry import SystemUnusable, params_for
+from harness.systems.params import params_for
+from harness.systems.registry import SystemUnusable
 from harness.systems.system import Site
 from harness.systems.tests.table_system import VALID, Table, system_run
 
@@ -103,7 +104,7 @@ def test_a_mistake_during_the_run_is_unknown_and_names_its_method_and_line(owner
 )
 def test_an_attribute_of_the_wrong_form_is_named_before_the_run(owner, code, tmp_path):
     with pytest.raises(SystemUnusable, match=f"`{code.split()[0]}` of the {owner} must be"):
-        params_for(RunParams(seed=1, faults=()), write_adapter(tmp_path, owner, code), "", [])
+        params_for(ChatParams(seed=1, faults=()), write_adapter(tmp_path, owner, code), "", [])
 
 
 @pytest.mark.parametrize(("reply", "expected"), [(5, "`ask` of the adapter (table_system.py"), (None, "1 of 1 ack")])

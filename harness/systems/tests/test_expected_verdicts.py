@@ -6,18 +6,18 @@ from importlib.metadata import EntryPoint
 import pytest
 from rich.console import Console
 
+from harness.chat.params import ChatParams
 from harness.faults.schedule import draw_schedule
 from harness.report import write_report
 from harness.run.checker_process import check_history
 from harness.run.display import Display
-from harness.run.params import RunParams
 from harness.run.recorder import Recorder
 from harness.run.run_folder import create
 from harness.run.summary import show
 from harness.run.verdict import verdict_record
 from harness.systems import expected_verdicts, registry
 from harness.systems.adapter_calls import SystemCaller
-from harness.systems.registry import params_for
+from harness.systems.params import params_for
 from harness.systems.system_run import SystemRun
 from harness.systems.tests.scripted_system import SITES, Scripted
 from harness.systems.violation_text import lost_writes
@@ -59,7 +59,7 @@ def test_only_definitely_lost_writes_are_reported_missing(steps, output, tmp_pat
 
 @pytest.mark.long
 def test_terminal_and_report_open_with_the_loss(tmp_path):
-    params = params_for(RunParams(seed=1), "chat", "set", [], chose_faults=False)
+    params = params_for(ChatParams(seed=1), "chat", "set", [], chose_faults=False)
     schedule = draw_schedule(params)
     folder = create(tmp_path, params, schedule)
     with folder.history.open("wb") as stream:

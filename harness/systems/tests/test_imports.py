@@ -17,7 +17,7 @@ from pathlib import Path
 from harness import cli
 from harness.report import write_report
 from harness.run import checker_process, runner, summary
-from harness.run.params import SystemParams
+from harness.systems.params import SystemParams
 from harness.systems.run_setup import run_class
 
 folder = Path(sys.argv[1])

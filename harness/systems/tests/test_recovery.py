@@ -8,6 +8,7 @@ import pytest
 import trio
 from typer.testing import CliRunner
 
+from harness.chat.params import ChatParams
 from harness.chat.workloads.chat import ChatWorkload
 from harness.chat.workloads.client_calls import failed
 from harness.chat.workloads.tests.spec_service import SpecifiedService
@@ -20,7 +21,6 @@ from harness.run.built_in_workloads import MIXES
 from harness.run.checker_process import check_history
 from harness.run.display import Display
 from harness.run.keyed_workload import KeyedWorkload
-from harness.run.params import RunParams
 from harness.run.recorder import Recorder
 from harness.run.run_folder import create
 from harness.run.runner import Run
@@ -128,7 +128,7 @@ async def test_a_chat_that_comes_back_empty_and_refuses_all_logins_is_invalid(tm
             return failed("fail", request, "no-session", "", 0, 0)
         return await (after if is_wiped else before).caller_of(0).call(f, request, **options)
 
-    params = RunParams(seed=1, clients=1)
+    params = ChatParams(seed=1, clients=1)
     workload = ChatWorkload(params, Recorder(history, lanes=1), lambda lane: SimpleNamespace(call=call))
     await workload.set_up()
     is_wiped = True
@@ -170,7 +170,7 @@ class Exiting(Run):
 
 @pytest.mark.parametrize("exits", [1, 2])
 async def test_nodes_that_all_exit_are_restarted_once_and_then_the_run_ends(exits, tmp_path, autojump_clock):
-    params = RunParams(seed=1, duration_s=600, faults=())
+    params = ChatParams(seed=1, duration_s=600, faults=())
     schedule, cluster = draw_schedule(params), target().cluster
     run = Exiting(params, schedule, create(tmp_path, params, schedule), Recorder(io.BytesIO(), lanes=1), Display())
     run.exits, run._with_cluster = exits, lambda: run._with_nodes(cluster)

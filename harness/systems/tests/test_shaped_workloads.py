@@ -10,10 +10,10 @@ from unittest.mock import AsyncMock
 import pytest
 import trio
 
+from harness.chat.params import ChatParams
 from harness.run.built_in_workloads import WORKLOADS
 from harness.run.checker_process import check_history
 from harness.run.keyed_workload import FEW_KEYS, KeyedWorkload
-from harness.run.params import RunParams
 from harness.run.recorded_calls import FINAL_READ_TIMEOUT_S, PINNED_WRITERS
 from harness.run.recorder import Recorder
 from harness.shape import KeyPool, Shape
@@ -64,7 +64,7 @@ class Store(Table):
 
 
 async def work(store, model, seconds, **fields):
-    params = RunParams(seed=1, **fields)
+    params = ChatParams(seed=1, **fields)
     stream = io.BytesIO()
     recorder = Recorder(stream, lanes=params.clients, clock_ns=lambda: int(trio.current_time() * 1e9))
     clients = KeyedWorkload(

@@ -7,16 +7,16 @@ from types import SimpleNamespace
 import pytest
 import trio
 
+from harness.chat.params import ChatParams
 from harness.faults.schedule import draw_schedule
 from harness.run.built_in_workloads import MIXES
 from harness.run.keyed_workload import KeyedWorkload
-from harness.run.params import RunParams
 from harness.run.recorded_calls import RecordedCaller
 from harness.run.recorder import Recorder
 from harness.run.run_folder import create, load_params
 from harness.systems.adapter_calls import SystemCaller
 from harness.systems.adapter_check import describe_failures
-from harness.systems.registry import params_for
+from harness.systems.params import params_for
 from harness.systems.tests.scripted_system import SITES, SMALL
 from harness.systems.tests.table_system import Table, system_run
 
@@ -94,7 +94,7 @@ async def test_a_slow_health_check_and_a_slow_leader_query_get_their_answers(tmp
 
 async def test_final_operations_that_each_fit_the_timeout_all_finish(autojump_clock):
     system = Slow(connect_s=10, other_s=30)
-    params = RunParams(seed=1, clients=1, operation_timeout_s=45)
+    params = ChatParams(seed=1, clients=1, operation_timeout_s=45)
     recorder = Recorder(io.BytesIO(), lanes=1)
     workload = KeyedWorkload(params, recorder, lambda lane: SystemCaller(system, SITES, lane), MIXES["register"])
     assert await workload.wait_for_progress() == ""
@@ -104,5 +104,5 @@ async def test_final_operations_that_each_fit_the_timeout_all_finish(autojump_cl
 def test_the_adapters_operation_timeout_is_saved_for_a_replay(tmp_path):
     adapter = tmp_path / "slow.py"
     adapter.write_text(f"{SMALL.read_text()}\nSmallStore.operation_timeout_s = 9\n")
-    params = params_for(RunParams(seed=1, faults=()), str(adapter), "", [])
+    params = params_for(ChatParams(seed=1, faults=()), str(adapter), "", [])
     assert load_params(create(tmp_path, params, draw_schedule(params)).path).operation_timeout_s == 9

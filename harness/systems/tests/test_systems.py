@@ -18,6 +18,7 @@ from rich.console import Console
 from typer.testing import CliRunner
 
 from harness import cli
+from harness.chat.params import ChatParams
 from harness.chat.system import Chat
 from harness.cli import harness_app
 from harness.faults.adapter_fault import AdapterFault
@@ -28,7 +29,7 @@ from harness.run.built_in_workloads import MIXES
 from harness.run.checker_process import HistoryCheck, check_history
 from harness.run.display import Display
 from harness.run.keyed_workload import KeyedWorkload
-from harness.run.params import DEFAULT_FAULTS, RunParams, SystemParams
+from harness.run.params import DEFAULT_FAULTS
 from harness.run.recorder import Recorder
 from harness.run.run_folder import create, load_params
 from harness.run.summary import show
@@ -38,7 +39,8 @@ from harness.simulation.core.seed_search import seeds_from
 from harness.systems import NotDone, System, socket_owners
 from harness.systems.adapter_calls import SystemCaller, call_adapter
 from harness.systems.cluster import prepare
-from harness.systems.registry import SystemUnusable, load, params_for
+from harness.systems.params import SystemParams, params_for
+from harness.systems.registry import SystemUnusable, load
 from harness.systems.run_setup import with_local_code
 from harness.systems.shared_proxies import SharedProxies
 from harness.systems.system import HOST, Site
@@ -55,7 +57,7 @@ from linearizability.verdict import EXIT_CODES
 
 
 def test_a_run_is_described_by_its_adapter_and_can_be_repeated(tmp_path):
-    params = params_for(RunParams(seed=1), str(SMALL), "", ["bug=cache"], chose_faults=False)
+    params = params_for(ChatParams(seed=1), str(SMALL), "", ["bug=cache"], chose_faults=False)
     assert (params.model, params.fault_s, params.options) == ("register", (1.0, 2.0), {"bug": "cache"})
     assert set(params.faults) == {"kill", "pause", "partition", "client-link"}
     folder = create(tmp_path / "my runs", params, draw_schedule(params))
@@ -83,7 +85,7 @@ def test_a_run_is_described_by_its_adapter_and_can_be_repeated(tmp_path):
 )
 def test_unsupported_run_options_are_rejected(system, model, options, faults, output):
     with pytest.raises(SystemUnusable, match=output):
-        params_for(RunParams(seed=1, faults=faults), system, model, options)
+        params_for(ChatParams(seed=1, faults=faults), system, model, options)
 
 
 @pytest.mark.parametrize(
@@ -136,7 +138,7 @@ def test_faults_that_were_asked_for_are_injected_or_rejected(chosen, ends, monke
 
 
 def test_a_run_with_room_for_one_fault_kills_the_leader():
-    params = params_for(RunParams(seed=1, duration_s=30), str(SMALL), "", [], chose_faults=False)
+    params = params_for(ChatParams(seed=1, duration_s=30), str(SMALL), "", [], chose_faults=False)
     for seed in range(20):
         drawn = draw_schedule(params.model_copy(update={"seed": seed, "fault_s": (25.0, 30.0)})).faults
         long = [(fault.family, fault.aim) for fault in drawn if fault.family != "client-link"]
@@ -148,7 +150,7 @@ def test_a_system_has_the_name_that_its_adapter_gives(tmp_path):
     nameless = tmp_path / "nameless.py"
     nameless.write_text(SMALL.read_text().replace('name = "small store"', ""))
     for path, name in ((SMALL, "small store"), (nameless, "nameless")):
-        params = params_for(RunParams(seed=1), str(path), "", [], chose_faults=False)
+        params = params_for(ChatParams(seed=1), str(path), "", [], chose_faults=False)
         schedule = draw_schedule(params)
         folder = create(tmp_path, params, schedule)
         run = SystemRun(params, schedule, folder, Recorder(io.BytesIO(), lanes=8), Display())
@@ -235,7 +237,7 @@ def make_run(tmp_path):
     with ExitStack() as files:
 
         def make(adapter=SMALL):
-            params = params_for(RunParams(seed=1, faults=()), str(adapter), "", [])
+            params = params_for(ChatParams(seed=1, faults=()), str(adapter), "", [])
             schedule = draw_schedule(params)
             folder = create(tmp_path, params, schedule)
             history = files.enter_context(folder.history.open("wb"))
@@ -595,7 +597,7 @@ async def test_clients_use_the_operations_of_the_model(model, tmp_path, autojump
                 return True
             return None
 
-    stream, params = io.BytesIO(), RunParams(seed=1, clients=4)
+    stream, params = io.BytesIO(), ChatParams(seed=1, clients=4)
     workload = KeyedWorkload(
         params, Recorder(stream, lanes=4), lambda lane: SystemCaller(Right([]), SITES, lane), MIXES[model]
     )
@@ -616,7 +618,7 @@ async def test_read_only_clients_follow_the_keys_of_writers(autojump_clock):
         async def ask(self, connection, f, key, value):
             await trio.sleep(1 if f == "write" else 0)
 
-    stream, params = io.BytesIO(), RunParams(seed=1, clients=4)
+    stream, params = io.BytesIO(), ChatParams(seed=1, clients=4)
     workload = KeyedWorkload(
         params, Recorder(stream, lanes=4), lambda lane: SystemCaller(SlowToWrite([]), SITES, lane), MIXES["register"]
     )

@@ -16,18 +16,19 @@ import pytest
 import trio
 from typer.testing import CliRunner
 
+from harness.chat.params import ChatParams
 from harness.cli import harness_app
 from harness.report import write_report
 from harness.run.built_in_workloads import WORKLOADS
 from harness.run.checker_process import check_history, check_in_subprocess
 from harness.run.keyed_workload import KeyedWorkload
-from harness.run.params import RunParams
 from harness.run.recorded_calls import PINNED_WRITERS, SetUpFailed
 from harness.run.recorder import Recorder
 from harness.systems import NotDone, Request, System, Workload, expected_verdicts
 from harness.systems.adapter_calls import SystemCaller
 from harness.systems.adapters.postgresql import PostgreSQL
-from harness.systems.registry import BUILT_IN, SystemUnusable, load, misspellings, params_for, with_seed
+from harness.systems.params import params_for
+from harness.systems.registry import BUILT_IN, SystemUnusable, load, misspellings
 from harness.systems.tests.scripted_system import PATIENCE_S, SITES
 from harness.systems.tests.table_system import Table, system_run
 from harness.systems.violation_text import contradiction_lines, lost_writes
@@ -40,7 +41,7 @@ async def used(system, tmp_path, *, seconds=3, finish=True, **check_options):
     stream, workload = io.BytesIO(), system.workload()
     recorder = Recorder(stream, lanes=4, clock_ns=lambda: int(trio.current_time() * 1e9))
     clients = KeyedWorkload(
-        RunParams(seed=1, clients=4),
+        ChatParams(seed=1, clients=4),
         recorder,
         lambda lane: SystemCaller(system, SITES, lane, workload.reads),
         workload,
@@ -64,20 +65,20 @@ async def used(system, tmp_path, *, seconds=3, finish=True, **check_options):
 
 
 def own_params(*options, seed=1):
-    return params_for(RunParams(seed=seed), str(OWN), "", options, chose_faults=False)
+    return params_for(ChatParams(seed=seed), str(OWN), "", options, chose_faults=False)
 
 
 @pytest.mark.long
 def test_each_seed_draws_options_and_explicit_ones_win():
     first = own_params()
-    drawn = [with_seed(first, seed).drawn_options for seed in range(12)]
+    drawn = [first.with_seed(seed).drawn_options for seed in range(12)]
     assert drawn[1] == first.drawn_options == {"size": "163", "color": "green"}
     assert {one["color"] for one in drawn} == {"red", "green", "blue"}
-    assert with_seed(first, 7) == own_params(seed=7)
-    pinned = with_seed(own_params("size=5"), 7)
+    assert first.with_seed(7) == own_params(seed=7)
+    pinned = own_params("size=5").with_seed(7)
     assert (pinned.options, pinned.drawn_options) == ({"size": "5"}, {"color": drawn[7]["color"]})
     assert "--option size=163 --option color=green" in first.replay_command(Path("runs"))
-    assert with_seed(RunParams(seed=1), 2) == RunParams(seed=2)
+    assert ChatParams(seed=1).with_seed(2) == ChatParams(seed=2)
 
 
 def test_a_drawn_option_that_is_given_without_a_value_is_rejected():
@@ -113,7 +114,7 @@ def test_a_drawn_option_that_is_given_without_a_value_is_rejected():
 def test_a_mistake_in_the_adapter_is_named_before_the_run(old, new, output, tmp_path):
     (tmp_path / "mine.py").write_text(OWN.read_text().replace(old, new))
     with pytest.raises(SystemUnusable, match=output):
-        params_for(RunParams(seed=1, faults=()), str(tmp_path / "mine.py"), "", [])
+        params_for(ChatParams(seed=1, faults=()), str(tmp_path / "mine.py"), "", [])
 
 
 DRAIN = "from harness.systems import AdapterFault as F; faults = (F('drain', {}, removes_node=True),); del F"
@@ -140,7 +141,7 @@ def test_a_usage_error_names_the_option_at_fault(attribute, options, message, tm
 def test_a_misspelled_attribute_gives_a_warning_and_other_names_do_not(tmp_path, capfd):
     attributes = "own_adresses = True; option_range = port = retries = _udp_ports = 1"  # it sets the plurals too
     (tmp_path / "mine.py").write_text(OWN.read_text().replace("set_up_first = True", attributes))
-    params_for(RunParams(seed=1, faults=()), str(tmp_path / "mine.py"), "", [])
+    params_for(ChatParams(seed=1, faults=()), str(tmp_path / "mine.py"), "", [])
     expected = "warning: the harness does not use `own_adresses` of the adapter; did you mean `own_addresses`?\n"
     assert capfd.readouterr().err == expected
     assert not [warning for name in BUILT_IN for warning in misspellings(load(name))]
@@ -219,7 +220,7 @@ async def test_writes_stay_pending_at_a_node_that_does_not_answer(model, tmp_pat
             call=lambda *call, node, **more: (fixed if node else free).call(*call, node=node, **more)
         )
 
-    params = RunParams(seed=1, clients=4, rate_per_client=8)
+    params = ChatParams(seed=1, clients=4, rate_per_client=8)
     clients = KeyedWorkload(params, Recorder(stream, lanes=4), caller_of, workload, pinned_writers=PINNED_WRITERS)
     with trio.move_on_after(20):
         await clients.run()
@@ -395,7 +396,7 @@ def test_the_level_to_check_is_an_option(tmp_path):
     adapter.write_text(OWN.read_text().replace('"highest"', '"list-append"').replace("Writes()", "super().workload()"))
 
     def check_options(*options):
-        return params_for(RunParams(seed=1, faults=()), str(adapter), "", options).check_options
+        return params_for(ChatParams(seed=1, faults=()), str(adapter), "", options).check_options
 
     assert check_options() == {"level": "serializable"}
     assert check_options("level=read-committed") == {"level": "read-committed"}

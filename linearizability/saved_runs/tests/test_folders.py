@@ -6,8 +6,8 @@ import shlex
 
 import pytest
 
+from harness.chat.params import PluginParams
 from harness.faults.schedule import draw_schedule
-from harness.run.params import CustomParams
 from harness.run.run_folder import create
 from linearizability.saved_runs.tests.stores import (
     CRASHED,
@@ -264,7 +264,7 @@ def test_a_telegraft_run_is_not_valid_if_it_had_other_doubts(tmp_path, own, hist
 
 
 def test_the_options_are_found_where_the_harness_writes_them(tmp_path):
-    params = CustomParams(seed=1, state_machine="program")
+    params = PluginParams(seed=1, state_machine="program")
     folder = create(tmp_path / "my runs", params, draw_schedule(params))
     folder.history.touch()
     result = checked(tmp_path / "my runs/latest")

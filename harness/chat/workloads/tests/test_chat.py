@@ -12,21 +12,21 @@ import pytest
 import trio
 import trio.testing
 
+from harness.chat.params import ChatParams
 from harness.chat.workloads import chat
 from harness.chat.workloads.chat import KINDS, MIX, ChatWorkload, SetUpFailed
 from harness.chat.workloads.tests.spec_service import SpecifiedService
 from harness.run.checker_process import check_history
-from harness.run.params import RunParams
 from harness.run.recorded_calls import Completion, RecordedCaller
 from harness.run.recorder import Recorder, Value
 from harness.simulation.core.seed_search import seeds_from
 from model_checks.mutants import Bug, injected
 from model_checks.mutants.chat import KEPT_SEAT, KEPT_TEXT, MUTINY
 
-PARAMS = RunParams(seed=5, duration_s=20, clients=4)
+PARAMS = ChatParams(seed=5, duration_s=20, clients=4)
 
 
-async def recorded(service: Any, params: RunParams = PARAMS) -> tuple[Recorder, bytes, str]:
+async def recorded(service: Any, params: ChatParams = PARAMS) -> tuple[Recorder, bytes, str]:
     """One run of the workload; the recorder, the history, and what its end had to complain about."""
     stream = io.BytesIO()
     recorder = Recorder(stream, lanes=params.clients, clock_ns=lambda: round(trio.current_time() * 1e9))
@@ -40,7 +40,7 @@ async def recorded(service: Any, params: RunParams = PARAMS) -> tuple[Recorder, 
     return recorder, stream.getvalue(), complaint
 
 
-async def contradiction(folder: Path, params: RunParams, bug: Bug | None = None, **service: Any) -> list[int]:
+async def contradiction(folder: Path, params: ChatParams, bug: Bug | None = None, **service: Any) -> list[int]:
     """Return the core of the first run that exposes the bug. The bug is injected into the specification, and removed
     before the check."""
     path = folder / "history.jsonl"
@@ -86,7 +86,7 @@ def assert_every_kind_succeeds_and_some_are_rejected(recorder: Recorder, history
 
 async def test_every_operation_kind_succeeds_within_two_seconds(autojump_clock: trio.testing.MockClock) -> None:
     for seed in range(5):
-        recorder, _, _ = await recorded(SpecifiedService(), RunParams(seed=seed, duration_s=2, rate_per_client=1))
+        recorder, _, _ = await recorded(SpecifiedService(), ChatParams(seed=seed, duration_s=2, rate_per_client=1))
         assert all(recorder.tallies[kind].ok > recorder.tallies[kind].rejected for kind in KINDS)
 
 
@@ -165,10 +165,10 @@ async def test_a_service_that_ignores_permissions_is_detected(
     autojump_clock: trio.testing.MockClock, tmp_path: Path, bug: Bug, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """With the full mix too, but the core is short only if each client makes one call at a time."""
-    assert await contradiction(tmp_path, RunParams(seed=1, duration_s=15, clients=4), bug)
+    assert await contradiction(tmp_path, ChatParams(seed=1, duration_s=15, clients=4), bug)
     sequential = {name: weight for name, weight in MIX.items() if name not in ("send_batch", "burst")}
     monkeypatch.setattr("harness.chat.workloads.chat.MIX", sequential)
-    core = await contradiction(tmp_path, RunParams(seed=1, duration_s=15, clients=4), bug)
+    core = await contradiction(tmp_path, ChatParams(seed=1, duration_s=15, clients=4), bug)
     assert 1 <= len(core) <= 10
 
 

@@ -10,13 +10,13 @@ import httpx2
 import pytest
 import trio
 
+from harness.chat.params import ChatParams
 from harness.chat.system import prepare
 from harness.chat.workloads import sessions
 from harness.chat.workloads.client_calls import ServiceCaller
 from harness.chat.workloads.deletions import DeletionLog
 from harness.chat.workloads.sessions import IDLE_USERS, Accounts, SessionCaller, SessionLog, require_login
 from harness.chat.workloads.subscribers import connect_to
-from harness.run.params import RunParams
 from harness.run.recorded_calls import RecordedCaller, SetUpFailed
 from harness.run.recorder import Recorder
 from impl.api.app import create_app
@@ -160,7 +160,7 @@ async def test_subscribers_open_web_sockets_over_tls(tmp_path):
 
 def test_a_secured_run_needs_sessions_and_is_replayed_as_one(tmp_path):
     with pytest.raises(ValueError, match="secured requires sessions"):
-        RunParams(seed=1, secured=True)
-    command = RunParams(seed=1, secured=True, sessions=True).replay_command(tmp_path)
+        ChatParams(seed=1, secured=True)
+    command = ChatParams(seed=1, secured=True, sessions=True).replay_command(tmp_path)
     assert command.startswith("telegraft harness run --name demo --seed 1 ")
     assert "--secured" in command
