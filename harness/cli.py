@@ -147,6 +147,7 @@ def register(app: typer.Typer) -> None:
 
 
 def demo(
+    context: typer.Context,
     seed: Seed = None,
     bug: Bug = "",
     json: JsonOption = False,
@@ -167,7 +168,7 @@ def demo(
     params = ChatParams.of_demo(
         seed=choose_seed(seed), bug=validate_bug(bug), duration_s=duration, nodes=nodes, trace=trace
     )
-    status = execute_run(params, out, json=json, report=not no_report)
+    status = execute_run(params, context, out, json=json, report=not no_report)
     if sys.stdout.isatty() and not json and not bug and status != EXIT_INTERRUPTED:
         _restart_for_guests(out / "latest" / "nodes")
     raise typer.Exit(status)
@@ -441,7 +442,9 @@ def run_command(
 
     if not is_campaign:
         params = with_schedule_file(params, schedule)
-        raise typer.Exit(execute_run(params, out, json=json, report=not no_report, junit=junit, markdown=markdown))
+        raise typer.Exit(
+            execute_run(params, context, out, json=json, report=not no_report, junit=junit, markdown=markdown)
+        )
 
     from harness.campaign.cli import choose_seeds
     from harness.campaign.real.campaign import Campaign
@@ -595,6 +598,7 @@ def new_system_command(
 
 @harness_app.command("replay")
 def replay_command(
+    context: typer.Context,
     run_dir: Annotated[Path, typer.Argument(help="The folder of a run, such as runs/latest, or a simulation's plan.")],
     json: JsonOption = False,
     out: Out = RUNS,
@@ -622,7 +626,7 @@ def replay_command(
     except NotARunFolder as error:
         raise typer.BadParameter(str(error), param_hint="RUN_DIR") from None
     params = with_local_code(params, CodeFinder(single_run(run_dir), code, out))
-    raise typer.Exit(execute_run(params, out, json=json, report=not no_report, schedule=schedule))
+    raise typer.Exit(execute_run(params, context, out, json=json, report=not no_report, schedule=schedule))
 
 
 @harness_app.command("shrink")
@@ -695,6 +699,7 @@ def report_command(run_dir: RunDir, json: JsonOption = False) -> None:
 
 @harness_app.command("day")
 def day_command(
+    context: typer.Context,
     seed: Seed = None,
     json: JsonOption = False,
     duration_scale: Annotated[
@@ -718,12 +723,15 @@ def day_command(
     from harness.chat.day.params import DayParams
 
     params = DayParams(seed=choose_seed(seed), duration_scale=duration_scale)
-    status = execute_run(params, out, json=json, report=not no_report, junit=junit, markdown=markdown, command="day")
+    status = execute_run(
+        params, context, out, json=json, report=not no_report, junit=junit, markdown=markdown, suite="day"
+    )
     raise typer.Exit(status)
 
 
 def execute_run(
     params: Params,
+    context: typer.Context,
     out: Path,
     *,
     json: bool,
@@ -731,13 +739,14 @@ def execute_run(
     junit: Path | None = None,
     markdown: Path | None = None,
     schedule: Schedule | None = None,
-    command: str = "run",
+    suite: str = "run",
 ) -> int:
-    """Execute a run, print the verdict, and return the exit code. The CI reports are named after ``command``."""
+    """Execute a run, print the verdict, and return the exit code. The CI reports are named after ``suite``."""
     import trio
     from rich.console import Console
 
     from harness.report.counts import totals_sentence
+    from harness.report.remarks import Command
     from harness.run.display import LiveDisplay, PlainLines
     from harness.run.runner import run
     from harness.run.summary import headline_text, show
@@ -746,11 +755,14 @@ def execute_run(
     from linearizability.display.output import OutputLost, writing_to
 
     started = time.monotonic()
+    command = Command({option for parameter in context.command.params for option in parameter.opts})
     console = Console(stderr=True)
     display = LiveDisplay(console) if console.is_terminal and not console.is_dumb_terminal else PlainLines(console)
     try:
         enter_network(params)
-        outcome = trio.run(lambda: run(params, out, display, run_class(params), report=report, schedule=schedule))
+        outcome = trio.run(
+            partial(run, params, out, display, run_class(params), report=report, schedule=schedule, command=command)
+        )
     except KeyboardInterrupt:
         typer.echo("telegraft: interrupted before the run's verdict was written", err=True)
         return EXIT_INTERRUPTED
@@ -762,21 +774,21 @@ def execute_run(
     finally:
         display.close()
 
-    record = outcome.record
-    details = "\n".join([*record.get("contradiction", []), totals_sentence(record), f"Run folder: {record['run_dir']}"])
-    verdict = Verdict(record["verdict"])
+    result = outcome.result
+    details = "\n".join([*result.contradiction, totals_sentence(result), f"Run folder: {result.run_dir}"])
     seconds = time.monotonic() - started
-    result = CheckResult(params.name, verdict, seconds, record["replay"], headline_text(record), details)
-    errors = write_ci_reports(f"telegraft harness {command}", [result], junit=junit, markdown=markdown)
+    headline = headline_text(result, command)
+    check = CheckResult(params.name, Verdict(result.verdict), seconds, result.replay, headline, details)
+    errors = write_ci_reports(f"telegraft harness {suite}", [check], junit=junit, markdown=markdown)
     for message in errors:
         typer.echo(f"telegraft: {message}", err=True)
 
     try:
         with writing_to(sys.stdout):
             if json:
-                sys.stdout.write(msgspec.json.encode(record).decode() + "\n")
+                sys.stdout.write(msgspec.json.encode(outcome.record).decode() + "\n")
             else:
-                show(record, Console())
+                show(result, command, Console())
     except OutputLost as lost:
         with suppress(OutputLost), writing_to(sys.stderr):
             typer.echo(f"telegraft: the verdict cannot be written to standard output ({lost}): ", err=True, nl=False)

@@ -23,6 +23,8 @@ from harness.chat.params import PluginParams
 from harness.chat.run import ChatRun
 from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, Service, failed
 from harness.randomness import substream
+from harness.report.doubts import CheckIncomplete
+from harness.report.result_keys import ScenarioKeys, SystemKeys
 from harness.run.built_in_workloads import MIXES
 from harness.run.checker_process import HistoryCheck
 from harness.run.keyed_workload import KeyedWorkload
@@ -172,7 +174,8 @@ class PluginRun(ChatRun):
         return found
 
     def verdict_extras(self) -> dict[str, Any]:
-        return super().verdict_extras() | {"programs_killed": self.programs_killed, "pinned_writers": PINNED_WRITERS}
+        killed = ScenarioKeys(programs_killed=self.programs_killed)
+        return super().verdict_extras() | killed.record() | SystemKeys(pinned_writers=PINNED_WRITERS).record()
 
     async def run_clients(self, cluster: Cluster, params: Params) -> None:
         urls = cluster.client_urls()
@@ -203,4 +206,4 @@ class PluginRun(ChatRun):
             try:
                 self.digests.note(await ask(NodeApi(urls[min(cluster.serving)], http)))
             except OperatorError as error:
-                self.problems.append(f"the nodes could not be compared: {error}")
+                self.add_doubt(CheckIncomplete(detail=f"the nodes could not be compared: {error}"))

@@ -35,6 +35,7 @@ from harness.chat.workloads.users import ChatUsers
 from harness.faults.family import FaultPlan
 from harness.faults.ledger import Effect
 from harness.faults.schedule import Schedule
+from harness.report.doubts import CheckIncomplete
 from harness.run.checker_process import HistoryCheck
 from harness.run.display import Display
 from harness.run.node_status import NodeView, StatusObserver
@@ -185,7 +186,7 @@ class ChatRun(Run[Cluster]):
             try:
                 self.recording.finish()
             except (OSError, UnusableEntry) as error:
-                self.problems.append(f"the requests and the log could not be stored: {error}")
+                self.add_doubt(CheckIncomplete(detail=f"the requests and the log could not be stored: {error}"))
             else:
                 await self._note_influence(self.recording)
 
@@ -316,7 +317,7 @@ class ChatRun(Run[Cluster]):
         try:
             self._kept_bytes = await wait_until_purged(nodes, administrator, self.machine.move_on_after)
         except (sqlite3.Error, OSError, *CLIENT_ERRORS) as error:
-            self.problems.append(f"the databases could not be searched for deleted files: {error}")
+            self.add_doubt(CheckIncomplete(detail=f"the databases could not be searched for deleted files: {error}"))
 
     @asynccontextmanager
     async def serving_web_ui(self, cluster: Cluster) -> AsyncIterator[str]:

@@ -67,6 +67,20 @@ LOG_TAIL_LINES = 12
 NodeState: TypeAlias = Literal["down", "up", "paused"]
 
 
+class Failure(str):
+    """The message about a crash or an unclean shutdown. ``summary`` is its beginning, without the node's log."""
+
+    node: int
+    summary: str
+
+    @classmethod
+    def of(cls, node: int, summary: str, message: str) -> Failure:
+        failure = cls(message)
+        failure.node = node
+        failure.summary = summary
+        return failure
+
+
 class SupervisedNode:
     """The processes of one node, and the handles with which faults break its disk and its clock.
 
@@ -97,7 +111,7 @@ class SupervisedNode:
         self.first_commands: Sequence[Sequence[str]] = ()  # the command lines of the first start
         self.crashed = ""  # why it exited by itself since the last start, or failed to start
         self.awaits_restart = False  # a tracer that only aimed kills has withdrawn, and taken the node with it
-        self.failures: list[str] = []
+        self.failures: list[Failure] = []
         self.may_exit = False  # set by a fault after which it is no failure if the node exits or refuses to start
         self.move_on_after: TimeLimit = trio.move_on_after
         self.disk = DiskControl(log_path.with_suffix(".disk"))
@@ -355,13 +369,14 @@ class SupervisedNode:
 
     def _note(self, failure: str) -> str:
         how = "" if self._returncode is None else f" ({describe_exit(self._returncode)})"
-        message = f"node {self.node_id} {failure}{how}; its log ends:\n{self.log_tail()}"
+        summary = f"node {self.node_id} {failure}{how}"
+        message = f"{summary}; its log ends:\n{self.log_tail()}"
         if self.machine is not None and (advice := self.machine.advice(self.log_tail())):
             message += f"\n{advice}"
         elif self.machine is not None and self._returncode == 0:
             message += "\nThe command must stay in the foreground."
         if not self.may_exit:
-            self.failures.append(message)
+            self.failures.append(Failure.of(self.node_id, summary, message))
         return message
 
     def log_tail(self, max_lines: int = LOG_TAIL_LINES) -> str:
@@ -473,7 +488,7 @@ class SupervisedCluster(Generic[N]):
         for node in self.nodes.values():
             node.kill_now()
 
-    async def watch_for_crashes(self, note: Callable[[str], None]) -> None:
+    async def watch_for_crashes(self, note: Callable[[Failure], None]) -> None:
         """Call ``note`` with a description of each crash or unclean shutdown, until canceled."""
         while True:
             for node in self.nodes.values():
@@ -484,7 +499,7 @@ class SupervisedCluster(Generic[N]):
                 note(failure)
             await trio.sleep(CRASH_POLL_S)
 
-    def take_failures(self) -> list[str]:
+    def take_failures(self) -> list[Failure]:
         """Return and clear the descriptions of crashes and unclean shutdowns."""
         taken = [failure for node in self.nodes.values() for failure in node.failures]
         for node in self.nodes.values():

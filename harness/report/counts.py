@@ -1,39 +1,24 @@
-"""Totals the operations and faults in a verdict.json of any release, for every output that shows them."""
+"""Words the totals of a run's operations and faults, for every output that shows them."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Iterable, Mapping
 
+from harness.report.result import Result
+from harness.report.result_keys import OperationCounts
 from linearizability.report.formatting import plural
 
 OPERATION_LABELS = {"ok": "ok", "rejected": "ok, rejected", "fail": "fail", "unknown": "unknown"}
 """By key in verdict.json. Rejected operations are among those that are ok."""
 
 
-def operation_totals(record: Mapping[str, Any]) -> Counter[str]:
+def operation_totals(rows: Iterable[OperationCounts]) -> Counter[str]:
     """Return the number of operations by outcome, and under ``all`` their sum."""
     totals: Counter[str] = Counter()
-    for row in record.get("operations", {}).values():
-        totals.update(row)
-    totals["all"] = totals["ok"] + totals["fail"] + totals["unknown"]
-    return totals
-
-
-def fault_totals(record: Mapping[str, Any]) -> Counter[str]:
-    """Return the number of faults by outcome (see ``harness.faults.ledger``), and under ``all`` their sum."""
-    started = record.get("faults", {})
-    totals = Counter(all=sum(started.values()))
-    if outcomes := record.get("fault_outcomes"):
-        for row in outcomes.values():
-            totals.update(row)
-        return totals
-
-    # Earlier releases recorded only notes on missed faults, and the families whose faults were all missed.
-    noted = sum("(missed: " in note for note in record.get("fault_notes", []))
-    totals["missed"] = max(noted, sum(started.get(family, 0) for family in record.get("faults_missed", [])))
-    totals["tested"] = totals["all"] - totals["missed"]
+    for row in rows:
+        totals.update(ok=row.ok, rejected=row.rejected, fail=row.fail, unknown=row.unknown)
+        totals["all"] += row.ok + row.fail + row.unknown
     return totals
 
 
@@ -43,23 +28,13 @@ def with_outcomes(text: str, outcomes: Mapping[str, int]) -> str:
     return f"{text} ({outcomes.get('tested', 0):,} tested, {', '.join(others)})" if others else text
 
 
-def not_tried_sentence(families: Sequence[str]) -> str:
-    """Return the sentence that limits a valid verdict to the faults that were requested, or "" if all were."""
-    if not families:
-        return ""
-    text = f"Faults that were not tried: {', '.join(families)}."
-    if "power-loss" in families:
-        text += " A missing fsync shows only in a power loss, which `all` omits; use --faults all,power-loss."
-    return text
-
-
 def operation_outcomes(totals: Mapping[str, int]) -> str:
     return ", ".join(f"{totals[name]:,} {name}" for name in ("ok", "fail", "unknown"))
 
 
-def totals_sentence(record: Mapping[str, Any]) -> str:
+def totals_sentence(result: Result) -> str:
     """Return both totals as a sentence, for CI reports."""
-    operations = operation_totals(record)
-    faults = fault_totals(record)
+    operations = operation_totals(result.operations.values())
+    faults = result.fault_totals
     started = with_outcomes(plural(faults["all"], "fault"), faults)
     return f"{plural(operations['all'], 'operation')} ({operation_outcomes(operations)}) and {started}."

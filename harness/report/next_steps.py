@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path, PurePosixPath
 
 from harness.report.recorded_run import RecordedRun
-from harness.report.violation_headline import FAILED_RESTART, FAILED_SYNCS
+from harness.report.result import FAILED_RESTART, FAILED_SYNCS
 from impl.cli.portable_paths import portable
 from linearizability.history import Operation
 from linearizability.report.formatting import escaped
@@ -72,7 +72,7 @@ def _syncs(run: RecordedRun) -> str:
 def _traces(run: RecordedRun) -> str:
     """Render the HTML instructions for recording the nodes' traces and checking them against the specification."""
     folder = PurePosixPath(portable(run.verdict.run_dir or "runs/latest"))
-    replay = run.verdict.replay or ""
+    replay = run.verdict.replay
     purpose = "This finds the first step that violates the specification, if there is one."
     if run.params.get("trace") is True:
         check = copyable("", "trace", shlex.join(["telegraft", "model", "trace", str(folder)]))
@@ -90,7 +90,7 @@ def _traces(run: RecordedRun) -> str:
 
 def _logs(run: RecordedRun) -> str:
     """Render the list item that tells the reader where to look in the nodes' logs."""
-    folder = PurePosixPath(portable(run.verdict.run_dir or "")) / "nodes"
+    folder = PurePosixPath(portable(run.verdict.run_dir)) / "nodes"
     text = f"Read the node logs in <code>{escaped(str(folder))}</code>."
     if not run.core or not run.wall_clock.steps:
         return f"<li><p>{text}</p></li>"

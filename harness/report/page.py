@@ -8,10 +8,14 @@ from typing import Any
 
 from harness.report import violation_headline
 from harness.report.configuration import configuration
-from harness.report.counts import OPERATION_LABELS, fault_totals, not_tried_sentence, operation_totals, with_outcomes
+from harness.report.counts import OPERATION_LABELS, operation_totals, with_outcomes
+from harness.report.hints import FaultsNotTried, MachineBusy, RateLimited
 from harness.report.next_steps import next_steps
 from harness.report.node_logs import node_logs
 from harness.report.recorded_run import RecordedRun, as_text
+from harness.report.remarks import NO_COMMAND
+from harness.report.result import Result
+from harness.report.result_keys import OperationCounts
 from harness.shape import format_parts
 from linearizability.history import Operation
 from linearizability.report import outcome_symbols, sections
@@ -59,11 +63,11 @@ def render(run: RecordedRun) -> str:
 
 def headline(run: RecordedRun) -> str:
     """Return the verdict as one sentence."""
-    if smoke_test := run.verdict.adapter.headline:
-        return f"{run.verdict.verdict.capitalize()}: {smoke_test}."
+    if (smoke_test := run.verdict.adapter) and smoke_test.headline:
+        return f"{run.verdict.verdict.capitalize()}: {smoke_test.headline}."
     match run.verdict.verdict:
         case "valid":
-            tested = fault_totals(_verdict_record(run))["tested"]
+            tested = _with_faults(run).fault_totals["tested"]
             despite = f", despite {plural(tested, 'fault')}" if tested else ""
             if run.verdict.guarantee:
                 return f"Valid: no violation of {run.verdict.guarantee} was found{despite}."
@@ -71,32 +75,32 @@ def headline(run: RecordedRun) -> str:
         case "invalid":
             is_linearizable = run.verdict.history_verdict == "valid" and not run.verdict.guarantee
             history = " The client history is linearizable." if is_linearizable else ""
-            return f"Violation: {violation_headline.title(_verdict_record(run))}.{history}"
+            return f"Violation: {violation_headline.title(_with_faults(run))}.{history}"
         case _:
             return "Unknown: the run was inconclusive."
 
 
-def _verdict_record(run: RecordedRun) -> dict[str, Any]:
-    """Return verdict.json's content plus the faults active at the violation, which earlier releases did not store."""
+def _with_faults(run: RecordedRun) -> Result:
+    """Return the result with the faults active at the violation, which earlier releases did not store."""
     context = faults_at(run.faults, run.core, run.origin).sentence if run.core else run.verdict.fault_context
     fired = run.verdict.faults or Counter(fault.family for fault in run.faults)
-    return run.verdict.model_dump(by_alias=True) | {"fault_context": context, "faults": fired}
+    return run.verdict.model_copy(update={"fault_context": context, "faults": fired})
 
 
-def _operation_counts(run: RecordedRun) -> dict[str, Counter[str]]:
+def _operation_counts(run: RecordedRun) -> list[OperationCounts]:
     """Return ``operations`` as in verdict.json, but from the history, which prevails if a file was modified."""
     counts: dict[str, Counter[str]] = defaultdict(Counter)
     for op in run.operations:
         counts[op.input[0]].update(map(str, {DISPLAY_OUTCOMES[op.outcome], run.outcome(op)}))
-    return counts
+    return list(map(OperationCounts.model_validate, counts.values()))
 
 
 def banner(run: RecordedRun) -> str:
     verdict = run.verdict
-    totals = operation_totals({"operations": _operation_counts(run)})
+    totals = operation_totals(_operation_counts(run))
     facts = [("operations", count(totals["all"]))]
     facts += [(label, count(totals[key])) for key, label in OPERATION_LABELS.items()]
-    faults = fault_totals(_verdict_record(run))
+    faults = _with_faults(run).fault_totals
     clients = {run.lane_of[op.process] for op in run.operations}
     facts += [("clients", count(len(clients))), ("faults", with_outcomes(count(faults["all"]), faults))]
 
@@ -120,7 +124,7 @@ def banner(run: RecordedRun) -> str:
         facts.append(("injected bug", verdict.bug))
 
     replay = sections.copyable("replay", "replay", verdict.replay) if verdict.replay else ""
-    if verdict.adapter.go_on:
+    if verdict.adapter and verdict.adapter.go_on:
         next_run = sections.copyable("", "go-on", verdict.adapter.go_on)  # on a phone captions are hidden
         replay = f"{sections.statement('Next, run with the default faults')}{next_run}{replay}"
     sentences = [run.with_names(text) for text in statements(run)]
@@ -131,11 +135,14 @@ def statements(run: RecordedRun) -> list[str]:
     """Return the explanatory messages of verdict.json, omitting any that an earlier message already contains."""
     verdict = run.verdict
     kept: list[str] = []
-    causes = [as_text(x) for x in (verdict.liveness, *verdict.crashes, *verdict.problems, verdict.progress) if x]
-    busy = verdict.machine.busy if verdict.verdict == "unknown" else ""
-    reasons = violation_headline.statements(_verdict_record(run)) if verdict.verdict == "invalid" else [verdict.reason]
-    not_tried = not_tried_sentence(verdict.faults_not_tried) if verdict.verdict == "valid" else ""
-    for text in (*reasons, not_tried, *verdict.adapter.hints, busy, *causes):
+    # The page does not know which command its reader has run, so its advice names the command.
+    is_invalid = verdict.verdict == "invalid"
+    texts = violation_headline.statements(_with_faults(run), NO_COMMAND) if is_invalid else [verdict.reason]
+    texts += verdict.hint_sentences(NO_COMMAND, FaultsNotTried)
+    texts += verdict.adapter.hints if verdict.adapter else []
+    if verdict.verdict == "unknown":
+        texts += verdict.hint_sentences(NO_COMMAND, MachineBusy)
+    for text in (*texts, verdict.liveness, *verdict.crashes, *verdict.problems, verdict.progress):
         if text and not any(text in earlier for earlier in kept):
             kept.append(text)
     return kept
@@ -145,7 +152,7 @@ def contradictions(run: RecordedRun) -> str:
     """Render the section on the operations that prove the violation, or return "" if the verdict names none."""
     if not run.core:
         return ""
-    details = violation_headline.details(_verdict_record(run))
+    details = violation_headline.details(_with_faults(run))
     return sections.contradiction(
         run, contradiction_rows(run), run.with_names(details), cycle=run.verdict.cycle, cases=run.verdict.cases
     )
@@ -237,17 +244,16 @@ def operations(run: RecordedRun) -> str:
     warning = COUNTS_DIFFER if differs_from_verdict(run) else ""
     counts = sections.operations_table(run)
     tables = f'<div class="side-by-side"><div>{counts}</div><div>{families(run)}</div></div>'
-    limit = run.verdict.rate.harness_limit
-    rate = note(sentence(limit)) if limit else ""
+    rate = "".join(note(sentence(limit)) for limit in run.verdict.hint_sentences(NO_COMMAND, RateLimited))
     return warning + tables + rate + coverage(run)
 
 
 def differs_from_verdict(run: RecordedRun) -> bool:
     """Return whether the operation counts in verdict.json disagree with the history."""
     counted = Counter((op.input[0], str(DISPLAY_OUTCOMES[op.outcome])) for op in run.operations)
-    claimed = Counter(
-        {(kind, outcome): number for kind, row in run.verdict.operations.items() for outcome, number in row}
-    )
+    claimed = Counter[tuple[str, str]]()
+    for kind, row in run.verdict.operations.items():
+        claimed.update({(kind, "ok"): row.ok, (kind, "fail"): row.fail, (kind, "unknown"): row.unknown})
     return claimed.total() > 0 and +counted != +claimed
 
 

@@ -13,11 +13,12 @@ from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from pkgutil import resolve_name
-from typing import Any, Literal
+from typing import Any
 
 import msgspec
-from pydantic import BaseModel, ConfigDict, Field, ValidationError
+from pydantic import ValidationError
 
+from harness.report.result import Result
 from linearizability.formats import jsonl
 from linearizability.formats.files import numbered_lines, open_history
 from linearizability.history import History, HistoryError, Operation, Outcome, Record
@@ -25,7 +26,6 @@ from linearizability.report.formatting import shortened, visible
 from linearizability.report.history_view import HistoryView
 from linearizability.report.log_length_plot import LogPlot
 from linearizability.report.outcome_symbols import DisplayOutcome
-from linearizability.verdict import Case, Dependency
 
 RUN_CLASSES = {"chat": "harness.chat.report:ChatRecording"}
 """The subclass of ``RecordedRun`` for each model that has its own presentation, imported on demand."""
@@ -74,142 +74,6 @@ class ReportError(Exception):
     """No report can be built from the run folder. The message names the file and a remedy."""
 
 
-class KindCounts(BaseModel):
-    """The counts by outcome for one operation type: an entry of ``operations`` in verdict.json."""
-
-    ok: int = 0
-    fail: int = 0
-    unknown: int = 0
-
-
-class CheckedCounts(BaseModel):
-    """The responses to one command or query that were checked: an entry of ``coverage`` in verdict.json."""
-
-    checked: int = 0
-    rejected: int = 0
-    under_faults: int = 0
-
-
-class Requirement(BaseModel):
-    """An entry of ``sanity`` in verdict.json: an event, how often the run had to observe it, and how often it did."""
-
-    name: str
-    required: int | float
-    observed: int | float
-    ok: bool
-
-
-class Machine(BaseModel):
-    """The part of verdict.json that says how busy the machine was during the run."""
-
-    busy: str = ""  # describes the load, if the machine was busy
-
-
-class Rate(BaseModel):
-    """The part of verdict.json about the rate of operations."""
-
-    harness_limit: str = ""  # a message, if the harness limited the rate
-
-
-class System(BaseModel):
-    """The system under test, with the options that were chosen."""
-
-    name: str
-    version: str = ""
-    options: dict[str, str] = Field(default_factory=dict)
-    uncut: list[str] = Field(default_factory=list)  # ports that may bypass the proxies
-
-    def __str__(self) -> str:
-        return " ".join(filter(None, [self.name, self.version, *(f"{name}={v}" for name, v in self.options.items())]))
-
-
-class SmokeTest(BaseModel):
-    """The result of an adapter's smoke test, a run without faults."""
-
-    headline: str = ""
-    hints: list[str] = Field(default_factory=list)
-    go_on: str = ""  # the command of the next run
-
-
-class Example(BaseModel):
-    """One occurrence of a further class of anomaly, as in ``linearizability.verdict.AnomalyExample``."""
-
-    anomaly: str
-    sentence: str = ""
-    core: list[int] = Field(default_factory=list)
-    cycle: list[Dependency] = Field(default_factory=list)
-    cases: list[Case] = Field(default_factory=list)
-    labels: dict[int, str] = Field(default_factory=dict)
-    is_allowed: bool = False
-
-
-class UnjudgedFile(BaseModel):
-    """An entry of ``unjudged_files`` in verdict.json: a written file that a power loss could not roll back."""
-
-    node: int
-    path: str
-    reason: str
-    could_hide_loss: bool
-
-
-class Verdict(BaseModel):
-    """The parts of verdict.json that the report shows. Unknown keys are ignored."""
-
-    model_config = ConfigDict(extra="ignore", populate_by_name=True)
-
-    verdict: Literal["valid", "invalid", "unknown"]
-    operations: dict[str, KindCounts] = Field(default_factory=dict)
-    faults: dict[str, int] = Field(default_factory=dict)
-    fault_outcomes: dict[str, dict[str, int]] = Field(default_factory=dict)
-    faults_missed: list[str] = Field(default_factory=list)
-    faults_not_tried: list[str] = Field(default_factory=list)
-    command_lines: dict[str, list[list[str]]] = Field(default_factory=dict)  # by node
-    fault_notes: list[str] = Field(default_factory=list)
-    guarantee: str = ""  # what was checked, if not linearizability
-    cycle: list[Dependency] = Field(default_factory=list)  # among the transactions of ``core``
-    cases: list[Case] = Field(default_factory=list)  # if ``cycle`` assumes an order of some writes
-    labels: dict[int, str] = Field(default_factory=dict)  # by index, the steps of ``core`` that are involved
-    examples: list[Example] = Field(default_factory=list)  # of the classes that ``core`` does not show
-    warnings: list[str] = Field(default_factory=list)
-    leader_changes: int | None = None
-    has_leader: bool = True
-    pinned_writers: int = Field(default=0, ge=0)  # per node
-    seed: int | str | None = None
-    shape: dict[str, float] = Field(default_factory=dict)  # of the workload
-    run_dir: str | None = None
-    check_s: float | None = None
-    duration_s: float | None = None
-    reason: str | None = None
-    lost: str = ""  # describes lost acknowledged writes: the count, and the node that acknowledged them
-    unsynced_writes_lost: int = 0  # pages and names that power loss rolled back
-    power_losses_during_sync: int = 0
-    files_lost: list[str] = Field(default_factory=list)  # those that lost data come first
-    beyond_ext4: list[str] | None = None  # paths that lost more than on ext4; None in earlier releases
-    startup_names_lost: list[str] = Field(default_factory=list)
-    failed_restarts: list[str] = Field(default_factory=list)
-    unjudged_files: list[UnjudgedFile] = Field(default_factory=list)
-    violation: str | None = Field(default=None, alias="class")
-    anomaly: str = ""  # more specific than the class, where the model has no classes
-    violations: dict[str, int] = Field(default_factory=dict)  # lower bounds, by class
-    history_verdict: str | None = None  # on the client history alone
-    core: list[int] = Field(default_factory=list)
-    sources: list[int] = Field(default_factory=list)  # the writes outside ``core`` that its replies saw
-    evidence: list[str] = Field(default_factory=list)  # requests outside the history that show the violation
-    fault_context: str = ""
-    coverage: dict[str, CheckedCounts] = Field(default_factory=dict)
-    replay: str | None = None
-    bug: str | None = None  # the injected bug
-    system: System | None = None  # None for Telegraft's chat
-    adapter: SmokeTest = Field(default_factory=SmokeTest)
-    progress: Any = None  # how far an undecided check got
-    liveness: Any = None  # what stalled after all faults were healed
-    crashes: list[str] = Field(default_factory=list)
-    problems: list[str] = Field(default_factory=list)
-    sanity: list[Requirement] = Field(default_factory=list)
-    machine: Machine = Field(default_factory=Machine)
-    rate: Rate = Field(default_factory=Rate)
-
-
 class RecordedRun(HistoryView):
     """The data of a run's report. A workload can subclass it to present its operations (``RUN_CLASSES``).
 
@@ -226,7 +90,7 @@ class RecordedRun(HistoryView):
         folder: Path,
         history: History,
         ends: Mapping[int, Record],
-        verdict: Verdict,
+        verdict: Result,
         params: Mapping[str, Any],
         wall_clock: WallClock,
     ) -> None:
@@ -371,10 +235,10 @@ def _read_history(run_dir: Path) -> tuple[History, dict[int, Record], WallClock]
     return reader.history(), ends, wall_clock
 
 
-def _read_verdict(path: Path) -> Verdict:
+def _read_verdict(path: Path) -> Result:
     advice = "It is written at the end of a run; to check again, run `telegraft check HISTORY --model chat`."
     try:
-        return Verdict.model_validate_json(path.read_bytes())
+        return Result.model_validate_json(path.read_bytes())
     except FileNotFoundError:
         raise ReportError(f"{path} does not exist: a report needs a verdict. {advice}") from None
     except OSError as error:

@@ -18,6 +18,7 @@ import msgspec
 import trio
 
 from impl.runtime.supervisor import TimeLimit
+from linearizability.verdict import Case, Dependency
 
 if TYPE_CHECKING:
     from linearizability import Model, Operation
@@ -31,8 +32,6 @@ COUNT_DEADLINE_S = 10.0
 MAX_ERROR_CHARS = 400
 
 CHECK_OPTIONS = ("level", "replies", "initial")
-
-UNREADABLE = "the history cannot be read"
 
 
 class HistoryCheck(msgspec.Struct):
@@ -56,14 +55,15 @@ class HistoryCheck(msgspec.Struct):
     active_faults: list[str] = []
     fault_context: str = ""
     guarantee: str = ""
-    cycle: list[tuple[int, int, str, str]] = []
+    cycle: list[Dependency] = []
     evidence: list[str] = []
     coverage: dict[str, dict[str, int]] = {}
     warnings: list[str] = []
     examples: list[dict[str, object]] = []
-    cases: list[tuple[str, tuple[tuple[int, int, str, str], ...]]] = []
+    cases: list[Case] = []
     labels: dict[int, str] = {}
     sources: list[int] = []  # the recorded writes outside ``core`` that its replies saw
+    is_unreadable: bool = False
 
 
 async def check_in_subprocess(
@@ -135,7 +135,7 @@ def check_history(
         result = check(specification, [*operations, *recorded.failed], deadline_s=deadline_s)
         result = specification.check_recording(recorded, result, deadline_s)
     except HistoryError as error:
-        return HistoryCheck("unknown", f"{UNREADABLE}: {error}")
+        return HistoryCheck("unknown", f"the history cannot be read: {error}", is_unreadable=True)
     history_check = HistoryCheck(
         verdict=result.verdict.value,
         reason=result.reason,

@@ -9,6 +9,7 @@ from typing import Any
 from harness.cluster.tracer.lost_files import DATA_DROPPED, DATA_LOST
 from harness.cluster.tracer.messages import LostFile
 from harness.cluster.tracer.traced_disk import TracedDisk
+from harness.report.result_keys import PowerLossKeys, SystemKeys, UnjudgedFile
 from linearizability.report.formatting import plural, visible
 
 FILES_NAMED = 3
@@ -22,8 +23,8 @@ def problems(disks: Mapping[int, TracedDisk], *, has_operations: bool) -> list[s
     """Describe why syncs could not be tracked on some node, or why a power loss could have missed a lost write."""
     disks = {number: disk for number, disk in disks.items() if not disk.settings.only_aims}
     found = [f"node {number}: {disk.describe_problem()}" for number, disk in disks.items() if disk.status.problem]
-    if hiding := [file for file in _unjudged_files(disks) if file["could_hide_loss"]]:
-        named = [f"{file['path']} of node {file['node']} ({file['reason']})" for file in hiding[:FILES_NAMED]]
+    if hiding := [file for file in _unjudged_files(disks) if file.could_hide_loss]:
+        named = [f"{file.path} of node {file.node} ({file.reason})" for file in hiding[:FILES_NAMED]]
         more = f" and {len(hiding) - FILES_NAMED} more files" if len(hiding) > FILES_NAMED else ""
         found.append(
             f"a power loss could not roll back {', '.join(named)}{more}, which could hide a lost write. Keep the "
@@ -41,16 +42,16 @@ def problems(disks: Mapping[int, TracedDisk], *, has_operations: bool) -> list[s
 
 
 def power_loss_record(disks: Mapping[int, TracedDisk]) -> dict[str, Any]:
-    """Return the keys that ``--lose-unsynced`` adds to verdict.json."""
-    return {
-        "unsynced_writes_lost": sum(disk.status.writes_lost for disk in disks.values()),
-        "power_losses_during_sync": sum(disk.status.losses_during_sync for disk in disks.values()),
-        "files_lost": _files_lost(disks),
-        "beyond_ext4": _beyond_ext4(disks),
-        "startup_names_lost": _startup_names_lost(disks),
-        "unjudged_files": _unjudged_files(disks),
-        "warnings": _spared_names_warning(disks),
-    }
+    """Return the keys that a power loss adds to verdict.json."""
+    keys = PowerLossKeys(
+        unsynced_writes_lost=sum(disk.status.writes_lost for disk in disks.values()),
+        power_losses_during_sync=sum(disk.status.losses_during_sync for disk in disks.values()),
+        files_lost=_files_lost(disks),
+        beyond_ext4=_beyond_ext4(disks),
+        startup_names_lost=_startup_names_lost(disks),
+        unjudged_files=_unjudged_files(disks),
+    )
+    return keys.record() | SystemKeys(warnings=_spared_names_warning(disks)).record()
 
 
 def lost_files(disk: TracedDisk) -> list[LostFile]:
@@ -139,14 +140,14 @@ def _spared_names_warning(disks: Mapping[int, TracedDisk]) -> list[str]:
     return [message]
 
 
-def _unjudged_files(disks: Mapping[int, TracedDisk]) -> list[dict[str, Any]]:
+def _unjudged_files(disks: Mapping[int, TracedDisk]) -> list[UnjudgedFile]:
     """List the files of all nodes, beginning with those that could hide a loss."""
     files = [
-        {"node": number, **file._asdict(), "path": _printable(file.path)}
+        UnjudgedFile(node=number, path=_printable(file.path), reason=file.reason, could_hide_loss=file.could_hide_loss)
         for number, disk in disks.items()
         for file in disk.unjudged
     ]
-    return sorted(files, key=lambda file: not file["could_hide_loss"])
+    return sorted(files, key=lambda file: not file.could_hide_loss)
 
 
 def _printable(path: str) -> str:

@@ -20,6 +20,8 @@ from typing import Any
 
 import trio
 
+from harness.report.result_keys import Machine
+
 SAMPLE_S = 0.25
 
 WINDOW_S = 10.0
@@ -103,21 +105,22 @@ class LoadMonitor:
         """Return the load statistics for verdict.json. The key ``busy`` has a warning if the machine was busy."""
         _, total = self._sums[-1]
         passed, stolen = (now - then for now, then in zip(self._ticks(), self._ticks_at_start, strict=True))
-        found: dict[str, Any] = {
-            "processors": os.cpu_count() or 1,
-            "load": round(os.getloadavg()[0], 1),
-            "processor_s": round(total.ran_s, 3),
-            "waited_for_processor_s": round(total.waited_s, 3),
-            "slowdown": round(slowdown(total), 2),
-            "steal": round(stolen / passed, 3) if passed else 0.0,
-            "latest_wake_up_s": round(self.late_s, 3),
-        }
+        machine = Machine(
+            processors=os.cpu_count() or 1,
+            load=round(os.getloadavg()[0], 1),
+            processor_s=round(total.ran_s, 3),
+            waited_for_processor_s=round(total.waited_s, 3),
+            slowdown=round(slowdown(total), 2),
+            steal=round(stolen / passed, 3) if passed else 0.0,
+            latest_wake_up_s=round(self.late_s, 3),
+        )
         busy = (
-            f"the machine was busy: the run's work took {found['slowdown']:.1f} times as long as on an idle one "
-            f"(load {found['load']:g} on {found['processors']} CPUs, {found['steal']:.0%} stolen by the "
+            f"the machine was busy: the run's work took {machine.slowdown:.1f} times as long as on an idle one "
+            f"(load {machine.load:g} on {machine.processors} CPUs, {machine.steal:.0%} stolen by the "
             f"hypervisor, timers up to {self.late_s * 1000:,.0f} ms late)"
         )
-        return found | {"busy": busy if slowdown(total) >= BUSY_SLOWDOWN else ""}
+        machine.busy = busy if slowdown(total) >= BUSY_SLOWDOWN else ""
+        return machine.record()
 
     def _ticks(self) -> tuple[int, int]:
         """Return the clock ticks of all CPUs from /proc/stat: the total, and those stolen by the hypervisor."""

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 
 import trio
 
+from harness.report.result_keys import Rate
 from harness.run.machine_load import CpuTimes, cpu_times_of, process_cpu_s
 
 INTERVAL_S = 1.0
@@ -64,7 +65,7 @@ class RateMonitor:
     def record(self) -> dict[str, Any]:
         """Return the key ``rate`` of verdict.json. ``harness_limit`` is a message, or empty if there was no limit."""
         if not self.intervals:
-            return {"requested_per_s": self._requested_per_s, "harness_limit": ""}
+            return Rate(requested_per_s=self._requested_per_s, harness_limit="").record()
 
         seconds = sum(interval.seconds for interval in self.intervals)
         reached_per_s = sum(interval.operations for interval in self.intervals) / seconds
@@ -74,12 +75,12 @@ class RateMonitor:
             f"{self._requested_per_s:,.0f} operations per second: its process, which runs the adapter and the proxies, "
             f"was saturated for {limited_s:.0f} of {seconds:.0f} s"
         )
-        return {
-            "requested_per_s": self._requested_per_s,
-            "reached_per_s": round(reached_per_s, 1),
-            "harness_cores": round(sum(interval.cpu_s for interval in self.intervals) / seconds, 2),
-            "harness_limit": message if limited_s > LIMITED_SHARE * seconds else "",
-        }
+        return Rate(
+            requested_per_s=self._requested_per_s,
+            reached_per_s=round(reached_per_s, 1),
+            harness_cores=round(sum(interval.cpu_s for interval in self.intervals) / seconds, 2),
+            harness_limit=message if limited_s > LIMITED_SHARE * seconds else "",
+        ).record()
 
 
 class _Reading:

@@ -37,7 +37,7 @@ import trio
 from harness import report as reports
 from harness.cluster import log_timestamps
 from harness.cluster.fault_interface import FaultUnsupported, NodeFailed
-from harness.cluster.node import CRASH_POLL_S, NodeState, SupervisedCluster, SupervisedNode
+from harness.cluster.node import CRASH_POLL_S, Failure, NodeState, SupervisedCluster, SupervisedNode
 from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.faults.adapter_fault import AdapterFamily
 from harness.faults.chain import longest_chain_s
@@ -45,6 +45,10 @@ from harness.faults.family import Family, FaultPlan, Target
 from harness.faults.kill import PowerCut, longest_aiming_s
 from harness.faults.nemesis import POLL_S, Nemesis
 from harness.faults.schedule import Schedule, draw_schedule
+from harness.report import doubts
+from harness.report.remarks import HARNESS_RUN, Command, Doubt, DoubtText
+from harness.report.result import Result
+from harness.report.result_keys import as_json
 from harness.run import disk_findings
 from harness.run.adapter_error import describe_mistake
 from harness.run.checker_process import HistoryCheck, check_in_subprocess
@@ -58,7 +62,7 @@ from harness.run.recorded_calls import SetUpFailed
 from harness.run.recorder import Recorder
 from harness.run.run_folder import RunFolder, create, replay_command
 from harness.run.summary import headline
-from harness.run.verdict import MIN_SUCCEEDED, MIN_UPDATES, Findings, verdict_record
+from harness.run.verdict import MIN_SUCCEEDED, MIN_UPDATES, Findings, result_of
 from impl.runtime import event_loop
 from impl.runtime.output import EXIT_INTERRUPTED, leaf_exceptions
 from impl.runtime.shutdown import termination_signals
@@ -81,21 +85,28 @@ WARM_UP_S = 20.0
 STOP_GRACE_S = 1.0
 """Grace period beyond the operation timeout before stopping clients are canceled."""
 
+EXPECTED_FAILURES: dict[type[Exception], Callable[..., Doubt]] = {
+    NodeFailed: doubts.NodeNotStarted,
+    FaultUnsupported: doubts.FaultNotSupported,
+    SetUpFailed: doubts.SetUpIncomplete,
+}
+"""The errors that end a run without a traceback, and the doubt that each raises."""
 
 C = TypeVar("C", bound=SupervisedCluster[Any])
 
 
 @dataclass(frozen=True)
 class RunResult:
-    """The result of a run. ``record`` is the content of verdict.json."""
+    """A finished run. ``record`` is the content of verdict.json: the result, and what a user's ``Run`` has added."""
 
     folder: RunFolder
     record: dict[str, Any]
     interrupted: bool
+    result: Result
 
     @property
     def exit_code(self) -> int:
-        return EXIT_INTERRUPTED if self.interrupted else EXIT_CODES[self.record["verdict"]]
+        return EXIT_INTERRUPTED if self.interrupted else EXIT_CODES[self.result.verdict]
 
 
 async def run(
@@ -106,10 +117,11 @@ async def run(
     *,
     report: bool = True,
     schedule: Schedule | None = None,
+    command: Command = HARNESS_RUN,
 ) -> RunResult:
     """Execute a run in a new folder under ``out``. Raise ``OSError`` if the folder cannot be created.
 
-    A replay passes ``schedule``; by default it is drawn from the seed.
+    A replay passes ``schedule``; by default it is drawn from the seed. The verdict's advice is for ``command``.
     """
     event_loop.install()  # for the proxies and the clients
     schedule = schedule or draw_schedule(params)
@@ -126,29 +138,32 @@ async def run(
                 recorder.end()
                 history_check = await running.check()
                 nursery.cancel_scope.cancel()
-            result = _conclude(running, history_check, report=report)
+            result = _conclude(running, history_check, command, report=report)
     display.close()
     return result
 
 
-def _conclude(running: Run[Any], history_check: HistoryCheck, *, report: bool) -> RunResult:
+def _conclude(running: Run[Any], history_check: HistoryCheck, command: Command, *, report: bool) -> RunResult:
     """Write the verdict and the report."""
     folder = running.folder
     params = running.params
     findings = running.findings(history_check)
     replay = replay_command(folder, params, running.schedule)
-    record = verdict_record(params, findings, run_dir=str(folder.path), replay=replay, duration_s=running.duration_s)
-    record |= running.verdict_extras()
-    record["command_lines"] = running.command_lines()
-    record["headline"] = headline(record)
-    folder.write_json(folder.verdict, record)
+    result = result_of(
+        params, findings, command, run_dir=str(folder.path), replay=replay, duration_s=running.duration_s
+    )
+    extras = as_json(running.verdict_extras())
+    result = result.with_keys(extras)
+    result.command_lines = running.command_lines()
+    result.headline = headline(result, command)
+    folder.write_json(folder.verdict, result.record() | extras)
 
-    # The report reads the verdict's file, and adds its own outcome to the record, so the file is written twice.
+    # The report reads the verdict's file, and adds its own outcome to the result, so the file is written twice.
     interrupted = findings.interrupted
     if report:
-        interrupted |= not write_report(folder, record, running.enter)
-        folder.write_json(folder.verdict, record)
-    return RunResult(folder, record, interrupted)
+        interrupted |= not write_report(folder, result, running.enter)
+        folder.write_json(folder.verdict, result.record() | extras)
+    return RunResult(folder, result.record() | extras, interrupted, result)
 
 
 class Workload(Protocol):
@@ -199,6 +214,10 @@ class Run(ABC, Generic[C]):
         """Set the name of the run's current phase and show it on the display."""
         self.view.phase = phase
         self.display.phase(self.view)
+
+    def add_doubt(self, doubt: Doubt) -> None:
+        """Make the run unknown, unless it finds a violation."""
+        self.problems.append(DoubtText.of(doubt))
 
     # --- hooks for subclasses ---
 
@@ -286,13 +305,17 @@ class Run(ABC, Generic[C]):
                     self._note_crash(failure)
 
     def _note_failure(self, error: BaseException) -> None:
-        if isinstance(error, NodeFailed | FaultUnsupported | SetUpFailed):
-            self.problems.append(str(error))
-            return
+        for expected, doubt in EXPECTED_FAILURES.items():
+            if isinstance(error, expected):
+                self.add_doubt(doubt(detail=str(error)))
+                return
+
         # A bug in the harness or the adapter makes the verdict unknown, but the history is still checked.
-        message = f"{type(error).__name__}: {error}".splitlines()[0]
-        crash = f"the harness failed ({message}): see {self.folder.error.name} in the run folder"
-        self.problems.append(describe_mistake(error) or crash)
+        if mistake := describe_mistake(error):
+            self.add_doubt(doubts.AdapterMistake(detail=mistake))
+        else:
+            message = f"{type(error).__name__}: {error}".splitlines()[0]
+            self.add_doubt(doubts.HarnessFailed(error=message, file=self.folder.error.name))
         with self.folder.error.open("a") as file:
             file.writelines(traceback.format_exception(error))
 
@@ -418,7 +441,7 @@ class Run(ABC, Generic[C]):
                 self._faults_scope.cancel()
             elif cluster.all_exited:
                 first = cluster.nodes[min(cluster.members)].crashed
-                self.all_exited = f"all nodes exited, so the run ended early: {first}"
+                self.all_exited = DoubtText.of(doubts.AllNodesExited(detail=str(first)))
                 raise NodeFailed(self.all_exited)
 
     async def work(self, workload: Workload, cluster: C) -> None:
@@ -460,7 +483,7 @@ class Run(ABC, Generic[C]):
         try:
             await cluster.start()
         except NodeFailed as failure:  # the other nodes may still reveal lost writes
-            self.problems.append(str(failure))
+            self.add_doubt(doubts.NodeNotStarted(detail=str(failure)))
         self._faults_scope = None
 
     def findings(self, history_check: HistoryCheck) -> Findings:
@@ -472,7 +495,7 @@ class Run(ABC, Generic[C]):
         disk_problems = disk_findings.problems(self._traced_disks, has_operations=bool(self.recorder.tallies))
         nemesis_notes = self.nemesis.notes if self.nemesis is not None else []
         loss_notes = disk_findings.loss_notes(self._traced_disks, self.recorder.started_ns)
-        return Findings(
+        findings = Findings(
             history_check=history_check,
             operations=self.recorder.tallies,
             faults=fired,
@@ -488,13 +511,16 @@ class Run(ABC, Generic[C]):
             split_terms=self.observer.split_terms if self.observer is not None else [],
             all_exited=self.all_exited,
             crashes=self.crashes,
-            problems=self.problems + nemesis_problems + disk_problems,
+            problems=list(self.problems),
             liveness=disk_findings.with_lost_files(self.liveness, self._traced_disks),
             interrupted=self.interrupted,
             obstacle=self.obstacle,
             machine=self.machine.record(),
             rate=self.rate.record(),
         )
+        findings.add_doubts(doubts.NodeNotStarted(detail=text) for text in nemesis_problems)
+        findings.add_doubts(doubts.DiskNotTracked(detail=text) for text in disk_problems)
+        return findings
 
     def _faults_not_tried(self) -> list[str]:
         params = self.params
@@ -555,24 +581,24 @@ class Run(ABC, Generic[C]):
         self.recorder.ledger.node_changed(node.node_id, state)
         self.restarts.node_changed(node)
 
-    def _note_crash(self, crash: str) -> None:
-        self.crashes.append(crash)
-        self._note(crash.splitlines()[0].removesuffix("; its log ends:"), CRASH_COLOR)
+    def _note_crash(self, crash: Failure) -> None:
+        self.crashes.append(DoubtText.of(doubts.NodeCrashed(node=crash.node, detail=crash)))
+        self._note(crash.summary, CRASH_COLOR)
 
     def _note(self, text: str, color: str = "") -> None:
         self.view.events.append((self.view.now_s, text, color))
         self.display.event(self.view, text, color)
 
 
-def write_report(folder: RunFolder, record: dict[str, Any], enter: Callable[[str], None]) -> bool:
+def write_report(folder: RunFolder, result: Result, enter: Callable[[str], None]) -> bool:
     """Write report.html; returns False if that was interrupted. A report that could not be written is noted in the
-    record and does not change the verdict."""
+    result and does not change the verdict."""
     try:
         enter("writing the report")
-        record["report"] = str(reports.write_report(folder.path))
+        result.report = str(reports.write_report(folder.path))
     except (reports.ReportError, OSError) as error:
-        record["report_error"] = str(error)
+        result.report_error = str(error)
     except KeyboardInterrupt:
-        record["report_error"] = f"interrupted; to write it: telegraft harness report {shlex.quote(str(folder.path))}"
+        result.report_error = f"interrupted; to write it: telegraft harness report {shlex.quote(str(folder.path))}"
         return False
     return True

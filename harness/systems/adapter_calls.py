@@ -44,7 +44,6 @@ FAILOVER_SHARE = 0.4
 CLOSE_SHARE = 0.2
 """The share of the operation timeout for which a client waits for ``close``."""
 
-TIMED_OUT = "timed out after"
 TIMEOUT_ADVICE = "if it needs longer, raise `operation_timeout_s` of the adapter"
 
 
@@ -151,8 +150,6 @@ PAUSE_S = 0.1
 """Delay between connection attempts, since a node that is down refuses immediately."""
 
 MAX_ERROR_CHARS = 200
-
-NO_CONNECTION = "no connection: "
 
 
 class SystemClient:
@@ -268,9 +265,11 @@ class SystemCaller:
             is_certain = isinstance(error, NotDone) or not client.has_sent
             outcome = "fail" if is_certain or f in self._reads else "info"  # a failed read has no effect either way
             value["error"] = "not done" if is_certain else "unknown"
-            timed_out = f"{TIMED_OUT} {timeout_s:.3g} s"
+            timed_out = f"timed out after {timeout_s:.3g} s"
+            value["method"] = "ask" if client.has_sent else "connect"
+            value["timed_out"] = limit.cancelled_caught if client.has_sent else not client.problem
             if not client.has_sent:
-                value["detail"] = NO_CONNECTION + (client.problem or f"`connect` {timed_out}")
+                value["detail"] = "no connection: " + (client.problem or f"`connect` {timed_out}")
             elif limit.cancelled_caught:
                 value["detail"] = f"`ask` {timed_out}"
             else:

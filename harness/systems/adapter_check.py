@@ -11,7 +11,7 @@ import os
 import re
 import shlex
 from collections import Counter, defaultdict
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import aclosing, suppress
 from pathlib import Path
 from typing import Any
@@ -20,13 +20,17 @@ import msgspec
 import trio
 
 from harness.randomness import substream
+from harness.report.doubts import NeverSucceeded
+from harness.report.hints import AdapterSuspected, AdapterWorks, NoLeaderFound
+from harness.report.remarks import NO_COMMAND, Hint
+from harness.report.result_keys import SmokeTest
 from harness.run.checked_workload import CheckedWorkload
 from harness.run.params import DEFAULT_NODES, RUNS, SYSTEM_FILES
 from harness.run.recorded_calls import PROGRESS_TIMEOUT_S, RETRY_PAUSE_S, Completion
 from harness.run.recorder import Tally
 from harness.run.verdict import Findings
 from harness.run.workload import Client, Request
-from harness.systems.adapter_calls import NO_CONNECTION, TIMED_OUT, TIMEOUT_ADVICE, SystemCaller, call_adapter
+from harness.systems.adapter_calls import TIMEOUT_ADVICE, SystemCaller, call_adapter
 from harness.systems.params import SystemParams
 from harness.systems.system import Site, System
 from impl.cli.portable_paths import portable
@@ -35,37 +39,30 @@ from impl.runtime.supervisor import TimeLimit
 NUMBER = re.compile(r"\d+")
 
 
-class SmokeTestResult(msgspec.Struct, frozen=True):
-    """The result of an adapter's trial run without faults, stored as ``adapter`` in verdict.json."""
+def evaluate_smoke_test(params: SystemParams, system: System, findings: Findings, root: Path) -> SmokeTest:
+    """Return whether the adapter worked in a run without faults, and add hints for its author to ``findings``.
 
-    works: bool
-    headline: str
-    hints: list[str]
-    go_on: str  # the command of the next run
-
-
-def evaluate_smoke_test(
-    params: SystemParams, system: System, findings: Findings, leaderless: str, root: Path
-) -> SmokeTestResult:
-    """Return whether the adapter worked in a run without faults, with hints for its author. ``leaderless`` says why no
-    leader was found, or is empty; ``root`` is the ``--out`` folder."""
+    ``root`` is the ``--out`` folder.
+    """
     tallies = findings.operations
     works = not (findings.crashes or findings.problems or findings.liveness)
     works &= all(kind in tallies and tallies[kind].ok for kind in params.kinds)
-    hints = [f"Operations succeeded through every node: {format_successes(tallies)}"] if works else []
-    if leaderless:
-        hints.append(f"{leaderless}. If your service has no leader, set has_leader = False in the adapter")
-    command = next_command(params, system, root)
+    hints: list[Hint] = [AdapterWorks(detail=format_successes(tallies))] if works else []
+    if findings.leader_problem:
+        hints.append(NoLeaderFound(detail=findings.leader_problem))
+
+    headline = "the adapter works and every reply was correct. No faults were injected"
+    go_on = next_command(params, system, root)
     if findings.history_check.verdict == "invalid":
-        hints.append("No fault was injected, so first check that `ask` returns the service's actual reply")
-        return SmokeTestResult(works, "", hints, "")
-    if not works:
-        return SmokeTestResult(works, "the adapter does not work yet", hints, "")
-    if findings.history_check.verdict == "unknown":
-        return SmokeTestResult(works, "the adapter works, but its replies could not be checked", hints, command)
-    return SmokeTestResult(
-        works, "the adapter works and every reply was correct. No faults were injected", hints, command
-    )
+        hints.append(AdapterSuspected())
+        headline = go_on = ""
+    elif not works:
+        headline = "the adapter does not work yet"
+        go_on = ""
+    elif findings.history_check.verdict == "unknown":
+        headline = "the adapter works, but its replies could not be checked"
+    findings.hints += hints
+    return SmokeTest(works=works, headline=headline, hints=[hint.sentence(NO_COMMAND) for hint in hints], go_on=go_on)
 
 
 def format_successes(tallies: Mapping[str, Tally]) -> str:
@@ -100,30 +97,24 @@ def never_succeeded(tallies: Mapping[str, Tally]) -> list[str]:
     return [kind for kind, tally in tallies.items() if tally.completed and not tally.ok]
 
 
-def describe_failures(history: Path, kinds: list[str]) -> list[str]:
+def describe_failures(history: Path, kinds: list[str]) -> Iterator[NeverSucceeded]:
     """Describe the most common error of each of these operation types."""
     errors: dict[str, Counter[str]] = defaultdict(Counter)
-    examples: dict[str, str] = {}
+    examples: dict[str, dict[str, Any]] = {}
     with history.open("rb") as lines:
         for line in lines:
             record: dict[str, Any] = msgspec.json.decode(line)
             if record["f"] in kinds and record["type"] in ("fail", "info"):
-                detail = str(record["value"].get("detail", "no answer"))
-                alike = NUMBER.sub("0", detail)
-                examples.setdefault(alike, detail)
+                failure = {"detail": "no answer", "method": "ask", "timed_out": False} | record["value"]
+                alike = NUMBER.sub("0", str(failure["detail"]))
+                examples.setdefault(alike, failure)
                 errors[record["f"]][alike] += 1
-    found = []
     for kind in kinds:
         alike, times = errors[kind].most_common(1)[0]
-        detail = examples[alike]
-        share = f"{times:,} of {errors[kind].total():,}"
-        found.append(f"no {kind} succeeded: {share} ended with {detail}; {_advice(detail)}")
-    return found
-
-
-def _advice(detail: str) -> str:
-    method = "connect" if detail.startswith(NO_CONNECTION) else "ask"
-    return TIMEOUT_ADVICE if f"`{method}` {TIMED_OUT}" in detail else f"it came from `{method}` of the adapter"
+        failure = examples[alike]
+        advice = TIMEOUT_ADVICE if failure["timed_out"] else f"it came from `{failure['method']}` of the adapter"
+        calls = errors[kind].total()
+        yield NeverSucceeded(operation=kind, calls=calls, times=times, error=str(failure["detail"]), detail=advice)
 
 
 async def set_up_keeps_data(system: System, sites: Mapping[int, Site], move_on_after: TimeLimit) -> bool:

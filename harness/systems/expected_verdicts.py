@@ -23,10 +23,11 @@ from pathlib import Path
 from typing import Any
 
 from harness.faults.schedule import GAP_S, LEAD_IN_S, LEAD_OUT_S
+from harness.report.result import Result
 from harness.run.params import RUNS
 from harness.systems import registry
 from harness.systems.bug_catalog import load_catalog
-from harness.systems.harness_process import run_harness
+from harness.systems.harness_process import NO_VERDICT, run_harness
 from harness.systems.track_record import TrackRecord
 from impl.runtime.config import ConfigError
 from impl.runtime.output import crash_guard
@@ -118,18 +119,20 @@ def _test_systems(parser: argparse.ArgumentParser, options: argparse.Namespace) 
 
 def status_of(record: dict[str, Any], expected: str) -> ExitCode:
     """Return the exit code that says whether a run's verdict is the ``expected`` one; "" expects valid or invalid."""
-    verdict = record["verdict"]
+    if record["verdict"] == NO_VERDICT:
+        return ExitCode.INVALID
+    result = Result.model_validate(record)
     expected, _, named = expected.partition(": ")
-    if verdict == "invalid":
-        is_brief = record.get("lost") or record.get("cycle") or 0 < len(record["core"]) <= MAX_CORE_SIZE
+    if result.verdict == "invalid":
+        is_brief = result.lost or result.cycle or 0 < len(result.core) <= MAX_CORE_SIZE
         anomaly = named.removeprefix("only ")
-        found = record.get("violations", {}).keys()
+        found = result.violations.keys()
         if not is_brief or expected == "valid" or (anomaly != named and found != {anomaly}):
             return ExitCode.INVALID
         return ExitCode.UNKNOWN if anomaly and anomaly not in found else ExitCode.VALID
-    if verdict == "valid":
+    if result.verdict == "valid":
         return ExitCode.UNKNOWN if expected == "invalid" else ExitCode.VALID
-    return ExitCode.UNKNOWN if verdict == "unknown" else ExitCode.INVALID
+    return ExitCode.UNKNOWN
 
 
 def run_once(name: str, option: str, seed: int, duration_s: float, out: Path) -> dict[str, Any]:

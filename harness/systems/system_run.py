@@ -19,9 +19,11 @@ import trio
 
 from harness.cluster.node import NodeState, SupervisedNode
 from harness.faults.family import Family, FaultMissed, Target
+from harness.report.doubts import ProxiesBypassed
+from harness.report.result_keys import Example, SystemDescription, SystemKeys
 from harness.run.adapter_error import call_method, describe_method, wrong_result
 from harness.run.built_in_workloads import ListAppend, Mix
-from harness.run.checker_process import UNREADABLE, HistoryCheck
+from harness.run.checker_process import HistoryCheck
 from harness.run.client_log import logging_to
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.node_status import StatusObserver
@@ -39,7 +41,6 @@ from harness.systems.adapter_calls import (
     describe_error,
 )
 from harness.systems.adapter_check import (
-    SmokeTestResult,
     describe_failures,
     evaluate_smoke_test,
     never_succeeded,
@@ -53,7 +54,7 @@ from harness.systems.paused_calls import PausedCalls
 from harness.systems.shared_proxies import SharedProxies
 from harness.systems.signal_reach import ReachCheck
 from harness.systems.system import Site, System
-from harness.systems.violation_text import can_lose_writes, contradiction_lines, lost_writes
+from harness.systems.violation_text import LostWrites, can_lose_writes, contradiction_lines, lost_writes
 from linearizability.explaining.explanation import MAX_CORE_SIZE
 from linearizability.report.contradiction import MAX_ROWS
 
@@ -145,7 +146,6 @@ class SystemRun(Run[SystemCluster]):
     """A fault-injection run of the generic workload (``KeyedWorkload``) against a system, through its adapter."""
 
     params: SystemParams
-    smoke_test: SmokeTestResult | None = None  # set for a run without faults
     _was_set_up_again = _has_read_everything = False
     _version = ""
     _has_disk_faults = False
@@ -154,7 +154,6 @@ class SystemRun(Run[SystemCluster]):
     _reach: Mapping[int, ReachCheck] = {}
     _promotion_note = ""
     _scheduled_leader_changes = 0  # those before the promotion
-    _check_details: Mapping[str, Any] = {}  # keys of verdict.json
 
     @cached_property
     def system(self) -> System:
@@ -166,6 +165,11 @@ class SystemRun(Run[SystemCluster]):
     @cached_property
     def _cluster_resources(self) -> ExitStack:
         return self.resources.enter_context(ExitStack())
+
+    @cached_property
+    def _keys(self) -> SystemKeys:
+        """The keys of verdict.json that ``findings`` sets."""
+        return SystemKeys(has_leader=self.params.has_leader, pinned_writers=PINNED_WRITERS)
 
     @cached_property
     def _paused_calls(self) -> PausedCalls:
@@ -383,7 +387,7 @@ class SystemRun(Run[SystemCluster]):
             history_check = msgspec.structs.replace(
                 history_check, verdict="unknown", reason=reason, core=[], sources=[], violations={}
             )
-        if history_check.reason.startswith(UNREADABLE):
+        if history_check.is_unreadable:
             reason = f"{history_check.reason}. The replies come from {describe_method(self.system.ask)}"
             history_check = msgspec.structs.replace(history_check, reason=reason)
 
@@ -395,35 +399,35 @@ class SystemRun(Run[SystemCluster]):
             findings.fault_notes.append(self._promotion_note)
             findings.leader_changes = self._scheduled_leader_changes  # later ones do not show that a fault worked
         if self.cluster is not None:
-            findings.problems += self._bypass_problems(self.cluster, findings)
+            findings.add_doubts(
+                [ProxiesBypassed(detail=text) for text in self._bypass_problems(self.cluster, findings)]
+            )
         if ineffective := never_succeeded(findings.operations):
-            findings.problems += describe_failures(self.folder.history, ineffective)
-        leaderless = self._leader_problem() if findings.operations else ""
-        findings.leader_problem = leaderless
+            findings.add_doubts(describe_failures(self.folder.history, ineffective))
+        findings.leader_problem = self._leader_problem() if findings.operations else ""
+        keys = self._keys
         if self.params.is_smoke_test and not findings.interrupted:
-            self.smoke_test = evaluate_smoke_test(self.params, self.system, findings, leaderless, self.folder.root)
+            keys.adapter = evaluate_smoke_test(self.params, self.system, findings, self.folder.root)
 
         if history_check.verdict == "invalid":
-            findings.lost = lost_writes(self.folder.history, self.params) if can_lose_writes(self.params) else ""
+            lost = lost_writes(self.folder.history, self.params) if can_lose_writes(self.params) else LostWrites()
+            findings.lost = keys.lost = lost.sentence
+            keys.faults_at_loss = list(lost.faults)
             if self._was_set_up_again:
                 note = "after the faults no operation succeeded, so `set_up` was run again before the final reads"
                 findings.history_check = msgspec.structs.replace(
                     history_check, reason=f"{history_check.reason} ({note})"
                 )
             shown = history_check.core[: MAX_ROWS if history_check.labels else MAX_CORE_SIZE]
-            lines = contradiction_lines(self.folder.history, shown, history_check.labels)
-            self._check_details = {"lost": findings.lost, "contradiction": lines}
+            keys.contradiction = contradiction_lines(self.folder.history, shown, history_check.labels)
         if history_check.guarantee or history_check.labels:
-            self._check_details = {
-                **self._check_details,
-                "guarantee": history_check.guarantee,
-                "cycle": history_check.cycle,
-                "cases": history_check.cases,
-                "labels": {str(index): label for index, label in history_check.labels.items()},
-                "examples": history_check.examples,
-            }
+            keys.guarantee = history_check.guarantee
+            keys.cycle = history_check.cycle
+            keys.cases = history_check.cases
+            keys.labels = history_check.labels
+            keys.examples = [Example.model_validate(example) for example in history_check.examples]
         if history_check.warnings:
-            self._check_details = {**self._check_details, "warnings": history_check.warnings}
+            keys.warnings = history_check.warnings
         return findings
 
     def _leader_problem(self) -> str:
@@ -468,15 +472,15 @@ class SystemRun(Run[SystemCluster]):
             )
 
     def verdict_extras(self) -> dict[str, Any]:
-        system = self.system
-        named = {"name": system.name or registry.display_name(self.params.adapter), "version": self._version}
-        more = {"model": self.params.model, "options": self.params.all_options, "uncut": list(system.uncut)}
-        details: dict[str, Any] = {"system": named | more, **self._check_details}
-        details |= {"has_leader": self.params.has_leader, "pinned_writers": PINNED_WRITERS}
-        if self.smoke_test is not None:
-            details["adapter"] = msgspec.to_builtins(self.smoke_test)
-
+        keys = self._keys.model_copy()
+        keys.system = SystemDescription(
+            name=self.system.name or registry.display_name(self.params.adapter),
+            version=self._version,
+            model=self.params.model,
+            options=self.params.all_options,
+            uncut=list(self.system.uncut),
+        )
         extras = super().verdict_extras()
-        if "warnings" in extras:
-            extras["warnings"] += details.get("warnings", [])
-        return details | extras
+        if self.params.loses_power:  # which has warnings of its own
+            keys.warnings = SystemKeys.model_validate(extras).warnings + keys.warnings
+        return extras | keys.record()

@@ -6,7 +6,6 @@ campaigns needed in all: if it had the bug, it would show it about once for each
 
 from __future__ import annotations
 
-import json
 import os
 import shlex
 import sys
@@ -17,6 +16,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
+from harness.report.result import Result as RunResult
 from harness.run.run_folder import RunFolder
 from harness.systems import registry
 from harness.systems.bug_catalog import Bug, Catalog
@@ -88,7 +88,7 @@ def _anomalies(record: dict[str, Any]) -> set[str]:
     if not record["failures"]:
         return set()
     folder = Path(record["failures"][0]["folder"])
-    return set(json.loads(RunFolder(folder, folder).verdict.read_bytes())["violations"])
+    return set(RunResult.model_validate_json(RunFolder(folder, folder).verdict.read_bytes()).violations)
 
 
 @dataclass

@@ -10,9 +10,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from harness.faults.family import POWER_LOSS
 from harness.faults.registry import FAMILIES
-from harness.report.violation_headline import BEFORE, DURING
 from harness.run.params import Params
 from harness.run.workload import FINAL_READ, Request
 from linearizability import Operation, Outcome, models
@@ -56,20 +54,27 @@ class Loss(NamedTuple):
     having: frozenset[int | None] = frozenset()
 
 
+class LostWrites(NamedTuple):
+    """A sentence about lost writes, empty if there are none, and the faults that it names."""
+
+    sentence: str = ""
+    faults: tuple[str, ...] = ()
+
+
 def can_lose_writes(params: Params) -> bool:
     """Return whether ``lost_writes`` applies to the history of this run."""
     return params.model_name in COLLECTIONS and params.partition_by == "key"
 
 
-def lost_writes(history: Path, params: Params | None = None) -> str:
-    """Describe the acknowledged writes that a set or a queue has lost, on any node; empty if there are none.
+def lost_writes(history: Path, params: Params | None = None) -> LostWrites:
+    """Describe the acknowledged writes that a set or a queue has lost, on any node.
 
     Without the run's ``params``, only the built-in faults are considered as causes.
     """
     recorded = jsonl.read(history)
     writes = [op for op in recorded.operations if op.input[0] in ("add", "enqueue") and op.outcome is Outcome.OK]
     if not writes:
-        return ""
+        return LostWrites()
     f = writes[0].input[0]
     nodes = _answering_nodes(history, recorded.operations)
     if f == "add":
@@ -78,7 +83,7 @@ def lost_writes(history: Path, params: Params | None = None) -> str:
         found = violations(Keyed(models.find("unordered-queue"), "key"), recorded.operations)
         lost = [Loss(op) for anomaly, op in found if anomaly == "lost-write"]
     if not lost:
-        return ""
+        return LostWrites()
     message = f"{len(lost):,} of {len(writes):,} acknowledged {f}s {'is' if len(lost) == 1 else 'are'} missing"
     message += f"{_divergence(lost)}; "
     worst = max(_episodes((loss.operation for loss in lost), nodes), key=len)
@@ -89,19 +94,22 @@ def lost_writes(history: Path, params: Params | None = None) -> str:
         share = "all" if len(worst) == len(lost) else f"{len(worst):,}"
         message += f"{share} of them were acknowledged by {who} between {worst[0].at_s:.1f} and {worst[-1].at_s:.1f} s"
     # The first and the last write of an episode may just touch a fault that the others do not.
-    return message + _faults_around(worst[len(worst) // 2].operation, HistoryView(recorded), params)
+    return _with_faults(message, worst[len(worst) // 2].operation, HistoryView(recorded), params)
 
 
-def _faults_around(write: Operation, recording: HistoryView, params: Params | None) -> str:
-    """Return clauses that name the faults during a lost write, and the next kill if that may have erased it."""
+def _with_faults(message: str, write: Operation, recording: HistoryView, params: Params | None) -> LostWrites:
+    """Name the faults during a lost write, and the next kill if that may have erased it."""
     active = faults_at(recording.faults, [write], recording.origin).active
-    clauses = DURING + "; ".join(active) if active else ""
-    kills = {name for name, family in (params.families if params else FAMILIES).items() if family.kills}
+    message += f", during: {'; '.join(active)}" if active else ""
+    kills = {name: family for name, family in (params.families if params else FAMILIES).items() if family.kills}
     for fault in recording.faults:
-        loses_writes = (params is not None and params.lose_unsynced) or fault.description.startswith(POWER_LOSS)
-        if fault.start > recording.ticks(write.ret or 0) and fault.family in kills and (loses_writes or not active):
-            return f"{clauses}{BEFORE}{fault.description} at {fault.start / 1e9:.1f} s"
-    return clauses
+        if fault.start <= recording.ticks(write.ret or 0) or fault.family not in kills:
+            continue
+        loses_writes = (params is not None and params.lose_unsynced) or kills[fault.family].requires == "power"
+        if loses_writes or not active:
+            message += f", before: {fault.description} at {fault.start / 1e9:.1f} s"
+            return LostWrites(message, (*active, fault.description))
+    return LostWrites(message, tuple(active))
 
 
 def _name(node: int | None) -> str:

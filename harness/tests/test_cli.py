@@ -94,7 +94,7 @@ def test_a_replay_uses_the_run_kind_of_the_folder(
     asked: list[Any] = []
 
     def execute_run(*given: Any, **options: Any) -> int:
-        asked.append((given, run_setup.run_class(given[0])))
+        asked.append(((given[0], given[2]), run_setup.run_class(given[0])))
         return 0
 
     monkeypatch.setattr(cli, "execute_run", execute_run)

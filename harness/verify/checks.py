@@ -6,6 +6,8 @@ import shlex
 from collections.abc import Sequence
 from pathlib import Path
 
+from harness.report.remarks import NO_COMMAND
+from harness.report.result import Result
 from harness.run.summary import headline_text
 from harness.verify.runner import Check, Record, Summary
 from impl.runtime.extras import missing_for_certificates
@@ -27,7 +29,11 @@ NOT_COVERED = (
 def fault_run(name: str, options: str, seed: int, folder: Path) -> Check:
     """Return the check that executes a fault-injection run and records it in ``folder / name``."""
     command = f"telegraft harness run --name {name} {options} --seed {seed} --out {shlex.quote(str(folder))}"
-    return Check(f"fault run {name}", command, lambda record: Summary(headline_text(record)))
+    return Check(f"fault run {name}", command, _summarize_run)
+
+
+def _summarize_run(record: Record) -> Summary:
+    return Summary(headline_text(Result.model_validate(record), NO_COMMAND))
 
 
 def traced_run(name: str, seed: int, folder: Path) -> tuple[Check, Check]:

@@ -34,8 +34,9 @@ from harness.campaign.real.shrink import RunShrinker, faults_of
 from harness.campaign.real.suspects import read_timeline, suspects
 from harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, run_seeds
 from harness.faults.ledger import OUTCOMES
-from harness.report.counts import fault_totals, not_tried_sentence, operation_totals, with_outcomes
-from harness.report.violation_headline import file_system_hint, startup_names_hint
+from harness.report.counts import operation_totals, with_outcomes
+from harness.report.hints import FaultsNotTried, FilesLost, StartupNamesLost
+from harness.report.remarks import HARNESS_RUN, NO_COMMAND
 from harness.run.options import schedule_command
 from harness.run.params import Params
 from harness.run.run_folder import COUNTEREXAMPLE, NotARunFolder, RunFolder, load_params, update_symlink
@@ -148,7 +149,7 @@ class CampaignRun:
         results = ((plan, recorded) for plan in self._plans()) if recorded else self._run(self._plans())
         run_seeds(summary, results, self._add, self.folder, keep_going=campaign.keep_going)
         if summary.verdict is Verdict.VALID and summary.faults_not_tried:
-            summary.reason += f". {not_tried_sentence(summary.faults_not_tried)}"
+            summary.reason += f". {FaultsNotTried(families=summary.faults_not_tried).sentence(HARNESS_RUN)}"
         summary.replay = campaign.command(range(campaign.seeds[0], max(self._last_seed, campaign.seeds[0]) + 1))
         self.folder.write_json(self.folder.verdict, summary)
 
@@ -185,40 +186,39 @@ class CampaignRun:
                         _prune(result.folder, keep_files=bool(result.violations))
                 yield plan, result
 
-    def _add(self, plan: RunPlan, result: RunOutcome | NoResult) -> None:
+    def _add(self, plan: RunPlan, outcome: RunOutcome | NoResult) -> None:
         summary = self.summary
         seed = plan.params.seed
         self._last_seed = max(self._last_seed, seed)  # earlier seeds may still be running
-        if isinstance(result, NoResult):
+        if isinstance(outcome, NoResult):
             command = self.campaign.command(range(seed, seed + 1))
-            summary.without_result.append(SeedWithoutResult(seed, result.reason, command))
+            summary.without_result.append(SeedWithoutResult(seed, outcome.reason, command))
             return
 
-        record = result.record
-        kind = next(iter(result.violations), result.record["verdict"])
-        summary.count_work(record["faults"], operation_totals(record)["all"], result.cpu_s)
-        summary.faults_not_tried = [
-            name for name in record.get("faults_not_tried", []) if name not in summary.faults_by_kind
-        ]
-        faults = fault_totals(record)
-        for outcome in OUTCOMES:
-            summary.fault_outcomes[outcome] += faults[outcome]
+        result = outcome.result
+        kind = next(iter(outcome.violations), result.verdict)
+        summary.count_work(result.faults, operation_totals(result.operations.values())["all"], outcome.cpu_s)
+        summary.faults_not_tried = [name for name in result.faults_not_tried if name not in summary.faults_by_kind]
+        for name in OUTCOMES:
+            summary.fault_outcomes[name] += result.fault_totals[name]
 
         self._kinds[kind] += 1
         is_kept = self._kinds[kind] <= RUNS_KEPT
-        replay = _replay_command(result.folder) if is_kept else self.campaign.command(range(seed, seed + 1))
+        replay = _replay_command(outcome.folder) if is_kept else self.campaign.command(range(seed, seed + 1))
         if kind == "unknown":
-            summary.without_result.append(SeedWithoutResult(seed, record["reason"], replay))
-        elif result.violations and summary.count_failure(kind):
-            folder = str(result.folder) if is_kept else ""
-            failed_seed = FailedSeed(seed, kind, _detail(result), traceback="", digest="", folder=folder, replay=replay)
+            summary.without_result.append(SeedWithoutResult(seed, result.reason, replay))
+        elif outcome.violations and summary.count_failure(kind):
+            folder = str(outcome.folder) if is_kept else ""
+            failed_seed = FailedSeed(
+                seed, kind, _detail(outcome), traceback="", digest="", folder=folder, replay=replay
+            )
             summary.failures.append(failed_seed)
-            self._first = self._first or (plan, result)
+            self._first = self._first or (plan, outcome)
 
         if is_kept:
-            summary.folders[seed] = str(result.folder)
+            summary.folders[seed] = str(outcome.folder)
         if kind == "valid" or self._kinds[kind] > 1:
-            _prune(result.folder, keep_files=is_kept)
+            _prune(outcome.folder, keep_files=is_kept)
         self.show(summary, f"{len(summary.without_result)} unknown")
 
     def _explain(self, plan: RunPlan, outcome: RunOutcome) -> None:
@@ -304,10 +304,12 @@ def _replay_command(folder: Path) -> str:
 
 
 def _detail(outcome: RunOutcome) -> str:
-    detail = headline(outcome.record)[1]
-    beyond_ext4 = file_system_hint(outcome.record) if outcome.record.get("beyond_ext4") else ""
-    hints = f"{startup_names_hint(outcome.record)} {beyond_ext4}".strip()
-    return f"{detail.removesuffix('.')}. {hints}" if hints else detail
+    """Return the violation with the hints that could explain it away. ``harness shrink`` shows them too."""
+    result = outcome.result
+    detail = headline(result, NO_COMMAND)[1]
+    kinds = (StartupNamesLost, FilesLost) if result.beyond_ext4 else (StartupNamesLost,)
+    hints = result.hint_sentences(NO_COMMAND, *kinds)
+    return " ".join([f"{detail.rstrip('.')}.", *hints]) if hints else detail
 
 
 def _reproduction(plan: RunPlan, outcome: RunOutcome, violation: str, original_faults: int) -> Reproduction:

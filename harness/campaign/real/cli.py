@@ -6,7 +6,6 @@ import shlex
 from contextlib import suppress
 from pathlib import Path
 
-import msgspec
 import typer
 
 from harness import report as run_report
@@ -16,6 +15,7 @@ from harness.campaign.real.pace import OVERHEAD_S, Pace
 from harness.campaign.real.processes import FORK_SERVER, RunOutcome, run_plans
 from harness.campaign.real.report import detail_lines, write_report
 from harness.campaign.real.suspects import read_timeline
+from harness.report.result import Result
 from harness.run.run_folder import CAMPAIGN_FILE, RunFolder, load_params, load_schedule, mark_latest, new_folder
 from harness.run.user_code import CodeFinder
 from harness.systems.run_setup import with_local_code
@@ -73,9 +73,9 @@ def recorded_campaign(path: Path, finder: CodeFinder, shrink_s: float, *, report
     try:
         params = load_params(path)
         params = params.with_schedule(load_schedule(path, params).faults)
-        outcome = RunOutcome(path.resolve(), msgspec.json.decode(RunFolder(path, path).verdict.read_bytes()))
+        outcome = RunOutcome(path.resolve(), Result.model_validate_json(RunFolder(path, path).verdict.read_bytes()))
         if not outcome.violations:
-            raise ValueError(f"its verdict is {outcome.record['verdict']}, not invalid")
+            raise ValueError(f"its verdict is {outcome.result.verdict}, not invalid")
         read_timeline(params, outcome)
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise typer.BadParameter(f"{path} cannot be shrunk: {error}", param_hint="RUN_DIR") from None

@@ -12,7 +12,6 @@ from functools import partial
 from importlib import import_module
 from multiprocessing.connection import Connection
 from pathlib import Path
-from typing import Any
 
 import msgspec
 import trio
@@ -21,6 +20,7 @@ from rich.console import Console
 
 from harness.campaign.processes import ForkServer, Jobs, NoResult, Results, call_in_child, run_in_processes
 from harness.cluster.reaper import adopt_orphans, kill_descendants
+from harness.report.result import Result
 from harness.run.display import PlainLines
 from harness.run.params import Params
 from harness.run.runner import run
@@ -46,10 +46,10 @@ class RunPlan(msgspec.Struct, frozen=True):
 
 
 class RunOutcome(msgspec.Struct, frozen=True):
-    """A finished run. ``record`` is the content of its verdict.json."""
+    """A finished run."""
 
     folder: Path
-    record: dict[str, Any]
+    result: Result
     elapsed_s: float = 0.0
     cpu_s: float = 0.0  # of the harness, the nodes and the checker
     files: dict[Path, bytes] = {}
@@ -57,8 +57,8 @@ class RunOutcome(msgspec.Struct, frozen=True):
     @property
     def violations(self) -> list[str]:
         """The kinds of violation found, starting with the one that the verdict names."""
-        is_invalid = self.record["verdict"] == "invalid"
-        return list(self.record.get("violations") or [self.record["class"] or "violation"]) if is_invalid else []
+        result = self.result
+        return list(result.violations or [result.violation_class or "violation"]) if result.verdict == "invalid" else []
 
 
 def run_plans(plans: Iterable[RunPlan], jobs: Jobs) -> Results[RunPlan, RunOutcome]:
@@ -91,12 +91,12 @@ def _execute(plan: RunPlan) -> RunOutcome | NoResult:
     started = time.monotonic()
     display = PlainLines(Console(quiet=True))
     enter_network(plan.params)
-    result = trio.run(partial(run, plan.params, plan.out, display, run_class(plan.params), report=plan.report))
-    if result.interrupted and result.record["verdict"] != "invalid":
-        return NoResult(f"after {time.monotonic() - started:.0f} s, {result.record['reason']}")
-    folder = result.folder.path
+    done = trio.run(partial(run, plan.params, plan.out, display, run_class(plan.params), report=plan.report))
+    if done.interrupted and done.result.verdict != "invalid":
+        return NoResult(f"after {time.monotonic() - started:.0f} s, {done.result.reason}")
+    folder = done.folder.path
     files = {}
     if plan.is_remote:  # everything but the nodes' data
         files = {file: file.read_bytes() for file in (*folder.glob("*"), *folder.glob("*/*")) if file.is_file()}
         shutil.rmtree(folder, ignore_errors=True)
-    return RunOutcome(folder, result.record, time.monotonic() - started, files=files)
+    return RunOutcome(folder, done.result, time.monotonic() - started, files=files)

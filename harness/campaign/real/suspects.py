@@ -36,7 +36,7 @@ def read_timeline(params: Params, outcome: RunOutcome) -> Timeline:
     """Raises ``OSError``, or ``ValueError`` for a damaged history."""
     timeline = Timeline()
     planned = list(draw_schedule(params).faults)
-    core = set(outcome.record["core"])
+    core = set(outcome.result.core)
     leader: int | None = None
     open_core: set[int] = set()  # processes with a pending operation of the core
     open_spans: dict[tuple[str, ...], list[float]] = {}  # by family and nodes

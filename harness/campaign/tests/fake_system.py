@@ -8,6 +8,7 @@ from harness.campaign.real.campaign import Campaign, CampaignRun
 from harness.campaign.real.pace import OVERHEAD_S, Pace
 from harness.campaign.real.processes import RunOutcome
 from harness.campaign.real.shrink import faults_of
+from harness.report.result import Result
 from harness.run.run_folder import new_folder
 from harness.systems.params import SystemParams
 
@@ -55,7 +56,7 @@ class FakeSystem:
             "operations": {"add": {"ok": 5, "fail": 0, "unknown": 0}},
             "faults": {"kill": len(faults_of(plan))},
         }
-        return RunOutcome(folder.path, record, elapsed_s)
+        return RunOutcome(folder.path, Result.model_validate(record), elapsed_s)
 
     def campaign(self, out, seeds, **options):
         """Run a campaign, and return its summary."""

@@ -16,7 +16,6 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
-import msgspec
 import trio
 
 from harness.chat.cluster import Cluster
@@ -28,6 +27,8 @@ from harness.chat.oracle.commands import QUERIES
 from harness.chat.run import ChatRun
 from harness.chat.workloads.client_calls import ServiceCaller
 from harness.cluster.fault_interface import NodeFailed
+from harness.report.doubts import CheckIncomplete
+from harness.report.result_keys import BulkData, PhaseOutcome, ScenarioKeys
 from harness.run.checker_process import HistoryCheck
 from harness.run.display import HEALED_COLOR
 from harness.run.node_status import StatusObserver
@@ -42,18 +43,6 @@ from linearizability.formats import jsonl
 
 BULK_PROCESS = 1_000_000
 """Multiplied by the client count, a process number that clients never reach by renumbering after unknown outcomes."""
-
-
-class PhaseOutcome(msgspec.Struct):
-    """The outcome of a phase. Times in seconds; ``begin_s`` since the start of the run."""
-
-    name: str
-    begin_s: float
-    duration_s: float
-    passed: bool
-    why: str = ""  # the reason for a failure
-    longest_write_gap_s: float = 0.0
-    facts: dict[str, Any] = {}
 
 
 class DayRun(ChatRun):
@@ -92,9 +81,11 @@ class DayRun(ChatRun):
         async with Client(self.cluster.client_urls()) as client:
             self.bulk_writer.client = client
             try:
-                self.problems += await self.bulk_writer.audit()
+                problems = await self.bulk_writer.audit()
             except BulkWriteFailed as failure:
-                self.problems.append(str(failure))
+                problems = [str(failure)]
+        for problem in problems:
+            self.add_doubt(CheckIncomplete(detail=problem))
 
     def findings(self, history_check: HistoryCheck) -> Findings:
         """Return the run's findings. A phase that went too long without a successful write is a liveness failure."""
@@ -117,16 +108,12 @@ class DayRun(ChatRun):
         return found
 
     def verdict_extras(self) -> dict[str, Any]:
-        filled = {"bytes": 0, "messages": 0, "audited": 0}
+        filled = BulkData(bytes=0, messages=0, audited=0)
         if hasattr(self, "bulk_writer"):
             writer = self.bulk_writer
-            filled = {"bytes": writer.bytes, "messages": writer.messages, "audited": writer.audited}
+            filled = BulkData(bytes=writer.bytes, messages=writer.messages, audited=writer.audited)
         complete = len(self.outcomes) == len(PHASES) and all(outcome.passed for outcome in self.outcomes)
-        return {
-            "phases": [msgspec.structs.asdict(outcome) for outcome in self.outcomes],
-            "filled": filled,
-            "day_passed": complete,
-        }
+        return ScenarioKeys(phases=self.outcomes, filled=filled, day_passed=complete).record()
 
     # --- Phases ---
 
@@ -156,10 +143,18 @@ class DayRun(ChatRun):
 
         duration_s = trio.current_time() - began
         self.outcomes.append(
-            PhaseOutcome(phase.name, begin_s, round(duration_s, 3), passed=not error, why=error, facts=facts)
+            PhaseOutcome(
+                name=phase.name,
+                begin_s=begin_s,
+                duration_s=round(duration_s, 3),
+                passed=not error,
+                why=error,
+                longest_write_gap_s=0.0,
+                facts=facts,
+            )
         )
         if error:
-            self.problems.append(f"{phase.name}: {error}")
+            self.add_doubt(CheckIncomplete(detail=f"{phase.name}: {error}"))
             return False
         self._note(f"done in {duration_s:.1f} s: {phase.name}", HEALED_COLOR)
         return True

@@ -144,7 +144,8 @@ def _replay(check: OrderCheck, folder: Path, run_id: object, unknown: Result) ->
     except UnusableFile as error:
         return replace(unknown, reason=f"{NO_VERDICT}{error}. Restore the file, or repeat the run")
     except Exhausted as error:
-        return replace(unknown, reason=f"{NO_VERDICT}{error} in the replay of {LOG_FILE}. Use a longer --deadline")
+        advice = "Use `telegraft check` with a longer --deadline"  # a run shows this too, and has no such option
+        return replace(unknown, reason=f"{NO_VERDICT}{error} in the replay of {LOG_FILE}. {advice}")
     except Violation as violation:
         result = replace(
             unknown,

@@ -24,8 +24,8 @@ from harness.run.display import Display
 from harness.run.params import DEFAULT_FAULTS
 from harness.run.recorder import Recorder
 from harness.run.run_folder import create, load_params
+from harness.run.tests.records import verdict_record
 from harness.run.tests.sample_findings import findings
-from harness.run.verdict import verdict_record
 from harness.systems.params import SYSTEM_FAULTS
 from harness.systems.tests.scripted_system import SMALL
 

@@ -79,7 +79,7 @@ def everything(folder: Path, verdict: str, text: str = "hello") -> Path:
         history.add(at, process, "invoke", text, {text: text})
         history.add(at + 1, process, ending, text, {"error": text, "detail": text})
     history.add(17, 3, "invoke", "join", {"actor": ALICE, "chat": GENERAL, "txn_id": "t"})
-    words = {"reason": text, "replay": text, "seed": text, "bug": text, "class": text, "liveness": f"x{text}\n{text}"}
+    words = {"reason": text, "replay": text, "bug": text, "class": text, "liveness": f"x{text}\n{text}"}
     words |= {"run_dir": f"runs/{text.replace('/', '')}"}
     history.write(folder, verdict=verdict, core=[sent, stale], problems=[f"y{text}"], **words)
     (folder / "params.json").write_text(json.dumps({text: text, "clients": 2}))

@@ -11,11 +11,11 @@ from harness.campaign.real.campaign import Summary
 from harness.campaign.real.report import detail_lines
 from harness.report import write_report
 from harness.report.counts import totals_sentence
+from harness.report.result import Result
 from harness.report.tests.fixtures import History
 from harness.run.recorder import Tally
-from harness.run.summary import show
+from harness.run.tests.records import show, verdict_record
 from harness.run.tests.sample_findings import PARAMS, findings
-from harness.run.verdict import verdict_record
 
 OUTCOMES = {"tested": 1, "untested": 1, "missed": 1}
 SPLIT = "(1 tested, 1 untested, 1 missed)"
@@ -39,7 +39,10 @@ def test_the_terminal_the_report_and_ci_reports_agree_with_the_verdict(tmp_path,
     terminal = io.StringIO()
     show(record, Console(file=terminal, width=120))
     assert f"operations 2 (2 ok, 0 fail, 0 unknown) faults kill 3 {SPLIT}" in " ".join(terminal.getvalue().split())
-    assert totals_sentence(record) == f"2 operations (2 ok, 0 fail, 0 unknown) and 3 faults {SPLIT}."
+    assert (
+        totals_sentence(Result.model_validate(record))
+        == f"2 operations (2 ok, 0 fail, 0 unknown) and 3 faults {SPLIT}."
+    )
 
     page = report_text(tmp_path, **record)
     for text in ("despite 1 fault.", "operations 2 ok 2 ok, rejected 1", "all 2 2 1 0 0", f"faults 3 {SPLIT}"):

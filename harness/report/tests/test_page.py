@@ -28,7 +28,7 @@ def test_the_verdict_needs_no_script_and_everything_is_counted(tmp_path: Path, v
     opening = {"valid": "Valid: ", "invalid": "Violation: ", "unknown": "Unknown: "}[verdict]
     assert f"<span>{opening}" in before_data
     assert f'class="banner {verdict}"' in before_data
-    assert "<dt>seed</dt><dd>hello</dd>" in before_data
+    assert "<dt>seed</dt><dd>7</dd>" in before_data
     assert '<code id="replay">hello</code>' in before_data
     for ending, number in (("ok", 6), ("ok, rejected", 1), ("fail", 1), ("unknown", 2)):
         assert f"<dt>{ending}</dt><dd>{number}</dd>" in before_data

@@ -167,4 +167,4 @@ def test_a_verdict_with_more_keys_is_read(tmp_path: Path) -> None:
     folder = History().write(tmp_path)
     path = folder / "verdict.json"
     path.write_text(json.dumps({"verdict": "unknown", "something_new": {"x": 1}, "class": "stale-read"}))
-    assert read_run(folder).verdict.violation == "stale-read"
+    assert read_run(folder).verdict.violation_class == "stale-read"

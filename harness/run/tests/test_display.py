@@ -17,7 +17,7 @@ from harness.chat.params import ChatParams
 from harness.faults.tests.support import target
 from harness.run.display import FAULT_COLOR, LiveDisplay, PlainLines, View
 from harness.run.recorder import Recorder
-from harness.run.summary import show
+from harness.run.tests.records import show
 from harness.systems.params import SystemParams
 
 RECORD: dict[str, Any] = {

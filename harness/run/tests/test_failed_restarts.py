@@ -13,13 +13,11 @@ from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.faults.tests.support import target
 from harness.report import write_report
 from harness.report.tests.fixtures import History
-from harness.report.violation_headline import file_system_hint
 from harness.run.disk_findings import LOSSES_NOTED, loss_notes, power_loss_record
 from harness.run.failed_restarts import RestartCheck, error_line
 from harness.run.runner import Run
-from harness.run.summary import headline_text
+from harness.run.tests.records import headline_text, verdict_record
 from harness.run.tests.sample_findings import PARAMS, findings, verdict
-from harness.run.verdict import verdict_record
 from harness.systems.tests.table_system import VALID, Table, system_run
 
 EMPTIED = LostFile("manifest", 8, 0, "lost unsynced data", ext4_keeps=False)
@@ -127,9 +125,8 @@ def test_a_failed_restart_heads_the_summary_and_the_report(ext4_keeps, hint, tmp
 def test_the_file_that_lost_data_is_named_before_those_that_ext4_would_have_kept(tmp_path):
     replaced = LostFile("a-status", 2, 2, "was the file that it had replaced", ext4_keeps=True)
     disk = RecordedDisk(tmp_path, replaced, EMPTIED._replace(size_after=4))
-    assert file_system_hint(power_loss_record({1: disk})).startswith(
-        "Unsynced changes were lost in manifest, a-status."
-    )
+    text = headline_text({"verdict": "invalid"} | power_loss_record({1: disk}))
+    assert "Unsynced changes were lost in manifest, a-status." in text
 
 
 def test_a_node_that_never_serves_again_is_unknown_with_its_lost_files(tmp_path):

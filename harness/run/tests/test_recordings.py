@@ -13,6 +13,8 @@ from rich.console import Console
 
 from harness.faults.schedule import draw_schedule
 from harness.report.counts import totals_sentence
+from harness.report.remarks import HARNESS_RUN
+from harness.report.result import Result
 from harness.run.params import RUNS
 from harness.run.run_folder import load_params
 from harness.run.summary import headline_text, show
@@ -43,10 +45,18 @@ def test_the_parameters_are_saved_and_repeated_as_recorded(folder):
     assert params.replay_command(RUNS) == read(folder / "verdict.json")["replay"]
 
 
+def test_the_result_knows_every_recorded_key_and_writes_it_unchanged(folder):
+    recorded = read(folder / "verdict.json")
+    result = Result.model_validate(recorded)
+    assert not result.model_extra
+    written = {key: value for key, value in result.record().items() if key in recorded}
+    assert json.dumps(written, sort_keys=True) == json.dumps(recorded, sort_keys=True)  # which tells 8 from 8.0
+
+
 def test_the_verdict_gives_the_recorded_screen_and_ci_report(folder):
-    record = read(folder / "verdict.json")
+    result = Result.model_validate(read(folder / "verdict.json"))
     console = Console(file=io.StringIO(), width=100)
-    show(record, console)
+    show(result, HARNESS_RUN, console)
     lines = [line.rstrip() for line in console.file.getvalue().splitlines()]
     assert lines == (folder / "screen.txt").read_text().splitlines()
-    assert f"{headline_text(record)}\n{totals_sentence(record)}\n" == (folder / "ci.txt").read_text()
+    assert f"{headline_text(result, HARNESS_RUN)}\n{totals_sentence(result)}\n" == (folder / "ci.txt").read_text()

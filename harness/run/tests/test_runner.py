@@ -13,11 +13,16 @@ import pytest
 from harness.chat.cluster import Cluster, Node
 from harness.chat.params import ChatParams
 from harness.chat.run import ChatRun
+from harness.cluster.fault_interface import FaultUnsupported, NodeFailed
 from harness.cluster.network.links import Links, dedicated_routes
 from harness.cluster.network.ports import free_ports
 from harness.faults.schedule import draw_schedule
+from harness.report.remarks import HARNESS_RUN
+from harness.report.result import Result
+from harness.run.adapter_error import AdapterError
 from harness.run.checker_process import HistoryCheck
 from harness.run.display import Display
+from harness.run.recorded_calls import SetUpFailed
 from harness.run.recorder import Recorder
 from harness.run.run_folder import create
 from harness.run.runner import write_report
@@ -69,15 +74,39 @@ def test_an_interrupted_report_costs_the_report_and_not_the_verdict(
     monkeypatch.setattr("harness.report.write_report", write)
     params = ChatParams(seed=1)
     folder = create(tmp_path, params, draw_schedule(params))
-    record: dict[str, Any] = {"verdict": "valid"}
-    assert write_report(folder, record, enter) is not bool(interrupted)
+    result = Result(verdict="valid")
+    assert write_report(folder, result, enter) is not bool(interrupted)
+    record = result.record()
     assert record["verdict"] == "valid"
     output = f"interrupted; to write it: telegraft harness report {folder.path}" if interrupted else None
     assert record.get("report_error") == output
 
 
 def doubts(run: ChatRun) -> str:
-    return "\n".join(doubts_about(run.findings(HistoryCheck("valid", "all is explained")), []))
+    found = doubts_about(run.findings(HistoryCheck("valid", "all is explained")), [])
+    return "\n".join(f"{doubt.code}: {doubt.sentence(HARNESS_RUN)}" for doubt in found)
+
+
+@pytest.mark.parametrize(
+    ("error", "doubt"),
+    [
+        (NodeFailed("no port"), "node-not-started: no port"),
+        (SetUpFailed("no table"), "set-up-failed: no table"),
+        (FaultUnsupported("no tracer"), "fault-unsupported: no tracer"),
+        (AdapterError("no reply"), "adapter-mistake: no reply"),
+        (KeyError(7), "harness-failed: the harness failed (KeyError: 7): see harness-error.txt in the run folder"),
+    ],
+)
+async def test_an_error_that_ends_a_run_is_a_doubt_with_its_own_code(error, doubt, tmp_path, monkeypatch):
+    async def fail(self):
+        raise error
+
+    monkeypatch.setattr(ChatRun, "prepare_cluster", fail)
+    params = ChatParams(seed=1)
+    schedule = draw_schedule(params)
+    run = ChatRun(params, schedule, create(tmp_path, params, schedule), Recorder(io.BytesIO(), lanes=1), Display())
+    await run.run_phases()
+    assert doubts(run).startswith(doubt)
 
 
 async def test_nodes_that_exit_cleanly_leave_no_doubt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -87,7 +116,7 @@ async def test_nodes_that_exit_cleanly_leave_no_doubt(tmp_path: Path, monkeypatc
 @pytest.mark.long
 async def test_an_unclean_exit_is_a_doubt_in_the_verdict(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     output = doubts(await stopped("untidy", tmp_path, monkeypatch))
-    assert "node 1 did not exit cleanly after SIGTERM (exit code 3)" in output
+    assert "node-crashed: node 1 did not exit cleanly after SIGTERM (exit code 3)" in output
     assert "node 2 did not exit cleanly after SIGTERM (exit code 3)" in output
 
 

@@ -19,8 +19,8 @@ from harness.report import write_report
 from harness.report.tests.fixtures import ALICE, GENERAL, History
 from harness.run.checker_process import HistoryCheck, check_history
 from harness.run.recorder import Tally
-from harness.run.summary import headline, headline_text, show
-from harness.run.verdict import Findings, verdict_record
+from harness.run.tests.records import headline, headline_text, show, verdict_record
+from harness.run.verdict import Findings
 from linearizability import HistoryError, Verdict
 from linearizability.report.violation_counts import count_by_class
 

@@ -10,7 +10,7 @@ from harness.faults.tests.support import plan, target
 from harness.run.built_in_workloads import WORKLOADS, Mix
 from harness.run.operation_effects import OperationEffects
 from harness.run.recorder import Recorder
-from harness.run.verdict import verdict_record
+from harness.run.tests.records import verdict_record
 from harness.run.workload import Request, Workload
 from harness.systems import NotDone
 from harness.systems.tests.scripted_system import SITES

@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 import subprocess
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 from harness.chat.params import ChatParams
 from harness.chat.workloads.chat import KINDS
+from harness.faults.ledger import Unreached
+from harness.report.remarks import HARNESS_RUN
 from harness.run.checker_process import HistoryCheck, parse_checker_output
 from harness.run.recorder import Tally
+from harness.run.tests.records import verdict_record
 from harness.run.tests.sample_findings import PARAMS, findings, verdict
-from harness.run.verdict import anomaly_of, missed_faults, verdict_record
+from harness.run.verdict import anomaly_of, missed_faults
+from harness.verify.checks import fault_run
 
 
 def test_a_good_run_is_valid() -> None:
@@ -57,6 +62,31 @@ def test_every_doubt_is_unknown_and_reported(change: dict[str, Any], output: str
     word, reason = verdict(findings(**change))
     assert word == "unknown"
     assert output in reason
+
+
+@pytest.mark.parametrize(
+    ("change", "code"),
+    [
+        ({"interrupted": True}, "interrupted"),
+        ({"unreached": {"kill": [Unreached("why", doubt="kills miss")]}}, "server-not-reached"),
+        ({"problems": ["the text of a hook"]}, "problem"),
+        ({"liveness": "no write"}, "no-progress"),
+        ({"history_check": HistoryCheck("unknown", "the deadline passed")}, "history-undecided"),
+        ({"faults": {"kill": 1, "pause": 0}, "faults_required": ("pause",)}, "faults-missed"),
+        ({"leader_changes": 0}, "too-few"),
+    ],
+)
+def test_each_doubt_is_stored_with_its_code_beside_its_sentence(change: dict[str, Any], code: str) -> None:
+    record = verdict_record(PARAMS, findings(**change), run_dir="x", replay="y", duration_s=1)
+    assert [doubt["code"] for doubt in record["coded_doubts"]] == [code]
+    assert record["doubts"] == [record["reason"]]
+
+
+def test_a_stored_doubt_gets_new_advice_when_verify_shows_it() -> None:
+    record = verdict_record(PARAMS, findings(leader_changes=0), run_dir="x", replay="y", duration_s=1)
+    assert record["reason"].endswith("a longer --duration)")
+    shown = fault_run("chat", "", 1, Path()).summarize(record)
+    assert "a longer --duration with `telegraft harness run`)" in str(shown)
 
 
 def test_sanity_thresholds_do_not_grow_with_the_duration() -> None:
@@ -123,5 +153,7 @@ def test_unreadable_checker_output_is_unknown(stdout: bytes) -> None:
 
 
 def test_a_longer_run_is_advised_only_if_the_workload_began() -> None:
-    assert "longer --duration" in missed_faults(findings(faults={"partition": 0}))
-    assert "longer --duration" not in missed_faults(findings(faults={"partition": 0}, operations={}))
+    assert "longer --duration" in missed_faults(findings(faults={"partition": 0})).sentence(HARNESS_RUN)
+    assert "longer --duration" not in missed_faults(findings(faults={"partition": 0}, operations={})).sentence(
+        HARNESS_RUN
+    )

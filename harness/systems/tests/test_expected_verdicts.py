@@ -13,8 +13,7 @@ from harness.run.checker_process import check_history
 from harness.run.display import Display
 from harness.run.recorder import Recorder
 from harness.run.run_folder import create
-from harness.run.summary import show
-from harness.run.verdict import verdict_record
+from harness.run.tests.records import show, verdict_record
 from harness.systems import expected_verdicts, registry
 from harness.systems.adapter_calls import SystemCaller
 from harness.systems.params import params_for
@@ -54,7 +53,7 @@ EMPTY = ("dequeue", None, None, "ok")
 def test_only_definitely_lost_writes_are_reported_missing(steps, output, tmp_path):
     with (tmp_path / "history.jsonl").open("wb") as stream:
         recorded(stream, steps)
-    assert lost_writes(tmp_path / "history.jsonl") == output
+    assert lost_writes(tmp_path / "history.jsonl").sentence == output
 
 
 @pytest.mark.long

@@ -14,9 +14,8 @@ from harness.report.recorded_run import read_run
 from harness.report.tests.fixtures import History
 from harness.run.checker_process import check_history
 from harness.run.runner import Run
-from harness.run.summary import headline_text
+from harness.run.tests.records import headline_text, verdict_record
 from harness.run.tests.sample_findings import PARAMS, findings
-from harness.run.verdict import verdict_record
 from harness.systems.tests.table_system import VALID, Table, system_run
 
 NEVER_SET_UP = """

@@ -17,8 +17,8 @@ from harness.faults.nemesis import Nemesis
 from harness.faults.schedule import Schedule
 from harness.faults.tests.support import plan, target
 from harness.run.checker_process import HistoryCheck
+from harness.run.tests.records import verdict_record
 from harness.run.tests.sample_findings import PARAMS, findings
-from harness.run.verdict import verdict_record
 from harness.systems import socket_owners
 from harness.systems.signal_reach import ReachCheck
 from harness.systems.tests.table_system import VALID, Table, system_run

@@ -9,6 +9,7 @@ import trio
 
 from harness.chat.params import ChatParams
 from harness.faults.schedule import draw_schedule
+from harness.report.remarks import HARNESS_RUN
 from harness.run.built_in_workloads import MIXES
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.recorded_calls import RecordedCaller
@@ -80,7 +81,7 @@ async def test_a_client_leaves_a_silent_node_within_one_operation(autojump_clock
 async def test_a_call_that_never_succeeds_is_reported_with_its_remedy(system, advice, tmp_path, autojump_clock):
     with (tmp_path / "history").open("wb") as history:
         await read(RecordedCaller(SystemCaller(system, SITES, 0), Recorder(history, lanes=1), 0))
-    assert advice in describe_failures(tmp_path / "history", ["read"])[0]
+    assert advice in next(describe_failures(tmp_path / "history", ["read"])).sentence(HARNESS_RUN)
 
 
 async def test_a_slow_health_check_and_a_slow_leader_query_get_their_answers(tmp_path, autojump_clock):

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from harness.run.summary import summary
+from harness.run.tests.records import show
 from harness.systems import registry
 
 ADAPTER = Path(__file__).with_name("engine_system.py")
@@ -145,6 +145,6 @@ def test_data_outside_the_directory_is_named_in_the_json_the_terminal_and_the_re
     assert [(file["path"], file["could_hide_loss"]) for file in record["unjudged_files"]] == [(journal, True)]
 
     console = Console(file=io.StringIO(), width=500)
-    console.print(summary(record))
+    show(record, console)
     assert f"not rolled back  node 1: {journal} (outside" in console.file.getvalue()
     assert journal in Path(record["report"]).read_text().partition("Files that were not rolled back")[2]

@@ -25,6 +25,7 @@ from harness.faults.adapter_fault import AdapterFault
 from harness.faults.registry import FAMILIES
 from harness.faults.schedule import draw_schedule
 from harness.report import write_report
+from harness.report.remarks import doubt_of
 from harness.run.built_in_workloads import MIXES
 from harness.run.checker_process import HistoryCheck, check_history
 from harness.run.display import Display
@@ -32,9 +33,8 @@ from harness.run.keyed_workload import KeyedWorkload
 from harness.run.params import DEFAULT_FAULTS
 from harness.run.recorder import Recorder
 from harness.run.run_folder import create, load_params
-from harness.run.summary import show
+from harness.run.tests.records import show, verdict_record
 from harness.run.user_code import CodeFinder
-from harness.run.verdict import verdict_record
 from harness.simulation.core.seed_search import seeds_from
 from harness.systems import NotDone, System, socket_owners
 from harness.systems.adapter_calls import SystemCaller, call_adapter
@@ -271,6 +271,7 @@ def test_run_without_faults_confirms_the_adapter_and_prints_the_next_step(make_r
         "go_on": go_on,
     }
     assert EXIT_CODES[record["verdict"]] == 0
+    assert "adapter-works" in [hint["code"] for hint in record["coded_hints"]]
     stream = io.StringIO()
     show(record, Console(file=stream, width=300))
     assert stream.getvalue().startswith("VALID  The adapter works and every reply was correct. No faults were")
@@ -298,6 +299,7 @@ def test_an_operation_that_never_succeeds_is_reported_with_its_most_common_error
         ask(run, "write", "fail", detail=detail)
     found = run.findings(RIGHT)
     assert found.problems == ["no write succeeded: 2 of 3 ended with KeyError: 1; it came from `ask` of the adapter"]
+    assert doubt_of(found.problems[0]).code == "never-succeeded"
     told = run.verdict_extras()["adapter"]
     assert (told["works"], told["headline"], told["go_on"]) == (False, "the adapter does not work yet", "")
 
@@ -533,7 +535,7 @@ def test_lost_writes_are_reported_first(tmp_path):
     done("read", None, [1, 4], 2)
     history = tmp_path / "history.jsonl"
     history.write_bytes(stream.getvalue())
-    assert lost_writes(history) == (
+    assert lost_writes(history).sentence == (
         "2 of 4 acknowledged adds are missing; all of them were acknowledged by node 1 between 5.0 and 7.0 s, during: "
         "node 1 cut off"
     )
@@ -546,6 +548,7 @@ def test_lost_writes_are_reported_first(tmp_path):
         (False, "kill", "kill -9", False, "3.5 s, before: kill -9 at 3.0 s"),
         (True, "kill", "kill -9", False, "4.0 s, during: delay"),
         (True, "kill", "power loss", True, "4.0 s, during: delay, before: power loss at 3.5 s"),
+        (True, "power-loss", "power loss", False, "4.0 s, during: delay, before: power loss at 3.5 s"),
         (False, "reinstall", "reinstall", False, "3.5 s, before: reinstall at 3.0 s"),
         (True, "reinstall", "reinstall", False, "4.0 s, during: delay"),
         (True, "reinstall", "reinstall", True, "4.0 s, during: delay, before: reinstall at 3.5 s"),
@@ -569,8 +572,11 @@ def test_lost_writes_are_not_during_a_kill_that_only_the_last_one_touches(
             recorder.complete(0, "ok", {"request": request, "reply": None, "node": 1})
         recorder.invoke(0, "read", {"key": "a"})
         recorder.complete(0, "ok", {"request": {"key": "a"}, "reply": [], "node": 1})
-    assert lost_writes(history, params).endswith(ending)
-    assert family not in FAMILIES or lost_writes(history).endswith(ending)
+    lost = lost_writes(history, params)
+    assert lost.sentence.endswith(ending)
+    assert lost.faults == tuple(fault for fault in ("delay", kill) if fault in ending)
+    if family in FAMILIES and not lose_unsynced:  # the history alone says enough
+        assert lost_writes(history) == lost
 
 
 @pytest.mark.long

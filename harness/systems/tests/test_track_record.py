@@ -76,7 +76,8 @@ def script(tmp_path, monkeypatch):
             record = {"verdict": outcome, "reason": "why", "first_seed": 70, "seeds": 4, "duration_s": len(calls) ** 2}
             record |= {"failures": [], "without_result": [{}] if outcome == "unknown" else []}
             if isinstance(outcome, list):
-                (tmp_path / "verdict.json").write_text(json.dumps({"violations": dict.fromkeys(outcome, 1)}))
+                result = {"verdict": "invalid", "violations": dict.fromkeys(outcome, 1)}
+                (tmp_path / "verdict.json").write_text(json.dumps(result))
                 record |= {"verdict": "invalid", "failures": [{"property": outcome[0], "folder": str(tmp_path)}]}
             return record
 

@@ -316,12 +316,12 @@ ADDS = [("add", 1, 1), ("add", 2, 1), ("add", 3, 2)]
 )
 def test_diverged_replicas_are_named_whichever_was_read_last(reads, output, order, tmp_path):
     finals = [("read", elements, node) for node, elements in enumerate(reads, 1)][::order]
-    assert lost_writes(history_of(tmp_path / "h", [*ADDS, *finals])).partition(";")[0] == output
+    assert lost_writes(history_of(tmp_path / "h", [*ADDS, *finals])).sentence.partition(";")[0] == output
 
 
 def test_a_node_that_was_last_read_during_the_run_has_lost_nothing(tmp_path):
     steps = [ADDS[0], ("read", [], 3), *ADDS[1:], ("read", [1, 2, 3], 1)]
-    assert lost_writes(history_of(tmp_path / "h", steps)) == ""
+    assert lost_writes(history_of(tmp_path / "h", steps)).sentence == ""
 
 
 @pytest.mark.long

@@ -76,7 +76,7 @@ class Nodes:
     def take_crashes(self) -> list[str]:
         for node in self._cluster.nodes.values():
             trio.from_thread.run_sync(node.note_crash)
-        return self._cluster.take_failures()
+        return list(self._cluster.take_failures())
 
 
 async def run_with_nodes(test: Callable[[Nodes], T]) -> T:

@@ -17,7 +17,9 @@ from typing import Any, TypeAlias
 
 import msgspec
 from msgspec import inspect as types
+from pydantic import BaseModel
 
+from harness.report.remarks import Remark
 from harness.tools.public_surface.record import ABSENT, Item
 
 TypedPath: TypeAlias = tuple[str, str]
@@ -49,7 +51,7 @@ SCALARS = {
 
 
 def keys_of_type(name: str, written: Any) -> list[Item]:
-    """Return the items of the document that msgspec encodes from the type ``written``, such as a ``Struct``."""
+    """Return the items of the document that is encoded from the type ``written``, such as a ``Struct`` or a model."""
     return _items(name, _declared("", types.type_info(written), ()))
 
 
@@ -118,10 +120,28 @@ def _declared(path: str, info: types.Type, enclosing: tuple[type, ...]) -> Itera
             yield path, "object"
             if info.cls not in enclosing:
                 yield from _fields(path, info, (*enclosing, info.cls))
+        case types.CustomType() if issubclass(info.cls, BaseModel):
+            yield path, "object"
+            if not any(issubclass(outer, info.cls) for outer in enclosing):
+                yield from _model_fields(path, info.cls, enclosing)
         case _ if type(info) in SCALARS:
             yield path, SCALARS[type(info)]
         case _:
             raise TypeError(f"{path} has the type {info}, whose JSON type is unknown; add it to SCALARS")
+
+
+def _model_fields(path: str, model: type[BaseModel], enclosing: tuple[type, ...]) -> Iterator[TypedPath]:
+    """Walk a pydantic model. A doubt or a hint is a union of all its kinds, which their codes tell apart."""
+    members = {path: model}
+    if issubclass(model, Remark):
+        yield f"{path}.code", "string"
+        members = {f"{path}<{code}>": kind for code, kind in model.by_code().items()}
+
+    for inner, member in members.items():
+        yield inner, "object"
+        for name, field in member.model_fields.items():
+            key = f"{inner}.{field.serialization_alias or name}"
+            yield from _declared(key, types.type_info(field.annotation), (*enclosing, member))
 
 
 def _choices(path: str, values: Iterable[Any]) -> Iterator[TypedPath]:

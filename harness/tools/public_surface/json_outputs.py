@@ -1,6 +1,7 @@
-"""The public keys of ``--json``. These outputs have no type, so the commands run on small fixed inputs.
+"""The public keys of a run's verdict.json and of ``--json``.
 
-Together, the examples of an output must show each of its keys with each of its types.
+Only the former has a type. The other commands run on small fixed inputs. Together, the examples of an output
+must show each of its keys with each of its types.
 """
 
 import json
@@ -16,8 +17,9 @@ from unittest.mock import patch
 import typer.main
 from click.testing import CliRunner
 
+from harness.report.result import Result
 from harness.tools.public_surface import example_inputs
-from harness.tools.public_surface.json_keys import keys_of_examples
+from harness.tools.public_surface.json_keys import keys_of_examples, keys_of_type
 from harness.tools.public_surface.record import Item
 from harness.verify import checks
 from harness.verify.runner import Check
@@ -108,6 +110,7 @@ QUICK_CHECKS = [[Check(str(code), f"python -S -c 'raise SystemExit({code})'") fo
 
 
 def items() -> Iterator[Item]:
+    yield from keys_of_type("verdict.json", Result)
     for output, printed in zip(OUTPUTS, _print_all(), strict=True):
         yield from keys_of_examples(f"{output.command} ({output.kind})", printed, output.data)
 

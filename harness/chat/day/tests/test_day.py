@@ -13,10 +13,11 @@ import trio
 from harness.chat.day.bulk_writer import LANES, BulkWriter
 from harness.chat.day.operator_tasks import Maintenance, Operator, prepare_day
 from harness.chat.day.params import DayParams
-from harness.chat.day.run import DayRun, PhaseOutcome, longest_gap_s, successful_writes
+from harness.chat.day.run import DayRun, longest_gap_s, successful_writes
 from harness.chat.day.script import Phase
 from harness.chat.run import Observer
 from harness.faults.schedule import draw_schedule
+from harness.report.result_keys import PhaseOutcome
 from harness.run.checker_process import HistoryCheck
 from harness.run.display import Display
 from harness.run.recorded_calls import Completion, RecordedCaller
@@ -72,7 +73,10 @@ def checked_day(
             recorder.complete(0, "ok", {"request": {}, "reply": {"type": "posted"}})
     run = DayRun(params, schedule, run_folder, recorder, Display())
     run.time_scale = time_scale
-    run.outcomes += [PhaseOutcome("grow", 0.0, 30.0, True), PhaseOutcome("shrink", 30.0, 10.0, True)]
+    run.outcomes += [
+        PhaseOutcome(name="grow", begin_s=0, duration_s=30, passed=True),
+        PhaseOutcome(name="shrink", begin_s=30, duration_s=10, passed=True),
+    ]
     word, reason = decide(run.findings(HistoryCheck("valid", "all is explained")), [])
     return run.verdict_extras(), word, reason
 

@@ -1,0 +1,123 @@
+"""The hints beside a verdict. Their codes and fields are public; their sentences are not."""
+
+from __future__ import annotations
+
+from harness.report.remarks import Command, Hint
+
+
+class MachineBusy(Hint):
+    """Other load slowed the run down by the factor ``slowdown``. On an idle machine, an unknown run may be valid."""
+
+    code = "machine-busy"
+    slowdown: float
+    detail: str
+
+
+class RateLimited(Hint):
+    """The harness, and not the system, limited the rate of operations."""
+
+    code = "rate-limited"
+    detail: str
+
+
+class FaultsNotTried(Hint):
+    """The valid verdict does not cover these families."""
+
+    code = "faults-not-tried"
+    families: list[str]
+
+    def sentence(self, command: Command) -> str:
+        text = f"Faults that were not tried: {', '.join(self.families)}."
+        if "power-loss" in self.families:
+            advice = f"use --faults all,power-loss{command.redirect('--faults')}"
+            text += f" A missing fsync shows only in a power loss, which `all` omits; {advice}."
+        return text
+
+
+class CoverMore(Hint):
+    """One valid run of a system covers few faults."""
+
+    code = "cover-more"
+
+    def sentence(self, command: Command) -> str:
+        return f"Try other seeds or a longer --duration{command.redirect('--seed', '--duration')} to cover more faults."
+
+
+class TryAgain(Hint):
+    """Another seed or a longer run may observe the missing event."""
+
+    code = "try-again"
+
+    def sentence(self, command: Command) -> str:
+        return f"try another seed or a longer --duration{command.redirect('--seed', '--duration')}"
+
+
+class SyncSuspected(Hint):
+    """A power loss discarded unsynced writes, which may have caused the violation."""
+
+    code = "sync-suspected"
+    was_during_sync: bool
+    has_failed_syncs: bool
+
+    def sentence(self, command: Command) -> str:
+        causes = ["a missing fsync"]
+        if self.was_during_sync:
+            causes.insert(0, "a reply that was sent before its fsync returned")
+        if self.has_failed_syncs:
+            causes.insert(0, "an ignored fsync error")
+        return f"Power loss discarded unsynced writes in this run, so the cause may be {', or '.join(causes)}."
+
+
+class StartupNamesLost(Hint):
+    """The violation may be due to names from a node's first start that were never synced."""
+
+    code = "startup-names-lost"
+    paths: list[str]
+
+    def sentence(self, command: Command) -> str:
+        return (
+            f"Names from the first start were never synced, and were lost: {', '.join(self.paths)}. That may be the "
+            f"cause. To look past it, use an even seed{command.redirect('--seed')}, or set keeps_startup_names in the "
+            "adapter."
+        )
+
+
+class FilesLost(Hint):
+    """A power loss discarded changes to ``files``. On ext4, those to ``beyond_ext4`` would have been kept."""
+
+    code = "files-lost"
+    files: list[str]
+    beyond_ext4: list[str]
+
+    def sentence(self, command: Command) -> str:
+        lost = f"Unsynced changes were lost in {', '.join(self.files)}. " if self.files else ""
+        if not self.beyond_ext4:
+            return f"{lost}Everything that was discarded can also be lost on ext4."
+        return (
+            f"{lost}This finding may need more than ext4 would lose: it would have kept changes to "
+            f"{', '.join(self.beyond_ext4)}, although fsync(2) does not promise that. To find out, add --file-system "
+            "ext4 to `harness run`."
+        )
+
+
+class AdapterWorks(Hint):
+    """In a smoke test, operations succeeded through every node."""
+
+    code = "adapter-works"
+    template = "Operations succeeded through every node: {detail}"
+    detail: str
+
+
+class NoLeaderFound(Hint):
+    """In a smoke test, the adapter never named a leader."""
+
+    code = "no-leader-found"
+    template = "{detail}. If your service has no leader, set has_leader = False in the adapter"
+    detail: str
+
+
+class AdapterSuspected(Hint):
+    """A smoke test is invalid although it has no faults, so the adapter may be at fault."""
+
+    code = "adapter-suspected"
+    template = "No fault was injected, so first check that `ask` returns the service's actual reply"

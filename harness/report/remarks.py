@@ -1,0 +1,94 @@
+"""Defines what a doubt and a hint have in common: a code, fields, and a sentence that is made for a command.
+
+To add one, define it in ``doubts.py`` or ``hints.py``. Its docstring becomes its row in the manual. A run raises a
+doubt with ``Run.add_doubt``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Annotated, Any, ClassVar, NamedTuple, Self
+
+from pydantic import BaseModel, ConfigDict, PlainSerializer, PlainValidator
+
+
+class Command(NamedTuple):
+    """The command that shows a sentence. Advice is about options of ``harness run``, which other commands may lack."""
+
+    options: Collection[str] | None  # None for ``harness run`` itself
+
+    def redirect(self, *advised: str) -> str:
+        """Return the words that must follow advice to use these options: none, or the command that accepts them."""
+        is_accepted = self.options is None or all(option in self.options for option in advised)
+        return "" if is_accepted else " with `telegraft harness run`"
+
+
+HARNESS_RUN = Command(None)
+NO_COMMAND = Command(())
+
+
+class Remark(BaseModel):
+    """A doubt or a hint. Its sentence is ``template`` with the fields filled in, unless it overrides ``sentence``."""
+
+    model_config = ConfigDict(frozen=True, defer_build=True)
+
+    code: ClassVar[str]
+    template: ClassVar[str] = "{detail}"
+
+    def sentence(self, command: Command) -> str:
+        return self.template.format_map(dict(self))
+
+    @classmethod
+    def by_code(cls) -> dict[str, type[Self]]:
+        """Return the kinds of this remark, in the order of their definitions."""
+        kinds = {cls.code: cls} if "code" in vars(cls) else {}
+        for subclass in cls.__subclasses__():
+            kinds |= subclass.by_code()
+        return kinds
+
+
+class Doubt(Remark):
+    """A reason why a run cannot be valid."""
+
+
+class Hint(Remark):
+    """Something that helps to understand a verdict, and does not change it."""
+
+
+class Problem(Doubt):
+    """Any other problem, such as one that a system's own ``Run`` has added as text."""
+
+    code = "problem"
+    detail: str
+
+
+class DoubtText(str):
+    """The sentence of a ``doubt``, for the lists of text that the released hooks of ``Run`` read and filter."""
+
+    doubt: Doubt
+
+    @classmethod
+    def of(cls, doubt: Doubt) -> Self:
+        text = cls(doubt.sentence(HARNESS_RUN))
+        text.doubt = doubt
+        return text
+
+
+def doubt_of(text: str) -> Doubt:
+    return text.doubt if isinstance(text, DoubtText) else Problem(detail=text)
+
+
+def _read(value: Any) -> Remark:
+    if isinstance(value, Remark):
+        return value
+    if not isinstance(value, dict) or not isinstance(value.get("code"), str):
+        raise ValueError("expected an object with a code")
+    if kind := Remark.by_code().get(value["code"]):
+        return kind.model_validate(value)
+    return Problem(detail=value["code"])  # from a later release
+
+
+CODED = (PlainValidator(_read), PlainSerializer(lambda remark: {"code": remark.code, **remark.model_dump()}))
+"""Stores a remark as an object with its code and its fields."""
+
+Advice = Annotated[Remark, *CODED]

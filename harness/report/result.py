@@ -1,0 +1,92 @@
+"""Defines ``Result``: what a run writes to verdict.json, and what every output reads, from any release."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from typing import Any, Self
+
+from pydantic import ValidationError, model_validator
+
+from harness.report import doubts, hints  # noqa: F401 - reading a result needs the code of every doubt
+from harness.report.remarks import Command, Hint
+from harness.report.result_keys import CommonKeys, PowerLossKeys, ReportKeys, ScenarioKeys, SystemKeys
+
+FAILED_RESTART = "failed-restart"
+
+FAILED_SYNCS = "disk-failing"
+"""The fault family that makes syncs fail."""
+
+
+class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
+    """The result of a run."""
+
+    @model_validator(mode="after")
+    def _complete(self) -> Self:
+        if "history_reason" not in self.model_fields_set:
+            self._upgrade()
+        self.coded_hints = [*self.coded_hints, *(hint for hint in self._hints() if hint not in self.coded_hints)]
+        return self
+
+    def _upgrade(self) -> None:
+        """Recover what 0.7.0 and earlier stored only inside sentences. Their wording can no longer change."""
+        if self.lost:
+            self.history_reason = self.reason.removeprefix(f"{self.lost}: ")
+            clauses = (self.lost.partition(clause)[2] for clause in (", during: ", ", before: "))
+            self.faults_at_loss = list(filter(None, clauses))
+
+    def _hints(self) -> Iterator[Hint]:
+        """Yield the hints that follow from the other keys, so that the runs of earlier releases get them too."""
+        if self.machine.busy:
+            yield hints.MachineBusy(slowdown=self.machine.slowdown, detail=self.machine.busy)
+        if self.rate.harness_limit:
+            yield hints.RateLimited(detail=self.rate.harness_limit)
+
+        if self.verdict == "valid" and self.faults_not_tried:
+            yield hints.FaultsNotTried(families=self.faults_not_tried)
+        if self.verdict == "valid" and self.system and not self.adapter:
+            yield hints.CoverMore()
+        if self.verdict != "invalid":
+            return
+
+        if self.unsynced_writes_lost and self.anomaly != FAILED_RESTART:
+            yield hints.SyncSuspected(
+                was_during_sync=self.power_losses_during_sync > 0, has_failed_syncs=bool(self.faults.get(FAILED_SYNCS))
+            )
+        if self.startup_names_lost:
+            yield hints.StartupNamesLost(paths=self.startup_names_lost)
+        if self.unsynced_writes_lost and self.beyond_ext4 is not None:  # which early releases did not record
+            yield hints.FilesLost(files=self.files_lost, beyond_ext4=self.beyond_ext4)
+
+    def with_keys(self, keys: dict[str, Any]) -> Self:
+        """Return the result with further keys. A user's key that has another type than ours is left out."""
+        try:
+            return self.model_validate(self.record() | keys)
+        except ValidationError as invalid:
+            clashing = {error["loc"][0] for error in invalid.errors()}
+        return self.model_validate(self.record() | {name: keys[name] for name in keys if name not in clashing})
+
+    def hint_sentences(self, command: Command, *kinds: type[Hint]) -> list[str]:
+        """Return the sentences of the hints of these kinds."""
+        return [hint.sentence(command) for kind in kinds for hint in self.coded_hints if isinstance(hint, kind)]
+
+    def reason_for(self, command: Command) -> str:
+        """Return the reason with advice for ``command``, which need not be the one that made the run."""
+        if self.coded_doubts and self.reason in self.doubts:  # a user's ``Run`` may have replaced it
+            return self.coded_doubts[0].sentence(command)
+        return self.reason
+
+    @property
+    def fault_totals(self) -> Counter[str]:
+        """The number of faults by outcome (see ``harness.faults.ledger``), and under ``all`` their sum."""
+        totals = Counter(all=sum(self.faults.values()))
+        if self.fault_outcomes:
+            for row in self.fault_outcomes.values():
+                totals.update(row)
+            return totals
+
+        # Early releases recorded only notes on missed faults, and the families whose faults were all missed.
+        noted = sum("(missed: " in note for note in self.fault_notes)
+        totals["missed"] = max(noted, sum(self.faults.get(family, 0) for family in self.faults_missed))
+        totals["tested"] = totals["all"] - totals["missed"]
+        return totals

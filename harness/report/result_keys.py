@@ -1,0 +1,327 @@
+"""The keys of a run's verdict.json, in the groups in which runs write them. The manual is generated from this file.
+
+The defaults are for reading: earlier releases wrote fewer keys. Only what was set is written.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Literal, TypeAlias
+
+import msgspec
+from pydantic import BaseModel, ConfigDict, Field
+
+from harness.report.remarks import CODED, Doubt, Hint
+from linearizability.verdict import Case, Dependency
+
+VerdictName: TypeAlias = Literal["valid", "invalid", "unknown"]
+
+
+class Keys(BaseModel):
+    """An object in verdict.json. It keeps unknown keys, such as those that a system's own ``Run`` adds."""
+
+    model_config = ConfigDict(extra="allow", validate_by_name=True, serialize_by_alias=True, defer_build=True)
+
+    def record(self) -> dict[str, Any]:
+        """Return the keys that were set, as ``json.load`` would."""
+        return as_json(self.model_dump(exclude_unset=True))
+
+
+def as_json(keys: dict[str, Any]) -> dict[str, Any]:
+    return msgspec.json.decode(msgspec.json.encode(keys, enc_hook=str), type=dict[str, Any])
+
+
+class OperationCounts(Keys):
+    ok: int = 0
+    """The calls that succeeded."""
+    fail: int = 0
+    """Those that had no effect."""
+    unknown: int = 0
+    """Those that may have had one, or were still pending."""
+    rejected: int = 0
+    """Those among ``ok`` whose reply was a rejection."""
+
+
+class CheckedCounts(Keys):
+    checked: int = 0
+    """The responses that match the specification."""
+    rejected: int = 0
+    """Those among them that were rejections."""
+    under_faults: int = 0
+    """Those that were given during a fault."""
+
+
+class Requirement(Keys):
+    name: str
+    """The event."""
+    required: int | float
+    """How often a valid run must observe it."""
+    observed: int | float
+    """How often this run did."""
+    ok: bool
+    """Whether that is enough."""
+
+
+class Machine(Keys):
+    processors: int = 0
+    """The number of CPUs."""
+    load: float = 0.0
+    """The load average at the end."""
+    processor_s: float = 0.0
+    """The CPU time of the harness and the nodes."""
+    waited_for_processor_s: float = 0.0
+    """How long they waited for a CPU."""
+    slowdown: float = 1.0
+    """How many times as long their work took as on an idle machine."""
+    steal: float = 0.0
+    """The share of CPU time that the hypervisor withheld."""
+    latest_wake_up_s: float = 0.0
+    """The longest delay of a timer in the harness."""
+    busy: str = ""
+    """A sentence if the machine was busy, else empty."""
+
+
+class Rate(Keys):
+    requested_per_s: float = 0.0
+    """The operations per second that all clients were to issue."""
+    reached_per_s: float | None = None
+    """Those that they completed, if the workload ran."""
+    harness_cores: float | None = None
+    """The cores that the harness used meanwhile."""
+    harness_limit: str = ""
+    """A sentence if the harness limited the rate, else empty."""
+
+
+class CommonKeys(Keys):
+    """Every run has these keys."""
+
+    verdict: VerdictName
+    """``valid``, ``invalid`` or ``unknown``."""
+    reason: str = ""
+    """The violation, the first doubt, or what a valid verdict covers."""
+    doubts: list[str] = []
+    """Every reason why the run is unknown, with likely root causes first. Empty for other verdicts."""
+    coded_doubts: list[Annotated[Doubt, *CODED]] = []
+    """The same doubts in the same order, each with its [code and fields](#doubts)."""
+    coded_hints: list[Annotated[Hint, *CODED]] = []
+    """The hints beside the verdict, each with its [code and fields](#hints)."""
+    violation_class: str = Field(default="", validation_alias="class", serialization_alias="class")
+    """The class of the violation, such as ``not-linearizable`` or ``election-safety``. It may be empty."""
+    core: list[int] = []
+    """The indices in ``history.jsonl`` of the calls that prove the violation."""
+    sources: list[int] = []
+    """The indices of the other writes that their replies saw."""
+    evidence: list[str] = []
+    """Requests outside the history that show the violation."""
+    anomaly: str = ""
+    """The first key of ``violations``, such as ``stale-read``. It may be more specific than the class."""
+    violations: dict[str, int] = {}
+    """A lower bound on the number of violations, by anomaly."""
+    active_faults: list[str] | None = None
+    """The faults that were active at the violation. It is null if there is no violation, or its time is unknown."""
+    fault_context: str = ""
+    """A sentence about those faults, or about the last one before the violation."""
+    operations: dict[str, OperationCounts] = {}
+    """The number of calls, by operation."""
+    coverage: dict[str, CheckedCounts] = {}
+    """The checked responses of the chat, by command or query."""
+    faults: dict[str, int] = {}
+    """The number of faults that started, by family."""
+    fault_outcomes: dict[str, dict[str, int]] = {}
+    """How many of them were ``tested``, ``untested`` and ``missed``, by family."""
+    faults_missed: list[str] = []
+    """The requested families of which no fault was tested."""
+    faults_not_tried: list[str] = []
+    """The families that the run could have had, but that were not requested."""
+    fault_notes: list[str] = []
+    """What individual faults did, or why they tested nothing."""
+    leader_changes: int | None = None
+    """How often another node became the leader."""
+    seed: int | None = None
+    """The seed of the schedule and of the clients' choices."""
+    shape: dict[str, int | float] = {}
+    """The workload's load and shape, if a part of the shape was given or drawn."""
+    bug: str = ""
+    """The injected bug, or empty."""
+    run_dir: str = ""
+    """The run folder."""
+    duration_s: float | None = None
+    """How long the workload ran."""
+    check_s: float | None = None
+    """How long the check of the history took."""
+    history_verdict: VerdictName | None = None
+    """The verdict on the history alone, as ``telegraft check`` gives it."""
+    history_reason: str = ""
+    """The reason for that verdict."""
+    progress: str = ""
+    """How far an undecided check got."""
+    liveness: str = ""
+    """What made no progress after all faults had healed, or empty."""
+    failed_restarts: list[str] = []
+    """The nodes that cannot restart after a kill or a power loss."""
+    crashes: list[str] = []
+    """Each crash or unclean shutdown of a node, whatever the verdict."""
+    problems: list[str] = []
+    """Each failure of the set-up, the adapter or the harness, whatever the verdict."""
+    machine: Machine = Field(default_factory=Machine)
+    """How busy the machine was."""
+    rate: Rate = Field(default_factory=Rate)
+    """The rate of operations."""
+    sanity: list[Requirement] = []
+    """The events that a valid run must observe."""
+    replay: str = ""
+    """The command that repeats the run."""
+    command_lines: dict[str, list[list[str]]] = {}
+    """The commands of each node's first start, by node."""
+    headline: list[str] = []
+    """The first lines of the terminal's summary."""
+
+
+class ReportKeys(Keys):
+    """Unless it has ``--no-report``, a run has one of these keys."""
+
+    report: str = ""
+    """The path of ``report.html``."""
+    report_error: str = ""
+    """Why it was not written. That does not change the verdict."""
+
+
+class SystemDescription(Keys):
+    name: str
+    """The adapter's name."""
+    version: str = ""
+    """The system's version, or empty."""
+    model: str = ""
+    """The value of ``--model``."""
+    options: dict[str, str] = {}
+    """The adapter's options, drawn or given."""
+    uncut: list[str] = []
+    """The ports that may bypass the proxies."""
+
+    def __str__(self) -> str:
+        return " ".join(filter(None, [self.name, self.version, *(f"{name}={v}" for name, v in self.options.items())]))
+
+
+class SmokeTest(Keys):
+    works: bool = False
+    """Whether each operation succeeded, and nothing went wrong."""
+    headline: str = ""
+    """That outcome as a sentence, unless the run is invalid."""
+    hints: list[str] = []
+    """Sentences for the adapter's author."""
+    go_on: str = ""
+    """The command of the next run, if the adapter works."""
+
+
+class Example(Keys):
+    anomaly: str
+    """Its class."""
+    sentence: str = ""
+    """What happened."""
+    core: list[int] = []
+    """The indices of its calls."""
+    cycle: list[Dependency] = []
+    """As ``cycle`` above."""
+    cases: list[Case] = []
+    """As ``cases`` above."""
+    labels: dict[int, str] = {}
+    """As ``labels`` above."""
+    is_allowed: bool = False
+    """Whether the guarantee allows it."""
+
+
+class SystemKeys(Keys):
+    """A run with ``--system`` has the first three keys, and the others where they apply."""
+
+    system: SystemDescription | None = None
+    """The system under test."""
+    has_leader: bool = True
+    """Whether it has a leader."""
+    pinned_writers: int = Field(default=0, ge=0)
+    """The extra writers of each client that stay on one node. A run with ``--state-machine`` has this key too."""
+    adapter: SmokeTest | None = None
+    """The outcome of a smoke test, which is a single run without faults."""
+    lost: str = ""
+    """In an invalid history, a sentence about the acknowledged writes that are missing, or empty."""
+    faults_at_loss: list[str] = []
+    """The faults that this sentence names."""
+    contradiction: list[str] = []
+    """One line for each call of ``core``."""
+    guarantee: str = ""
+    """What was checked, if not linearizability."""
+    cycle: list[Dependency] = []
+    """The dependencies among the transactions of ``core``, each as source, target, kind and sentence."""
+    cases: list[Case] = []
+    """If the cycle depends on the order of some writes, each assumption with its cycle."""
+    labels: dict[int, str] = {}
+    """The steps of each transaction in ``core`` that are involved, by index."""
+    examples: list[Example] = []
+    """One occurrence of each further class of anomaly."""
+    warnings: list[str] = []
+    """Suspicions that do not change the verdict. Any run with power loss has this key."""
+
+
+class UnjudgedFile(Keys):
+    node: int
+    """The node that wrote it."""
+    path: str
+    """Its path."""
+    reason: str
+    """Why it was not rolled back."""
+    could_hide_loss: bool
+    """Whether it may hold data, which makes the run unknown."""
+
+
+class PowerLossKeys(Keys):
+    """A run with ``--lose-unsynced`` or the fault ``power-loss`` has these keys."""
+
+    unsynced_writes_lost: int = 0
+    """The pages and names that power losses rolled back."""
+    power_losses_during_sync: int = 0
+    """The power losses that interrupted a sync."""
+    files_lost: list[str] = []
+    """Up to five files that lost changes, relative to ``nodes/N/``. Those that lost data come first."""
+    beyond_ext4: list[str] | None = None
+    """Up to five paths of which ext4 would have kept more."""
+    startup_names_lost: list[str] = []
+    """Up to five lost names from a node's first start."""
+    unjudged_files: list[UnjudgedFile] = []
+    """The written files that a power loss could not roll back."""
+
+
+class PhaseOutcome(Keys):
+    name: str
+    """The operator's task."""
+    begin_s: float
+    """When it began, since the start of the run."""
+    duration_s: float
+    """How long it took."""
+    passed: bool
+    """Whether it succeeded, and writes went on meanwhile."""
+    why: str = ""
+    """The reason for a failure."""
+    longest_write_gap_s: float = 0.0
+    """The longest time without a successful write."""
+    facts: dict[str, Any] = {}
+    """What the task measured."""
+
+
+class BulkData(Keys):
+    bytes: int
+    """The text that was written to enlarge the snapshot."""
+    messages: int
+    """The number of its messages."""
+    audited: int
+    """Those that were read back."""
+
+
+class ScenarioKeys(Keys):
+    """``harness day`` has the first three keys, and a run with ``--state-machine`` the last."""
+
+    phases: list[PhaseOutcome] | None = None
+    """The phases that began."""
+    filled: BulkData | None = None
+    """The bulk data."""
+    day_passed: bool = False
+    """Whether all phases ran and passed."""
+    programs_killed: int = 0
+    """How many processes of the state machine were killed."""

@@ -1,0 +1,96 @@
+"""Every doubt and hint can be stored and read, and its advice suits each command that may show it."""
+
+import itertools
+import re
+from typing import get_args, get_origin
+
+import pytest
+import typer.main
+
+from harness.report.hints import TryAgain
+from harness.report.remarks import HARNESS_RUN, Command, Doubt, Hint, Remark
+from harness.report.result import Result
+from impl.cli.app import build
+
+KINDS = Remark.by_code()
+
+SHOWING = ("demo", "verify", "harness replay", "harness day", "harness shrink", "harness report")
+
+
+def values_of(annotation):
+    if Remark in get_args(annotation) or any(Remark in get_args(inner) for inner in get_args(annotation)):
+        return [None, TryAgain()]
+    by_type = {bool: [True, False], str: ["{text}"], list: [["power-loss"], []], dict: [{"kill": "why"}]}
+    return by_type.get(get_origin(annotation) or annotation, [2])
+
+
+def examples(kind):
+    fields = kind.model_fields
+    for values in itertools.product(*(values_of(field.annotation) for field in fields.values())):
+        yield kind(**dict(zip(fields, values, strict=True)))
+
+
+@pytest.fixture(scope="module")
+def options():
+    def options_of(name):
+        command = root
+        for word in name.split():
+            command = command.commands[word]
+        return {option for parameter in command.params for option in parameter.opts}
+
+    root = typer.main.get_command(build())
+    return {name: options_of(name) for name in (*SHOWING, "harness run")}
+
+
+def test_no_two_kinds_share_a_code():
+    assert len(KINDS) == len(Doubt.__subclasses__() + Hint.__subclasses__())
+
+
+@pytest.mark.parametrize("code", KINDS)
+def test_advice_names_only_options_of_the_command_or_else_the_command_that_has_them(code, options):
+    for remark in examples(KINDS[code]):
+        advised = set(re.findall(r"--[a-z-]+", remark.sentence(HARNESS_RUN)))
+        assert advised <= options["harness run"]
+        for name in SHOWING:
+            for sentence in re.split(r"[.;] ", remark.sentence(Command(options[name]))):
+                assert set(re.findall(r"--[a-z-]+", sentence)) <= options[name] or "harness run`" in sentence
+
+
+def test_advice_names_no_other_command_if_this_one_accepts_it(options):
+    assert TryAgain().sentence(Command(options["demo"])) == "try another seed or a longer --duration"
+
+
+@pytest.mark.parametrize("code", KINDS)
+def test_a_remark_is_read_as_it_was_written(code):
+    key = "coded_doubts" if issubclass(KINDS[code], Doubt) else "coded_hints"
+    remarks = list(examples(KINDS[code]))
+    record = Result(verdict="unknown", **{key: remarks}).record()
+    assert {entry["code"] for entry in record[key]} == {code}
+    assert getattr(Result.model_validate(record), key) == remarks
+
+
+def test_the_codes_of_a_later_release_do_not_keep_a_result_from_being_read():
+    record = {"verdict": "unknown", "coded_doubts": [{"code": "new", "node": 1}], "coded_hints": [{"code": "newer"}]}
+    assert Result.model_validate(record).verdict == "unknown"
+
+
+BUSY = {"machine": {"busy": "it was busy", "slowdown": 3.0}}
+SYSTEM = {"system": {"name": "store"}}
+LOSS = {"unsynced_writes_lost": 4, "beyond_ext4": [], "startup_names_lost": ["wal"]}
+
+
+@pytest.mark.parametrize(
+    ("verdict", "keys", "codes"),
+    [
+        ("unknown", BUSY | SYSTEM | LOSS | {"faults_not_tried": ["pause"]}, ["machine-busy"]),
+        ("valid", {"rate": {"harness_limit": "it was saturated"}}, ["rate-limited"]),
+        ("valid", SYSTEM | LOSS | {"faults_not_tried": ["pause"]}, ["faults-not-tried", "cover-more"]),
+        ("valid", SYSTEM | {"adapter": {"works": True}}, []),
+        ("invalid", SYSTEM | LOSS, ["sync-suspected", "startup-names-lost", "files-lost"]),
+        ("invalid", LOSS | {"anomaly": "failed-restart"}, ["startup-names-lost", "files-lost"]),
+    ],
+)
+def test_hints_follow_from_the_keys_and_are_not_repeated_by_reading(verdict, keys, codes):
+    record = Result.model_validate({"verdict": verdict} | keys).record()
+    assert [hint["code"] for hint in record["coded_hints"]] == codes
+    assert Result.model_validate(record).record() == record

@@ -1,0 +1,60 @@
+"""The tables of a run's verdict.json, from the fields of ``Result`` and the definitions of doubts and hints."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, get_args, get_origin
+
+from harness.report import result_keys as keys
+from harness.report.remarks import Doubt, Hint, Remark
+from harness.report.result import Result
+from harness.tools.public_surface.json_keys import keys_of_type
+from harness.tools.reference.declarations import attributes, docstring
+from harness.tools.reference.markdown import from_docstring, table
+
+HEADINGS: dict[type, str] = {
+    keys.CommonKeys: "Every run",
+    keys.SystemKeys: "Another system",
+    keys.PowerLossKeys: "Power loss",
+    keys.ScenarioKeys: "The day and plug-ins",
+    keys.ReportKeys: "The report",
+}
+
+
+def blocks() -> Iterator[str]:
+    for heading, base in (("Doubts", Doubt), ("Hints", Hint)):
+        yield f"## {heading}"
+        yield table(("code", "fields", "meaning"), map(_remark_row, base.by_code().values()))
+
+    types = {item.split()[-1]: json_types for item, json_types in keys_of_type("", Result)}
+    for group in reversed(Result.__bases__):
+        yield f"## {HEADINGS[group]}"
+        yield from_docstring(docstring(group))
+        rows = [(f"`{path[1:]}`", _type(path, types), meaning) for path, meaning in _keys(group, "")]
+        yield table(("key", "type", "meaning"), rows)
+
+
+def _remark_row(kind: type[Remark]) -> tuple[str, str, str]:
+    return f"`{kind.code}`", ", ".join(f"`{name}`" for name in kind.model_fields), from_docstring(docstring(kind))
+
+
+def _keys(annotation: Any, path: str) -> Iterator[tuple[str, str]]:
+    """Yield the path and the meaning of each key inside a value of this type."""
+    if isinstance(annotation, type) and issubclass(annotation, keys.Keys):
+        meanings = {attribute.name: attribute.description for attribute in attributes(annotation)}
+        for name, field in annotation.model_fields.items():
+            inner = f"{path}.{field.serialization_alias or name}"
+            yield inner, from_docstring(meanings[name])
+            yield from _keys(field.annotation, inner)
+        return
+
+    steps: dict[Any, str] = {list: "[]", dict: ".*"}
+    for argument in get_args(annotation):
+        yield from _keys(argument, path + steps.get(get_origin(annotation), ""))
+
+
+def _type(path: str, types: dict[str, list[str]]) -> str:
+    """Return a type such as ``array of string``. Null and absence are left to the descriptions."""
+    text = " or ".join(name for name in types[path] if name not in ("null", "absent"))
+    inner = next((path + step for step in ("[]", ".*") if path + step in types), None)
+    return text if inner is None else f"{text} of {_type(inner, types)}"
