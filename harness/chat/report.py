@@ -18,6 +18,7 @@ from harness.report.recorded_run import TEXT_COLUMNS, RecordedRun, short_text
 from linearizability.history import CheckError, History, Operation, Outcome, by_call, validated
 from linearizability.report.formatting import plural, shortened, visible
 from linearizability.report.log_length_plot import LogPlot, select_plots
+from linearizability.report.sections import copyable
 
 TAIL_DIGITS = 6
 """The number of last digits that distinguish an id from others: ids of one run share their leading digits."""
@@ -102,6 +103,15 @@ class ChatRecording(RecordedRun):
 
     def core_notes(self) -> dict[int, str]:
         return _transactions(self.core)
+
+    def own_steps(self) -> str:
+        """Return the advice for a violation that the replay of the chat's log found."""
+        if not self.verdict.evidence:
+            return ""
+        return (
+            "<li><p>Compare the chat's rules with their specification. If they agree, the cause is probably in the API "
+            f"or in replication.</p>{copyable('', 'rules', 'telegraft model chat')}</li>"
+        )
 
     def log_lengths(self) -> list[LogPlot]:
         try:

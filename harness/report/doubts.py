@@ -5,101 +5,88 @@ from __future__ import annotations
 from harness.report.remarks import Advice, Command, Doubt
 
 
-class Interrupted(Doubt):
+class Interrupted(Doubt, code="interrupted"):
     """A signal ended the run. ``obstacle`` says what it was waiting for, if anything."""
 
-    code = "interrupted"
     obstacle: str
 
     def sentence(self, command: Command) -> str:
         return "the run was interrupted" + (f" while it was waiting: {self.obstacle}" if self.obstacle else "")
 
 
-class ServerNotReached(Doubt):
+class ServerNotReached(Doubt, code="server-not-reached"):
     """Kills and pauses miss the server, because the node's commands did not start it."""
 
-    code = "server-not-reached"
     detail: str
 
 
-class AllNodesExited(Doubt):
+class AllNodesExited(Doubt, code="all-nodes-exited"):
     """The run ended early, because no node was left."""
 
-    code = "all-nodes-exited"
     template = "all nodes exited, so the run ended early: {detail}"
     detail: str
 
 
-class NodeCrashed(Doubt):
+class NodeCrashed(Doubt, code="node-crashed"):
     """A node exited by itself, or did not shut down cleanly."""
 
-    code = "node-crashed"
     node: int
     detail: str
 
 
-class NodeNotStarted(Doubt):
+class NodeNotStarted(Doubt, code="node-not-started"):
     """A node did not start, or did not come back after a fault."""
 
-    code = "node-not-started"
     detail: str
 
 
-class SetUpIncomplete(Doubt):
+class SetUpIncomplete(Doubt, code="set-up-failed"):
     """The cluster did not become healthy, or could not be set up for the workload."""
 
-    code = "set-up-failed"
     detail: str
 
 
-class FaultNotSupported(Doubt):
+class FaultNotSupported(Doubt, code="fault-unsupported"):
     """A fault cannot be injected on this machine, or into this program."""
 
-    code = "fault-unsupported"
     detail: str
 
 
-class AdapterMistake(Doubt):
+class AdapterMistake(Doubt, code="adapter-mistake"):
     """The adapter or its workload has a bug."""
 
-    code = "adapter-mistake"
     detail: str
 
 
-class HarnessFailed(Doubt):
+class HarnessFailed(Doubt, code="harness-failed"):
     """The harness failed with an unexpected error. Its traceback is in ``file``."""
 
-    code = "harness-failed"
     template = "the harness failed ({error}): see {file} in the run folder"
     error: str
     file: str
 
 
-class CheckIncomplete(Doubt):
+class CheckIncomplete(Doubt, code="check-incomplete"):
     """A check beside that of the history, or a phase of ``harness day``, could not be completed."""
 
-    code = "check-incomplete"
     detail: str
 
 
-class DiskNotTracked(Doubt):
+class DiskNotTracked(Doubt, code="disk-not-tracked"):
     """Syncs could not be tracked, or a power loss could not reach the nodes' data."""
 
-    code = "disk-not-tracked"
     detail: str
 
 
-class ProxiesBypassed(Doubt):
+class ProxiesBypassed(Doubt, code="proxies-bypassed"):
     """Link faults missed the traffic of nodes or clients."""
 
-    code = "proxies-bypassed"
     detail: str
 
 
-class NeverSucceeded(Doubt):
+class NeverSucceeded(Doubt, code="never-succeeded"):
     """No call of an operation succeeded. ``error`` is the most common outcome, which ``times`` of the calls had."""
 
-    code = "never-succeeded"
     template = "no {operation} succeeded: {times:,} of {calls:,} ended with {error}; {detail}"
     operation: str
     calls: int
@@ -108,25 +95,22 @@ class NeverSucceeded(Doubt):
     detail: str
 
 
-class NoProgress(Doubt):
+class NoProgress(Doubt, code="no-progress"):
     """The system did not serve reads and writes again after all faults had healed."""
 
-    code = "no-progress"
     template = "no progress: {detail}"
     detail: str
 
 
-class HistoryUndecided(Doubt):
+class HistoryUndecided(Doubt, code="history-undecided"):
     """The check of the history reached no verdict."""
 
-    code = "history-undecided"
     detail: str
 
 
-class FaultsMissed(Doubt):
+class FaultsMissed(Doubt, code="faults-missed"):
     """Requested families did not fire, had no effect, tested nothing, or left a server running."""
 
-    code = "faults-missed"
     not_fired: list[str]
     ineffective: list[str]
     untested: list[str]
@@ -146,10 +130,9 @@ class FaultsMissed(Doubt):
         return "; ".join(f"requested faults {how}: {', '.join(names)} ({why})" for how, names, why in clauses if names)
 
 
-class TooFew(Doubt):
+class TooFew(Doubt, code="too-few"):
     """A row of ``sanity`` is not met. ``advice`` is a doubt or a hint that explains it, or null."""
 
-    code = "too-few"
     event: str
     required: int | float
     observed: int | float

@@ -5,25 +5,22 @@ from __future__ import annotations
 from harness.report.remarks import Command, Hint
 
 
-class MachineBusy(Hint):
+class MachineBusy(Hint, code="machine-busy"):
     """Other load slowed the run down by the factor ``slowdown``. On an idle machine, an unknown run may be valid."""
 
-    code = "machine-busy"
     slowdown: float
     detail: str
 
 
-class RateLimited(Hint):
+class RateLimited(Hint, code="rate-limited"):
     """The harness, and not the system, limited the rate of operations."""
 
-    code = "rate-limited"
     detail: str
 
 
-class FaultsNotTried(Hint):
+class FaultsNotTried(Hint, code="faults-not-tried"):
     """The valid verdict does not cover these families."""
 
-    code = "faults-not-tried"
     families: list[str]
 
     def sentence(self, command: Command) -> str:
@@ -34,28 +31,23 @@ class FaultsNotTried(Hint):
         return text
 
 
-class CoverMore(Hint):
+class CoverMore(Hint, code="cover-more"):
     """One valid run of a system covers few faults."""
-
-    code = "cover-more"
 
     def sentence(self, command: Command) -> str:
         return f"Try other seeds or a longer --duration{command.redirect('--seed', '--duration')} to cover more faults."
 
 
-class TryAgain(Hint):
+class TryAgain(Hint, code="try-again"):
     """Another seed or a longer run may observe the missing event."""
-
-    code = "try-again"
 
     def sentence(self, command: Command) -> str:
         return f"try another seed or a longer --duration{command.redirect('--seed', '--duration')}"
 
 
-class SyncSuspected(Hint):
+class SyncSuspected(Hint, code="sync-suspected"):
     """A power loss discarded unsynced writes, which may have caused the violation."""
 
-    code = "sync-suspected"
     was_during_sync: bool
     has_failed_syncs: bool
 
@@ -68,10 +60,9 @@ class SyncSuspected(Hint):
         return f"Power loss discarded unsynced writes in this run, so the cause may be {', or '.join(causes)}."
 
 
-class StartupNamesLost(Hint):
+class StartupNamesLost(Hint, code="startup-names-lost"):
     """The violation may be due to names from a node's first start that were never synced."""
 
-    code = "startup-names-lost"
     paths: list[str]
 
     def sentence(self, command: Command) -> str:
@@ -82,10 +73,9 @@ class StartupNamesLost(Hint):
         )
 
 
-class FilesLost(Hint):
+class FilesLost(Hint, code="files-lost"):
     """A power loss discarded changes to ``files``. On ext4, those to ``beyond_ext4`` would have been kept."""
 
-    code = "files-lost"
     files: list[str]
     beyond_ext4: list[str]
 
@@ -100,24 +90,21 @@ class FilesLost(Hint):
         )
 
 
-class AdapterWorks(Hint):
+class AdapterWorks(Hint, code="adapter-works"):
     """In a smoke test, operations succeeded through every node."""
 
-    code = "adapter-works"
     template = "Operations succeeded through every node: {detail}"
     detail: str
 
 
-class NoLeaderFound(Hint):
+class NoLeaderFound(Hint, code="no-leader-found"):
     """In a smoke test, the adapter never named a leader."""
 
-    code = "no-leader-found"
     template = "{detail}. If your service has no leader, set has_leader = False in the adapter"
     detail: str
 
 
-class AdapterSuspected(Hint):
+class AdapterSuspected(Hint, code="adapter-suspected"):
     """A smoke test is invalid although it has no faults, so the adapter may be at fault."""
 
-    code = "adapter-suspected"
     template = "No fault was injected, so first check that `ask` returns the service's actual reply"

@@ -31,18 +31,8 @@ def next_steps(run: RecordedRun) -> str:
     """Render the "Next steps" section as HTML, or return "" unless the verdict is invalid."""
     if run.verdict.verdict != "invalid":
         return ""
-    steps = _syncs(run) + _chat_rules(run) + _traces(run) + _logs(run)
+    steps = _syncs(run) + run.own_steps() + _traces(run) + _logs(run)
     return section("next-steps", "Next steps", f'<ol class="steps">{steps}</ol>')
-
-
-def _chat_rules(run: RecordedRun) -> str:
-    """Render the advice for a violation that the replay of the chat's log found."""
-    if not run.verdict.evidence:
-        return ""
-    return (
-        "<li><p>Compare the chat's rules with their specification. If they agree, the cause is probably in the API or "
-        f"in replication.</p>{copyable('', 'rules', 'telegraft model chat')}</li>"
-    )
 
 
 def _syncs(run: RecordedRun) -> str:

@@ -134,6 +134,10 @@ class RecordedRun(HistoryView):
         """Return remarks to show beside the operations that prove the violation, by operation index."""
         return {}
 
+    def own_steps(self) -> str:
+        """Return further items for the list of next steps after a violation, as HTML."""
+        return ""
+
     def log_lengths(self) -> list[LogPlot]:
         """Return the plots of log length over time (such as messages per chat) for the report; by default none."""
         return []

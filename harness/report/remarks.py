@@ -26,6 +26,9 @@ class Command(NamedTuple):
 HARNESS_RUN = Command(None)
 NO_COMMAND = Command(())
 
+KINDS: dict[str, type[Remark]] = {}
+"""Each doubt and hint by its code, in the order of their definitions."""
+
 
 class Remark(BaseModel):
     """A doubt or a hint. Its sentence is ``template`` with the fields filled in, unless it overrides ``sentence``."""
@@ -35,16 +38,15 @@ class Remark(BaseModel):
     code: ClassVar[str]
     template: ClassVar[str] = "{detail}"
 
+    def __init_subclass__(cls, code: str = "") -> None:
+        super().__init_subclass__()
+        if code:
+            assert code not in KINDS, f"the code {code} is taken"
+            cls.code = code
+            KINDS[code] = cls
+
     def sentence(self, command: Command) -> str:
         return self.template.format_map(dict(self))
-
-    @classmethod
-    def by_code(cls) -> dict[str, type[Self]]:
-        """Return the kinds of this remark, in the order of their definitions."""
-        kinds = {cls.code: cls} if "code" in vars(cls) else {}
-        for subclass in cls.__subclasses__():
-            kinds |= subclass.by_code()
-        return kinds
 
 
 class Doubt(Remark):
@@ -55,10 +57,9 @@ class Hint(Remark):
     """Something that helps to understand a verdict, and does not change it."""
 
 
-class Problem(Doubt):
+class Problem(Doubt, code="problem"):
     """Any other problem, such as one that a system's own ``Run`` has added as text."""
 
-    code = "problem"
     detail: str
 
 
@@ -83,7 +84,7 @@ def _read(value: Any) -> Remark:
         return value
     if not isinstance(value, dict) or not isinstance(value.get("code"), str):
         raise ValueError("expected an object with a code")
-    if kind := Remark.by_code().get(value["code"]):
+    if kind := KINDS.get(value["code"]):
         return kind.model_validate(value)
     return Problem(detail=value["code"])  # from a later release
 

@@ -8,11 +8,9 @@ import pytest
 import typer.main
 
 from harness.report.hints import TryAgain
-from harness.report.remarks import HARNESS_RUN, Command, Doubt, Hint, Remark
+from harness.report.remarks import HARNESS_RUN, KINDS, Command, Doubt, Hint, Remark
 from harness.report.result import Result
 from impl.cli.app import build
-
-KINDS = Remark.by_code()
 
 SHOWING = ("demo", "verify", "harness replay", "harness day", "harness shrink", "harness report")
 
@@ -43,7 +41,9 @@ def options():
 
 
 def test_no_two_kinds_share_a_code():
-    assert len(KINDS) == len(Doubt.__subclasses__() + Hint.__subclasses__())
+    with pytest.raises(AssertionError, match="the code node-crashed is taken"):
+
+        class Second(Hint, code="node-crashed"): ...
 
 
 @pytest.mark.parametrize("code", KINDS)

@@ -19,7 +19,7 @@ import msgspec
 from msgspec import inspect as types
 from pydantic import BaseModel
 
-from harness.report.remarks import Remark
+from harness.report.remarks import KINDS, Remark
 from harness.tools.public_surface.record import ABSENT, Item
 
 TypedPath: TypeAlias = tuple[str, str]
@@ -135,7 +135,7 @@ def _model_fields(path: str, model: type[BaseModel], enclosing: tuple[type, ...]
     members = {path: model}
     if issubclass(model, Remark):
         yield f"{path}.code", "string"
-        members = {f"{path}<{code}>": kind for code, kind in model.by_code().items()}
+        members = {f"{path}<{code}>": kind for code, kind in KINDS.items() if issubclass(kind, model)}
 
     for inner, member in members.items():
         yield inner, "object"

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any, get_args, get_origin
 
 from harness.report import result_keys as keys
-from harness.report.remarks import Doubt, Hint, Remark
+from harness.report.remarks import KINDS, Doubt, Hint, Remark
 from harness.report.result import Result
 from harness.tools.public_surface.json_keys import keys_of_type
 from harness.tools.reference.declarations import attributes, docstring
@@ -24,7 +24,9 @@ HEADINGS: dict[type, str] = {
 def blocks() -> Iterator[str]:
     for heading, base in (("Doubts", Doubt), ("Hints", Hint)):
         yield f"## {heading}"
-        yield table(("code", "fields", "meaning"), map(_remark_row, base.by_code().values()))
+        yield table(
+            ("code", "fields", "meaning"), (_remark_row(kind) for kind in KINDS.values() if issubclass(kind, base))
+        )
 
     types = {item.split()[-1]: json_types for item, json_types in keys_of_type("", Result)}
     for group in reversed(Result.__bases__):
