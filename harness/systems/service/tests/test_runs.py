@@ -12,6 +12,7 @@ import pytest
 from harness.cluster.machines import namespaces, private_network
 from harness.cluster.machines.tests.local_images import programs, save_image
 from harness.systems.harness_process import run_harness
+from harness.systems.service.tests.local_service import PROGRAM
 from impl.runtime.supervisor import with_descendants
 
 pytestmark = pytest.mark.long
@@ -57,6 +58,15 @@ def test_campaign_finds_stale_reads(flags):
     options = ["--faults=slow-link", "--duration=2", "--seeds=1", "--no-shrink", "--fixed-shape"]
     arguments = [flag for flag in flags(SERVICE.replace("correct", "stale"), *options) if flag != "--seed=1"]
     assert run_harness(arguments)["verdict"] == "invalid"
+
+
+@pytest.mark.nightly_except("hides")
+@pytest.mark.parametrize(("flaw", "verdict"), [("none", "valid"), ("hides", "invalid")])
+def test_store_is_judged_through_a_client_program(flags, flaw, verdict):
+    command = [sys.executable, "-I", "-S", str(Path(__file__).with_name("line_store.py")), "register", flaw, "read"]
+    text = f"command = {json.dumps(command)}\nport = 8000\nhas_leader = false\n{PROGRAM}"
+    record = run_harness(flags(text, "--faults=none", "--nodes=1", "--duration=2"))
+    assert record["verdict"] == verdict, record["reason"]
 
 
 def test_image_supplies_the_entry_point_and_the_file_adds_to_it(flags, tmp_path):

@@ -1,0 +1,62 @@
+"""Through a client program, every workload tells a correct store from a faulty one.
+
+One client makes a fixed series of calls, so no verdict depends on timing.
+"""
+
+from random import Random
+
+import pytest
+
+from harness.run.built_in_workloads import WORKLOADS
+from harness.run.checker_process import check_history
+from harness.run.recorded_calls import RecordedCaller
+from harness.run.recorder import Recorder
+from harness.run.workload import FINAL_READ, Client
+from harness.systems.service.tests.line_store import Store
+from harness.systems.service.tests.local_service import PATIENCE_S, PROGRAM, local_service
+
+pytestmark = pytest.mark.long
+
+CALLS = 16
+
+
+async def verdict_of(service, store, history):
+    """Read each key right after a call has used it, and twice more at the end."""
+    service.nodes[1].answer = store.answer
+    workload = service.system.workload()
+    client = Client(Random(1), 1)
+    keys = {}
+
+    with history.open("wb") as stream:
+        caller = RecordedCaller(service.caller, Recorder(stream, lanes=1), process=0)
+
+        async def call(request, f=None):
+            completion = await caller.call(f or request.f, request.recorded, timeout_s=PATIENCE_S)
+            client.operations += 1
+            if completion.outcome == "ok":
+                workload.observe(client, request, completion.value["reply"])
+
+        for _ in range(CALLS):
+            request = workload.generate(client)
+            await call(request)
+            for key in workload.keys_of(request):
+                keys[key] = workload.read_request(key)
+                await call(keys[key])
+        for read in [*keys.values()] * 2:
+            await call(read, FINAL_READ if workload.settle_s else None)
+
+    return check_history(history, PATIENCE_S, workload.model, workload.partition_by, workload.check_options).verdict
+
+
+@pytest.mark.parametrize("model", WORKLOADS)
+async def test_only_a_store_that_answers_untruthfully_is_invalid(tmp_path, model):
+    operations = WORKLOADS[model].operations
+    updates = [f for f in operations if f not in ("read", "get")]
+    expected = {("none", ""): "valid", ("hides", operations[0]): "invalid"}
+    for f in updates:
+        expected |= {(flaw, f): "valid" for flaw in ("refuses", "times-out-before", "times-out-after")}
+        expected |= {(flaw, f): "invalid" for flaw in ("denies", "forgets")}
+
+    async with local_service(tmp_path, model, PROGRAM) as service:
+        found = {flaw: await verdict_of(service, Store(model, *flaw), tmp_path / "history.jsonl") for flaw in expected}
+    assert found == expected
