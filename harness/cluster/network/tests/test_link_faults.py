@@ -192,6 +192,32 @@ async def delay_keeps_the_order_when_it_ends(net):
     assert trio.current_time() >= sent_s + 2 * SILENCE_S
 
 
+async def cut_holds_steady_traffic_on_a_slow_link(net):
+    near, far = await net.connect(1, 2)
+    net.links.delay([2], SILENCE_S / 5)
+    await passes(near, far)
+    net.links.cut("fault", [(1, 2)])
+    for number in range(5):
+        await near.send_all(bytes([number]))
+        await trio.sleep(SILENCE_S / 20)
+    await blocks(far.receive_some)
+
+    net.links.heal("fault", reset=False)
+    assert [await far.receive_some(1) for _ in range(5)] == [bytes([number]) for number in range(5)]
+
+
+async def reset_discards_delayed_bytes_and_spares_another_cut(net):
+    near, far = await net.connect(1, 2)
+    net.links.cut("one", [(2, 1)])
+    net.links.cut("other", [(2, 1)])
+    net.links.delay([2], 60)
+    await is_held(near, far)
+    net.links.delay([2], 0)
+    net.links.heal("one", reset=True)
+    await are_reset(near, far)
+    await blocks(net.connect, 2, 1)
+
+
 async def cut_of_one_port_spares_the_others(net):
     net.links.cut("fault", [(1, 2)], ports=["client"])
     await passes(*await net.connect(1, 2))
@@ -274,6 +300,8 @@ def run_case(kind, case):
         requests_pass_while_responses_are_held,
         clients_are_reset_right_after_a_message,
         delay_keeps_the_order_when_it_ends,
+        cut_holds_steady_traffic_on_a_slow_link,
+        reset_discards_delayed_bytes_and_spares_another_cut,
         cut_of_one_port_spares_the_others,
     ],
 )
