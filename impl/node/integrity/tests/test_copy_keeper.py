@@ -1,9 +1,12 @@
 """The safety copies of every kind of repair are reported and then erased, unless they may still be needed."""
 
 import sqlite3
-from contextlib import asynccontextmanager, closing
+from contextlib import AsyncExitStack, asynccontextmanager, closing, contextmanager
 from dataclasses import replace
+from itertools import product
 from random import Random
+from typing import get_args
+from unittest.mock import patch
 
 import pytest
 import trio
@@ -12,8 +15,10 @@ from harness.simulation.cluster.machines import DATA_DIR, SIMULATED_LIMITS
 from harness.simulation.faults.file_damage import flip_last_write, snapshots_of
 from impl.chat.commands import CreateUser, RemoveFiles
 from impl.chat.node.tests.uploads import send_file
-from impl.node.alarms import FOREIGN_PEER
+from impl.node import alarms as alarm_kinds
+from impl.node.alarms import FOREIGN_PEER, AlarmKind
 from impl.node.comparison.rounds import COMPARISON_KIND
+from impl.node.service import ComparisonResult
 from impl.node.tests.chatting import chatting
 from impl.node.tests.log_damage import alarms, files_of, flip_text
 from impl.node.tests.scripted_cluster import direct, losing, until
@@ -25,6 +30,11 @@ DAY_MS = 86_400_000
 LIMIT_S = 10.0
 LIMITS = replace(SIMULATED_LIMITS, startup_check_bytes=2**20, comparison_period_s=1e9)
 WRONG_ROW = "UPDATE messages SET text = 'wrong' WHERE text = 'early1'"
+WRONG_INDEX = """
+    PRAGMA writable_schema = ON;
+    UPDATE sqlite_schema SET sql = replace(sql, '!=', '=') WHERE name = 'moves';
+    PRAGMA writable_schema = RESET;
+"""
 
 
 @asynccontextmanager
@@ -132,12 +142,20 @@ async def repaired(folder, voters=1, fault=damaged_log, **options):
         yield machine
 
 
-async def has_copy_after(machine, days):
+def pass_days(machine, days):
     for one in machine.cluster.machines.values():
         one.suspended_ms += days * DAY_MS
+
+
+def has_copy(machine):
+    return any(name.startswith(("set-aside/log-1/log", "set-aside/db-1/chat")) for name in files_of(machine))
+
+
+async def has_copy_after(machine, days):
+    pass_days(machine, days)
     await trio.sleep(0.5)
     await machine.call(machine.raft.copies.erase_expired)
-    return any(name.startswith(("set-aside/log-1/log", "set-aside/db-1/chat")) for name in files_of(machine))
+    return has_copy(machine)
 
 
 async def test_age_continues_across_a_restart(tmp_path, virtual_clock):
@@ -213,6 +231,244 @@ async def test_copy_stays_if_the_snapshot_is_damaged_and_no_alarm_shows_it_yet(t
         snapshot = await machine.call(machine.raft.snapshotter.take)
         machine.disk.flip_bit(snapshot.path, snapshot.size_bytes // 2, 0)
         assert await has_copy_after(machine, days=12)
+
+
+# --- every outcome of a verification ---------------------------------------------------------------------------------
+
+
+@contextmanager
+def after_each_call(component, name, change):
+    """Pass each result of an async method through ``change``, which must be called at least once."""
+    method = getattr(component, name)
+    results = []
+
+    async def changed(*arguments, **options):
+        results.append(await method(*arguments, **options))
+        return await change(results[-1])
+
+    with patch.object(component, name, changed):
+        yield
+    assert results, f"the node has not called {name}"
+
+
+async def write(machine):
+    """Make the state newer than every snapshot."""
+    name = f"user{machine.node.status().last_index}"
+    await machine.cluster.commit(CreateUser(name, name))
+    await machine.cluster.settled()
+
+
+@pytest.mark.parametrize("voters", [1, 3])
+async def test_copy_stays_unless_the_comparison_confirms_the_state(tmp_path, virtual_clock, voters):
+    async with repaired(tmp_path, voters) as machine:
+        for result in [None, *sorted(set(get_args(ComparisonResult)) - {"confirmed", "alone"})]:
+
+            async def conclude(part, result=result):
+                return result and replace(part, result=result)
+
+            with after_each_call(machine.raft.comparisons, "compare", conclude):
+                assert await has_copy_after(machine, days=12), result
+        assert not await has_copy_after(machine, days=0)
+
+
+@asynccontextmanager
+async def no_comparison(machine):
+    async def find_no_leader(**_):
+        return None
+
+    with patch.object(machine.raft.comparisons, "compare", find_no_leader):
+        yield
+
+
+async def has_copy_while(machine, obstacle):
+    async with obstacle(machine):
+        return await has_copy_after(machine, days=12)
+
+
+@asynccontextmanager
+async def full_disk(machine):
+    with machine.without_space():
+        yield
+
+
+@asynccontextmanager
+async def abandoned_snapshot(machine):
+    async def abandon(*_):
+        return None
+
+    with patch.object(machine.raft.snapshotter.alone, "take", abandon):
+        yield
+
+
+@asynccontextmanager
+async def snapshot_being_sent(machine):
+    with patch.object(machine.raft.snapshotter.transfers, "receivers", lambda: {9}):
+        yield
+
+
+@asynccontextmanager
+async def snapshot_changed(machine, change):
+    """Change the snapshot's file once the node has chosen it."""
+
+    async def strike(snapshot):
+        change(snapshot)
+        return snapshot
+
+    with after_each_call(machine.raft.snapshotter, "cover", strike):
+        yield
+
+
+def flipped_at(share):
+    def flipped(machine):
+        def flip(snapshot):
+            machine.disk.flip_bit(snapshot.path, int(share * (snapshot.size_bytes - 1)), 0)
+
+        return snapshot_changed(machine, flip)
+
+    return flipped
+
+
+def removed_snapshot(machine):
+    return snapshot_changed(machine, lambda snapshot: machine.disk.remove_tree(snapshot.path))
+
+
+@pytest.mark.parametrize("older", ["no snapshot", "snapshot and whole log", "snapshot and shortened log"])
+async def test_copy_of_a_sole_voter_stays_until_it_can_take_a_snapshot(tmp_path, virtual_clock, older):
+    async with repaired(tmp_path, keep_entries=0 if "shortened" in older else 1000) as machine:
+        if older != "no snapshot":
+            await machine.call(machine.raft.snapshotter.take)
+        await write(machine)
+
+        for obstacle in (full_disk, abandoned_snapshot, snapshot_being_sent):
+            assert await has_copy_while(machine, obstacle), obstacle
+        assert not await has_copy_after(machine, days=0)
+        assert machine.raft.snapshots.newest_index == machine.node.status().applied_index
+
+
+@pytest.mark.nightly_except("1")
+@pytest.mark.parametrize("voters", [1, 3])
+async def test_copy_stays_until_a_snapshot_has_been_read_back_whole(tmp_path, virtual_clock, voters):
+    async with repaired(tmp_path, voters, keep_entries=0) as machine:
+        for obstacle in (snapshot_being_sent, removed_snapshot, flipped_at(0), flipped_at(0.5), flipped_at(1)):
+            await write(machine)
+            assert await machine.call(machine.raft.snapshotter.take)
+            assert await has_copy_while(machine, obstacle), obstacle
+            await trio.sleep(2)
+        assert not await has_copy_after(machine, days=0)
+
+
+async def test_copy_stays_while_a_lost_snapshot_cannot_be_replaced(tmp_path, virtual_clock):
+    async with repaired(tmp_path, 3, keep_entries=0) as machine:
+        snapshot = await machine.call(machine.raft.snapshotter.take)
+        machine.disk.remove_tree(snapshot.path)
+        for _ in range(2):  # the first check finds the loss
+            assert await has_copy_while(machine, full_disk)
+        await trio.sleep(3)
+        assert not await has_copy_after(machine, days=0)
+
+
+async def test_copy_stays_if_a_sole_voter_has_a_wrong_state_and_a_full_disk(tmp_path, virtual_clock):
+    async with repaired(tmp_path) as machine:
+        await machine.call(machine.raft.snapshotter.take)
+        await write(machine)
+        change_live_state(machine)
+        assert await has_copy_while(machine, full_disk)
+
+
+async def test_copy_stays_if_only_an_index_is_wrong(tmp_path, virtual_clock):
+    async with repaired(tmp_path, 3) as machine:
+        await trio.sleep(2)
+        await machine.call(machine.raft.snapshotter.take)  # which has no indexes, so only a full comparison can tell
+        state = machine.process.state_machine
+        state.commit()
+        state.database.conn.executescript(WRONG_INDEX)
+        assert await has_copy_after(machine, days=12)
+
+
+async def raise_alarm(machine, undo):
+    machine.raft.alarms.activate(FOREIGN_PEER, "any alarm")
+    undo.callback(machine.raft.alarms.clear, FOREIGN_PEER)
+
+
+async def lose_the_leader(machine, undo):
+    undo.push_async_callback(machine.cluster.settled)
+    undo.enter_context(machine.isolated())
+    await until(lambda: not machine.node.status().leader_id)
+
+
+async def mark_for_keeping(machine, undo):
+    machine.disk.put(DATA_DIR / "set-aside/log-1/keep", b"")
+    undo.push_async_callback(until, lambda: machine.node.status().safety_copies[0].expires)
+    undo.callback(machine.disk.remove_tree, DATA_DIR / "set-aside/log-1/keep")
+
+
+async def repair_again(machine, undo):
+    await snapshot_damaged_while_running(machine)
+
+
+@pytest.mark.parametrize(
+    ("voters", "events"), [(1, [raise_alarm, mark_for_keeping, repair_again]), (3, [raise_alarm, lose_the_leader])]
+)
+async def test_copy_stays_if_a_condition_ends_during_the_verification(tmp_path, virtual_clock, voters, events):
+    async with repaired(tmp_path, voters, keep_entries=0) as machine:
+        raft = machine.raft
+        await machine.call(raft.snapshotter.take)
+        steps = [(raft.comparisons, "compare"), (raft.snapshotter, "cover"), (raft.snapshots, "is_intact")]
+        for (component, name), event in product(steps, events):
+            await write(machine)
+            async with AsyncExitStack() as undo:
+                due = [event]
+
+                async def strike(result, due=due, undo=undo):
+                    if due:
+                        await due.pop()(machine, undo)
+                    return result
+
+                with after_each_call(component, name, strike):
+                    assert await has_copy_after(machine, days=12), (name, event)
+            assert await has_copy_while(machine, no_comparison), "a verification is never reused"
+        assert not await has_copy_after(machine, days=0)
+
+
+async def test_alarm_during_the_comparison_prevents_the_snapshot(tmp_path, virtual_clock):
+    async with repaired(tmp_path) as machine, AsyncExitStack() as undo:
+
+        async def strike(part):
+            await raise_alarm(machine, undo)
+            return part
+
+        with after_each_call(machine.raft.comparisons, "compare", strike):
+            assert await has_copy_after(machine, days=12)
+        assert machine.raft.snapshotter.statistics().taken == 0
+
+
+async def test_every_alarm_keeps_the_copy(tmp_path, virtual_clock):
+    async with repaired(tmp_path) as machine:
+        for kind in vars(alarm_kinds).values():
+            if isinstance(kind, AlarmKind):
+                pass_days(machine, 12)
+                machine.raft.alarms.activate(kind, "any alarm")
+                await machine.call(machine.raft.copies.erase_expired)
+                assert has_copy(machine), kind
+                machine.raft.alarms.clear(kind)
+        assert not await has_copy_after(machine, days=0)
+
+
+async def test_each_copy_ages_from_its_first_check_in_good_health(tmp_path, virtual_clock):
+    async with repaired(tmp_path, 3) as machine:
+        await snapshot_damaged_while_running(machine)
+        for event in (raise_alarm, lose_the_leader):
+            async with AsyncExitStack() as undo:
+                await event(machine, undo)
+                assert await has_copy_after(machine, days=0)
+
+        assert not await has_copy_after(machine, days=12)
+        for days, names in [(0, ["set-aside/snapshot-1"]), (11, ["set-aside/snapshot-1"]), (1, [])]:
+            await has_copy_after(machine, days)
+            assert [copy.name for copy in machine.node.status().safety_copies] == names
+
+
+# --- what the node keeps and lists -----------------------------------------------------------------------------------
 
 
 async def lost_last_write(machine):
