@@ -277,6 +277,28 @@ async def test_every_pair_of_faults_on_a_link_in_every_order(autojump_clock, kin
                 await check(kind, [route], faults, schedule, step_s)
 
 
+@pytest.mark.parametrize("kind", [kind for kind in NETWORKS if kind.is_reliable])
+async def test_cut_that_replaces_another_in_the_same_instant_holds_its_bytes(autojump_clock, kind):
+    with ExitStack() as stack:
+        async with trio.open_nursery() as nursery:
+            net = kind(stack, nursery)
+            connection = net.connect(PEER_ROUTE)
+            await trio.sleep(1)
+            net.links.cut("a", [(1, 2)])
+            net.send(connection, FORWARD, b"held")
+            await trio.sleep(1)
+
+            net.links.heal("a", reset=False)
+            net.links.cut("b", [(1, 2)])
+            await trio.sleep(1)
+            assert connection.paths[FORWARD].arrived == []
+
+            net.links.heal("b", reset=False)
+            await trio.sleep(1)
+            assert len(connection.paths[FORWARD].arrived) == 1
+            nursery.cancel_scope.cancel()
+
+
 @pytest.mark.nightly_except("Distant", "Segments")
 @pytest.mark.parametrize("kind", NETWORKS)
 async def test_delay_cut_and_reset_in_every_order(autojump_clock, kind):

@@ -10,6 +10,7 @@ from pathlib import Path
 import trio
 import trio.testing
 
+from harness.cluster.network.proxy import close_with_reset
 from harness.run.adapter_error import AdapterError
 from harness.run.workload import Request
 from harness.systems.adapter_calls import SystemCaller
@@ -32,6 +33,10 @@ class Ending(Enum):
 
 class LastWords(bytes):
     """An answer after which the node closes the connection."""
+
+
+class Reset(LastWords):
+    """An answer after which the node resets the connection."""
 
 
 def http_table(f="", **settings):
@@ -71,6 +76,8 @@ class Node:
                     self._asking = stream
                     answer = self.answer(request)
                     await stream.send_all(answer)
+                    if isinstance(answer, Reset):
+                        await close_with_reset(stream)
                     if isinstance(answer, LastWords):
                         return
 

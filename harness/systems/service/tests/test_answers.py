@@ -9,11 +9,13 @@ from itertools import product
 import pytest
 
 from harness.run.built_in_workloads import WORKLOADS
+from harness.systems.service import client_program
 from harness.systems.service.tests.local_service import (
     PATIENCE_S,
     PROGRAM,
     Ending,
     LastWords,
+    Reset,
     example_request,
     http_response,
     http_table,
@@ -171,6 +173,14 @@ async def test_late_answer_of_a_program_is_unknown_and_is_not_taken_for_the_next
         await service.expect("read", line(type="ok", value=9), 9)
 
 
+async def test_long_answer_of_a_program_is_whole_and_an_endless_one_is_refused(tmp_path, monkeypatch):
+    monkeypatch.setattr(client_program, "MAX_LINE_BYTES", 500_000)
+    elements = list(range(40_000))
+    async with local_service(tmp_path, "set", PROGRAM) as service:
+        await service.expect("read", line(type="ok", value=elements), elements)
+        await service.expect("read", b" " * 500_001, REFUSED)
+
+
 # --- HTTP ------------------------------------------------------------------------------------------------------------
 
 HTTP_MODELS = [model for model in WORKLOADS if model != "list-append"]
@@ -273,7 +283,8 @@ async def test_response_that_is_cut_off_leaves_the_outcome_unknown(tmp_path, mod
                 await service.expect(f, LastWords(part), uncertain(f))
             await service.expect(f, LastWords(unframed + as_body(value).encode()), meaning)
             await service.expect(f, LastWords(unframed), uncertain(f) if f in (*READS, "cas") else None)
-            assert len(service.nodes[1].requests) == 6
+            await service.expect(f, Reset(), uncertain(f))
+            assert len(service.nodes[1].requests) == 7
 
 
 async def test_request_has_each_variable_in_its_place(tmp_path):
@@ -292,6 +303,18 @@ STANCES = {
     "http": {True: http_response(200, "true"), False: http_response(200, "false"), None: http_response(500)},
 }
 CLIENTS = {"program": PROGRAM, "http": http_table()}
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+async def test_operations_go_where_faults_reach_them_and_questions_go_past_the_faults(tmp_path, client):
+    async with local_service(tmp_path, "register", CLIENTS[client], nodes=2) as service:
+        advertised, direct = service.nodes.values()
+        service.sites[1].bind_host = service.sites[2].bind_host
+        direct.always(STANCES[client][True])
+        for _ in range(2):  # the second time, there are idle clients for both addresses
+            await service.expect("write", STANCES[client][None], UNKNOWN)
+            assert await service.system.leader({1: service.sites[1]}) == 1
+        assert (len(advertised.requests), len(direct.requests)) == (2, 2)
 
 
 @pytest.mark.nightly_except("http")

@@ -65,7 +65,7 @@ def test_campaign_finds_stale_reads(flags):
 def test_store_is_judged_through_a_client_program(flags, flaw, verdict):
     command = [sys.executable, "-I", "-S", str(Path(__file__).with_name("line_store.py")), "register", flaw, "read"]
     text = f"command = {json.dumps(command)}\nport = 8000\nhas_leader = false\n{PROGRAM}"
-    record = run_harness(flags(text, "--faults=none", "--nodes=1", "--duration=2"))
+    record = run_harness(flags(text, "--faults=none", "--nodes=1", "--duration=2", "--clients=2"))
     assert record["verdict"] == verdict, record["reason"]
 
 

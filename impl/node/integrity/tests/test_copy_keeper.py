@@ -334,10 +334,12 @@ def removed_snapshot(machine):
 
 @pytest.mark.parametrize("older", ["no snapshot", "snapshot and whole log", "snapshot and shortened log"])
 async def test_copy_of_a_sole_voter_stays_until_it_can_take_a_snapshot(tmp_path, virtual_clock, older):
-    async with repaired(tmp_path, keep_entries=0 if "shortened" in older else 1000) as machine:
+    async with repaired(tmp_path, 1, unreadable_database, keep_entries=0 if "shortened" in older else 1000) as machine:
         if older != "no snapshot":
             await machine.call(machine.raft.snapshotter.take)
         await write(machine)
+        assert (machine.raft.snapshots.newest is None) == (older == "no snapshot")
+        assert (machine.raft.driver.core.log.base.index > 0) == ("shortened" in older)
 
         for obstacle in (full_disk, abandoned_snapshot, snapshot_being_sent):
             assert await has_copy_while(machine, obstacle), obstacle
@@ -351,7 +353,8 @@ async def test_copy_stays_until_a_snapshot_has_been_read_back_whole(tmp_path, vi
     async with repaired(tmp_path, voters, keep_entries=0) as machine:
         for obstacle in (snapshot_being_sent, removed_snapshot, flipped_at(0), flipped_at(0.5), flipped_at(1)):
             await write(machine)
-            assert await machine.call(machine.raft.snapshotter.take)
+            snapshot = await machine.call(machine.raft.snapshotter.take)
+            assert await machine.call(machine.raft.snapshots.is_intact, snapshot)  # which must not be remembered
             assert await has_copy_while(machine, obstacle), obstacle
             await trio.sleep(2)
         assert not await has_copy_after(machine, days=0)
