@@ -60,12 +60,12 @@ def test_campaign_finds_stale_reads(flags):
     assert run_harness(arguments)["verdict"] == "invalid"
 
 
-@pytest.mark.nightly_except("hides")
+@pytest.mark.nightly  # the gate has test_verdicts.py
 @pytest.mark.parametrize(("flaw", "verdict"), [("none", "valid"), ("hides", "invalid")])
 def test_store_is_judged_through_a_client_program(flags, flaw, verdict):
     command = [sys.executable, "-I", "-S", str(Path(__file__).with_name("line_store.py")), "register", flaw, "read"]
     text = f"command = {json.dumps(command)}\nport = 8000\nhas_leader = false\n{PROGRAM}"
-    record = run_harness(flags(text, "--faults=none", "--nodes=1", "--duration=2", "--clients=2"))
+    record = run_harness(flags(text, "--faults=none", "--nodes=1", "--duration=2"))
     assert record["verdict"] == verdict, record["reason"]
 
 
