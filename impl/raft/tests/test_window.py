@@ -7,7 +7,7 @@ import pytest
 from impl.raft.core import CONTACT_ELECTION_TIMEOUTS
 from impl.raft.events import Contact, Read, Tick
 from impl.raft.tests.single_member import append, committed, heard, leader, started
-from impl.raft.window import MESSAGES_PER_WINDOW, MIN_WINDOW_BYTES, Window
+from impl.raft.window import INITIAL_WINDOW_BYTES, MESSAGES_PER_WINDOW, MIN_WINDOW_BYTES, Window
 
 ELECTION_TICKS = 30
 MAX_BYTES = 8 << 20
@@ -72,6 +72,23 @@ def test_a_window_fills_a_lossy_link_if_it_knows_the_delay_of_retransmissions(lo
     link.window.loss_ticks = loss_ticks
     share, _ = link.run(10, 20 * 1250, repair_ticks=20)
     assert (share > 0.8) == is_filled
+
+
+@pytest.mark.parametrize(("delay_ticks", "added_kib"), [(10, 32), (13, 16), (19, 0)])
+def test_an_acknowledgment_moves_the_limit_as_in_the_example_of_the_module(delay_ticks, added_kib):
+    window = Window(1000, MAX_BYTES, ELECTION_TICKS)
+    window.add(0, 1)
+    window.tick(10)
+    window.acknowledge(0)
+
+    for end in range(1, 9):
+        window.add(end, 32 * 1024)
+    window.tick(delay_ticks)
+    window.acknowledge(1)
+
+    while window.has_room:
+        window.add(9, 1024)
+    assert window.size_bytes == INITIAL_WINDOW_BYTES + added_kib * 1024
 
 
 def test_a_leader_passes_the_delay_of_retransmissions_to_its_window():
