@@ -21,6 +21,32 @@ A history does not record everything on which a reply depends. So the model acce
 ``spec.visible_reply``, a deletion under the rules of any release, and a stored response either kept or expired after a
 day. It does not compare the number of users in a lookup, or in a history with ``OPEN_DIRECTORY``, in which
 registration may also be closed.
+
+An example
+----------
+Each of these calls begins after the one above it has returned or timed out. Only the first four count for now.
+
+    1  CreateUser("a", "ann")       UserCreated(user_id=10, as_of=1)
+    2  CreateChat(10, "b", "tea")   ChatCreated(chat_id=20, as_of=1)
+    3  Send(10, 20, "c", "hi")      None
+    4  Send(10, 20, "d", "bye")     Posted(seq=3, message_id=40, as_of=3)
+    5  FindUser("ann")              Users(items=(), as_of=1)
+
+They concern two *logs*: the directory of users, and chat 20. A *sighting* is an entry of a log that a reply shows. Here
+there are three: id 10 at position 1 of the directory, and ids 20 and 40 at positions 1 and 3 of the chat. Position 2 of
+the chat must exist too, but no reply shows it. It is a *hole*.
+
+A *hint* is what the replies imply about one call. Calls 1, 2 and 4 get the *stamps* 10, 20 and 40: the ids with which
+the specification runs them, and so their order. Call 3 is *lost*, because it has no reply. Had a read shown "hi", the
+id of that message would be its stamp. As it is, the call is *free*: it may have filled the hole, or never happened.
+
+The *sweep* replays calls 1 and 2. It has had no choice so far, so they are the *forced prefix*. Before id 40 it needs
+an entry for the hole, and *guesses* call 3, which gets the unused id 21. Call 4 then gets its recorded reply, and the
+history is valid. Without call 3, nothing could fill the hole, and the history would be invalid.
+
+Now add call 5, which misses Ann. The sweep is *stuck* at it. A wrong guess might be to blame, and a long history has
+too many to try them all. But a lookup does not depend on any chat. So the *projection* leaves out chat 20, with its
+guess, and keeps calls 1 and 5. No order explains those two, so the whole history is invalid: a stale read.
 """
 
 from __future__ import annotations

@@ -23,11 +23,17 @@ from spec import chat as spec
 def conflicts_of(evidence: Evidence) -> list[Anomaly]:
     """Return the conflicts among the replies, the one to report first."""
     replaced = _replaced_entries(evidence)
+
+    # One lost write can also make a retry's reply differ, and the ids fall. Only the most direct conflicts count.
     contents = [*replaced.values(), *_repeated_entries(evidence, set(replaced))]
-    contents += _wrong_transactions(evidence) if not contents else ()
+    if not contents:
+        contents = list(_wrong_transactions(evidence))
+    if not contents:
+        contents = list(_falling_ids(evidence))
+
     groups = (
         list(_impossible_replies(evidence)),
-        contents or list(_falling_ids(evidence)),
+        contents,
         list(_shrinking_logs(evidence, set(replaced))),
     )
     found = [conflict for group in groups for conflict in sorted(group, key=_end_ns)]
@@ -148,7 +154,10 @@ def _wrong_transactions(evidence: Evidence) -> Iterator[Anomaly]:
 
 
 class _Span(NamedTuple):
-    """A call had seen a count of ``least`` when it returned, and the count was at most ``most`` at ``began_ns``."""
+    """A call had seen a count of ``least`` when it returned, and the count was at most ``most`` at ``began_ns``.
+
+    A read of 3 messages has 3 for both. A write that became message 3 has a ``least`` of 3, and a ``most`` of 2.
+    """
 
     call: Call
     began_ns: int
@@ -225,7 +234,11 @@ def _order_anomaly(evidence: Evidence, log: int, earlier: _Span, later: _Span) -
 
 
 def _conflicts_across_logs(evidence: Evidence) -> Iterator[Anomaly]:
-    """Yield the calls that contradict the order of the ids, which all logs share."""
+    """Yield the calls that contradict the order of the ids, which all logs share.
+
+    A read of one chat sees id 40 and returns. A later read of another chat misses id 30. Each chat alone has a valid
+    order, but id 30 existed before id 40.
+    """
     newest: dict[Call, Sighting] = {}  # the last entry that a call saw
     missed: dict[Call, Sighting] = {}  # the first that it did not
     for log, (call, _, least, most) in _spans(evidence):
@@ -236,6 +249,7 @@ def _conflicts_across_logs(evidence: Evidence) -> Iterator[Anomaly]:
         if unseen and unseen.entry_id <= missed.get(call, unseen).entry_id:
             missed[call] = unseen
 
+    # These spans count in ids instead of positions, so that calls on different logs can be compared.
     spans = []
     for call in dict.fromkeys([*newest, *missed]):
         least = newest[call].entry_id if call in newest else 0

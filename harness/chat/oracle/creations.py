@@ -73,6 +73,7 @@ class Creations:
         return ids
 
     def _is_in_time(self, call: Call, new_id: int) -> bool:
+        """Return False if the next higher id was shown before the call began, because ids only grow."""
         later_id = self._evidence.next_id(new_id)
         return later_id == math.inf or self._evidence.by_id[int(later_id)].call.end_ns >= call.operation.call
 
@@ -84,6 +85,8 @@ class Creations:
         if entry.log == DIRECTORY or isinstance(call.command, spec.CreateUser):
             return entry.log == DIRECTORY and isinstance(call.command, spec.CreateUser)
 
+        # Several lost calls may have made a chat. To compare one with the reply that shows the chat, run it in a
+        # service that has only the users concerned, and ask that reply's question again.
         command: Any = call.command
         users = tuple(spec.User(user_id, "") for user_id in (*_ids_in(command), *_ids_in(entry.call.command)))
         created, _ = spec.write(spec.State(users), command, new_id)

@@ -32,12 +32,19 @@ from spec import chat as spec
 Lengths: TypeAlias = tuple[tuple[int, int], ...]
 """Pairs of a log and its length."""
 
+Place: TypeAlias = tuple[int, int]
+"""A log and a position in it. A log's length is also the position of its last entry."""
+
 NO_POSITION = 0
 """The position of a user whom only a lookup shows, or whose directory other clients change too."""
 
 
 class Sighting(NamedTuple):
-    """An entry of a log, as the reply to ``call`` shows it."""
+    """An entry of a log, as the reply to ``call`` shows it.
+
+    ``Posted(seq=3, message_id=40, as_of=3)`` from chat 20 shows that its position 3 has the id 40. A read of that
+    message shows the same, and also its content.
+    """
 
     log: int
     seq: int
@@ -45,6 +52,10 @@ class Sighting(NamedTuple):
     scope: Scope | None  # of the transaction that wrote it, if the reply names one
     call: Call
     message: spec.Message | None = None  # if it was read
+
+    @property
+    def place(self) -> Place:
+        return self.log, self.seq
 
 
 class Evidence:
@@ -89,6 +100,8 @@ class Evidence:
         if not self.ids or not is_beyond_retention(self.ids[0] >> spec.TIME_SHIFT, self.ids[-1]):
             return False
 
+        # A leader whose clock is a day ahead assigns ids that look a day later. But one write advances log time by
+        # only one step, so enough writes must also overlap the calls.
         began_ns = calls[0].operation.call
         ended_ns = max(call.end_ns for call in calls)
         starts, ends = self._write_times
@@ -100,8 +113,10 @@ class Evidence:
         if not self.ids or not is_beyond_retention(self.ids[0] >> spec.TIME_SHIFT, entry_id):
             return False
 
-        earlier = bisect_left(self._shown_by_ns, lost.operation.call)
-        return is_beyond_retention(self.ids[max(earlier - 1, 0)] >> spec.TIME_SHIFT, entry_id)
+        # No reply tells when the lost call stored its response. It was after every id that existed when it began.
+        existing = bisect_left(self._shown_by_ns, lost.operation.call)
+        newest_id = self.ids[max(existing - 1, 0)]
+        return is_beyond_retention(newest_id >> spec.TIME_SHIFT, entry_id)
 
     @cached_property
     def _shown_by_ns(self) -> list[int]:
@@ -176,6 +191,7 @@ class Evidence:
                     self._add(Sighting(log, 1, log, None, call))
 
     def _add(self, sighting: Sighting) -> None:
+        """Keep a sighting, unless it repeats one. Those that contradict each other are all kept, for ``conflicts``."""
         log, seq, entry_id, scope, _, _ = sighting
         known = self.by_id.setdefault(entry_id, sighting)
         if known is not sighting and (known.log, known.seq, known.scope) == (log, seq, scope):

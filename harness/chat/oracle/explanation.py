@@ -7,6 +7,7 @@ earlier state is stale. Any other is named by how it differs from the right one.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
 from harness.chat.oracle.commands import DIRECTORY, NEW_ID, Position, actor_of, is_rejected, is_reuse, log_of
 from harness.chat.oracle.evidence import Evidence
@@ -31,6 +32,13 @@ IGNORED_REJECTIONS = {
 """The anomaly of a call that succeeded, by the reason for which the specification rejects it."""
 
 
+class _Mismatch(NamedTuple):
+    """The items of a reply and of the specification at the first index where they differ; None past a list's end."""
+
+    shown: object
+    right: object
+
+
 def explain_reply(requests: Sequence[Request], order: Sequence[Request], state: State, stuck: Request) -> Anomaly:
     """Explain why ``order``, which leads to ``state``, cannot be continued up to the return of ``stuck``."""
     evidence = stuck.evidence
@@ -45,8 +53,9 @@ def explain_reply(requests: Sequence[Request], order: Sequence[Request], state: 
     if stuck.must_append or type(call.reply) in NEW_ID:
         return _impossible_entry(state, stuck)
     if missing := missing_entry(state, stuck):
-        text = f"the reply counts {entry_name(*missing)}, which no call can have written by then"
-        return Anomaly.of("phantom-message", missing[0], text, call)
+        log, length = missing
+        text = f"the reply counts {entry_name(log, length)}, which no call can have written by then"
+        return Anomaly.of("phantom-message", log, text, call)
     return _impossible_observation(order, state, stuck)
 
 
@@ -83,7 +92,11 @@ def _impossible_entry(state: State, request: Request) -> Anomaly:
 
 
 def _impossible_observation(order: Sequence[Request], last: State, request: Request) -> Anomaly:
-    """Explain a reply that appends nothing. It is compared at the last state that has the lengths that it reports."""
+    """Explain a reply that appends nothing. It is compared at the last state that has the lengths that it reports.
+
+    A list of members without Bob is stale if it was right until he joined. If it was never right, it is named by its
+    difference from the list at the length that it reports.
+    """
     call = request.call
     lengths = request.evidence.lengths.get(call, ())
     specified = None
@@ -146,35 +159,41 @@ def _difference(request: Request, specified: spec.Reply) -> Anomaly:
     """Explain a reply by the specification's, together with the call that shows the entry in question."""
     call = request.call
     reply = call.reply
-    items = _differing_items(reply, specified) if type(reply) is type(specified) else None
-    if items:
-        text = f"the reply has {_describe_item(items[0])} where the specification has {_describe_item(items[1])}"
+    mismatch = _first_mismatch(reply, specified) if type(reply) is type(specified) else None
+    if mismatch:
+        shown = _describe_item(mismatch.shown)
+        text = f"the reply has {shown} where the specification has {_describe_item(mismatch.right)}"
     else:
         text = f"the reply was '{describe_reply(reply)}', but the specification gives '{describe_reply(specified)}'"
 
     name = _name(call, specified)
     witness = None
     if name not in ("gap", "impossible-reply", "unknown-actor") and not is_reuse(reply):
-        witness = _witness(request, specified, items)
+        witness = _witness(request, specified, mismatch)
     return Anomaly.of(name, log_of(call.command), text, call, witness or call)
 
 
-def _witness(request: Request, specified: spec.Reply, items: tuple[object, object] | None) -> Call | None:
-    """Return the call that shows what a reply gets wrong: an item, or else the last entry by the user in question."""
+def _witness(request: Request, specified: spec.Reply, mismatch: _Mismatch | None) -> Call | None:
+    """Return the call that shows what a reply gets wrong: an item, or else the last entry by the user in question.
+
+    If a page has a wrong text, that is the send of the message. If a list of members lacks Bob, it is the call that
+    shows his last entry in that chat, such as his join.
+    """
     evidence = request.evidence
     command = request.call.command
     user = actor_of(command) or 0
     if is_rejected(request.call.reply, "unknown-user"):
         return _call_that_shows(evidence, user)
 
-    match items:
-        case (_, spec.Message(message_id=entry_id) | spec.ChatSummary(chat_id=entry_id)):
+    match mismatch:
+        case _Mismatch(right=spec.Message(message_id=entry_id) | spec.ChatSummary(chat_id=entry_id)):
             return _call_that_shows(evidence, entry_id)
-        case (spec.User(user_id=entry_id), spec.User()):
+        case _Mismatch(shown=spec.User(user_id=entry_id), right=spec.User()):
             return _call_that_shows(evidence, entry_id)
-        case (int(), _) | (_, int()):
-            user = min(member for member in items or () if isinstance(member, int))
-        case (_, _):
+        case _Mismatch(shown=int()) | _Mismatch(right=int()):
+            # Members are listed in ascending order, so the lower id is the one that the other list lacks.
+            user = min(member for member in mismatch if isinstance(member, int))
+        case _Mismatch():
             return None
 
     entries = evidence.by_position[log_of(command)]
@@ -187,9 +206,9 @@ def _items(reply: spec.Reply | None) -> tuple[object, ...]:
     return getattr(reply, "items", getattr(reply, "user_ids", ()))
 
 
-def _differing_items(reply: spec.Reply | None, specified: spec.Reply) -> tuple[object, object] | None:
+def _first_mismatch(reply: spec.Reply | None, specified: spec.Reply) -> _Mismatch | None:
     pairs = zip((*_items(reply), None), (*_items(specified), None), strict=False)
-    return next((pair for pair in pairs if pair[0] != pair[1]), None)
+    return next((_Mismatch(shown, right) for shown, right in pairs if shown != right), None)
 
 
 def _describe_item(item: object) -> str:
@@ -220,8 +239,8 @@ def _name(call: Call, specified: spec.Reply) -> str:
         return "duplicate"
     if isinstance(reply, spec.Users) and _lists_unrequested_users(call, reply):
         return "impossible-reply"
-    if items := _differing_items(reply, specified):
-        return _name_of_wrong_item(*items)
+    if mismatch := _first_mismatch(reply, specified):
+        return _name_of_wrong_item(mismatch.shown, mismatch.right)
     return "impossible-reply" if type(reply) is type(specified) else "unexplained"
 
 

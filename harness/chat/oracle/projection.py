@@ -29,6 +29,7 @@ def without_guessed_logs(requests: Sequence[Request], sweep: Sweep) -> Evidence 
     if not guessed:
         return None
 
+    # The stuck call may depend on its own chat, and on that of the entry for which the sweep is waiting. Those stay.
     chats: set[int] = set()
     for request in guessed:
         chats.update(request.stamps if request.call.target is Target.NEW_CHAT else [log_of(request.call.command)])

@@ -14,6 +14,7 @@ prefix.
 
 from __future__ import annotations
 
+import enum
 import math
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
@@ -23,7 +24,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from harness.chat.oracle.commands import DIRECTORY, Target, is_reuse, log_of
-from harness.chat.oracle.evidence import Evidence
+from harness.chat.oracle.evidence import Evidence, Place
 from harness.chat.oracle.holes import Hole, schedule_holes
 from harness.chat.oracle.linked_lists import Linked, items_of, rotated, without
 from harness.chat.oracle.requests import NEXT_ID, Request
@@ -42,6 +43,21 @@ REVISION_STEPS_PER_CALL = 10
 MAX_REVISION_STEPS = 100_000
 
 
+class Progress(enum.Enum):
+    """How an attempt to extend a sweep has ended."""
+
+    MADE = enum.auto()
+    BLOCKED = enum.auto()
+
+
+class _Guess(NamedTuple):
+    """A free write with which a sweep has filled the next position of a log."""
+
+    log: int
+    write: Request
+    before: Sweep
+
+
 class Proposal(NamedTuple):
     """The sweep that got ``furthest``, and the one at the end of the ``forced`` prefix."""
 
@@ -52,7 +68,8 @@ class Proposal(NamedTuple):
 def propose(evidence: Evidence, requests: Sequence[Request]) -> Proposal:
     plan = _Plan(evidence, requests)
     forced = Sweep(plan)
-    if not forced.run(until_ns=min((request.not_before_ns for request in plan.free), default=math.inf)):
+    first_choice_ns = min((request.not_before_ns for request in plan.free), default=math.inf)
+    if forced.run(until_ns=first_choice_ns) is Progress.BLOCKED:
         return Proposal(forced, forced)
 
     furthest = forced.copy()
@@ -117,12 +134,12 @@ class Sweep:
         self._order: Linked[Request] = None
 
         self._pending: set[Request] = set()  # called, and not yet in the order
-        self._waiting: dict[tuple[int, int], Linked[Request]] = {}  # those that need a log to reach a length
+        self._waiting: dict[Place, Linked[Request]] = {}  # those that need a log to reach a length
         self._refused: list[Request] = []  # those that are tried again after every change
 
         self._passed_holes = 0
         self._spare: dict[int, Linked[Request]] = {}  # by log, the free writes that are not in the order
-        self._guesses: Linked[tuple[int, Request, Sweep]] = None  # a log, its new entry's write, and the sweep before
+        self._guesses: Linked[_Guess] = None
         self._revised: dict[tuple[int, int], Request] = {}  # by log and length, the write to try first
 
     def copy(self) -> Sweep:
@@ -148,8 +165,8 @@ class Sweep:
     def order(self) -> list[Request]:
         return list(items_of(self._order))[::-1]
 
-    def run(self, until_ns: float = math.inf) -> bool:
-        """Explain the returns before a time, and return whether that succeeded."""
+    def run(self, until_ns: float = math.inf) -> Progress:
+        """Explain the returns before a time. The sweep is blocked if it cannot explain them all."""
         calls = self.plan.calls
         while (returning := self.stuck) and (now_ns := returning.call.end_ns) < until_ns:
             while self._called < len(calls) and calls[self._called].not_before_ns <= now_ns:
@@ -157,13 +174,24 @@ class Sweep:
                 self._call(calls[self._called - 1])
 
             while returning in self._pending:
-                if self._guess_for(returning) or self._write_next():
-                    continue
-                missing = missing_entry(self.state, returning)
-                if missing is None or not self._fill(missing[0]):
-                    return False
+                if self._write_for(returning) is Progress.BLOCKED:
+                    return Progress.BLOCKED
             self.returned += 1
-        return True
+        return Progress.MADE
+
+    def _write_for(self, returning: Request) -> Progress:
+        """Apply one write, because a call is returning that has not yet taken effect."""
+        if self._guess_for(returning) is Progress.MADE:
+            return Progress.MADE
+        if self._write_next() is Progress.MADE:
+            return Progress.MADE
+
+        # No shown id can come next, but the reply may count entries beyond the last one that is shown.
+        missing = missing_entry(self.state, returning)
+        if missing is None:
+            return Progress.BLOCKED
+        log, _ = missing
+        return self._fill(log)
 
     def _successors(self, state: State, request: Request) -> list[State]:
         plan = self.plan
@@ -173,6 +201,7 @@ class Sweep:
         return successors(state, request)
 
     def _call(self, request: Request) -> None:
+        """Begin a request. A free write that is lost has no return to wait for, so it becomes a *spare* for holes."""
         if request.is_free and request.call.is_lost:
             log = _spare_log(request)
             self._spare[log] = (request, self._spare.get(log))
@@ -183,7 +212,10 @@ class Sweep:
             self._settle([request])
 
     def _settle(self, requests: list[Request]) -> None:
-        """Let each request take effect if it can do so without appending. The list grows."""
+        """Let each request take effect if it can do so without appending.
+
+        A rejected write appends nothing, but stores a response, which can let its retry take effect. So the list grows.
+        """
         for request in requests:
             if request not in self._pending:
                 continue
@@ -223,41 +255,47 @@ class Sweep:
             woken += items_of(self._waiting.pop((log, seq), None))
         return woken
 
-    def _write_next(self) -> bool:
-        """Apply the write with the next id, or fill a hole before it. Return whether that was possible."""
+    def _write_next(self) -> Progress:
+        """Apply the write with the next id, or fill a hole before it."""
         plan = self.plan
         next_id = plan.evidence.next_id(self.state.last_id)
-        while (
-            self._spare and self._passed_holes < len(plan.holes) and plan.holes[self._passed_holes].before_id <= next_id
-        ):
-            _, log, seq = plan.holes[self._passed_holes]
+
+        # Once that id is assigned, the unused ids below it are gone. So the holes that need them come first.
+        while self._spare and self._passed_holes < len(plan.holes):
+            hole = plan.holes[self._passed_holes]
+            if hole.before_id > next_id:
+                break
             self._passed_holes += 1
-            if self.state.service.length(log) < seq and self._fill(log):
-                return True
+            if self.state.service.length(hole.log) < hole.seq and self._fill(hole.log) is Progress.MADE:
+                return Progress.MADE
         if next_id == math.inf:
-            return False
+            return Progress.BLOCKED
 
         for author in plan.authors.get(next_id, ()):
-            for after in self._successors(self.state, author) if author in self._pending else ():
+            if author not in self._pending:
+                continue
+            for after in self._successors(self.state, author):
                 if after.last_id >= next_id:
                     self._settle(self._take(author, after))
-                    return True
+                    return Progress.MADE
+
+        # No called write can append that entry yet. It may need another before it in its log.
         return self._fill(self.next_log())
 
     # --- guesses -----------------------------------------------------------------------------------------------
 
-    def _guess_for(self, request: Request) -> bool:
-        """Apply a free write that the request seems to need, and return whether there is one."""
+    def _guess_for(self, request: Request) -> Progress:
+        """Apply a free write without which a reply is impossible, such as a lost join before that user's send."""
         if not self._spare or missing_entry(self.state, request):
-            return False
+            return Progress.BLOCKED
 
         for log in self._logs_of(request):
             for spare in islice(self._spares(log), MAX_ALTERNATIVES):
                 for after in self._successors(self.state, spare):
                     if self._successors(after, request) and not self._successors(self.state, request):
                         self._settle(self._take(spare, after))
-                        return True
-        return False
+                        return Progress.MADE
+        return Progress.BLOCKED
 
     def _guess_first_use(self, reuse: Request) -> list[Request]:
         """Apply a free write that only takes the transaction id of ``reuse``. Return what ``_take`` does."""
@@ -270,27 +308,33 @@ class Sweep:
                 return self._take(spare, after)
         return []
 
-    def _fill(self, log: int) -> bool:
-        """Append a free write to a log, and return whether one fits."""
+    def _fill(self, log: int) -> Progress:
+        """Append a free write to a log: the one that a revision has chosen, or else the most recent that fits."""
         length = self.state.service.length(log)
         revised = self._revised.get((log, length))
-        if revised and revised in islice(self._spares(log), MAX_ALTERNATIVES) and self._append(log, revised):
-            return True
+        if revised and revised in islice(self._spares(log), MAX_ALTERNATIVES):
+            progress = self._append(log, revised)
+            if progress is Progress.MADE:
+                return progress
 
         for refused, spare in enumerate(self._spares(log)):
-            if self._append(log, spare):
-                if refused > MAX_ALTERNATIVES:  # they would be tried again for every hole
-                    self._spare[_spare_log(spare)] = rotated(self._spare[_spare_log(spare)], refused)
-                return True
-        return False
+            if self._append(log, spare) is Progress.BLOCKED:
+                continue
 
-    def _append(self, log: int, spare: Request) -> bool:
+            # Many lost calls, such as joins by a member, fit no hole. At the front, they would be tried for each.
+            if refused > MAX_ALTERNATIVES:
+                self._spare[_spare_log(spare)] = rotated(self._spare[_spare_log(spare)], refused)
+            return Progress.MADE
+        return Progress.BLOCKED
+
+    def _append(self, log: int, spare: Request) -> Progress:
+        assert spare.is_free
         for after in self._successors(self.state, spare):
             if after.last_id > self.state.last_id and after.appended[0].log == log:
-                self._guesses = ((log, spare, self.copy()), self._guesses)
+                self._guesses = (_Guess(log, spare, self.copy()), self._guesses)
                 self._settle(self._take(spare, after))
-                return True
-        return False
+                return Progress.MADE
+        return Progress.BLOCKED
 
     def _spares(self, log: int) -> Iterator[Request]:
         is_new = log != DIRECTORY and not self.state.service.length(log)
@@ -306,17 +350,17 @@ class Sweep:
         """Yield earlier sweeps that differ from this stuck one in one guess, the most recent first."""
         assert self.stuck is not None
         logs = {*self._logs_of(self.stuck), self.next_log()}
-        guesses = (guess for guess in items_of(self._guesses) if guess[0] in logs)
-        for log, taken, before in islice(guesses, MAX_REVISED_HOLES):
+        guesses = (guess for guess in items_of(self._guesses) if guess.log in logs)
+        for log, write, before in islice(guesses, MAX_REVISED_HOLES):
             hole = (log, before.state.service.length(log))
-            tried = {_likeness(taken)}
+            tried = {_likeness(write)}
             for spare in islice(before._spares(log), MAX_ALTERNATIVES):
                 if _likeness(spare) in tried:
                     continue
 
                 revised = before.copy()
                 revised._revised = self._revised | {hole: spare}
-                if revised._append(log, spare):
+                if revised._append(log, spare) is Progress.MADE:
                     tried.add(_likeness(spare))
                     yield revised
 

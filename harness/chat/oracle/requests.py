@@ -10,6 +10,7 @@ A hint only narrows the orders to try. None excuses a reply.
 
 from __future__ import annotations
 
+import enum
 import math
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
@@ -92,6 +93,15 @@ def _stamps_for(call: Call, ids: Sequence[int]) -> tuple[int, ...]:
     return tuple(ids)
 
 
+class _Source(enum.Enum):
+    """What tells the effect of a transaction's lost calls."""
+
+    RETRY = "another attempt was answered"
+    READ = "a read shows its entry"
+    NOTHING = "no reply shows an effect"
+    AMBIGUOUS = "a reply shows an entry, which may be that of a second execution"
+
+
 class _Hints:
     """Infers what the writes without a reply did."""
 
@@ -112,29 +122,42 @@ class _Hints:
             for request in requests:
                 request.transaction = requests
 
-        calls = [request.call for request in requests]
-        read = self._read.get(calls[0].scope, [])
+        read = self._read.get(requests[0].call.scope, [])
         executed = [request for request in requests if request.call.is_answered and not is_reuse(request.expected)]
-        outcomes = {(request.call.request, request.expected) for request in executed}
-        if len(outcomes) + len(read) > 1 or not all(call.is_answered or call.is_lost for call in calls):
+        if not _has_one_outcome(requests, executed, read):
             self._leave_open(requests, read)
             return
 
-        lost = _first_attempts_without_reply(requests)
+        _mark_repeated_attempts(requests)
+        lost = [request for request in requests if request.call.is_lost and not request.is_redundant]
+        match self._source_for(lost, executed, read):
+            case _Source.RETRY:
+                _follow_retry(lost, executed[0])
+            case _Source.READ:
+                _follow_read(lost, read[0])
+            case _Source.NOTHING:
+                self._free_all(lost, is_reused=any(request.call.is_answered for request in requests))
+            case _Source.AMBIGUOUS:
+                self._leave_open(requests, read)
+
+    def _source_for(self, lost: Sequence[Request], executed: Sequence[Request], read: Sequence[Sighting]) -> _Source:
+        # A retry may come after the stored response has expired. Its entry is then a second one, not the lost call's.
         ids = [stamp for request in executed for stamp in request.stamps if stamp != NEXT_ID]
         ids += [sighting.entry_id for sighting in read]
         if lost and ids and self._evidence.may_be_repeated(lost[0].call, ids[0]):
-            self._leave_open(requests, read)
-        elif executed:
-            _follow_retry(lost, executed[0])
-        elif read:
-            _follow_read(lost, read[0])
-        else:
-            is_reused = any(call.is_answered for call in calls)
-            for request in lost:
-                self._set_free(request, must_append=not is_reused)
-                if len(lost) == 1 and not is_reused:  # nobody needs its stored response
-                    request.transaction = ()
+            return _Source.AMBIGUOUS
+        if executed:
+            return _Source.RETRY
+        return _Source.READ if read else _Source.NOTHING
+
+    def _free_all(self, lost: Sequence[Request], *, is_reused: bool) -> None:
+        """Free the lost calls of a transaction whose effect no reply shows."""
+        # Another request may have been told that the transaction id was in use. A lost call explains that even if it
+        # was rejected. Otherwise, a lost call that appended nothing might as well never have happened.
+        for request in lost:
+            self._set_free(request, must_append=not is_reused)
+            if len(lost) == 1 and not is_reused:  # nobody needs its stored response
+                request.transaction = ()
 
     def _leave_open(self, requests: Sequence[Request], read: Sequence[Sighting]) -> None:
         """Infer nothing about a transaction with several outcomes, or with calls of which only a part is known."""
@@ -147,9 +170,13 @@ class _Hints:
                 request.stamps = (NEXT_ID, *_stamps_for(request.call, sorted(ids)), *self._unclaimed_ids(request.call))
 
     def _set_free(self, request: Request, *, must_append: bool) -> None:
+        """Let a lost call take an unused id, or any shown one that it may have assigned. Without either, drop it."""
         unclaimed = self._unclaimed_ids(request.call)
         request.must_append = must_append
         request.stamps = (NEXT_ID, *unclaimed)
+
+        # A lost creation of a chat whose id occurs nowhere changes no reply, so it needs no unused id. One of a user
+        # may: it takes a name, and it lengthens the directory.
         if must_append and request.call.target is not Target.CHAT:
             if not unclaimed:
                 request.not_before_ns = self._creations.not_before_ns(request.call)
@@ -172,11 +199,13 @@ def _assign_creators(evidence: Evidence, free: Sequence[Request]) -> None:
         for stamp in request.stamps if request.call.target is not Target.CHAT else ():
             claimants[stamp].append(request)
 
+    # A list shows the chat "pie", and only one lost call asked for that name. So that call created it.
     for new_id, (creator, *rivals) in claimants.items():
         if new_id in evidence.by_id and not rivals and creator.must_append:
             creator.stamps = (new_id,)
             creator.is_free = False
 
+    # A lost send names a chat that no reply shows and no call can have created. So it appended nothing.
     for request in free:
         log = log_of(request.call.command)
         if request.must_append and log != DIRECTORY and log not in evidence.by_id and log not in claimants:
@@ -184,16 +213,24 @@ def _assign_creators(evidence: Evidence, free: Sequence[Request]) -> None:
             request.is_redundant = True
 
 
-def _first_attempts_without_reply(requests: Sequence[Request]) -> list[Request]:
-    """Return the lost calls that repeat no earlier one. The others are redundant: the first can have their effect."""
+def _has_one_outcome(requests: Sequence[Request], executed: Sequence[Request], read: Sequence[Sighting]) -> bool:
+    """Return whether the replies show at most one outcome of a transaction, and each call is answered or lost."""
+    outcomes = {(request.call.request, request.expected) for request in executed}
+    if len(outcomes) + len(read) > 1:
+        return False
+    return all(request.call.is_answered or request.call.is_lost for request in requests)
+
+
+def _mark_repeated_attempts(requests: Sequence[Request]) -> None:
+    """Make each lost call redundant that repeats an earlier one, because the first can have its effect."""
     first = {request.call.request: request for request in reversed(requests)}
-    lost = [request for request in requests if request.call.is_lost]
-    for request in lost:
-        request.is_redundant = first[request.call.request] is not request
-    return [request for request in lost if not request.is_redundant]
+    for request in requests:
+        if request.call.is_lost:
+            request.is_redundant = first[request.call.request] is not request
 
 
 def _follow_retry(lost: Sequence[Request], answered: Request) -> None:
+    """Give a lost call the reply of its retry. One with another body was refused or never arrived, so drop it."""
     for request in lost:
         if request.call.request == answered.call.request:
             request.expected = answered.expected
@@ -203,10 +240,13 @@ def _follow_retry(lost: Sequence[Request], answered: Request) -> None:
 
 
 def _follow_read(lost: Sequence[Request], sighting: Sighting) -> None:
+    """Give the id of an entry that was read to the lost call that wrote it."""
     message = sighting.message
     assert message is not None
+
+    # Lost calls may share a transaction id and differ in their texts. The entry's text picks one, unless it is erased.
     authors = [request for request in lost if entry_of(request.call.command).text == message.text]
-    if not authors or spec.is_deleted(entry_of(authors[0].call.command)):  # the text does not tell
+    if not authors or spec.is_deleted(entry_of(authors[0].call.command)):
         authors = list(lost)
 
     for request in lost:
@@ -234,20 +274,29 @@ def _delay_until_holes(evidence: Evidence, free: Sequence[Request]) -> None:
 
 
 class _Holes:
-    """The times at which a log can have got an entry that no reply shows. Adjacent holes count as one."""
+    """The times at which a log can have got an entry that no reply shows.
+
+    Adjacent holes form one *gap*, and the end of the log is the last gap. If replies show positions 1, 4 and 5, the
+    gaps begin at 2 and 6. Once the reply that shows position 4 has returned, a new call can only fill the second. If a
+    read that began at time 90 still saw a length of 5, that cannot happen before 90.
+    """
 
     def __init__(self, evidence: Evidence, log: int) -> None:
         entries = evidence.by_position[log]
         self._first_positions = sorted(seq + 1 for seq in (0, *entries) if seq + 1 not in entries)
-        self._shorter_at_ns = [-math.inf] * len(self._first_positions)
+        self._empty_at_ns = [-math.inf] * len(self._first_positions)
 
-        following = sorted(seq for seq in entries if seq > 1 and seq - 1 not in entries)
-        self._filled_by_ns = list(accumulate((entries[seq].call.end_ns for seq in following), max))
+        after_gaps = sorted(seq for seq in entries if seq > 1 and seq - 1 not in entries)
+        self._filled_by_ns = list(accumulate((entries[seq].call.end_ns for seq in after_gaps), max))
+        assert len(self._filled_by_ns) == len(self._first_positions) - 1  # the last gap is never full
 
     def observe(self, length: int, called_ns: int) -> None:
-        hole = bisect_right(self._first_positions, length)
-        if hole < len(self._shorter_at_ns) and called_ns > self._shorter_at_ns[hole]:
-            self._shorter_at_ns[hole] = called_ns
+        """Note that the log had this length at some time after ``called_ns``."""
+        gap = bisect_right(self._first_positions, length)
+        if gap < len(self._empty_at_ns) and called_ns > self._empty_at_ns[gap]:
+            self._empty_at_ns[gap] = called_ns
 
     def next_after(self, time_ns: int) -> int:
-        return int(max(time_ns, self._shorter_at_ns[bisect_left(self._filled_by_ns, time_ns)]))
+        """Return the earliest time at which a write that was called at ``time_ns`` can fill a hole."""
+        gap = bisect_left(self._filled_by_ns, time_ns)
+        return int(max(time_ns, self._empty_at_ns[gap]))
