@@ -48,15 +48,16 @@ def read(after: int, limit: int = 100) -> spec.ReadMessages:
 
 
 SCRIPTS = (
-    (SEND, read(0), read(1, 1), read(3)),
-    (SEND, about("reply", "Oui"), about("react", "+"), about("edit", "Tea"), read(3)),
+    (SEND, read(0), read(0, 2), read(0, 0), read(3)),
+    (SEND, about("reply", "Oui"), about("react", "+"), about("edit", "Tea"), read(3, 3)),
     (SEND, about("edit", "Tea"), about("delete"), read(2), about("reply")._replace(seq=9)),
     (PRIVATE, INVITE, spec.Decline(CY, TEA, "decline"), read(2), spec.Join(CY, TEA, "j")),
     (INVITE, manage("uninvite", CY), spec.Leave(BOB, TEA, "leave"), read(3), SEND),
     (manage("moderator", BOB), manage("member", BOB), manage("owner", BOB), read(2)),
     (manage("ban", BOB), spec.Join(BOB, TEA, "j"), INVITE._replace(user_id=BOB), manage("unban", BOB), read(2)),
-    (manage("owner", CY), manage("remove", BOB), read(2)),
+    (manage("owner", CY), manage("remove", BOB), read(2), spec.ListMembers(ANN, TEA), spec.ListChats(BOB)),
     (spec.Describe(ANN, TEA, "n", "name", "Maté"), spec.Describe(ANN, TEA, "t", "topic", "Été"), read(2)),
+    (INVITE, manage("remove", CY)),
     (SEND._replace(actor=ANN), about("delete")),
     (spec.ListMembers(CY, TEA), spec.Join(CY, TEA, "j"), spec.ListMembers(ANN, TEA)),
     (spec.LookUpUsers(ANN, (CY, STRANGER, ANN, BOB)), spec.FindUser("Cý"), spec.FindUser("cy")),
@@ -113,14 +114,19 @@ def _variants(command: spec.Command) -> Iterator[tuple[spec.Command, ...]]:
 
 @cache
 def examples() -> dict[str, list[list[Exchange]]]:
-    """Return histories by the name of their last command: one for each outcome, and one for each scripted query."""
+    """Return histories by the name of their last command: one for each outcome, scripted query and scripted kind."""
     chosen: dict[object, list[Exchange]] = {}
     for script in SCRIPTS:
         commands = (*OPENING, *script)
         for at, command in enumerate(commands):
             history = played(commands[: at + 1])
             is_query = isinstance(command, spec.Query)
-            chosen.setdefault((script, at) if is_query else history[-1].outcome, history)
+            if is_query:
+                chosen[script, at] = history
+            elif isinstance(command, spec.Manage | spec.SendAbout | spec.Describe):
+                chosen.setdefault((history[-1].outcome, command), history)
+            else:
+                chosen.setdefault(history[-1].outcome, history)
 
             for variant in _variants(command):
                 history = played((*commands[:at], *variant))

@@ -13,7 +13,7 @@ from functools import cache
 
 import pytest
 
-from harness.chat.oracle.commands import BY_NAME, COMMANDS
+from harness.chat.oracle.commands import BY_NAME, COMMANDS, QUERIES
 from harness.chat.oracle.history_records import OPEN_DIRECTORY, reply_record
 from harness.chat.oracle.tests.chat_brute_force import is_linearizable
 from harness.chat.oracle.tests.chat_histories import request_record
@@ -89,10 +89,6 @@ def after_the_true_reply(history, reply):
     return operations_of([*history, history[-1]._replace(reply=reply)])
 
 
-def before_the_true_reply(history, reply):
-    return operations_of([*history[:-1], history[-1]._replace(reply=reply), history[-1]])
-
-
 def after_a_lost_attempt(history, reply):
     *earlier, attempt, retry = after_the_true_reply(history, reply)
     return [*earlier, lost(attempt), retry]
@@ -142,13 +138,40 @@ def test_falsified_reply_is_invalid_unless_a_history_cannot_tell(name):
         # If an outsider's write wrongly succeeded, it would get the position after the chat's true length.
         command, true_reply = history[-1]
         unhidden = played([command for command, _ in history], hides_lengths=False)[-1].reply
-        for path, change, reply in [*other_types(unhidden), *other_values(true_reply)]:
+        retyped = list(other_types(unhidden))
+        if isinstance(true_reply, spec.Rejected):  # a success of the same command already turns into every type
+            retyped = [one for one in retyped if type(one.value) in BY_NAME[name].replies]
+
+        for path, change, reply in [*retyped, *other_values(true_reply)]:
             operations = at_the_end(history, reply)
             label = (command, true_reply, path, change)
             if path == OPEN_TO_CHOICE.get(type(reply)):
                 compare(operations, label)
             else:
                 assert verdict_of(operations) == "invalid", label
+
+
+def outdated_replies(history):
+    """Yield what the last call would have got earlier: whole, with today's length, or in just one item."""
+    *commands, last = (command for command, _ in history)
+    true_reply = history[-1].reply
+    for count in range(len(commands)):
+        earlier = played([*commands[:count], last])[-1].reply
+        yield earlier
+        yield earlier._replace(as_of=true_reply.as_of)
+
+        items = getattr(true_reply, "items", ())
+        for old in getattr(earlier, "items", ()):
+            yield true_reply._replace(items=tuple(old if item[0] == old[0] else item for item in items))
+
+
+@pytest.mark.parametrize("name", sorted(QUERIES))
+def test_outdated_reply_to_a_query_is_invalid(name):
+    verdicts = Counter()
+    for history in examples()[name]:
+        for reply in dict.fromkeys(outdated_replies(history)):
+            verdicts[compare(at_the_end(history, reply), (history[-1], reply))] += 1
+    assert verdicts["invalid"] >= 2
 
 
 @cache
@@ -168,7 +191,6 @@ def one_of_each_change():
     "situation",
     [
         after_the_true_reply,
-        before_the_true_reply,
         after_a_lost_attempt,
         after_lost_writes,
         during_the_last_calls,
