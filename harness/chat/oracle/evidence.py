@@ -53,10 +53,6 @@ class Sighting(NamedTuple):
     call: Call
     message: spec.Message | None = None  # if it was read
 
-    @property
-    def place(self) -> Place:
-        return self.log, self.seq
-
 
 class Evidence:
     """The calls of a history in call order, and the first sighting of each entry, preferring its acknowledgment."""

@@ -50,7 +50,7 @@ def schedule_holes(evidence: Evidence) -> list[Hole]:
     scheduled = _Scheduler(evidence, _Constraints(evidence, holes)).schedule()
 
     # The hole before an acknowledged ban may be its own removal, which needs no other write.
-    bans = {entry.place for entry in evidence.sightings if is_ban(entry.call.command)}
+    bans = {(entry.log, entry.seq) for entry in evidence.sightings if is_ban(entry.call.command)}
     return [hole for hole in scheduled if (hole.log, hole.seq + 1) not in bans]
 
 
@@ -105,7 +105,8 @@ class _Constraints:
         for entry in self._evidence.by_id.values():
             if entry.message is not None and entry.scope in transactions:
                 called_ns = transactions[entry.scope][0].operation.call
-                self.absent_ns[entry.place] = max(self.absent_ns[entry.place], called_ns)
+                place = (entry.log, entry.seq)
+                self.absent_ns[place] = max(self.absent_ns[place], called_ns)
 
     def _id_at(self, place: Place) -> int | None:
         log, seq = place
@@ -115,7 +116,7 @@ class _Constraints:
     def ranks(self) -> dict[Place, _Ranks]:
         """Return the ranks that each hole can have. In an invalid history, the least may exceed the most."""
         ids = self._evidence.ids
-        shown = [self._evidence.by_id[entry_id].place for entry_id in ids]
+        shown = [(entry.log, entry.seq) for entry in map(self._evidence.by_id.__getitem__, ids)]
 
         # Ids are assigned in order. While one is absent, so are all higher ones. Once it is present, so are all lower
         # ones. That makes both lists ascend with the ids.
@@ -176,7 +177,8 @@ class _Scheduler:
         ids = [0, *self._evidence.ids, math.inf]
         backward = []
         for rank in reversed(range(len(ids) - 1)):
-            self._remove_obstacle(self._by_greatest_rank.get(rank, []))
+            if rank in self._by_greatest_rank:
+                self._remove_obstacle(self._by_greatest_rank[rank])
 
             unused_ids = ids[rank + 1] - ids[rank] - 1
             while self._ready and unused_ids > 0:
