@@ -15,13 +15,11 @@ from collections.abc import Mapping
 from contextlib import redirect_stdout, suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, ClassVar, Literal
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal
 
 import msgspec
 import typer
 
-from harness.chat.options import check_workload, validated_params
-from harness.chat.params import DEFAULT_CHATS, ChatParams, PluginParams
 from harness.faults.family import TARGETS
 from harness.run.options import (
     campaign_command,
@@ -31,9 +29,11 @@ from harness.run.options import (
     parse_targets,
     require_system,
     split_names,
+    validated_params,
 )
 from harness.run.params import (
     ALL_FAULTS,
+    DEFAULT_CHATS,
     DEFAULT_CLIENTS,
     DEFAULT_FAULTS,
     DEFAULT_RATE,
@@ -165,6 +165,8 @@ def demo(
         telegraft demo
         telegraft demo --bug stale-read --seed 1
     """
+    from harness.chat.params import ChatParams
+
     params = ChatParams.of_demo(
         seed=choose_seed(seed), bug=validate_bug(bug), duration_s=duration, nodes=nodes, trace=trace
     )
@@ -396,9 +398,12 @@ def run_command(
         raise typer.BadParameter("--seed cannot be combined with --seeds or --minutes", param_hint="--seed")
     if not is_campaign and (jobs or scheduler is not None or keep_going or no_shrink):
         raise typer.BadParameter("--jobs, --scheduler, --keep-going and --no-shrink require --seeds or --minutes")
-    check_workload(
-        model, system=system, has_plugin=state_machine is not None, sessions=sessions, secured=secured, bug=bug
-    )
+    if not system or state_machine or sessions or secured or bug:  # a run of another system imports nothing of the chat
+        from harness.chat.options import check_workload
+
+        check_workload(
+            model, system=system, has_plugin=state_machine is not None, sessions=sessions, secured=secured, bug=bug
+        )
     require_system(system, {"--option": option, "--fault-ports": fault_ports})
     if schedule and (faults != ALL_FAULTS or targets or fault_duration):
         message = "the file determines the faults; remove --faults, --targets and --fault-duration"
@@ -409,8 +414,14 @@ def run_command(
     named_families = tuple(family for family in families if family in fault_names)
     needs_sessions = sessions or secured or bug in IN_SESSIONS
     load = {"clients": clients, "chats": chats, "rate_per_client": rate}
-    given_load = {field: value for field, value in load.items() if value is not None}
-    params: Params = validated_params(
+    given_load: dict[str, Any] = {field: value for field, value in load.items() if value is not None}
+    subject: dict[str, Any] = {"kind": "run"}
+    if state_machine is not None:
+        subject = {"kind": "state-machine", "state_machine": str(state_machine.resolve())}
+    if system:
+        subject = {"kind": "system", "adapter": system, "model": model, "operations": ()}
+    params = validated_params(
+        **subject,
         name=name,
         seed=choose_seed(seed),
         bug=validate_bug(bug),
@@ -430,8 +441,6 @@ def run_command(
         sessions=needs_sessions,
         secured=secured,
     )
-    if state_machine is not None:
-        params = PluginParams(**params.model_dump(), state_machine=str(state_machine.resolve()), model="kv")
     if system:
         params = with_system(params, system, model, option or [], adapter_faults)
     if unsynced_loss is not None:

@@ -1,7 +1,6 @@
 """Keeps the released names of this module importable."""
 
 from harness.chat.options import check_workload as check_workload
-from harness.chat.options import validated_params as validated_params
 from harness.chat.params import require_certificates as require_certificates
 from harness.run.options import *  # noqa: F403
 from harness.systems.run_setup import params_of_seed as params_of_seed

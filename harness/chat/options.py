@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Any
-
-import pydantic
 import typer
 
-from harness.chat.params import ChatParams, require_certificates
+from harness.chat.params import require_certificates
 from model_checks.mutants.demo_bug_names import IN_SESSIONS
 
 
@@ -38,16 +35,3 @@ def _check_model(model: str, *, system: str, has_plugin: bool) -> None:
             f"model {model!r} requires --state-machine or --system; the default workload always uses the chat model",
             param_hint="--model",
         )
-
-
-def validated_params(**fields: Any) -> ChatParams:
-    try:
-        return ChatParams(**fields)
-    except pydantic.ValidationError as invalid:
-        error = invalid.errors()[0]
-        if error["loc"] == ("name",):
-            message = f"invalid name {fields['name']!r}; use letters, digits, dots, dashes and underscores"
-            raise typer.BadParameter(message, param_hint="--name") from None
-        raise typer.BadParameter(
-            ": ".join([*map(str, error["loc"]), error["msg"].removeprefix("Value error, ")])
-        ) from None

@@ -12,7 +12,16 @@ from pydantic import Field, model_validator
 
 from harness.cluster.network.wire import Distance
 from harness.faults.schedule import FAULT_S
-from harness.run.params import DEFAULT_CLIENTS, DEFAULT_FAULTS, DEFAULT_NODES, DEFAULT_RATE, Checker, Params, Subject
+from harness.run.params import (
+    DEFAULT_CHATS,
+    DEFAULT_CLIENTS,
+    DEFAULT_FAULTS,
+    DEFAULT_NODES,
+    DEFAULT_RATE,
+    Checker,
+    Params,
+    Subject,
+)
 from impl.cli.portable_paths import portable
 from impl.runtime.extras import missing_for_certificates
 from model_checks.mutants.demo_bug_names import IN_SESSIONS
@@ -24,8 +33,6 @@ if TYPE_CHECKING:
     from harness.run.workload import Workload
 else:
     ModelMetaclass = type(Params)
-
-DEFAULT_CHATS = 4
 
 MIN_LEADER_CHANGE_S = 20.0
 """Minimum duration at which a run has enough faults on the leader to require a leader change. Other systems need one in

@@ -5,6 +5,8 @@ from __future__ import annotations
 import shlex
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from pkgutil import resolve_name
+from typing import Any
 
 import pydantic
 import typer
@@ -12,7 +14,7 @@ import typer
 from harness.faults.corrupt_file import DamageFamily
 from harness.faults.family import TARGETS, group_sizes
 from harness.faults.registry import FAMILIES
-from harness.run.params import ALL_FAULTS, DEFAULT_FAULTS, RUNS, Params
+from harness.run.params import ALL_FAULTS, DEFAULT_FAULTS, KINDS, RUNS, Params
 from harness.shape import Shape, part_name
 from impl.cli.arguments import given_arguments
 from impl.cli.portable_paths import portable
@@ -80,6 +82,20 @@ def require_system(system: str, options: Mapping[str, object]) -> None:
     for name, value in options.items():
         if value and not system:
             raise typer.BadParameter(f"{name} requires --system", param_hint=name)
+
+
+def validated_params(kind: str = "run", **fields: Any) -> Params:
+    params_class: type[Params] = resolve_name(KINDS[kind])
+    try:
+        return params_class(**fields)
+    except pydantic.ValidationError as invalid:
+        error = invalid.errors()[0]
+        if error["loc"] == ("name",):
+            message = f"invalid name {fields['name']!r}; use letters, digits, dots, dashes and underscores"
+            raise typer.BadParameter(message, param_hint="--name") from None
+        raise typer.BadParameter(
+            ": ".join([*map(str, error["loc"]), error["msg"].removeprefix("Value error, ")])
+        ) from None
 
 
 def check_faults(params: Params, source: str) -> None:

@@ -63,6 +63,7 @@ SYSTEM_FILES = (".py", ".toml")
 
 DEFAULT_NODES = 3
 DEFAULT_CLIENTS = 8
+DEFAULT_CHATS = 4  # for the help of ``harness run``, which must not import the chat
 DEFAULT_RATE = 25.0
 
 MAX_CLIENTS = 64

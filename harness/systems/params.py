@@ -20,6 +20,7 @@ from harness.run.checker_process import load_model
 from harness.run.options import describe_invalid_part
 from harness.run.params import (
     ALL_FAULTS,
+    DEFAULT_CHATS,
     DEFAULT_FAULTS,
     OPTIONAL_FAULTS,
     SYSTEM_FILES,
@@ -68,7 +69,7 @@ class SystemParams(Params):
     faults: tuple[str, ...] = SYSTEM_FAULTS
 
     # These have no effect. They are released arguments, and keys of params.json.
-    chats: int = 4
+    chats: int = DEFAULT_CHATS
     sessions: bool = False
     secured: bool = False
     bug: str = ""
@@ -220,18 +221,12 @@ def params_for(
     _check_features(adapter, display_name(system), params)
     faults = _supported_faults(adapter, params, chose_faults=chose_faults)
 
-    fields = params.model_dump() | {"faults": faults}
+    fields = params.model_dump() | {"adapter": system, "model": model, "options": chosen, "operations": ()}
+    fields |= {"faults": faults, "fault_s": adapter.fault_s, "has_leader": adapter.has_leader}
     if "operation_timeout_s" not in params.model_fields_set:
         fields["operation_timeout_s"] = adapter.operation_timeout_s
-    described = SystemParams(
-        **fields,
-        adapter=system,
-        model=model,
-        options=chosen,
-        operations=(),
-        fault_s=adapter.fault_s,
-        has_leader=adapter.has_leader,
-    )
+    described = SystemParams(**fields)
+
     # The first round checks the adapter's declarations alone, so that an error names the option at fault.
     for named, at_fault in (((), "--system"), (adapter_faults, "--faults")):
         try:

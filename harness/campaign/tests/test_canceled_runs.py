@@ -13,6 +13,7 @@ from harness.campaign.real.report import detail_lines
 from harness.campaign.tests.fake_system import FakeSystem
 from harness.chat.params import ChatParams
 from harness.faults.schedule import draw_schedule
+from harness.report.result import Result
 from harness.run.run_folder import create
 
 pytestmark = pytest.mark.long
@@ -43,7 +44,7 @@ def test_the_result_that_a_child_sends_after_sigterm_counts():
 def test_an_interrupted_run_has_a_result_only_if_it_found_a_violation(verdict, expected, monkeypatch, tmp_path):
     async def interrupted_run(*arguments, report):
         return SimpleNamespace(
-            folder=SimpleNamespace(path=tmp_path), record={"verdict": verdict, "reason": "why"}, interrupted=True
+            folder=SimpleNamespace(path=tmp_path), result=Result(verdict=verdict, reason="why"), interrupted=True
         )
 
     monkeypatch.setattr(processes, "run", interrupted_run)

@@ -19,6 +19,7 @@ from harness.faults.nemesis import Nemesis
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.faults.schedule_file import InvalidSchedule, read_schedule
 from harness.faults.tests.support import cut_pairs, plan, state, system, target
+from harness.report.result import Result
 from harness.run.recorder import Recorder
 from harness.run.run_folder import load_params
 
@@ -165,5 +166,7 @@ def test_only_a_chain_exposes_a_store_that_trusts_half_a_copy(chain, options, ve
     assert record["verdict"] == verdict, record
 
     folder = Path(record["run_dir"])
-    [described] = read_timeline(load_params(folder), SimpleNamespace(folder=folder, record=record)).descriptions
+    [described] = read_timeline(
+        load_params(folder), SimpleNamespace(folder=folder, result=Result(**record))
+    ).descriptions
     assert ("after node 2 copied from it" in described) == (chain is not None)

@@ -19,7 +19,7 @@ SEEDS = range(150)
 @pytest.mark.long
 def test_the_same_seed_gives_the_same_bytes_in_any_process() -> None:
     program = (
-        "import sys; from harness.run.params import ChatParams; from harness.faults.schedule import draw_schedule; "
+        "import sys; from harness.chat.params import ChatParams; from harness.faults.schedule import draw_schedule; "
         "sys.stdout.buffer.write(b''.join(draw_schedule(ChatParams(seed=s)).encode() for s in range(5)))"
     )
     here = b"".join(draw_schedule(ChatParams(seed=seed)).encode() for seed in range(5))

@@ -60,7 +60,6 @@ def test_campaign_finds_stale_reads(flags):
     assert run_harness(arguments)["verdict"] == "invalid"
 
 
-@pytest.mark.nightly  # the gate has test_verdicts.py
 @pytest.mark.parametrize(("flaw", "verdict"), [("none", "valid"), ("hides", "invalid")])
 def test_store_is_judged_through_a_client_program(flags, flaw, verdict):
     command = [sys.executable, "-I", "-S", str(Path(__file__).with_name("line_store.py")), "register", flaw, "read"]
