@@ -382,6 +382,7 @@ def run_command(
 
     Examples:
         telegraft harness run --faults kill,partition --duration 60
+        telegraft harness run --system my_service.toml
         telegraft harness run --system etcd --seeds 1..20
         telegraft harness run --system my_service.py --faults none --duration 5
     """

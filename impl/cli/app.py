@@ -56,6 +56,7 @@ def telegraft(
 
     Examples:
         telegraft demo
+        telegraft harness run --system my_service.toml
         telegraft check history.jsonl --model register
         telegraft verify
         telegraft cluster up
