@@ -765,7 +765,8 @@ def execute_run(
     from linearizability.display.output import OutputLost, writing_to
 
     started = time.monotonic()
-    command = Command({option for parameter in context.command.params for option in parameter.opts})
+    options = {option for parameter in context.command.params for option in parameter.opts}
+    command = Command(options, has_schedule=params.schedule is not None)
     console = Console(stderr=True)
     display = LiveDisplay(console) if console.is_terminal and not console.is_dumb_terminal else PlainLines(console)
     try:

@@ -1,6 +1,7 @@
 """Keeps the released names of this module importable."""
 
 from harness.chat.options import check_workload as check_workload
+from harness.chat.params import ChatParams as RunParams  # noqa: F401
 from harness.chat.params import require_certificates as require_certificates
 from harness.run.options import *  # noqa: F403
 from harness.systems.run_setup import params_of_seed as params_of_seed

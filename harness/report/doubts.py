@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from harness.report.remarks import Advice, Command, Doubt
+from harness.report.remarks import Advice, Command, Doubt, Hint
 
 
 class Interrupted(Doubt, code="interrupted"):
@@ -28,14 +28,20 @@ class AllNodesExited(Doubt, code="all-nodes-exited"):
 
 
 class NodeCrashed(Doubt, code="node-crashed"):
-    """A node exited by itself, or did not shut down cleanly."""
+    """A node exited by itself, or did not shut down cleanly. ``node`` is null if a user's ``Run`` says so."""
 
-    node: int
+    node: int | None = None
     detail: str
 
 
-class NodeNotStarted(Doubt, code="node-not-started"):
-    """A node did not start, or did not come back after a fault."""
+class NodeUnusable(Doubt, code="node-unusable"):
+    """A node, its proxy or its tracer did not start."""
+
+    detail: str
+
+
+class FaultNotHealed(Doubt, code="fault-not-healed"):
+    """A fault could not be ended, for example because its node did not come back."""
 
     detail: str
 
@@ -108,13 +114,16 @@ class HistoryUndecided(Doubt, code="history-undecided"):
     detail: str
 
 
-class FaultsMissed(Doubt, code="faults-missed"):
-    """Requested families did not fire, had no effect, tested nothing, or left a server running."""
+class FaultsMissed(Doubt, Hint, code="faults-missed"):
+    """Families did not fire, had no effect, tested nothing, or left a server running, for the reason in ``unreached``.
+
+    It is a doubt if ``--faults`` names one, and else a hint. ``has_notes`` says whether ``fault_notes`` may say more.
+    """
 
     not_fired: list[str]
     ineffective: list[str]
     untested: list[str]
-    unreached: dict[str, str]  # the reason, by family
+    unreached: dict[str, str]
     has_workload_begun: bool
     has_notes: bool
 

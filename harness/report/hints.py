@@ -39,14 +39,14 @@ class CoverMore(Hint, code="cover-more"):
 
 
 class TryAgain(Hint, code="try-again"):
-    """Another seed or a longer run may observe the missing event."""
+    """Another seed or a longer run may observe the missing event. This is only the ``advice`` of ``too-few``."""
 
     def sentence(self, command: Command) -> str:
         return f"try another seed or a longer --duration{command.redirect('--seed', '--duration')}"
 
 
 class SyncSuspected(Hint, code="sync-suspected"):
-    """A power loss discarded unsynced writes, which may have caused the violation."""
+    """A power loss discarded unsynced writes, which may be the cause. The fields say what else to suspect."""
 
     was_during_sync: bool
     has_failed_syncs: bool

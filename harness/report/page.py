@@ -128,7 +128,8 @@ def banner(run: RecordedRun) -> str:
         next_run = sections.copyable("", "go-on", verdict.adapter.go_on)  # on a phone captions are hidden
         replay = f"{sections.statement('Next, run with the default faults')}{next_run}{replay}"
     sentences = [run.with_names(text) for text in statements(run)]
-    return sections.banner(verdict.verdict, headline(run), sentences, facts, replay, verdict.warnings)
+    ignored = [f"this report ignores `{key}` of verdict.json, which has another type" for key in verdict.foreign_keys]
+    return sections.banner(verdict.verdict, headline(run), sentences, facts, replay, [*verdict.warnings, *ignored])
 
 
 def statements(run: RecordedRun) -> list[str]:
@@ -137,7 +138,9 @@ def statements(run: RecordedRun) -> list[str]:
     kept: list[str] = []
     # The page does not know which command its reader has run, so its advice names the command.
     is_invalid = verdict.verdict == "invalid"
-    texts = violation_headline.statements(_with_faults(run), NO_COMMAND) if is_invalid else [verdict.reason]
+    texts = (
+        violation_headline.statements(_with_faults(run), NO_COMMAND) if is_invalid else [verdict.reason_for(NO_COMMAND)]
+    )
     texts += verdict.hint_sentences(NO_COMMAND, FaultsNotTried)
     texts += verdict.adapter.hints if verdict.adapter else []
     if verdict.verdict == "unknown":

@@ -6,7 +6,7 @@ doubt with ``Run.add_doubt``.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import Annotated, Any, ClassVar, NamedTuple, Self
 
 from pydantic import BaseModel, ConfigDict, PlainSerializer, PlainValidator
@@ -16,11 +16,13 @@ class Command(NamedTuple):
     """The command that shows a sentence. Advice is about options of ``harness run``, which other commands may lack."""
 
     options: Collection[str] | None  # None for ``harness run`` itself
+    has_schedule: bool = False  # ``--schedule`` excludes ``--faults``
 
     def redirect(self, *advised: str) -> str:
-        """Return the words that must follow advice to use these options: none, or the command that accepts them."""
-        is_accepted = self.options is None or all(option in self.options for option in advised)
-        return "" if is_accepted else " with `telegraft harness run`"
+        """Return the words that must follow advice to use these options, if this command would refuse them."""
+        if self.options is not None and not all(option in self.options for option in advised):
+            return " with `telegraft harness run`"
+        return " instead of --schedule" if self.has_schedule and "--faults" in advised else ""
 
 
 HARNESS_RUN = Command(None)
@@ -75,8 +77,9 @@ class DoubtText(str):
         return text
 
 
-def doubt_of(text: str) -> Doubt:
-    return text.doubt if isinstance(text, DoubtText) else Problem(detail=text)
+def doubt_of(text: str, kind: Callable[..., Doubt] = Problem) -> Doubt:
+    """Return the doubt behind a text. A user's plain text becomes the ``detail`` of a doubt of this kind."""
+    return text.doubt if isinstance(text, DoubtText) else kind(detail=str(text))
 
 
 def _read(value: Any) -> Remark:

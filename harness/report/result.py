@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from typing import Any, Self
+from typing import Self
 
-from pydantic import ValidationError, model_validator
+from pydantic import model_validator
 
-from harness.report import doubts, hints  # noqa: F401 - reading a result needs the code of every doubt
+from harness.report import doubts, hints
 from harness.report.remarks import Command, Hint
 from harness.report.result_keys import CommonKeys, PowerLossKeys, ReportKeys, ScenarioKeys, SystemKeys
 
@@ -58,14 +58,6 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
         if self.unsynced_writes_lost and self.beyond_ext4 is not None:  # which early releases did not record
             yield hints.FilesLost(files=self.files_lost, beyond_ext4=self.beyond_ext4)
 
-    def with_keys(self, keys: dict[str, Any]) -> Self:
-        """Return the result with further keys. A user's key that has another type than ours is left out."""
-        try:
-            return self.model_validate(self.record() | keys)
-        except ValidationError as invalid:
-            clashing = {error["loc"][0] for error in invalid.errors()}
-        return self.model_validate(self.record() | {name: keys[name] for name in keys if name not in clashing})
-
     def hint_sentences(self, command: Command, *kinds: type[Hint]) -> list[str]:
         """Return the sentences of the hints of these kinds."""
         return [hint.sentence(command) for kind in kinds for hint in self.coded_hints if isinstance(hint, kind)]
@@ -74,6 +66,8 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
         """Return the reason with advice for ``command``, which need not be the one that made the run."""
         if self.coded_doubts and self.reason in self.doubts:  # a user's ``Run`` may have replaced it
             return self.coded_doubts[0].sentence(command)
+        if self.verdict == "valid" and (missed := self.hint_sentences(command, doubts.FaultsMissed)):
+            return "; ".join([self.history_reason, *missed])
         return self.reason
 
     @property

@@ -5,10 +5,11 @@ The defaults are for reading: earlier releases wrote fewer keys. Only what was s
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Literal, TypeAlias
+from collections.abc import Mapping
+from typing import Annotated, Any, Literal, Self, TypeAlias
 
 import msgspec
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import BaseModel, ConfigDict, Field, ModelWrapValidatorHandler, ValidationError, model_validator
 
 from harness.report.remarks import CODED, Doubt, Hint
 from linearizability.verdict import Case, Dependency
@@ -17,16 +18,39 @@ VerdictName: TypeAlias = Literal["valid", "invalid", "unknown"]
 
 
 class Keys(BaseModel):
-    """An object in verdict.json. It keeps unknown keys, such as those that a system's own ``Run`` adds."""
+    """An object in verdict.json.
+
+    A user's ``Run`` or model may add keys, or give one of ours another type, as in ``{"progress": 0.8}``. That must not
+    cost the verdict. Such a key is written as it was given, and is in ``model_extra``; its field has the default.
+    """
 
     model_config = ConfigDict(extra="allow", validate_by_name=True, serialize_by_alias=True, defer_build=True)
+
+    @model_validator(mode="wrap")
+    @classmethod
+    def _set_foreign_keys_aside(cls, keys: Any, validate: ModelWrapValidatorHandler[Self]) -> Self:
+        try:
+            return validate(keys)
+        except ValidationError as invalid:
+            foreign = {error["loc"][0] for error in invalid.errors() if error["loc"]}
+            if not foreign or foreign & {"verdict", "core"}:  # no output can do without these
+                raise
+        model = validate({name: value for name, value in keys.items() if name not in foreign})
+        assert model.model_extra is not None
+        model.model_extra.update((name, value) for name, value in keys.items() if name in foreign)
+        return model
+
+    @property
+    def foreign_keys(self) -> list[str]:
+        """The keys of ours that have another type."""
+        return [name for name in self.model_extra or () if name in type(self).model_fields]
 
     def record(self) -> dict[str, Any]:
         """Return the keys that were set, as ``json.load`` would."""
         return as_json(self.model_dump(exclude_unset=True))
 
 
-def as_json(keys: dict[str, Any]) -> dict[str, Any]:
+def as_json(keys: Mapping[str, Any]) -> dict[str, Any]:
     return msgspec.json.decode(msgspec.json.encode(keys, enc_hook=str), type=dict[str, Any])
 
 
@@ -51,13 +75,13 @@ class CheckedCounts(Keys):
 
 
 class Requirement(Keys):
-    name: str
+    name: str = ""
     """The event."""
-    required: int | float
+    required: int | float = 0
     """How often a valid run must observe it."""
-    observed: int | float
+    observed: int | float = 0
     """How often this run did."""
-    ok: bool
+    ok: bool = False
     """Whether that is enough."""
 
 
@@ -117,7 +141,7 @@ class CommonKeys(Keys):
     violations: dict[str, int] = {}
     """A lower bound on the number of violations, by anomaly."""
     active_faults: list[str] | None = None
-    """The faults that were active at the violation. It is null if there is no violation, or its time is unknown."""
+    """Null, unless there is a violation whose time is known: then the faults that were active."""
     fault_context: str = ""
     """A sentence about those faults, or about the last one before the violation."""
     operations: dict[str, OperationCounts] = {}
@@ -161,7 +185,7 @@ class CommonKeys(Keys):
     crashes: list[str] = []
     """Each crash or unclean shutdown of a node, whatever the verdict."""
     problems: list[str] = []
-    """Each failure of the set-up, the adapter or the harness, whatever the verdict."""
+    """Whatever else went wrong with the set-up, the adapter, the faults or the harness, whatever the verdict."""
     machine: Machine = Field(default_factory=Machine)
     """How busy the machine was."""
     rate: Rate = Field(default_factory=Rate)
@@ -186,7 +210,7 @@ class ReportKeys(Keys):
 
 
 class SystemDescription(Keys):
-    name: str
+    name: str = ""
     """The adapter's name."""
     version: str = ""
     """The system's version, or empty."""
@@ -213,7 +237,7 @@ class SmokeTest(Keys):
 
 
 class Example(Keys):
-    anomaly: str
+    anomaly: str = ""
     """Its class."""
     sentence: str = ""
     """What happened."""
@@ -237,7 +261,7 @@ class SystemKeys(Keys):
     has_leader: bool = True
     """Whether it has a leader."""
     pinned_writers: int = Field(default=0, ge=0)
-    """The extra writers of each client that stay on one node. A run with ``--state-machine`` has this key too."""
+    """The number of extra writers on each node, which stay there. A run with ``--state-machine`` has this key too."""
     adapter: SmokeTest | None = None
     """The outcome of a smoke test, which is a single run without faults."""
     lost: str = ""

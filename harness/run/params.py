@@ -360,10 +360,11 @@ class Params(BaseModel):
 
 
 if not TYPE_CHECKING:  # a type checker would accept any name
+    _RELEASED = {"RunParams": "run", "CustomParams": "state-machine", "SystemParams": "system"}
+    __all__ = [name for name in (*globals(), *_RELEASED) if not name.startswith("_")]
 
     def __getattr__(name: str) -> type[Params]:
         """Return a class that was released in this module, and now lives with its subject."""
-        kind = {"RunParams": "run", "CustomParams": "state-machine", "SystemParams": "system"}.get(name)
-        if kind is None:
+        if name not in _RELEASED:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        return resolve_name(KINDS[kind])
+        return resolve_name(KINDS[_RELEASED[name]])

@@ -48,7 +48,6 @@ from harness.faults.schedule import Schedule, draw_schedule
 from harness.report import doubts
 from harness.report.remarks import HARNESS_RUN, Command, Doubt, DoubtText
 from harness.report.result import Result
-from harness.report.result_keys import as_json
 from harness.run import disk_findings
 from harness.run.adapter_error import describe_mistake
 from harness.run.checker_process import HistoryCheck, check_in_subprocess
@@ -86,7 +85,7 @@ STOP_GRACE_S = 1.0
 """Grace period beyond the operation timeout before stopping clients are canceled."""
 
 EXPECTED_FAILURES: dict[type[Exception], Callable[..., Doubt]] = {
-    NodeFailed: doubts.NodeNotStarted,
+    NodeFailed: doubts.NodeUnusable,
     FaultUnsupported: doubts.FaultNotSupported,
     SetUpFailed: doubts.SetUpIncomplete,
 }
@@ -97,12 +96,16 @@ C = TypeVar("C", bound=SupervisedCluster[Any])
 
 @dataclass(frozen=True)
 class RunResult:
-    """A finished run. ``record`` is the content of verdict.json: the result, and what a user's ``Run`` has added."""
+    """A finished run."""
 
     folder: RunFolder
-    record: dict[str, Any]
-    interrupted: bool
     result: Result
+    interrupted: bool
+
+    @property
+    def record(self) -> dict[str, Any]:
+        """The content of verdict.json."""
+        return self.result.record()
 
     @property
     def exit_code(self) -> int:
@@ -149,21 +152,20 @@ def _conclude(running: Run[Any], history_check: HistoryCheck, command: Command, 
     params = running.params
     findings = running.findings(history_check)
     replay = replay_command(folder, params, running.schedule)
+    extras = {key: value for key, value in running.verdict_extras().items() if key not in ("command_lines", "headline")}
     result = result_of(
-        params, findings, command, run_dir=str(folder.path), replay=replay, duration_s=running.duration_s
+        params, findings, command, run_dir=str(folder.path), replay=replay, duration_s=running.duration_s, extras=extras
     )
-    extras = as_json(running.verdict_extras())
-    result = result.with_keys(extras)
     result.command_lines = running.command_lines()
     result.headline = headline(result, command)
-    folder.write_json(folder.verdict, result.record() | extras)
+    folder.write_json(folder.verdict, result.record())
 
     # The report reads the verdict's file, and adds its own outcome to the result, so the file is written twice.
     interrupted = findings.interrupted
     if report:
         interrupted |= not write_report(folder, result, running.enter)
-        folder.write_json(folder.verdict, result.record() | extras)
-    return RunResult(folder, result.record() | extras, interrupted, result)
+        folder.write_json(folder.verdict, result.record())
+    return RunResult(folder, result, interrupted)
 
 
 class Workload(Protocol):
@@ -483,7 +485,7 @@ class Run(ABC, Generic[C]):
         try:
             await cluster.start()
         except NodeFailed as failure:  # the other nodes may still reveal lost writes
-            self.add_doubt(doubts.NodeNotStarted(detail=str(failure)))
+            self.add_doubt(doubts.NodeUnusable(detail=str(failure)))
         self._faults_scope = None
 
     def findings(self, history_check: HistoryCheck) -> Findings:
@@ -518,7 +520,7 @@ class Run(ABC, Generic[C]):
             machine=self.machine.record(),
             rate=self.rate.record(),
         )
-        findings.add_doubts(doubts.NodeNotStarted(detail=text) for text in nemesis_problems)
+        findings.add_doubts(doubts.FaultNotHealed(detail=text) for text in nemesis_problems)
         findings.add_doubts(doubts.DiskNotTracked(detail=text) for text in disk_problems)
         return findings
 

@@ -84,8 +84,8 @@ def _print_alternatives(reference: str, *, show_path: bool) -> int:
     """Answer a reference that names no page: with the pages that contain it, or else with similar names."""
     missing = f"the manual has no page {reference!r}"
     found = {} if is_section(reference) else search(reference)
+    similar = suggestions(reference.partition("#")[0])
     if not found:
-        similar = suggestions(reference.partition("#")[0])
         advice = f"try {', '.join(similar)}" if similar else "`telegraft manual` lists the pages"
         return print_error(f"{missing}; {advice}")
 
@@ -96,7 +96,8 @@ def _print_alternatives(reference: str, *, show_path: bool) -> int:
     width = max(map(len, found))
     rows = [f"  {name:{width}}  {count} {'match' if count == 1 else 'matches'}" for name, count in found.items()]
     heading = f"No page is named {reference!r}. These contain that text:"
-    return print_result("\n".join([heading, *rows, f"Read one with: telegraft manual {next(iter(found))}"]))
+    best = next((name for name in similar if name in found), next(iter(found)))
+    return print_result("\n".join([heading, *rows, f"Read one with: telegraft manual {best}"]))
 
 
 def main(reference: str | None, *, show_path: bool) -> int:

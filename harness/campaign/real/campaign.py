@@ -36,7 +36,7 @@ from harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, r
 from harness.faults.ledger import OUTCOMES
 from harness.report.counts import operation_totals, with_outcomes
 from harness.report.hints import FaultsNotTried, FilesLost, StartupNamesLost
-from harness.report.remarks import HARNESS_RUN, NO_COMMAND
+from harness.report.remarks import NO_COMMAND, Command
 from harness.run.options import schedule_command
 from harness.run.params import Params
 from harness.run.run_folder import COUNTEREXAMPLE, NotARunFolder, RunFolder, load_params, update_symlink
@@ -149,7 +149,8 @@ class CampaignRun:
         results = ((plan, recorded) for plan in self._plans()) if recorded else self._run(self._plans())
         run_seeds(summary, results, self._add, self.folder, keep_going=campaign.keep_going)
         if summary.verdict is Verdict.VALID and summary.faults_not_tried:
-            summary.reason += f". {FaultsNotTried(families=summary.faults_not_tried).sentence(HARNESS_RUN)}"
+            command = Command(None, has_schedule=params.schedule is not None)
+            summary.reason += f". {FaultsNotTried(families=summary.faults_not_tried).sentence(command)}"
         summary.replay = campaign.command(range(campaign.seeds[0], max(self._last_seed, campaign.seeds[0]) + 1))
         self.folder.write_json(self.folder.verdict, summary)
 

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.report import write_report
 from harness.report.recorded_run import RecordedRun, ReportError, read_run
 from harness.report.tests.fixtures import MS, History
 from linearizability.report.outcome_symbols import DisplayOutcome
@@ -161,6 +162,13 @@ def test_a_missing_history_is_named(tmp_path: Path) -> None:
     (folder / "history.jsonl").unlink()
     with pytest.raises(ReportError, match=r"history\.jsonl cannot be read: No such file"):
         read_run(folder)
+
+
+def test_a_key_to_which_a_users_run_gave_another_type_is_ignored_with_a_warning(tmp_path: Path) -> None:
+    folder = History().write(tmp_path, progress=0.8, rate={"reached_per_s": "many", "harness_limit": "it was busy"})
+    page = write_report(folder).read_text()
+    assert "ignores `progress` of verdict.json" in page
+    assert "It was busy." in page
 
 
 def test_a_verdict_with_more_keys_is_read(tmp_path: Path) -> None:

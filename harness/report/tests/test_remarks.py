@@ -7,7 +7,7 @@ from typing import get_args, get_origin
 import pytest
 import typer.main
 
-from harness.report.hints import TryAgain
+from harness.report.hints import FaultsNotTried, TryAgain
 from harness.report.remarks import HARNESS_RUN, KINDS, Command, Doubt, Hint, Remark
 from harness.report.result import Result
 from impl.cli.app import build
@@ -58,6 +58,11 @@ def test_advice_names_only_options_of_the_command_or_else_the_command_that_has_t
 
 def test_advice_names_no_other_command_if_this_one_accepts_it(options):
     assert TryAgain().sentence(Command(options["demo"])) == "try another seed or a longer --duration"
+
+
+def test_advice_to_choose_faults_says_that_they_replace_a_schedule(options):
+    command = Command(options["harness run"], has_schedule=True)
+    assert FaultsNotTried(families=["power-loss"]).sentence(command).endswith("power-loss instead of --schedule.")
 
 
 @pytest.mark.parametrize("code", KINDS)

@@ -90,7 +90,7 @@ def doubts(run: ChatRun) -> str:
 @pytest.mark.parametrize(
     ("error", "doubt"),
     [
-        (NodeFailed("no port"), "node-not-started: no port"),
+        (NodeFailed("no port"), "node-unusable: no port"),
         (SetUpFailed("no table"), "set-up-failed: no table"),
         (FaultUnsupported("no tracer"), "fault-unsupported: no tracer"),
         (AdapterError("no reply"), "adapter-mistake: no reply"),

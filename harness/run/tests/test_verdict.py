@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import subprocess
 from pathlib import Path
 from typing import Any
@@ -14,9 +15,9 @@ from harness.faults.ledger import Unreached
 from harness.report.remarks import HARNESS_RUN
 from harness.run.checker_process import HistoryCheck, parse_checker_output
 from harness.run.recorder import Tally
-from harness.run.tests.records import verdict_record
+from harness.run.tests.records import headline, verdict_record
 from harness.run.tests.sample_findings import PARAMS, findings, verdict
-from harness.run.verdict import anomaly_of, missed_faults
+from harness.run.verdict import SanityRow, anomaly_of, missed_faults
 from harness.verify.checks import fault_run
 
 
@@ -70,6 +71,7 @@ def test_every_doubt_is_unknown_and_reported(change: dict[str, Any], output: str
         ({"interrupted": True}, "interrupted"),
         ({"unreached": {"kill": [Unreached("why", doubt="kills miss")]}}, "server-not-reached"),
         ({"problems": ["the text of a hook"]}, "problem"),
+        ({"crashes": ["the text of a hook"]}, "node-crashed"),
         ({"liveness": "no write"}, "no-progress"),
         ({"history_check": HistoryCheck("unknown", "the deadline passed")}, "history-undecided"),
         ({"faults": {"kill": 1, "pause": 0}, "faults_required": ("pause",)}, "faults-missed"),
@@ -82,8 +84,32 @@ def test_each_doubt_is_stored_with_its_code_beside_its_sentence(change: dict[str
     assert record["doubts"] == [record["reason"]]
 
 
-def test_a_stored_doubt_gets_new_advice_when_verify_shows_it() -> None:
-    record = verdict_record(PARAMS, findings(leader_changes=0), run_dir="x", replay="y", duration_s=1)
+@pytest.mark.parametrize(
+    ("change", "key", "written"),
+    [
+        ({"liveness": None}, "liveness", None),
+        ({"problems": [{"node": 1}]}, "problems", [{"node": 1}]),
+        ({"fault_notes": [("a", 1)]}, "fault_notes", [["a", 1]]),
+        ({"workload_rows": [SanityRow(7, 1, math.inf)]}, "sanity", {"name": 7, "required": 1, "observed": None}),
+    ],
+)
+def test_a_violation_survives_a_hook_that_uses_another_type(change: dict[str, Any], key: str, written: Any) -> None:
+    found = findings(history_check=HistoryCheck("invalid", "message 7 was lost"), **change)
+    record = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1)
+    assert headline(record)[1] == "message 7 was lost"
+    assert written | {"ok": True} in record[key] if key == "sanity" else record[key] == written
+
+
+def test_hints_follow_the_verdict_that_a_hook_has_set() -> None:
+    found = findings(faults_not_tried=["power-loss"])
+    extras = {"verdict": "unknown", "reason": "mine"}
+    record = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1, extras=extras)
+    assert (headline(record)[1:], record["coded_hints"]) == (["mine"], [])
+
+
+@pytest.mark.parametrize("change", [{"leader_changes": 0}, {"faults": {"kill": 1, "pause": 0}}])
+def test_a_stored_doubt_gets_new_advice_when_verify_shows_it(change: dict[str, Any]) -> None:
+    record = verdict_record(PARAMS, findings(**change), run_dir="x", replay="y", duration_s=1)
     assert record["reason"].endswith("a longer --duration)")
     shown = fault_run("chat", "", 1, Path()).summarize(record)
     assert "a longer --duration with `telegraft harness run`)" in str(shown)

@@ -26,7 +26,11 @@ class OwnRun(SystemRun):
     def verdict_extras(self):
         extras = super().verdict_extras()
         extras["system"]["version"] = "9"
-        return extras | {"audit": {"crashes": self.crashes, "chats": self.params.chats}, "filled": "mine"}
+        return extras | {
+            "audit": {"crashes": self.crashes, "chats": self.params.chats},
+            "filled": "mine",
+            "headline": 1,
+        }
 
 
 class OwnStore(small_system.SmallStore):

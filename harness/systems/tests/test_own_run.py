@@ -29,7 +29,7 @@ def test_the_released_classes_take_their_released_arguments():
 
 @pytest.mark.long
 def test_a_run_of_a_user_adds_doubts_and_keys(tmp_path):
-    options = ["--nodes=1", "--faults=none", "--duration=2", "--no-report", f"--out={tmp_path}", "--json"]
+    options = ["--nodes=1", "--faults=none", "--duration=2", f"--out={tmp_path}", "--json"]
     done = telegraft("harness", "run", f"--system={ADAPTER}", *options)
     record = json.loads(done.stdout)
     assert done.returncode == 3
@@ -44,3 +44,5 @@ def test_a_run_of_a_user_adds_doubts_and_keys(tmp_path):
     assert record["coded_doubts"][-3]["node"] == 1
     assert record["audit"] == {"crashes": record["crashes"], "chats": 4}
     assert (record["system"]["version"], record["filled"]) == ("9", "mine")
+    assert record["headline"][0].startswith("UNKNOWN")
+    assert "The audit of register failed" in Path(record["report"]).read_text()

@@ -22,13 +22,12 @@ HEADINGS: dict[type, str] = {
 
 
 def blocks() -> Iterator[str]:
-    for heading, base in (("Doubts", Doubt), ("Hints", Hint)):
-        yield f"## {heading}"
-        yield table(
-            ("code", "fields", "meaning"), (_remark_row(kind) for kind in KINDS.values() if issubclass(kind, base))
-        )
-
     types = {item.split()[-1]: json_types for item, json_types in keys_of_type("", Result)}
+    for heading, base, key in (("Doubts", Doubt, "coded_doubts"), ("Hints", Hint, "coded_hints")):
+        kinds = [kind for kind in KINDS.values() if issubclass(kind, base)]
+        yield f"## {heading}"
+        yield table(("code", "fields", "meaning"), (_remark_row(kind, f".{key}[]", types) for kind in kinds))
+
     for group in reversed(Result.__bases__):
         yield f"## {HEADINGS[group]}"
         yield from_docstring(docstring(group))
@@ -36,8 +35,9 @@ def blocks() -> Iterator[str]:
         yield table(("key", "type", "meaning"), rows)
 
 
-def _remark_row(kind: type[Remark]) -> tuple[str, str, str]:
-    return f"`{kind.code}`", ", ".join(f"`{name}`" for name in kind.model_fields), from_docstring(docstring(kind))
+def _remark_row(kind: type[Remark], path: str, types: dict[str, list[str]]) -> tuple[str, str, str]:
+    fields = [f"`{name}` ({_type(f'{path}<{kind.code}>.{name}', types)})" for name in kind.model_fields]
+    return f"`{kind.code}`", ", ".join(fields), from_docstring(docstring(kind))
 
 
 def _keys(annotation: Any, path: str) -> Iterator[tuple[str, str]]:
