@@ -59,7 +59,7 @@ class FaultNotSupported(Doubt, code="fault-unsupported"):
 
 
 class AdapterMistake(Doubt, code="adapter-mistake"):
-    """The adapter or its workload has a bug."""
+    """A bug in the adapter or its workload ended the run. Errors of ``ask`` and ``set_up`` have other codes."""
 
     detail: str
 
@@ -115,7 +115,7 @@ class HistoryUndecided(Doubt, code="history-undecided"):
 
 
 class FaultsMissed(Doubt, Hint, code="faults-missed"):
-    """Families did not fire, had no effect, tested nothing, or left a server running, for the reason in ``unreached``.
+    """Families did not fire, had no effect, tested nothing, or left a server running for the reason in ``unreached``.
 
     It is a doubt if ``--faults`` names one, and else a hint. ``has_notes`` says whether ``fault_notes`` may say more.
     """

@@ -108,9 +108,9 @@ class Rate(Keys):
     requested_per_s: float = 0.0
     """The operations per second that all clients were to issue."""
     reached_per_s: float | None = None
-    """Those that they completed, if the workload ran."""
+    """Those that they completed. It is missing if the workload ended within a second."""
     harness_cores: float | None = None
-    """The cores that the harness used meanwhile."""
+    """The cores that the harness used meanwhile. It is missing in the same case."""
     harness_limit: str = ""
     """A sentence if the harness limited the rate, else empty."""
 
