@@ -6,6 +6,7 @@ import io
 import socket
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -22,15 +23,17 @@ from harness.report.result import Result
 from harness.run.adapter_error import AdapterError
 from harness.run.checker_process import HistoryCheck
 from harness.run.display import Display
+from harness.run.node_status import StatusObserver
 from harness.run.recorded_calls import SetUpFailed
 from harness.run.recorder import Recorder
 from harness.run.run_folder import create
 from harness.run.runner import write_report
-from harness.run.verdict import doubts_about
+from harness.run.verdict import decide, doubts_about
 from harness.systems import cluster as system_cluster
 from harness.systems.params import params_for
 from harness.systems.system_run import SystemRun
 from harness.systems.tests import small_system
+from harness.systems.tests.table_system import VALID, Table, system_run
 
 NOWHERE = ("127.0.0.1", 1)
 
@@ -107,6 +110,45 @@ async def test_an_error_that_ends_a_run_is_a_doubt_with_its_own_code(error, doub
     run = ChatRun(params, schedule, create(tmp_path, params, schedule), Recorder(io.BytesIO(), lanes=1), Display())
     await run.run_phases()
     assert doubts(run).startswith(doubt)
+
+
+class IdleObserver(StatusObserver):
+    async def run(self) -> None: ...
+
+
+OBSERVATIONS = {
+    "nothing": (lambda run: None, "valid", "all is explained"),
+    "new leader": (lambda run: run.observer.record_leader(2, term=5), "valid", "all is explained"),
+    "second leader": (lambda run: run.observer.record_leader(2, term=4), "invalid", "1 and 2 both led term 4"),
+    "failed restart": (lambda run: run.restarts.found.append("cannot restart"), "invalid", "cannot restart"),
+    "crash": (lambda run: run.crashes.append("node 2 exited"), "unknown", "node 2 exited"),
+    "problem": (lambda run: run.problems.append("no table"), "unknown", "no table"),
+    "failed healing": (lambda run: run.nemesis.problems.append("node 3 is down"), "unknown", "node 3 is down"),
+    "no node left": (lambda run: setattr(run, "all_exited", "all exited"), "unknown", "all exited"),
+    "no progress": (lambda run: setattr(run, "liveness", "no write"), "unknown", "no write"),
+    "signal": (lambda run: setattr(run, "interrupted", True), "unknown", "interrupted"),
+}
+"""What happens to a run in which node 1 leads term 4, then the verdict and a part of its reason."""
+
+
+@pytest.mark.parametrize("subject", ["chat", "adapter"])
+@pytest.mark.parametrize("observation", OBSERVATIONS)
+async def test_each_observation_of_a_run_reaches_its_verdict(subject: str, observation: str, tmp_path: Path) -> None:
+    if subject == "chat":
+        params = ChatParams(seed=1, faults=())
+        schedule = draw_schedule(params)
+        run = ChatRun(params, schedule, create(tmp_path, params, schedule), Recorder(io.BytesIO(), lanes=1), Display())
+    else:
+        run = system_run(Table(), tmp_path, io.BytesIO())
+    run.nemesis = SimpleNamespace(problems=[], notes=[])
+    run.observer = IdleObserver((1, 2, 3), run.recorder)
+    run.observer.record_leader(1, term=4)
+
+    observe, expected, output = OBSERVATIONS[observation]
+    observe(run)
+    word, reason = decide(run.findings(VALID), [])
+    assert word == expected
+    assert output in reason
 
 
 async def test_nodes_that_exit_cleanly_leave_no_doubt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import subprocess
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +17,7 @@ from harness.report.remarks import HARNESS_RUN
 from harness.run.checker_process import HistoryCheck, parse_checker_output
 from harness.run.recorder import Tally
 from harness.run.tests.records import headline, verdict_record
-from harness.run.tests.sample_findings import PARAMS, findings, verdict
+from harness.run.tests.sample_findings import PARAMS, all_tested, findings, verdict
 from harness.run.verdict import SanityRow, anomaly_of, missed_faults
 from harness.verify.checks import fault_run
 
@@ -151,11 +152,33 @@ def test_two_leaders_of_one_term_are_a_violation_whatever_clients_saw() -> None:
     assert anomaly_of(found) == "election-safety"
 
 
-def test_a_read_marker_that_went_back_is_a_violation() -> None:
-    assert verdict(findings(workload_violations={"read-marker-regression": "it went back"})) == (
-        "invalid",
-        "it went back",
-    )
+def test_any_check_of_the_workload_makes_the_run_invalid_whichever_others_pass() -> None:
+    checks = ("read-marker-regression", "diverged-replica", "kept-bytes")
+    for outcomes in product((False, True), repeat=len(checks)):
+        failed = [name for name, has_failed in zip(checks, outcomes, strict=True) if has_failed]
+        found = findings(workload_violations={name: f"saw {name}" if name in failed else "" for name in checks})
+        record = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1)
+
+        expected = ("invalid", f"saw {failed[0]}") if failed else ("valid", "all is explained")
+        assert (record["verdict"], record["reason"]) == expected
+        assert list(record["violations"]) == failed
+
+
+@pytest.mark.parametrize("required", [(), ("pause",), ("pause", "partition"), ("kill", "pause", "partition")])
+@pytest.mark.parametrize("missed", [(), ("kill",), ("pause",), ("kill", "partition"), ("pause", "partition")])
+@pytest.mark.parametrize("outcome", ["not fired", "missed", "untested"])
+def test_each_required_fault_family_must_be_tested(
+    required: tuple[str, ...], missed: tuple[str, ...], outcome: str
+) -> None:
+    faults = {"kill": 1, "pause": 1, "partition": 1}
+    outcomes = all_tested(faults)
+    for family in missed:
+        outcomes[family] = {name: int(name == outcome) for name in outcomes[family]}
+        faults[family] = sum(outcomes[family].values())
+
+    word, reason = verdict(findings(faults=faults, fault_outcomes=outcomes, faults_required=required))
+    assert word == ("unknown" if any(family in required for family in missed) else "valid")
+    assert [family for family in missed if family not in reason] == []
 
 
 def test_a_control_run_without_faults_needs_neither_faults_nor_elections() -> None:

@@ -20,19 +20,19 @@ from harness.faults.tests.support import target
 from harness.run.built_in_workloads import MIXES
 from harness.run.checker_process import check_history
 from harness.run.display import Display
-from harness.run.keyed_workload import KeyedWorkload
+from harness.run.keyed_workload import PROGRESS_KEY, KeyedWorkload
 from harness.run.recorder import Recorder
 from harness.run.run_folder import create
 from harness.run.runner import Run
 from harness.run.verdict import decide
 from harness.systems.adapter_calls import SystemCaller
 from harness.systems.bypass_detection import Bypass
-from harness.systems.system import Site
+from harness.systems.system import NotDone, Site
 from harness.systems.tests.table_system import VALID, Table, system_run
 
 
-async def recovered(system, damage, tmp_path):
-    """Use the system for a second, damage it, and check its recovery. Returns the run and the history's verdict."""
+async def damaged_run(system, damage, tmp_path):
+    """Use the system for a second, damage it, and check its recovery. Returns the run."""
     history = io.BytesIO()
     run = system_run(system, tmp_path, history, model=system.model)
     sites = {node: Site(node, tmp_path / str(node), {}, {}) for node in (1, 2, 3)}
@@ -50,6 +50,12 @@ async def recovered(system, damage, tmp_path):
     vars(system).update(damage)
     await run._check_recovery(workload, cluster)
     run.folder.history.write_bytes(history.getvalue())
+    return run
+
+
+async def recovered(system, damage, tmp_path):
+    """Return a damaged run that makes no progress, and its history's verdict."""
+    run = await damaged_run(system, damage, tmp_path)
     assert run.liveness
     return run, check_history(run.folder.history, 60, system.model, run.params.partition_by).verdict
 
@@ -70,6 +76,36 @@ async def test_lost_data_is_found_without_progress(damage, verdict, set_ups, tmp
     system = Table()
     _, found = await recovered(system, damage, tmp_path)
     assert (found, system.set_ups) == (verdict, set_ups)
+
+
+class PartlyServing(Table):
+    """Refuses the operations for which ``is_refused(node, f, key)`` is true."""
+
+    is_refused = None
+
+    async def ask(self, connection, f, key, value):
+        if self.is_refused and self.is_refused(connection, f, key):
+            raise NotDone("unavailable")
+        return await super().ask(connection, f, key, value)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("damage", "output"),
+    [
+        ({}, "all is explained"),
+        ({"is_healthy_again": False}, "the cluster did not recover"),
+        ({"is_refused": lambda node, f, key: (node, f) == (3, "write")}, "no write through node 3"),
+        ({"is_refused": lambda node, f, key: (node, f) == (2, "read")}, "no read through node 2"),
+        ({"is_refused": lambda node, f, key: node == 1 and key != PROGRESS_KEY}, "could not be read through every"),
+        ({"is_refused": lambda node, f, key: node == 3 and key != PROGRESS_KEY}, "could not be read through every"),
+    ],
+)
+async def test_run_is_valid_only_if_each_step_of_the_recovery_succeeds(damage, output, tmp_path, autojump_clock):
+    run = await damaged_run(PartlyServing(), damage, tmp_path)
+    word, reason = decide(run.findings(VALID), [])
+    assert word == ("unknown" if damage else "valid")
+    assert output in reason
 
 
 class Creating(Table):

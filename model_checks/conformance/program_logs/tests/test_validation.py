@@ -238,6 +238,21 @@ def test_deterministic_model_takes_one_step_per_line_and_keeps_only_the_last(tmp
     assert len(result.shown.trail) == SHOWN_STEPS + 1
 
 
+@pytest.mark.parametrize("place", ["state", "args"])
+@pytest.mark.parametrize("logged", [0, 0.0, False, "", []], ids=repr)
+def test_zero_or_empty_value_is_compared_like_any_other(tmp_path, place, logged):
+    class Unbounded(Walk):
+        def within(self, constants, state):
+            return None
+
+    def verdict_for(value):
+        record = {"action": "a", "args": ["_"], place: logged if place == "state" else [logged]}
+        return validated(Unbounded({1: (("a", value),)}, starts=(1,)), [record], tmp_path).verdict
+
+    assert verdict_for(() if logged == [] else logged) == "valid"
+    assert verdict_for(7) == "invalid"
+
+
 @pytest.mark.parametrize("outcome", ["Yes", "No"])
 def test_states_that_differ_only_in_a_class_are_both_kept(tmp_path, outcome):
     votes = [namedtuple(name, "round")(1) for name in ("Yes", "No")]
