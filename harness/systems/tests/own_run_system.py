@@ -15,7 +15,11 @@ class OwnRun(SystemRun):
         assert isinstance(params, SystemParams)
         await super().run_clients(cluster, params)
         self.problems.append(f"the audit of {params.model} failed")
-        cluster.nodes[1].processes[0].kill()
+
+        # A node that is still dying when the run stops it would count as stopped, not as crashed.
+        server = cluster.nodes[1].processes[0]
+        server.kill()
+        server.wait(10)
 
     def findings(self, history_check):
         found = super().findings(history_check)
