@@ -12,11 +12,13 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cached_property
 from typing import Any
 
+from harness.chat.node_report import NodeRecording
 from harness.chat.oracle import chat_model
 from harness.chat.oracle.commands import BY_NAME
-from harness.report.recorded_run import TEXT_COLUMNS, RecordedRun, short_text
+from harness.report.recorded_run import TEXT_COLUMNS, short_text
 from linearizability.history import CheckError, History, Operation, Outcome, by_call, validated
-from linearizability.report.formatting import plural, shortened, visible
+from linearizability.report.formatting import count, plural, shortened, visible
+from linearizability.report.html_document import Column, note, section, table
 from linearizability.report.log_length_plot import LogPlot, select_plots
 from linearizability.report.sections import copyable
 
@@ -72,7 +74,7 @@ class Names:
         return _MENTIONED.sub(named, text)
 
 
-class ChatRecording(RecordedRun):
+class ChatRecording(NodeRecording):
     """A recorded run of the chat workload, prepared for display in the report."""
 
     group_noun = "chat"
@@ -105,13 +107,25 @@ class ChatRecording(RecordedRun):
         return _transactions(self.core)
 
     def own_steps(self) -> str:
-        """Return the advice for a violation that the replay of the chat's log found."""
+        """Begin with the advice for a violation that the replay of the chat's log found."""
         if not self.verdict.evidence:
-            return ""
+            return super().own_steps()
         return (
             "<li><p>Compare the chat's rules with their specification. If they agree, the cause is probably in the API "
-            f"or in replication.</p>{copyable('', 'rules', 'telegraft model chat')}</li>"
+            f"or in replication.</p>{copyable('', 'rules', 'telegraft model chat')}</li>{super().own_steps()}"
         )
+
+    def own_sections(self) -> str:
+        """Return the table of the checked responses to each command and query, if the verdict has them."""
+        if not (counts := self.verdict.coverage):
+            return ""
+        columns = [Column("command or query"), *(Column(name, "n") for name in ("checked", "rejected", "in a fault"))]
+        rows = [
+            [name, count(row.checked), count(row.rejected), count(row.under_faults)] for name, row in counts.items()
+        ]
+        covered = sum(row.checked > row.rejected for row in counts.values())
+        summary = note(f"{covered} of {len(counts)} were accepted and match the specification. Counts include retries.")
+        return section("commands", "Commands and queries", summary + table(columns, rows))
 
     def log_lengths(self) -> list[LogPlot]:
         try:

@@ -19,8 +19,7 @@ from linearizability.report.formatting import escaped
 from linearizability.report.html_document import section
 from linearizability.report.sections import copyable
 
-TRACEABLE_COMMANDS = ("telegraft demo ", "telegraft harness run ")
-"""Commands that take ``--trace``, unless they test another system."""
+TRACE_PURPOSE = "This finds the first step that violates the specification, if there is one."
 
 SECOND_END = len("2026-08-01T12:00:13")
 MINUTE_END = len("2026-08-01T12:00:")
@@ -60,22 +59,11 @@ def _syncs(run: RecordedRun) -> str:
 
 
 def _traces(run: RecordedRun) -> str:
-    """Render the HTML instructions for recording the nodes' traces and checking them against the specification."""
-    folder = PurePosixPath(portable(run.verdict.run_dir or "runs/latest"))
-    replay = run.verdict.replay
-    purpose = "This finds the first step that violates the specification, if there is one."
-    if run.params.get("trace") is True:
-        check = copyable("", "trace", shlex.join(["telegraft", "model", "trace", str(folder)]))
-        return f"<li><p>Validate the recorded traces. {purpose}</p>{check}</li>"
-    if not replay.startswith(TRACEABLE_COMMANDS) or run.verdict.system is not None:
+    """Render the advice to check the nodes' traces against the specification, if the run has recorded them."""
+    if run.params.get("trace") is not True:
         return ""
-    newest = folder.parent.parent / "latest" if run.verdict.run_dir else folder
-    return (
-        "<li><p>Repeat the run with the same seed and options, and record traces. Timing varies, so it may take "
-        f"several runs.</p>{copyable('', 'again', f'{replay} --trace')}</li>"
-        f"<li><p>Validate the traces. {purpose}</p>"
-        f"{copyable('', 'trace', shlex.join(['telegraft', 'model', 'trace', str(newest)]))}</li>"
-    )
+    check = shlex.join(["telegraft", "model", "trace", portable(run.verdict.run_dir or "runs/latest")])
+    return f"<li><p>Validate the recorded traces. {TRACE_PURPOSE}</p>{copyable('', 'trace', check)}</li>"
 
 
 def _logs(run: RecordedRun) -> str:

@@ -51,7 +51,7 @@ def render(run: RecordedRun) -> str:
         section("faults", "Faults", sections.faults_table(run) + fault_notes(run)),
         configuration(run),
         unjudged_files(run),
-        checked_commands(run),
+        run.own_sections(),
         section("reading", "Legend", sections.legend(run, logs, has_core)),
         params(run.params),
     ]
@@ -189,17 +189,6 @@ def unjudged_files(run: RecordedRun) -> str:
     columns = [Column("file", "words mono"), Column("node", "n"), Column("could hide a loss"), Column("why", "words")]
     rows = [[file.path, str(file.node), "yes" if file.could_hide_loss else "no", file.reason] for file in files]
     return section("unjudged-files", "Files that were not rolled back", table(columns, rows))
-
-
-def checked_commands(run: RecordedRun) -> str:
-    """Render how many responses to each command and query were checked, or return "" if the verdict does not say."""
-    if not (counts := run.verdict.coverage):
-        return ""
-    columns = [Column("command or query"), *(Column(name, "n") for name in ("checked", "rejected", "in a fault"))]
-    rows = [[name, count(row.checked), count(row.rejected), count(row.under_faults)] for name, row in counts.items()]
-    covered = sum(row.checked > row.rejected for row in counts.values())
-    summary = note(f"{covered} of {len(counts)} were accepted and match the specification. Counts include retries.")
-    return section("commands", "Commands and queries", summary + table(columns, rows))
 
 
 def contradiction_rows(run: RecordedRun) -> list[Row]:

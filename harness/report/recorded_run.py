@@ -27,8 +27,8 @@ from linearizability.report.history_view import HistoryView
 from linearizability.report.log_length_plot import LogPlot
 from linearizability.report.outcome_symbols import DisplayOutcome
 
-RUN_CLASSES = {"chat": "harness.chat.report:ChatRecording"}
-"""The subclass of ``RecordedRun`` for each model that has its own presentation, imported on demand."""
+RUN_CLASSES = {"chat": "harness.chat.report:ChatRecording", "kv": "harness.chat.node_report:NodeRecording"}
+"""The subclass of ``RecordedRun`` for each model of a run without ``--system``, imported on demand."""
 
 TEXT_COLUMNS = 200
 """Truncation width of displayed and searchable text, so that a page with 100,000 texts still loads."""
@@ -136,6 +136,10 @@ class RecordedRun(HistoryView):
 
     def own_steps(self) -> str:
         """Return further items for the list of next steps after a violation, as HTML."""
+        return ""
+
+    def own_sections(self) -> str:
+        """Return further sections, as HTML."""
         return ""
 
     def log_lengths(self) -> list[LogPlot]:

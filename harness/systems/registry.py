@@ -15,9 +15,7 @@ from importlib.util import module_from_spec, spec_from_file_location
 from pathlib import Path
 
 from harness.run.adapter_error import MODULE, AdapterError, call_method, is_interruption
-from harness.run.params import (
-    SYSTEM_FILES,
-)
+from harness.run.params import SYSTEM_FILES
 from harness.systems import attributes
 from harness.systems.adapter_calls import describe_error
 from harness.systems.system import System
