@@ -3,17 +3,12 @@
 import os
 import subprocess
 import sys
-from types import SimpleNamespace
 
 import pytest
 
-from harness.campaign.processes import NoResult
-from harness.campaign.real import processes
 from harness.campaign.real.report import detail_lines
 from harness.campaign.tests.fake_system import FakeSystem
-from harness.chat.params import ChatParams
 from harness.faults.schedule import draw_schedule
-from harness.report.result import Result
 from harness.run.run_folder import create
 
 pytestmark = pytest.mark.long
@@ -38,17 +33,6 @@ print(call_in_child(work_until_stopped, "the run", 120, [caller], grace_s=120)[0
 def test_the_result_that_a_child_sends_after_sigterm_counts():
     command = [sys.executable, "-P", "-c", STOPPED_CHILD]  # pytest's process has threads, so it must not fork
     assert subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout == "checked so far\n"
-
-
-@pytest.mark.parametrize(("verdict", "expected"), [("invalid", processes.RunOutcome), ("unknown", NoResult)])
-def test_an_interrupted_run_has_a_result_only_if_it_found_a_violation(verdict, expected, monkeypatch, tmp_path):
-    async def interrupted_run(*arguments, report):
-        return SimpleNamespace(
-            folder=SimpleNamespace(path=tmp_path), result=Result(verdict=verdict, reason="why"), interrupted=True
-        )
-
-    monkeypatch.setattr(processes, "run", interrupted_run)
-    assert isinstance(processes._execute(processes.RunPlan(ChatParams(seed=1), tmp_path)), expected)
 
 
 @pytest.mark.parametrize("is_interrupted", [False, True])

@@ -12,13 +12,16 @@ import pytest
 
 from harness.chat.params import ChatParams
 from harness.chat.workloads.chat import KINDS
+from harness.faults.family import FaultPlan
 from harness.faults.ledger import Unreached
+from harness.report.hints import CoverMore
 from harness.report.remarks import HARNESS_RUN
 from harness.run.checker_process import HistoryCheck, parse_checker_output
 from harness.run.recorder import Tally
 from harness.run.tests.records import headline, verdict_record
 from harness.run.tests.sample_findings import PARAMS, all_tested, findings, verdict
-from harness.run.verdict import SanityRow, anomaly_of, missed_faults
+from harness.run.verdict import SanityRow, anomaly_of, missed_faults, sanity_rows
+from harness.systems.params import SystemParams
 from harness.verify.checks import fault_run
 
 
@@ -179,6 +182,102 @@ def test_each_required_fault_family_must_be_tested(
     word, reason = verdict(findings(faults=faults, fault_outcomes=outcomes, faults_required=required))
     assert word == ("unknown" if any(family in required for family in missed) else "valid")
     assert [family for family in missed if family not in reason] == []
+
+
+VIOLATIONS = {
+    "lost-write": {"history_check": HistoryCheck("invalid", "why", anomaly="lost-write"), "lost": "one is missing"},
+    "not-deterministic": {"workload_violations": {"kept-bytes": "", "not-deterministic": "they differ"}},
+    "election-safety": {"split_terms": ["two led term 4"]},
+    "failed-restart": {"failed_restarts": ["cannot restart"]},
+}
+
+
+@pytest.mark.parametrize(
+    ("anomalies", "reason"),
+    [
+        (["lost-write"], "one is missing: why"),
+        (["not-deterministic"], "they differ"),
+        (["election-safety"], "election safety is violated: two led term 4"),
+        (["failed-restart"], "cannot restart"),
+        (["not-deterministic", "failed-restart"], "they differ"),
+        (["election-safety", "failed-restart"], "election safety is violated: two led term 4"),
+        (list(VIOLATIONS), "one is missing: why"),
+    ],
+)
+def test_the_record_names_the_first_violation_and_keeps_all_other_evidence(anomalies: list[str], reason: str) -> None:
+    changes = {key: value for name in anomalies for key, value in VIOLATIONS[name].items()}
+    found = findings(crashes=["exited"], faults={"kill": 1, "pause": 0}, **changes)
+    record = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1)
+    assert (record["verdict"], record["reason"], record["class"]) == ("invalid", reason, anomalies[0])
+    assert list(record["violations"].items()) == [(name, 1) for name in anomalies]
+    assert (record["crashes"], record["failed_restarts"]) == (["exited"], found.failed_restarts)
+    assert (record["coded_doubts"], record["coded_hints"], record["active_faults"]) == ([], [], None)
+
+
+def test_a_violation_outside_the_history_has_its_evidence_and_its_faults() -> None:
+    check = HistoryCheck("invalid", "why", evidence=["GET /v1/me"], active_faults=["kill of node 1"])
+    found = findings(history_check=check, fault_outcomes={"kill": {"tested": 0, "untested": 2, "missed": 0}})
+    record = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1)
+    assert (record["evidence"], record["active_faults"]) == (check.evidence, check.active_faults)
+    assert record["fault_outcomes"]["kill"]["tested"] == 2  # the violation may be why nothing was read
+
+
+def scheduled(*, family: str = "partition", aim: Any = "leader", count: int = 1, duration_ms: int = 2000) -> dict:
+    """Return the parameters of a schedule with one fault, by default the shortest that deposes the leader."""
+    plan = FaultPlan(0, 1000, duration_ms, family, "one", aim, count, (1, 2, 3), reset=False)
+    return {"faults": (family,), "schedule": (plan,)}
+
+
+SUCCESSES = "operations that succeeded"
+LEADER_CHANGES = "leader changes"
+POWER_LOSSES = "power losses that were tested"
+
+
+@pytest.mark.parametrize(
+    ("changes", "event", "required"),
+    [
+        ({"faults": ()}, SUCCESSES, 0),
+        ({"faults": ("pause",)}, SUCCESSES, 200),
+        ({"faults": ()}, "add that succeeded and was not rejected", 1),
+        ({"faults": ("kill",), "lose_unsynced": True}, POWER_LOSSES, 1),
+        ({"faults": (), "lose_unsynced": True}, POWER_LOSSES, 0),
+        (scheduled(), "scheduled faults that started", 1),
+        (scheduled(), LEADER_CHANGES, 1),
+        (scheduled() | {"has_leader": False}, LEADER_CHANGES, 0),
+        (scheduled(family="client-link"), LEADER_CHANGES, 0),
+        (scheduled(aim="follower"), LEADER_CHANGES, 0),
+        (scheduled(count=2), LEADER_CHANGES, 0),
+        (scheduled(duration_ms=1999), LEADER_CHANGES, 0),
+        (scheduled() | {"fault_ports": ("peer",)}, LEADER_CHANGES, 0),
+        (scheduled(family="pause") | {"fault_ports": ("peer",)}, LEADER_CHANGES, 1),
+        ({"faults": ("pause",), "fault_duration_s": (0.5, 0.5)}, LEADER_CHANGES, 0),
+        ({"faults": ("pause",), "fault_duration_s": (2.0, 2.0)}, LEADER_CHANGES, 1),
+        ({"faults": ("pause",), "duration_s": 2.0}, LEADER_CHANGES, 1),
+    ],
+)
+def test_a_run_must_observe_what_its_parameters_make_certain(changes: dict, event: str, required: int) -> None:
+    params = SystemParams(seed=1, adapter="any", model="set", operations=("add",), **changes)
+    assert sum(row.required for row in sanity_rows(params, findings()) if row.name == event) == required
+
+
+@pytest.mark.parametrize(
+    ("change", "advice"),
+    [
+        ({"markers_moved": 0}, None),
+        ({"leader_changes": 0}, "try-again"),
+        ({"leader_changes": 0, "leader_problem": "`leader` timed out"}, "problem"),
+        ({"faults": {"kill": 0}}, "faults-missed"),
+    ],
+)
+def test_too_few_events_come_with_the_advice_that_fits(change: dict[str, Any], advice: str | None) -> None:
+    [doubt] = verdict_record(PARAMS, findings(**change), run_dir="x", replay="y", duration_s=1)["coded_doubts"]
+    assert (doubt["advice"] and doubt["advice"]["code"]) == advice
+
+
+def test_the_hints_of_a_run_are_kept_beside_that_about_missed_faults() -> None:
+    found = findings(faults={"kill": 1, "pause": 0}, hints=[CoverMore()])
+    record = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1)
+    assert [hint["code"] for hint in record["coded_hints"]] == ["cover-more", "faults-missed"]
 
 
 def test_a_control_run_without_faults_needs_neither_faults_nor_elections() -> None:

@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import io
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import httpx2
 import pytest
 import trio
 
-from harness.chat.day.bulk_writer import LANES, BulkWriter
+from harness.chat.day.bulk_writer import LANES, BulkWriteFailed, BulkWriter
 from harness.chat.day.operator_tasks import Maintenance, Operator, prepare_day
 from harness.chat.day.params import DayParams
 from harness.chat.day.run import DayRun, longest_gap_s, successful_writes
 from harness.chat.day.script import Phase
 from harness.chat.run import Observer
+from harness.cluster.fault_interface import NodeFailed
 from harness.faults.schedule import draw_schedule
 from harness.report.result_keys import PhaseOutcome
 from harness.run.checker_process import HistoryCheck
@@ -23,6 +25,7 @@ from harness.run.display import Display
 from harness.run.recorded_calls import Completion, RecordedCaller
 from harness.run.recorder import EndType, Recorder, Value
 from harness.run.run_folder import create
+from harness.run.tests.conclusion import concluded, idle_run
 from harness.run.verdict import VerdictName, decide
 from impl.chat import commands
 from impl.cli.tests.played import PlayedGroup
@@ -44,6 +47,7 @@ ENDS: tuple[tuple[str, EndType, Value], ...] = (
     ("read", "ok", {"request": {}, "reply": {"type": "messages"}}),
     ("send", "fail", {}),
     ("join", "ok", {"request": {}, "reply": {"type": "unchanged"}}),
+    ("send", "info", {}),
 )
 
 
@@ -99,6 +103,57 @@ def test_long_write_gap_is_reported_as_lack_of_progress(tmp_path: Path) -> None:
 
 def test_on_a_busy_machine_a_gap_may_be_longer(tmp_path: Path) -> None:
     assert checked_day(tmp_path, [1.0, 12.5, 20.0, 29.0, 35.0], time_scale=1.2)[1] == "valid"
+
+
+def test_a_gap_of_the_allowed_length_is_valid(tmp_path: Path) -> None:
+    assert checked_day(tmp_path, [10.0, 20.0, 30.0])[1] == "valid"
+
+
+def doubts_of(run: DayRun) -> list[tuple[str, str]]:
+    """Return the codes and details of the doubts, except those that any run without clients has."""
+    doubts = concluded(run)[1]["coded_doubts"]
+    return [(doubt["code"], doubt["detail"]) for doubt in doubts if doubt["code"] != "too-few"]
+
+
+def test_a_day_without_progress_at_its_end_is_unknown_and_names_the_faults_that_it_missed(tmp_path: Path) -> None:
+    run = idle_run(DayRun, DayParams(seed=1), tmp_path)
+    run.liveness = "no write"
+    assert doubts_of(run) == [("no-progress", "no write")]
+    assert concluded(run)[1]["faults_missed"] == ["membership", "restart", "disk-full", "disk-slow"]
+
+
+@pytest.mark.parametrize(("error", "why"), [(NodeFailed("no port"), "no port"), (None, "not done within 60 s")])
+async def test_a_phase_that_fails_is_a_doubt(error, why, tmp_path, autojump_clock):
+    async def execute(maintenance):
+        if error:
+            raise error
+        await trio.sleep_forever()
+
+    run = idle_run(DayRun, DayParams(seed=1), tmp_path)
+    run.machine.move_on_after = trio.move_on_after
+    maintenance = SimpleNamespace(operator=SimpleNamespace(last_error=""))
+    assert not await run._execute(Phase("grow", "membership", 60, execute), maintenance)
+
+    code, detail = doubts_of(run)[0]
+    assert (code, detail.startswith(f"grow: {why}")) == ("check-incomplete", True)
+    assert run.outcomes[0].why.startswith(why)
+
+
+@pytest.mark.parametrize(
+    ("outcome", "details"),
+    [([], []), (["chat 1", "chat 2"], ["chat 1", "chat 2"]), (BulkWriteFailed("no read"), ["no read"])],
+)
+async def test_each_problem_of_the_audit_is_a_doubt(outcome, details, tmp_path):
+    async def audit():
+        if isinstance(outcome, Exception):
+            raise outcome
+        return outcome
+
+    run = idle_run(DayRun, DayParams(seed=1), tmp_path)
+    run.cluster = SimpleNamespace(nodes={}, client_urls=lambda: {1: "http://127.0.0.1:1"})  # never called
+    run.bulk_writer = SimpleNamespace(audit=audit, bytes=0, messages=0, audited=0)
+    await run.after_workload()
+    assert doubts_of(run) == [("check-incomplete", detail) for detail in details]
 
 
 async def test_a_day_reports_its_phases_and_faults(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

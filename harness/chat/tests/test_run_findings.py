@@ -1,0 +1,236 @@
+"""Each check of a chat run beside that of the history reaches the verdict, and so does a check that did not happen."""
+
+import sqlite3
+from functools import reduce
+from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from harness.chat.oracle.commands import COMMANDS
+from harness.chat.params import ChatParams, PluginParams
+from harness.chat.plugin_run import Digests, PluginRun
+from harness.chat.replay.coverage import ADMINISTRATIVE, Coverage
+from harness.chat.run import MIN_DELIVERED, ChatRun
+from harness.chat.workloads.chat import KINDS
+from harness.chat.workloads.scenarios import ADMIN
+from harness.run.checker_process import HistoryCheck
+from harness.run.tests.conclusion import codes, concluded, idle_run, unmet
+from impl.cli.doctor.plugin_determinism import Comparison
+from impl.client.operator import OperatorError
+
+
+def chat_run(tmp_path, changes=None, *, sessions=True, secured=True):
+    """Return a valid run. ``changes`` maps paths of attributes, such as ``users.markers.moves``, to other values."""
+    run = idle_run(ChatRun, ChatParams(seed=1, faults=(), sessions=sessions, secured=secured), tmp_path, KINDS)
+    users = run.users
+    users.markers.moves = 1
+    users.sessions.probes = users.deletions.probes = int(sessions)
+    users.sessions.without_token = int(secured)
+    users.visitors = SimpleNamespace(violation="")
+    users.scenarios = SimpleNamespace(files_read={1})
+    users.subscribers = SimpleNamespace(
+        violation="", received_by={"events": MIN_DELIVERED}, sessions_ended=int(sessions), unread_chats=set()
+    )
+    for path, value in (changes or {}).items():
+        *owners, name = path.split(".")
+        setattr(reduce(getattr, owners, run), name, value)
+    return run
+
+
+@pytest.mark.parametrize(("sessions", "secured"), [(False, False), (True, False), (True, True)])
+def test_a_run_needs_only_the_checks_that_its_options_enable(sessions, secured, tmp_path):
+    exit_code, record = concluded(chat_run(tmp_path, sessions=sessions, secured=secured))
+    assert (exit_code, record["reason"]) == (0, "all is explained")
+
+
+@pytest.mark.parametrize(
+    ("source", "anomaly"),
+    [
+        ("users.sessions.accepted_without_token", "authentication-bypass"),
+        ("users.deletions.violation", "read-after-deletion"),
+        ("users.subscribers.violation", "wrong-delivery"),
+        ("users.visitors.violation", "wrong-response"),
+        ("_divergence", "diverged-replica"),
+        ("_kept_bytes", "kept-bytes"),
+    ],
+)
+def test_a_violation_that_any_check_finds_makes_the_run_invalid(source, anomaly, tmp_path):
+    exit_code, record = concluded(chat_run(tmp_path, {source: "it went wrong"}))
+    assert (exit_code, record["reason"], record["violations"]) == (1, "it went wrong", {anomaly: 1})
+
+
+@pytest.mark.parametrize(
+    ("source", "value", "event"),
+    [
+        ("users.markers.moves", 0, "read marker moves"),
+        ("users.subscribers.received_by", {"events": MIN_DELIVERED - 1}, "messages delivered to subscribers"),
+        ("users.scenarios.files_read", set(), "files read back at the end"),
+        ("users.sessions.probes", 0, "attempts to use a revoked session"),
+        ("users.subscribers.sessions_ended", 0, "sessions revoked during a subscription"),
+        ("users.deletions.probes", 0, "probes for deleted data"),
+        ("users.sessions.without_token", 0, "requests without a token"),
+    ],
+)
+def test_a_check_that_saw_too_little_makes_the_run_unknown(source, value, event, tmp_path):
+    exit_code, record = concluded(chat_run(tmp_path, {source: value}))
+    assert (exit_code, codes(record), unmet(record)) == (3, ["too-few"], [event])
+
+
+def replayed(**changed):
+    """Return the check of a run with a log, in which each request was accepted once and rejected once."""
+    rows = {name: {"checked": 2, "rejected": 1, "under_faults": 0} for name in Coverage().counts}
+    return HistoryCheck("valid", "all is explained", coverage={n: row | changed.get(n, {}) for n, row in rows.items()})
+
+
+ALL_CHECKED = "commands and queries checked"
+NEVER_ACCEPTED = {"checked": 1}
+NEVER_REJECTED = {"rejected": 0}
+ADMINISTRATION = ADMINISTRATIVE[0].__name__
+
+
+@pytest.mark.parametrize(
+    ("changed", "secured", "events"),
+    [
+        ({}, True, []),
+        ({}, False, []),
+        ({"MoveMarker": NEVER_ACCEPTED}, False, [ALL_CHECKED]),
+        ({"Send": NEVER_ACCEPTED}, False, [ALL_CHECKED, "send that succeeded and was not rejected"]),
+        ({ADMINISTRATION: NEVER_ACCEPTED}, True, [ALL_CHECKED]),
+        ({ADMINISTRATION: NEVER_ACCEPTED}, False, []),
+        ({ADMINISTRATION: NEVER_REJECTED}, True, []),
+        ({ADMINISTRATION: NEVER_REJECTED}, False, ["administrative commands rejected"]),
+    ],
+)
+def test_the_replay_must_have_checked_every_request_that_the_cluster_accepts(changed, secured, events, tmp_path):
+    history_check = replayed(**changed)
+    exit_code, record = concluded(chat_run(tmp_path, secured=secured), history_check)
+    assert (exit_code, unmet(record)) == (3 if events else 0, events)
+    assert record["coverage"] == history_check.coverage
+
+
+@pytest.mark.parametrize("has_log", [False, True])
+def test_without_a_log_each_operation_must_succeed_in_the_history(has_log, tmp_path):
+    run = chat_run(tmp_path)
+    name = COMMANDS[-1].name
+    del run.recorder.tallies[name]
+    _, record = concluded(run, replayed() if has_log else HistoryCheck("valid", "all is explained"))
+    assert unmet(record) == ([] if has_log else [f"{name} that succeeded and was not rejected"])
+
+
+@pytest.mark.parametrize("has_guests", [False, True])
+@pytest.mark.parametrize("liveness", ["", "no write"])
+def test_guests_are_named_but_change_no_verdict(has_guests, liveness, tmp_path):
+    recording = SimpleNamespace(has_seen_guests=has_guests)
+    run = chat_run(tmp_path, {"recording": recording, "liveness": liveness, "users.subscribers.unread_chats": {7}})
+    _, record = concluded(run)
+    assert codes(record) == (["no-progress"] if liveness else [])
+    assert ("a guest may have" in record["liveness"]) == bool(has_guests and liveness)
+    assert ("not checked: the deliveries in 1 chat" in record["history_reason"]) == has_guests
+
+
+async def test_a_log_that_cannot_be_stored_is_a_doubt(tmp_path, monkeypatch):
+    async def nothing(self): ...
+
+    def finish():
+        raise OSError("disk full")
+
+    monkeypatch.setattr(ChatRun, "_with_cluster", nothing)
+    run = chat_run(tmp_path, {"recording": SimpleNamespace(finish=finish, has_seen_guests=False)})
+    await run.run_phases()
+    assert codes(concluded(run)[1]) == ["check-incomplete"]
+
+
+@pytest.mark.parametrize(
+    ("outcome", "verdict", "doubts"),
+    [("", "valid", []), ("kept", "invalid", []), (sqlite3.OperationalError("locked"), "unknown", ["check-incomplete"])],
+)
+async def test_the_search_for_deleted_files_reaches_the_verdict(outcome, verdict, doubts, tmp_path, monkeypatch):
+    async def search(*arguments):
+        if isinstance(outcome, Exception):
+            raise outcome
+        return outcome
+
+    monkeypatch.setattr("harness.chat.run.wait_until_purged", search)
+    run = chat_run(tmp_path, {"users.scenarios.cast": {ADMIN: SimpleNamespace(token="", user_id=1)}})
+    service = SimpleNamespace(client=lambda lane: SimpleNamespace(in_session=lambda token, user_id: None))
+    await run._check_purge(SimpleNamespace(nodes={}, serving=set()), service)
+    _, record = concluded(run)
+    assert (record["verdict"], codes(record)) == (verdict, doubts)
+
+
+@pytest.mark.parametrize(("digest", "exit_code", "name"), [("a", 0, ""), ("b", 1, "not-deterministic")])
+def test_a_state_machine_whose_replicas_differ_is_invalid(digest, exit_code, name, tmp_path):
+    params = PluginParams(seed=1, faults=(), state_machine="kv.py")
+    run = idle_run(PluginRun, params, tmp_path, params.kinds)
+    run.digests = Digests((1, 2))
+    run.digests.add(1, {7: ("a", "put")})
+    run.digests.add(2, {7: (digest, "put")})
+    found, record = concluded(run)
+    assert (found, record["class"], record["anomaly"]) == (exit_code, name, name)
+
+
+def idle_cluster():
+    """Return a cluster for final checks that are replaced. Its URL is never called."""
+    urls = {1: "http://127.0.0.1:1"}
+    links = SimpleNamespace(client={})
+    return SimpleNamespace(nodes={1: Mock()}, serving={1}, links=links, tls=None, client_urls=lambda: urls)
+
+
+@pytest.mark.parametrize(
+    ("failing", "verdict", "doubts"),
+    [
+        ("", "valid", []),
+        ("recovery", "unknown", ["no-progress"]),
+        ("comparison", "unknown", ["no-progress"]),
+        ("purge", "invalid", []),
+        ("divergence", "invalid", []),
+    ],
+)
+async def test_each_final_check_of_the_chat_reaches_the_verdict(failing, verdict, doubts, tmp_path, monkeypatch):
+    def outcome(check):
+        return "it went wrong" if check == failing else ""
+
+    run = chat_run(tmp_path, sessions=False, secured=False)
+    users = run.users
+    users.set_up = users.add_scenarios = run.work = AsyncMock()
+    users.subscribe = users.workload = Mock()
+    users.scenarios.cast = {ADMIN: SimpleNamespace(token="", user_id=1)}
+    run._setup_file.touch()
+
+    users.check_recovery = AsyncMock(return_value=outcome("recovery"))
+    run._compare_after_damage = AsyncMock(return_value=outcome("comparison"))
+    monkeypatch.setattr("harness.chat.run.wait_until_purged", AsyncMock(return_value=outcome("purge")))
+    monkeypatch.setattr("harness.chat.run.unexplained_divergence", lambda nodes: outcome("divergence"))
+    await run.run_clients(idle_cluster(), run.params)
+    run.recording.finish()
+
+    _, record = concluded(run)
+    assert (record["verdict"], codes(record)) == (verdict, doubts)
+
+
+@pytest.mark.parametrize(
+    ("progress", "reads", "comparison", "verdict", "doubts"),
+    [
+        ("", "", Comparison(9), "valid", []),
+        ("no write", "", Comparison(9), "unknown", ["no-progress"]),
+        ("", "a key is unread", Comparison(9), "unknown", ["no-progress"]),
+        ("", "", OperatorError("no answer"), "unknown", ["check-incomplete"]),
+        ("", "", Comparison(9, 7, "put", ((1,), (2,))), "invalid", []),
+    ],
+)
+async def test_each_final_check_of_a_state_machine_reaches_the_verdict(
+    progress, reads, comparison, verdict, doubts, tmp_path, monkeypatch
+):
+    workload = AsyncMock(**{"wait_for_progress.return_value": progress, "read_everything.return_value": reads})
+    monkeypatch.setattr("harness.chat.plugin_run.KeyedWorkload", lambda *arguments: workload)
+    monkeypatch.setattr("harness.chat.plugin_run.ask", AsyncMock(side_effect=[comparison]))
+    params = PluginParams(seed=1, faults=(), state_machine="kv.py")
+    run = idle_run(PluginRun, params, tmp_path, params.kinds)
+    run.digests = Digests((1, 2))
+    run.work = AsyncMock()
+    await run.run_clients(idle_cluster(), params)
+
+    _, record = concluded(run)
+    assert (record["verdict"], codes(record)) == (verdict, doubts)
+    assert workload.read_remaining_keys.await_count == bool(progress)  # lost writes are a violation even then

@@ -1,0 +1,39 @@
+"""A stored result keeps its reason, whichever command shows it."""
+
+import pytest
+
+from harness.report.doubts import FaultsMissed, NoProgress
+from harness.report.remarks import HARNESS_RUN
+from harness.report.result import Result
+
+STUCK = NoProgress(detail="no write")
+MISSED = FaultsMissed(
+    not_fired=["kill"], ineffective=[], untested=[], unreached={}, has_workload_begun=True, has_notes=False
+)
+
+
+@pytest.mark.parametrize(
+    ("keys", "shown"),
+    [
+        ({"verdict": "valid", "coded_hints": [MISSED]}, f"linearizable; {MISSED.sentence(HARNESS_RUN)}"),
+        ({"verdict": "invalid", "coded_hints": [MISSED]}, "stored"),
+        ({"verdict": "unknown", "coded_doubts": [STUCK], "doubts": ["stored"]}, "no progress: no write"),
+        ({"verdict": "invalid", "coded_doubts": [STUCK], "doubts": ["replaced by a hook"]}, "stored"),
+    ],
+)
+def test_a_reason_is_reworded_only_if_it_came_from_a_code(keys, shown):
+    assert Result(reason="stored", history_reason="linearizable", **keys).reason_for(HARNESS_RUN) == shown
+
+
+@pytest.mark.parametrize(
+    ("keys", "history_reason"),
+    [({"lost": "2 are missing"}, "why"), ({"lost": "2 are missing", "history_reason": "own"}, "own"), ({}, "")],
+)
+def test_only_an_old_result_gets_keys_from_its_sentences(keys, history_reason):
+    assert Result(verdict="invalid", reason="2 are missing: why", **keys).history_reason == history_reason
+
+
+@pytest.mark.parametrize(("lost", "hints"), [(0, []), (1, ["sync-suspected", "files-lost"])])
+def test_a_power_loss_is_suspected_only_if_it_lost_something(lost, hints):
+    result = Result(verdict="invalid", unsynced_writes_lost=lost, beyond_ext4=[])
+    assert [hint.code for hint in result.coded_hints] == hints

@@ -1,0 +1,38 @@
+"""Makes runs that start no nodes, and concludes them as the runner does."""
+
+import io
+import json
+
+from harness.faults.schedule import draw_schedule
+from harness.report.remarks import HARNESS_RUN
+from harness.run.checker_process import HistoryCheck
+from harness.run.display import Display
+from harness.run.recorder import Recorder, Tally
+from harness.run.run_folder import create
+from harness.run.runner import _conclude
+from harness.run.verdict import MIN_SUCCEEDED
+
+VALID = HistoryCheck("valid", "all is explained")
+
+
+def idle_run(kind, params, out, succeeded=()):
+    """Return a run with an empty history, which counts enough successes of the ``succeeded`` operations."""
+    schedule = draw_schedule(params)
+    run = kind(params, schedule, create(out, params, schedule), Recorder(io.BytesIO(), lanes=1), Display())
+    run.folder.history.touch()
+    run.recorder.tallies.update({name: Tally(ok=MIN_SUCCEEDED) for name in succeeded})
+    return run
+
+
+def concluded(run, history_check=VALID):
+    """Return the exit code of the run and the content of its verdict.json."""
+    done = _conclude(run, history_check, HARNESS_RUN, report=False)
+    return done.exit_code, json.loads(run.folder.verdict.read_text())
+
+
+def codes(record):
+    return [doubt["code"] for doubt in record["coded_doubts"]]
+
+
+def unmet(record):
+    return [row["name"] for row in record["sanity"] if not row["ok"]]
