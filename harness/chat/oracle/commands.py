@@ -169,31 +169,13 @@ def is_ban(command: spec.Command) -> TypeGuard[spec.Manage]:
     return isinstance(command, spec.Manage) and command.kind == "ban"
 
 
-def came_with_pending_invitations(command: spec.Command) -> bool:
-    """Return whether no release before ``RULES_V6`` had this command."""
-    if isinstance(command, spec.Manage):
-        return command.kind in ("ban", "unban")
-    return isinstance(command, spec.Decline)
-
-
-def admission_read_by(command: spec.Command) -> int | None:
-    """Return the user on whose right to join a write depends, unless the write came with ``RULES_V6``."""
-    if isinstance(command, spec.Manage) and command.kind in ("remove", "uninvite"):
-        return command.user_id
-    return command.actor if isinstance(command, spec.Join) else None
-
-
-def rules_versions(command: spec.Command, *, has_pending_invitations: bool) -> tuple[int, ...]:
+def rules_versions(command: spec.Command) -> tuple[int, ...]:
     """Return the versions of the chat rules that may have applied to a command.
 
     A history does not say which release produced it, and before ``RULES_V7`` a moderator could delete any message.
-    Before ``RULES_V6``, nobody could delete a reaction, a removal affected only members, and no invitation was pending.
-    The exact version is only in the Raft log, which ``harness.chat.replay`` checks.
-
-    Old bans kept the invitations that the user had sent, but the clients of those releases banned no inviter.
+    Before ``RULES_V6``, nobody could delete a reaction. The exact version is only in the Raft log, which
+    ``harness.chat.replay`` checks.
     """
     if isinstance(command, spec.SendAbout) and command.kind == "delete":
         return spec.RULES_V7, spec.RULES_V6, 0
-    if not has_pending_invitations and admission_read_by(command) is not None:
-        return spec.RULES_V7, 0
     return (spec.RULES_V7,)

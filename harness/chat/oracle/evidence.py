@@ -20,7 +20,6 @@ from harness.chat.oracle.commands import (
     DIRECTORY,
     Scope,
     acknowledged_entry,
-    came_with_pending_invitations,
     is_rejected,
     log_of,
     scope_of_entry,
@@ -87,11 +86,6 @@ class Evidence:
         """The chats and positions of the messages that some request is about."""
         commands = (call.command for call in self.calls)
         return {(command.chat_id, command.seq) for command in commands if isinstance(command, spec.SendAbout)}
-
-    @cached_property
-    def has_pending_invitations(self) -> bool:
-        """Whether the history is from ``RULES_V6`` or later. Since then, clients decline before they invite anyone."""
-        return any(came_with_pending_invitations(call.command) for call in self.calls)
 
     def first_call(self, call: Call) -> Call:
         """Return the first call of the same transaction, whose response a retry may repeat."""

@@ -12,11 +12,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from harness.chat.oracle.commands import DIRECTORY, Position, Scope, admission_read_by
+from harness.chat.oracle.commands import DIRECTORY, Position, Scope
 from harness.chat.oracle.linked_lists import Linked, items_of
 from harness.chat.oracle.versions import Version
 from spec import chat as spec
-from spec.chat.chats import without_invitation
 
 
 class _Chat(spec.Chat):
@@ -124,11 +123,6 @@ class Service:
     ) -> Effect:
         """Try a write with the id that its leader proposed. If ``responses`` is None, its response is not stored."""
         before = self._excerpt(command, responses or ())
-
-        # Invitations are applied under today's rules, but those before ``RULES_V6`` left nothing pending.
-        if rules_version < spec.RULES_V6 and (user := admission_read_by(command)) is not None:
-            before = before._replace(chats=tuple(without_invitation(chat, user) for chat in before.chats))
-
         if responses is None:
             after, reply = spec.write(before, command, spec.next_id(before, stamp), rules_version)
         else:

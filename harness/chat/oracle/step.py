@@ -114,7 +114,7 @@ def _attempts(state: State, request: Request) -> Iterator[Effect]:
             continue
         if stamp == NEXT_ID and request.must_append and not _is_at_hole(service, request):
             continue
-        for rules_version in rules_versions(command, has_pending_invitations=evidence.has_pending_invitations):
+        for rules_version in rules_versions(command):
             for responses in variants:
                 yield service.write(command, stamp, rules_version, responses)
 

@@ -21,7 +21,6 @@ def is_linearizable(operations: Sequence[Operation]) -> bool:
     ops = [op for op in operations if op.ret is not None or isinstance(plain_command(*op.input), spec.Write)]
     commands = [plain_command(*op.input) for op in ops]
     is_open = any(op.input[1].get("open_directory") for op in operations)
-    is_recent = any(op.input[0] == "decline" or op.input[1].get("kind") in ("ban", "unban") for op in operations)
     must = sum(1 << i for i, op in enumerate(ops) if op.ret is not None)
     before = [sum(1 << j for j, other in enumerate(ops) if other.ret is not None and other.ret < op.call) for op in ops]
     ids = (0, *sorted(_ids(operations)))
@@ -45,26 +44,14 @@ def is_linearizable(operations: Sequence[Operation]) -> bool:
                 stamps += tuple(stamp - 1 for stamp in stamps if stamp)
             is_deletion = op.input[1].get("kind") == "delete"
             rules_versions = (spec.RULES_V7, spec.RULES_V6, 0) if is_deletion else (spec.RULES_V7,)
-            if not is_recent and (op.input[0] == "join" or op.input[1].get("kind") in ("remove", "uninvite")):
-                rules_versions += (0,)
             for stamp, rules_version in product(stamps, rules_versions):
                 command = commands[i]
                 if isinstance(command, spec.Write):
                     command = command._replace(proposed_id=stamp)
-                is_old_admission = not rules_version and not is_deletion
-                seen_state = _without_invitations(state) if is_old_admission else state
-                after, reply = spec.apply(seen_state, command, rules_version)
-                if is_old_admission and not isinstance(reply, spec.Unchanged | spec.Rejected):
-                    continue  # today's rules do the same
-                if is_old_admission:
-                    after = after._replace(chats=state.chats)
+                after, reply = spec.apply(state, command, rules_version)
                 if op.ret is None or _is_recorded(op, is_open, reply, spec.visible_reply(after, command, reply)):
                     stack.append((done | 1 << i, after))
     return False
-
-
-def _without_invitations(state: spec.State) -> spec.State:
-    return state._replace(chats=tuple(chat._replace(invitations=frozenset()) for chat in state.chats))
 
 
 def _is_closed_registration(op: Operation) -> bool:

@@ -47,20 +47,17 @@ def read(after: int, limit: int = 100) -> spec.ReadMessages:
     return spec.ReadMessages(ANN, TEA, after, limit)
 
 
-NO_INVITATION = spec.Decline(ANN, TEA, "none")
-"""Changes nothing, but shows that the release keeps invitations pending."""
-
 SCRIPTS = (
     (SEND, read(0), read(0, 2), read(0, 0), read(3)),
     (SEND, about("reply", "Oui"), about("react", "+"), about("edit", "Tea"), read(3, 3)),
     (SEND, about("edit", "Tea"), about("delete"), read(2), about("reply")._replace(seq=9)),
     (PRIVATE, INVITE, spec.Decline(CY, TEA, "decline"), read(2), spec.Join(CY, TEA, "j")),
-    (NO_INVITATION, INVITE, manage("uninvite", CY), spec.Leave(BOB, TEA, "leave"), read(3), SEND),
+    (INVITE, manage("uninvite", CY), spec.Leave(BOB, TEA, "leave"), read(3), SEND),
     (manage("moderator", BOB), manage("member", BOB), manage("owner", BOB), read(2)),
     (manage("ban", BOB), spec.Join(BOB, TEA, "j"), INVITE._replace(user_id=BOB), manage("unban", BOB), read(2)),
     (manage("owner", CY), manage("remove", BOB), read(2), spec.ListMembers(ANN, TEA), spec.ListChats(BOB)),
     (spec.Describe(ANN, TEA, "n", "name", "Maté"), spec.Describe(ANN, TEA, "t", "topic", "Été"), read(2)),
-    (NO_INVITATION, INVITE, manage("remove", CY)),
+    (INVITE, manage("remove", CY)),
     (SEND._replace(actor=ANN), about("delete")),
     (spec.ListMembers(CY, TEA), spec.Join(CY, TEA, "j"), spec.ListMembers(ANN, TEA)),
     (spec.LookUpUsers(ANN, (CY, STRANGER, ANN, BOB)), spec.FindUser("Cý"), spec.FindUser("cy")),

@@ -9,18 +9,16 @@ ANN = 1 << 22
 BEN = 2 << 22
 TEA = 3 << 22
 
-BEGINNING = (
-    spec.CreateUser("a", "ann", ANN),
-    spec.CreateUser("b", "ben", BEN),
-    spec.CreateChat(ANN, "c", "tea", TEA),
-    spec.Join(BEN, TEA, "j", TEA + 1),
-)
-
 
 def sequential_history(*last: tuple[spec.Command, spec.Reply]) -> list[Operation]:
     """Create Ann, Ben and a chat of both, and then append these commands with these replies."""
     state, answers = spec.initial(), []
-    for command in BEGINNING:
+    for command in (
+        spec.CreateUser("a", "ann", ANN),
+        spec.CreateUser("b", "ben", BEN),
+        spec.CreateChat(ANN, "c", "tea", TEA),
+        spec.Join(BEN, TEA, "j", TEA + 1),
+    ):
         state, reply = spec.apply(state, command)
         answers.append((command, reply))
     return [

@@ -10,7 +10,7 @@ import pytest
 from harness.chat.oracle.tests.chat_brute_force import is_linearizable
 from harness.chat.oracle.tests.chat_histories import PRIVATE, Simulator, changed, perturbed, simulate
 from harness.chat.oracle.tests.chat_script import judged
-from harness.chat.oracle.tests.sequential_histories import ANN, BEGINNING, BEN, TEA, sequential_history
+from harness.chat.oracle.tests.sequential_histories import ANN, BEN, TEA, sequential_history
 from linearizability import Verdict
 from spec import chat as spec
 
@@ -54,57 +54,8 @@ def test_correct_histories_are_valid(steps, reads, fast):
     assert judged(scripted(*steps, reads=reads), fast=fast).verdict is Verdict.VALID
 
 
-LEAVE = spec.Leave(BEN, TEA, "l")
-CLOSE = spec.MakePrivate(ANN, TEA, "p")
-INVITE = spec.Invite(ANN, TEA, "i", BEN)
-REMOVE = spec.Manage(ANN, TEA, "r", "remove", BEN)
-UNINVITE = spec.Manage(ANN, TEA, "u", "uninvite", BEN)
-REJOIN = spec.Join(BEN, TEA, "again")
-
-
-def history_under(rules_version, commands):
-    """Return what a release with these rules answers to the commands, in the public chat of Ann and Ben."""
-    state = spec.initial()
-    for command in BEGINNING:
-        state, _ = spec.apply(state, command)
-    answers = []
-    for command in commands:
-        state, reply = spec.apply(state, command, rules_version)
-        answers.append((command, reply))
-    return sequential_history(*answers)
-
-
-@pytest.mark.parametrize("fast", [True, False])
-@pytest.mark.parametrize(
-    "commands",
-    [
-        (CLOSE, LEAVE, REMOVE),
-        (CLOSE, LEAVE, REMOVE, REJOIN),
-        (LEAVE, CLOSE, INVITE, REMOVE, UNINVITE, REJOIN),
-        (LEAVE, INVITE, UNINVITE),  # the chat stays public if its closing fails
-        (LEAVE, INVITE, REMOVE),
-        (LEAVE, INVITE, CLOSE, REJOIN),
-    ],
-)
-def test_old_rules_of_admission_are_valid_unless_the_history_has_a_later_command(commands, fast):
-    assert judged(history_under(0, commands), fast=fast).verdict is Verdict.VALID
-    assert judged(history_under(spec.RULES_V7, commands), fast=fast).verdict is Verdict.VALID
-
-    bans = [spec.Manage(ANN, TEA, "b", kind, 7) for kind in ("ban", "unban")]
-    for later in (spec.Decline(ANN, TEA, "d"), *bans):
-        assert judged(history_under(0, (later, *commands)), fast=fast).verdict is Verdict.INVALID
-        assert judged(history_under(spec.RULES_V7, (later, *commands)), fast=fast).verdict is Verdict.VALID
-
-
-@pytest.mark.parametrize("command", [REMOVE, UNINVITE])
-def test_no_release_has_ignored_the_removal_of_a_member_or_the_uninvitation_of_a_guest(command):
-    *before, last = history_under(0, (CLOSE, command) if command is REMOVE else (CLOSE, LEAVE, command))
-    ignored = changed(last, type="unchanged", as_of=last.output["seq"] - 1)
-    assert judged([*before, ignored]).verdict is Verdict.INVALID
-
-
 def test_a_removal_that_leaves_the_right_to_rejoin_is_invalid():
-    *before, removal = scripted((spec.Decline, 0), *RACE, reads=False)  # as the workload begins
+    *before, removal = scripted(*RACE, reads=False)
     ignored = changed(removal, type="unchanged", as_of=removal.output["seq"] - 1)
     assert judged([*before, ignored]).verdict is Verdict.INVALID
 
