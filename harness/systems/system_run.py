@@ -300,6 +300,7 @@ class SystemRun(Run[SystemCluster]):
     async def _check_recovery(self, workload: KeyedWorkload, cluster: SystemCluster) -> None:
         """Wait for the cluster to serve clients again and read every key. If it does not, look for lost data."""
         succeeded = self.recorder.operations_succeeded
+        self._has_read_everything = False  # this runs again after a promotion, and its reads are then the last
         self.enter(f"{'healed; ' if self.params.faults else ''}waiting for a healthy cluster")
         if why := await self._wait_until_healthy(cluster):
             self.liveness = f"the cluster did not recover{why}"

@@ -50,6 +50,7 @@ class DayRun(ChatRun):
 
     params: DayParams
     bulk_writer: BulkWriter
+    _audit_errors = ""
 
     @functools.cached_property
     def outcomes(self) -> list[PhaseOutcome]:
@@ -81,15 +82,14 @@ class DayRun(ChatRun):
         async with Client(self.cluster.client_urls()) as client:
             self.bulk_writer.client = client
             try:
-                problems = await self.bulk_writer.audit()
+                self._audit_errors = "; ".join(await self.bulk_writer.audit())
             except BulkWriteFailed as failure:
-                problems = [str(failure)]
-        for problem in problems:
-            self.add_doubt(CheckIncomplete(detail=problem))
+                self.add_doubt(CheckIncomplete(detail=str(failure)))
 
     def findings(self, history_check: HistoryCheck) -> Findings:
         """Return the run's findings. A phase that went too long without a successful write is a liveness failure."""
         found = super().findings(history_check)
+        found.workload_violations["failed-audit"] = self._audit_errors
         found.faults = {phase.family: 0 for phase in PHASES if phase.family} | found.faults
         writes = successful_writes(self.folder.history)
         allowed_s = MAX_WRITE_GAP_S * self.time_scale

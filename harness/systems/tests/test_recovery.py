@@ -28,6 +28,7 @@ from harness.run.verdict import decide
 from harness.systems.adapter_calls import SystemCaller
 from harness.systems.bypass_detection import Bypass
 from harness.systems.system import NotDone, Site
+from harness.systems.system_run import SystemRun
 from harness.systems.tests.table_system import VALID, Table, system_run
 
 
@@ -106,6 +107,20 @@ async def test_run_is_valid_only_if_each_step_of_the_recovery_succeeds(damage, o
     word, reason = decide(run.findings(VALID), [])
     assert word == ("unknown" if damage else "valid")
     assert output in reason
+
+
+@pytest.mark.long
+async def test_final_reads_no_longer_count_if_a_second_recovery_fails(tmp_path, autojump_clock, monkeypatch):
+    async def recover_twice(self, workload, cluster, recover=SystemRun._check_recovery):
+        await recover(self, workload, cluster)
+        assert self._has_read_everything
+        self.system.is_healthy_again = False
+        await recover(self, workload, cluster)
+
+    monkeypatch.setattr(SystemRun, "_check_recovery", recover_twice)
+    run = await damaged_run(Table(), {}, tmp_path)
+    assert "did not recover" in run.liveness
+    assert not run._has_read_everything
 
 
 class Creating(Table):

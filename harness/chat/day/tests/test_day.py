@@ -140,10 +140,12 @@ async def test_a_phase_that_fails_is_a_doubt(error, why, tmp_path, autojump_cloc
 
 
 @pytest.mark.parametrize(
-    ("outcome", "details"),
-    [([], []), (["chat 1", "chat 2"], ["chat 1", "chat 2"]), (BulkWriteFailed("no read"), ["no read"])],
+    ("outcome", "violation", "details"),
+    [([], "", []), (["chat 1", "chat 2"], "chat 1; chat 2", []), (BulkWriteFailed("no read"), "", ["no read"])],
 )
-async def test_each_problem_of_the_audit_is_a_doubt(outcome, details, tmp_path):
+async def test_an_audit_that_finds_an_error_is_a_violation_and_else_a_doubt_if_it_fails(
+    outcome, violation, details, tmp_path
+):
     async def audit():
         if isinstance(outcome, Exception):
             raise outcome
@@ -154,6 +156,8 @@ async def test_each_problem_of_the_audit_is_a_doubt(outcome, details, tmp_path):
     run.bulk_writer = SimpleNamespace(audit=audit, bytes=0, messages=0, audited=0)
     await run.after_workload()
     assert doubts_of(run) == [("check-incomplete", detail) for detail in details]
+    record = concluded(run)[1]
+    assert (record["reason"] if record["verdict"] == "invalid" else "") == violation
 
 
 async def test_a_day_reports_its_phases_and_faults(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
