@@ -76,7 +76,7 @@ def _print_counts(heading: str, counts: dict[str, int]) -> None:
 def run(tests: list[str], pytest_options: list[str]) -> int:
     """Run pytest on these files, and end with the result."""
     sys.stdout.flush()
-    with subprocess.Popen([sys.executable, "-m", "pytest", *pytest_options, *tests]) as process:
+    with subprocess.Popen([sys.executable, "-P", "-m", "pytest", *pytest_options, *tests]) as process:
         while process.returncode is None:
             with suppress(KeyboardInterrupt):  # pytest gets Ctrl-C too, and needs time to stop its nodes
                 process.wait()

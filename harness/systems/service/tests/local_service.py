@@ -20,7 +20,7 @@ from harness.systems.system import Site
 
 PATIENCE_S = 60
 
-PROGRAM = f"client = {json.dumps([sys.executable, '-I', '-S', str(Path(__file__).with_name('line_client.py'))])}"
+PROGRAM = "client = " + json.dumps([sys.executable, "-I", "-S", str(Path(__file__).with_name("line_client.py"))])
 
 
 class Ending(Enum):
