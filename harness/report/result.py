@@ -64,9 +64,11 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
 
     def reason_for(self, command: Command) -> str:
         """Return the reason with advice for ``command``, which need not be the one that made the run."""
-        if self.coded_doubts and self.reason in self.doubts:  # a user's ``Run`` may have replaced it
+        # A user's ``Run`` may have replaced the reason, which is then shown as it is.
+        if self.coded_doubts and self.reason in self.doubts:
             return self.coded_doubts[0].sentence(command)
-        if self.verdict == "valid" and (missed := self.hint_sentences(command, doubts.FaultsMissed)):
+        missed = self.hint_sentences(command, doubts.FaultsMissed)
+        if self.verdict == "valid" and missed and self.reason.startswith(self.history_reason):
             return "; ".join([self.history_reason, *missed])
         return self.reason
 

@@ -16,13 +16,13 @@ MISSED = FaultsMissed(
     ("keys", "shown"),
     [
         ({"verdict": "valid", "coded_hints": [MISSED]}, f"linearizable; {MISSED.sentence(HARNESS_RUN)}"),
-        ({"verdict": "invalid", "coded_hints": [MISSED]}, "stored"),
-        ({"verdict": "unknown", "coded_doubts": [STUCK], "doubts": ["stored"]}, "no progress: no write"),
-        ({"verdict": "invalid", "coded_doubts": [STUCK], "doubts": ["replaced by a hook"]}, "stored"),
+        ({"verdict": "invalid", "coded_hints": [MISSED]}, "linearizable; stored"),
+        ({"verdict": "unknown", "coded_doubts": [STUCK], "doubts": ["linearizable; stored"]}, "no progress: no write"),
+        ({"verdict": "invalid", "coded_doubts": [STUCK], "doubts": ["replaced by a hook"]}, "linearizable; stored"),
     ],
 )
 def test_a_reason_is_reworded_only_if_it_came_from_a_code(keys, shown):
-    assert Result(reason="stored", history_reason="linearizable", **keys).reason_for(HARNESS_RUN) == shown
+    assert Result(reason="linearizable; stored", history_reason="linearizable", **keys).reason_for(HARNESS_RUN) == shown
 
 
 @pytest.mark.parametrize(

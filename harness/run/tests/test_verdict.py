@@ -104,6 +104,12 @@ def test_a_violation_survives_a_hook_that_uses_another_type(change: dict[str, An
     assert written | {"ok": True} in record[key] if key == "sanity" else record[key] == written
 
 
+def test_the_reason_that_a_hook_has_set_is_shown_although_faults_were_missed() -> None:
+    found = findings(faults={"kill": 1, "pause": 0})
+    record = verdict_record(PARAMS, found, run_dir="x", replay="y", duration_s=1, extras={"reason": "mine"})
+    assert (record["verdict"], headline(record)[1]) == ("valid", "mine")
+
+
 def test_hints_follow_the_verdict_that_a_hook_has_set() -> None:
     found = findings(faults_not_tried=["power-loss"])
     extras = {"verdict": "unknown", "reason": "mine"}
