@@ -61,15 +61,15 @@ class SyncSuspected(Hint, code="sync-suspected"):
 
 
 class StartupNamesLost(Hint, code="startup-names-lost"):
-    """The violation may be due to names from a node's first start that were never synced."""
+    """The violation may be due to names or contents from a node's first start that were never synced."""
 
     paths: list[str]
 
     def sentence(self, command: Command) -> str:
         return (
-            f"Names from the first start were never synced, and were lost: {', '.join(self.paths)}. That may be the "
-            f"cause. To look past it, use an even seed{command.redirect('--seed')}, or set keeps_startup_names in the "
-            "adapter."
+            f"Names or contents from the first start were never synced, and were lost: {', '.join(self.paths)}. "
+            f"That may be the cause. To look past it, use an even seed{command.redirect('--seed')}, or set "
+            "keeps_startup_names in the adapter."
         )
 
 

@@ -307,7 +307,7 @@ class PowerLossKeys(Keys):
     beyond_ext4: list[str] | None = None
     """Up to five paths of which ext4 would have kept more."""
     startup_names_lost: list[str] = []
-    """Up to five lost names from a node's first start."""
+    """Up to five paths that lost a name or content from a node's first start."""
     unjudged_files: list[UnjudgedFile] = []
     """The written files that a power loss could not roll back."""
 

@@ -134,8 +134,8 @@ def _spared_names_warning(disks: Mapping[int, TracedDisk]) -> list[str]:
     named = ", ".join(map(_printable, sorted(paths)[:FILES_NAMED]))
     more = f" and {len(paths) - FILES_NAMED:,} more" if len(paths) > FILES_NAMED else ""
     message = (
-        f"these names from the first start were not synced before a power loss, but this run kept them: {named}{more}. "
-        "A run with an odd seed loses them, unless the adapter sets keeps_startup_names"
+        "these names or contents from the first start were not synced before a power loss, but this run kept them: "
+        f"{named}{more}. A run with an odd seed loses them, unless the adapter sets keeps_startup_names"
     )
     return [message]
 

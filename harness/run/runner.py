@@ -350,7 +350,7 @@ class Run(ABC, Generic[C]):
                 disk.settings = replace(
                     disk.settings,
                     follows_ext4=self.params.file_system == "ext4",
-                    # Losing these names with every seed would hide all other findings.
+                    # Losing the first start's files with every seed would hide all other findings.
                     keeps_startup_names=disk.settings.keeps_startup_names or self.params.seed % 2 == 0,
                 )
                 if self.params.unsynced_loss == "random":

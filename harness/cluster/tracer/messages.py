@@ -39,8 +39,8 @@ class Loss(NamedTuple):
 
     at_ns: int  # of ``time.monotonic_ns``
     files: tuple[LostFile, ...]  # by path
-    startup_names: tuple[str, ...] = ()  # the lost paths that date from before the workload
-    spared_names: tuple[str, ...] = ()  # the paths that only ``keeps_startup_names`` has saved
+    startup_names: tuple[str, ...] = ()  # the paths that have lost a name or content from before the workload
+    spared_names: tuple[str, ...] = ()  # the paths whose name or content only ``keeps_startup_names`` has saved
 
 
 @dataclass(frozen=True)
@@ -56,7 +56,7 @@ class TracerSettings:
     writers_timeout_s: float = 10.0  # for other processes to close the node's files after a kill
     only_aims: bool = False  # no fault needs the tracer, so the node runs without it after any problem
     follows_ext4: bool = False  # a power loss keeps what ext4 would, beyond the promises of fsync(2)
-    keeps_startup_names: bool = False  # the names from before the workload count as written back
+    keeps_startup_names: bool = False  # names and content from before the workload count as written back
     clock_file: Path | None = None  # has the offset for Go programs; see ``harness.cluster.vdso``
     stops_at_syncs: bool = True  # False if the node is traced only for its clock
 

@@ -153,9 +153,6 @@ class OutsideFiles:
                     self._created.discard(path)
         self._created -= {self._written[file].name for file in files if file in self._written}
 
-    def write_back_names(self, number: int) -> None:
-        self.note_sync(number, (), {file.file_system for file in self._changed()})
-
     def files_of(self, file_system: int | None) -> list[FileId]:
         """Return the changed files and directories on one type of file system, or on all."""
         return [file.id for file in self._changed() if file_system in (None, file.file_system)]

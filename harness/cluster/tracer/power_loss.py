@@ -35,6 +35,7 @@ from harness.cluster.tracer.lost_files import Image
 from harness.cluster.tracer.messages import Loss, TracerSettings, TracerStatus, UnjudgedFile
 from harness.cluster.tracer.open_file import MEMORY_FILE_SYSTEMS, OpenFile
 from harness.cluster.tracer.outside_files import OutsideFiles
+from harness.cluster.tracer.startup_content import StartupContent
 from harness.cluster.tracer.sync_calls import Name
 from harness.cluster.tracer.tree_watcher import ITSELF, Slot, TreeWatcher
 
@@ -133,6 +134,7 @@ class PowerLoss:
         self._has_synced_file = False
         self._workload_number = 0
         self._spared: dict[FileId, set[FileId]] = {}  # by directory, until it is synced: see ``_spared_names``
+        self._startup_content = StartupContent()
 
         self._last_write: dict[FileId, int] = {}  # of the files with unsynced writes
         self._truncations: dict[FileId, Truncation] = {}
@@ -155,7 +157,10 @@ class PowerLoss:
         return {entry.file for entry in self.scan().values()}
 
     def note_workload(self) -> None:
-        """Note that the node has been set up, and that the workload begins."""
+        """Note that the node has been set up, and that the workload begins.
+
+        With ``keeps_startup_names``, everything is written back now. That does not count as a sync by the node.
+        """
         self._follow_names()
         self._workload_number = next(self._numbers)
         if self._settings.keeps_startup_names:
@@ -164,7 +169,16 @@ class PowerLoss:
                     self._spared.setdefault(change.slot.directory, set()).add(change.new.file)
             self._names.save(self._names.unsynced)
             self._ext4.finish_commit(self._ext4.begin_commit(next(self._numbers)))
-            self._outside.write_back_names(next(self._numbers))
+
+        write_back = self._copy_all(None)
+        if self._settings.follows_ext4:
+            durable = {file: self._ext4.content(file) for file in write_back.updates}
+        else:
+            durable = {file: self._synced_content(file) for file in write_back.updates}
+        if self._settings.keeps_startup_names:
+            self._make_durable(write_back)
+        for file, update in write_back.updates.items():
+            self._startup_content.add(file, durable[file], update.content)
 
     def next_number(self) -> int:
         return next(self._numbers)
@@ -319,6 +333,12 @@ class PowerLoss:
 
         Device numbers would be more precise, but one btrfs or overlay file system has several.
         """
+        sync = self._copy_all(file_system)
+        self._has_synced_file = True
+        self._pending.add(sync)
+        return sync
+
+    def _copy_all(self, file_system: int | None) -> Sync:
         self._follow_names()
         sync = Sync(next(self._numbers))
         for known, entry in list(self._watcher.names.entries.items()):
@@ -337,13 +357,19 @@ class PowerLoss:
         sync.outside = self._outside.files_of(file_system)
         sync.files += sync.outside
         sync.whole_files = [*sync.updates, *sync.outside]
-        self._has_synced_file = True
-        self._pending.add(sync)
         return sync
 
     def finish_sync(self, sync: Sync) -> None:
-        """Make what a sync has copied durable."""
+        """Note that a sync has returned without an error."""
         self._pending.remove(sync)
+        self._make_durable(sync)
+
+        for file in sync.files:
+            self._spared.pop(file, None)
+        for file, update in sync.updates.items():
+            self._startup_content.note_sync(file, update.content.size, update.spans)
+
+    def _make_durable(self, sync: Sync) -> None:
         if sync.commit is not None:
             self._ext4.finish_commit(sync.commit)
         for file, update in sync.updates.items():
@@ -361,7 +387,6 @@ class PowerLoss:
 
         for file in sync.files:
             self._names.save_file(file, sync.number)
-            self._spared.pop(file, None)
         self._arrivals = [arrival for arrival in self._arrivals if arrival.change in self._names.unsynced]
 
     def _finish_update(self, sync: Sync, file: FileId, update: Update) -> None:
@@ -559,8 +584,9 @@ class PowerLoss:
         after = Image(wanted, kept)
         dropped = {file for file, pages in self._dropped.items() if pages.skipped}
         files = lost_files.describe(self._directory, before, after, Image(ext4_tree, kept_by_ext4), dropped)
-        startup_names = self._lost_startup_names(surviving, current)
-        self._status.losses.append(Loss(time.monotonic_ns(), tuple(files), startup_names, self._spared_names(after)))
+        lost = self._relative(self._lost_startup_names(surviving, current) | self._lost_startup_content(before, after))
+        spared = self._relative(self._spared_names(after) | self._spared_content(after))
+        self._status.losses.append(Loss(time.monotonic_ns(), tuple(files), lost, spared))
 
         if self._arrivals:
             self._move_back(current, self._names.unsynced.keys() - surviving)
@@ -580,24 +606,43 @@ class PowerLoss:
         on_ext4 = self._names.until(self._ext4.committed)
         return on_ext4 if self._settings.follows_ext4 else surviving, on_ext4
 
-    def _lost_startup_names(self, surviving: list[Change], current: Tree) -> tuple[str, ...]:
+    def _lost_startup_names(self, surviving: list[Change], current: Tree) -> set[Path]:
         """Return the topmost paths that are lost, but that ``keeps_startup_names`` would have saved."""
         startup = self._names.until(self._workload_number)
         if not startup:
-            return ()
+            return set()
         saved = self._names.tree([*surviving, *startup]).keys() & current.keys()
         lost = saved - self._names.tree(surviving).keys()
-        return tuple(str(path.relative_to(self._directory)) for path in sorted(lost) if path.parent not in lost)
+        return {path for path in lost if path.parent not in lost}
 
-    def _spared_names(self, after: Image) -> tuple[str, ...]:
+    def _lost_startup_content(self, before: Image, after: Image) -> set[Path]:
+        """Return the files that have lost content which ``keeps_startup_names`` would have saved."""
+        if self._settings.keeps_startup_names:
+            return set()
+        return {
+            path
+            for file, path in _regular_files(after.tree).items()
+            if file in before.contents
+            and self._startup_content.is_lost(file, before.contents[file], after.contents[file])
+        }
+
+    def _spared_names(self, after: Image) -> set[Path]:
         """Return the paths that lead to data, and that have survived only because of ``keeps_startup_names``."""
         if self._settings.follows_ext4 or not self._spared:
-            return ()
+            return set()
         spared = {file for files in self._spared.values() for file in files}
         with_data = [path for file, path in _regular_files(after.tree).items() if self._synced_content(file).size]
         needed = {above for path in with_data for above in (path, *path.parents)} & after.tree.keys()
-        paths = sorted(path for path in needed if after.tree[path].file in spared)
-        return tuple(str(path.relative_to(self._directory)) for path in paths)
+        return {path for path in needed if after.tree[path].file in spared}
+
+    def _spared_content(self, after: Image) -> set[Path]:
+        """Return the files with content that has survived only because of ``keeps_startup_names``."""
+        if not self._settings.keeps_startup_names:
+            return set()
+        return {path for file, path in _regular_files(after.tree).items() if file in self._startup_content}
+
+    def _relative(self, paths: Iterable[Path]) -> tuple[str, ...]:
+        return tuple(str(path.relative_to(self._directory)) for path in sorted(paths))
 
     def _surviving_content(
         self, file: FileId, durable: Content, latest: Mapping[FileId, Content], seed: str | None, path: Path

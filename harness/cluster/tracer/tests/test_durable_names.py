@@ -187,22 +187,22 @@ def test_ext4_flushes_only_a_file_that_replaces_another(follows_ext4, make_disk)
     assert {file.path: file.ext4_keeps for file in disk.lose()} == {"new": False} | beyond_ext4
 
 
-@pytest.mark.parametrize(("keeps_startup_names", "size"), [(False, None), (True, 0)])
-def test_a_write_back_at_the_workload_saves_neither_content_nor_later_names(keeps_startup_names, size, make_disk):
+@pytest.mark.parametrize(("keeps_startup_names", "lost"), [(False, {"early": None}), (True, {})])
+def test_a_write_back_at_the_workload_saves_no_later_names(keeps_startup_names, lost, make_disk):
     disk = make_disk(keeps_startup_names=keeps_startup_names)
     disk.write("early", b"data")
     disk.power.note_workload()
     disk.write("late", b"data")
     disk.sync("late")
-    assert {file.path: file.size_after for file in disk.lose()} == {"early": size, "late": None}
+    assert {file.path: file.size_after for file in disk.lose()} == lost | {"late": None}
     assert disk.status.losses[-1].startup_names == (() if keeps_startup_names else ("early",))
 
 
 @pytest.mark.parametrize("syncs_directory", [False, True])
 def test_a_run_warns_of_a_startup_name_that_holds_data_unless_it_was_synced_later(syncs_directory, make_disk):
     disk = make_disk(keeps_startup_names=True)
-    for name in ("log", "pid"):
-        disk.write(name, b"data")
+    disk.write("log", b"data")
+    disk.write("lock", b"")
     disk.power.note_workload()
     disk.sync("log")
     if syncs_directory:
