@@ -108,6 +108,18 @@ class NoProgress(Doubt, code="no-progress"):
     detail: str
 
 
+class StillCatchingUp(Doubt, code="still-catching-up"):
+    """Acknowledged updates were missing after a wait of ``waited_s``, but the reads were still gaining."""
+
+    waited_s: float
+
+    def sentence(self, command: Command) -> str:
+        return (
+            f"acknowledged updates were still arriving after a wait of {self.waited_s:.0f} s, so the missing ones may "
+            f"only be late; raise `patience_s`, or use a lower --rate{command.redirect('--rate')}"
+        )
+
+
 class HistoryUndecided(Doubt, code="history-undecided"):
     """The check of the history reached no verdict."""
 

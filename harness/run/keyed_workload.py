@@ -15,6 +15,7 @@ from typing import Any
 import trio
 
 from harness.randomness import substream
+from harness.run.backlog import Backlog, Shortfall
 from harness.run.checked_workload import CheckedWorkload
 from harness.run.operation_effects import OperationEffects
 from harness.run.params import Params
@@ -55,6 +56,9 @@ AGREEMENT_TIMEOUT_S = 20.0
 
 AGREEMENT_POLL_S = 1.0
 
+BACKLOG_POLL_SHARE = 0.1
+"""The pause between reads of a backlog grows to this share of the wait so far, since each read enlarges the history."""
+
 
 @dataclass
 class Lane:
@@ -67,6 +71,15 @@ class Lane:
     reply: Any = None  # of the last successful operation
     follow_up: Request | None = None  # what the workload wants after the last successful operation
     error: str = ""  # of the last unsuccessful operation
+
+
+@dataclass(frozen=True)
+class BacklogWait:
+    """How the final reads wait for acknowledged adds that are missing."""
+
+    backlog: Backlog
+    patience_s: float
+    show: Callable[[float, str], None]  # takes the time waited and what is missing, which is "" once the wait is over
 
 
 class KeyedWorkload:
@@ -83,6 +96,7 @@ class KeyedWorkload:
         workload: Workload,
         move_on_after: TimeLimit = trio.move_on_after,
         pinned_writers: int = 0,
+        wait: BacklogWait | None = None,
     ) -> None:
         self._params = params
         self._workload = CheckedWorkload(workload)
@@ -90,6 +104,9 @@ class KeyedWorkload:
         """The nodes through which the final operations go."""
         self.timeout_s = params.operation_timeout_s
         self._move_on_after = move_on_after
+        self._wait = wait
+        self.shortfall: Shortfall | None = None
+        """How the wait ended, if the final reads still lacked acknowledged adds."""
         self._ledger = recorder.ledger
         self._effects = OperationEffects(workload, self._workload.read_request(PROGRESS_KEY))
         recorder.effects_of = self._effects
@@ -106,7 +123,7 @@ class KeyedWorkload:
         self._readers = min(params.nodes, params.clients // 2)
         self._keys: set[Any] = set()
         self._operations = 0
-        self._stopping = self._has_settled = False
+        self._stopping = self._is_settling = self._has_settled = False
 
     async def run(self) -> None:
         """Run all clients until ``stop`` is called and their pending operations finish."""
@@ -146,7 +163,15 @@ class KeyedWorkload:
         self._operations += 1
         self._keys.update(self._workload.keys_of(request))
         f = FINAL_READ if self._has_settled and request.f == "read" else request.f
+        backlog = self._wait.backlog if self._wait else None
+        if backlog and f == "add":
+            backlog.note_call(request)
         done = await lane.caller.call(f, request.recorded, node=node, timeout_s=self.timeout_s)
+        if backlog and f == "add":
+            backlog.note_outcome(request, done.outcome)
+        elif backlog and self._is_settling and node and done.outcome == "ok":
+            backlog.note_read(request.key, node, done.value["reply"], trio.current_time())
+
         lane.is_unknown = done.outcome == "info"
         if done.outcome != "ok":
             lane.error = str(done.value.get("detail", ""))
@@ -165,6 +190,7 @@ class KeyedWorkload:
 
     async def wait_for_progress(self) -> str:
         """Retry until a write and a read succeed through each node. Return "", or an error message on timeout."""
+        self._is_settling = self._has_settled = False  # after earlier final reads, these writes need time too
         lane = self._lanes[0]
         read = self._workload.read_request(PROGRESS_KEY)
         missing = [(probe, node) for node in self.nodes for probe in ((None, read) if read else (None,))]
@@ -187,8 +213,27 @@ class KeyedWorkload:
     async def read_everything(self) -> str:
         """Read each key through each node. Return an error message, or "" on success."""
         reads = self._final_reads()
-        if self._workload.settle_s:
-            await self._wait_for_agreement()
+        if not self._workload.settle_s:
+            return await self._read_keys(reads)
+
+        wait = self._wait
+        if wait:
+            wait.backlog.forget_reads()
+        self._is_settling = True
+        await self._wait_for_agreement()
+        began_s = trio.current_time()
+        if wait:
+            await self._wait_for_backlog(wait, reads)
+        ended_s = trio.current_time()
+
+        self._has_settled = True
+        problem = await self._read_keys(reads)
+        if wait and wait.backlog.missing():
+            is_gaining = wait.backlog.is_gaining(began_s - self._workload.settle_s, ended_s)
+            self.shortfall = Shortfall(ended_s - began_s, is_gaining)
+        return problem
+
+    async def _read_keys(self, reads: Mapping[Any, Request]) -> str:
         with self._move_on_after(FINAL_READ_TIMEOUT_S):
             for _ in range(0 if reads else CLOSING_OPERATIONS):
                 if self._ledger.untested():
@@ -264,7 +309,28 @@ class KeyedWorkload:
             for read in self._final_reads().values():
                 while not await self._nodes_agree(read):  # noqa: ASYNC110 (it polls other processes)
                     await trio.sleep(AGREEMENT_POLL_S)
-        self._has_settled = True
+
+    async def _wait_for_backlog(self, wait: BacklogWait, reads: Mapping[Any, Request]) -> None:
+        """Read the keys that lack acknowledged adds until they have them. Nodes with one database agree without."""
+        backlog = wait.backlog
+
+        def unsettled() -> list[tuple[Any, int]]:
+            return [pair for pair in product(reads, self.nodes) if not backlog.is_settled(*pair)]
+
+        async def poll() -> None:
+            for key, node in unsettled():
+                await self._call(self._lanes[0], reads[key], node)
+
+        began_s = trio.current_time()
+        with self._move_on_after(wait.patience_s):
+            await poll()
+            backlog.forget_gains()  # they may be from any time since the adds
+            while unsettled():
+                waited_s = trio.current_time() - began_s
+                wait.show(waited_s, backlog.describe())
+                await trio.sleep(max(AGREEMENT_POLL_S, BACKLOG_POLL_SHARE * waited_s))
+                await poll()
+        wait.show(trio.current_time() - began_s, "")
 
     async def _nodes_agree(self, read: Request) -> bool:
         lane = self._lanes[0]

@@ -6,6 +6,7 @@ read what they can, because a lost write is a violation with or without progress
 
 from __future__ import annotations
 
+import json
 import shutil
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
@@ -19,18 +20,20 @@ import trio
 
 from harness.cluster.node import NodeState, SupervisedNode
 from harness.faults.family import Family, FaultMissed, Target
-from harness.report.doubts import ProxiesBypassed
+from harness.report.doubts import ProxiesBypassed, StillCatchingUp
 from harness.report.result_keys import Example, SystemDescription, SystemKeys
 from harness.run.adapter_error import call_method, describe_method, wrong_result
+from harness.run.backlog import Backlog, Shortfall
 from harness.run.built_in_workloads import ListAppend, Mix
 from harness.run.checker_process import HistoryCheck
 from harness.run.client_log import logging_to
-from harness.run.keyed_workload import KeyedWorkload
+from harness.run.keyed_workload import BacklogWait, KeyedWorkload
 from harness.run.node_status import StatusObserver
 from harness.run.params import DEFAULT_CLIENTS, Params
 from harness.run.recorded_calls import PINNED_WRITERS, Caller, SetUpFailed
 from harness.run.runner import Run
 from harness.run.verdict import Findings
+from harness.run.workload import Workload
 from harness.systems import registry
 from harness.systems.adapter_calls import (
     FAILOVER_SHARE,
@@ -49,6 +52,7 @@ from harness.systems.adapter_check import (
 from harness.systems.bypass_detection import udp_socket
 from harness.systems.cluster import SystemCluster, prepare
 from harness.systems.damaged_leader import needs_promotion, promote_damaged_node
+from harness.systems.late_updates import UNSETTLED, without_late_updates
 from harness.systems.params import SystemParams
 from harness.systems.paused_calls import PausedCalls
 from harness.systems.shared_proxies import SharedProxies
@@ -72,9 +76,6 @@ LEADER_POLL_S = 0.3
 LEADER_TIMED_OUT = f"`leader` of the adapter timed out; {TIMEOUT_ADVICE}"
 
 BYPASSES_SHOWN = 6
-
-UNSETTLED = ("lost-write", "undercount")
-"""The anomalies that a correct, eventually consistent system shows until it has settled."""
 
 
 class SystemObserver(StatusObserver):
@@ -147,6 +148,7 @@ class SystemRun(Run[SystemCluster]):
 
     params: SystemParams
     _was_set_up_again = _has_read_everything = False
+    _shortfall: Shortfall | None = None
     _version = ""
     _has_disk_faults = False
     _shown_obstacle = ""
@@ -247,7 +249,13 @@ class SystemRun(Run[SystemCluster]):
             return self._paused_calls.watching(callers[-1], generator.reads)
 
         workload = KeyedWorkload(
-            params, self.recorder, caller_of, generator, self.machine.move_on_after, PINNED_WRITERS
+            params,
+            self.recorder,
+            caller_of,
+            generator,
+            self.machine.move_on_after,
+            PINNED_WRITERS,
+            self._backlog_wait(generator),
         )
         try:
             await self.work(workload, cluster)
@@ -263,6 +271,19 @@ class SystemRun(Run[SystemCluster]):
         finally:
             with trio.CancelScope(shield=True):
                 await _close(callers)
+
+    def _backlog_wait(self, generator: Workload) -> BacklogWait | None:
+        """Return the wait for missing adds, if the workload is a built-in one for an eventually consistent system."""
+        if type(generator) is not Mix or not generator.settle_s:
+            return None
+
+        def show(waited_s: float, missing: str) -> None:
+            self.obstacle = ""
+            if missing:
+                self._note_obstacle(missing, f"waiting, after {waited_s:.0f} of {self.system.patience_s:g} s: ")
+
+        initial = json.loads(self.params.check_options.get("initial", "null"))
+        return BacklogWait(Backlog(is_counter=generator.increments, initial=initial), self.system.patience_s, show)
 
     @contextmanager
     def _waiting(self, obstacle: str, *, quiet_s: float) -> Iterator[None]:
@@ -310,6 +331,7 @@ class SystemRun(Run[SystemCluster]):
         if not self.liveness:
             self.liveness = await workload.read_everything()
             self._has_read_everything = not self.liveness
+            self._shortfall = workload.shortfall
             return
         await workload.read_remaining_keys()
         all_up = all(node.state == "up" for node in cluster.nodes.values())
@@ -383,11 +405,14 @@ class SystemRun(Run[SystemCluster]):
         return f" within {self.system.patience_s:g} s. {message}{advice}"
 
     def findings(self, history_check: HistoryCheck) -> Findings:
-        if history_check.anomaly in UNSETTLED and not self._has_read_everything and self.system.workload().settle_s:
-            reason = "the last reads lack acknowledged writes, but the final reads did not finish, so they may be stale"
-            history_check = msgspec.structs.replace(
-                history_check, verdict="unknown", reason=reason, core=[], sources=[], violations={}
-            )
+        shortfall = self._shortfall if history_check.verdict == "invalid" and self._has_read_everything else None
+        unsettled = self._why_unsettled() if history_check.verdict == "invalid" else ""
+        after_wait = f" after a wait of {shortfall.waited_s:.0f} s" if shortfall and shortfall.waited_s >= 1 else ""
+        if unsettled:
+            reason = f"the last reads lack acknowledged writes, but {unsettled}, so they may be stale"
+            history_check = without_late_updates(history_check, self.folder.history, reason)
+        elif after_wait and history_check.anomaly in UNSETTLED and not can_lose_writes(self.params):
+            history_check = msgspec.structs.replace(history_check, reason=f"{history_check.reason},{after_wait}")
         if history_check.is_unreadable:
             reason = f"{history_check.reason}. The replies come from {describe_method(self.system.ask)}"
             history_check = msgspec.structs.replace(history_check, reason=reason)
@@ -396,6 +421,8 @@ class SystemRun(Run[SystemCluster]):
             self.recorder.ledger.pauses_reached(node)
 
         findings = super().findings(history_check)
+        if shortfall and history_check.verdict == "unknown":
+            findings.add_doubts([StillCatchingUp(waited_s=round(shortfall.waited_s, 1))])
         if self._promotion_note:
             findings.fault_notes.append(self._promotion_note)
             findings.leader_changes = self._scheduled_leader_changes  # later ones do not show that a fault worked
@@ -411,7 +438,8 @@ class SystemRun(Run[SystemCluster]):
             keys.adapter = evaluate_smoke_test(self.params, self.system, findings, self.folder.root)
 
         if history_check.verdict == "invalid":
-            lost = lost_writes(self.folder.history, self.params) if can_lose_writes(self.params) else LostWrites()
+            is_certain = can_lose_writes(self.params) and not unsettled
+            lost = lost_writes(self.folder.history, self.params, after_wait) if is_certain else LostWrites()
             findings.lost = keys.lost = lost.sentence
             keys.faults_at_loss = list(lost.faults)
             if self._was_set_up_again:
@@ -430,6 +458,12 @@ class SystemRun(Run[SystemCluster]):
         if history_check.warnings:
             keys.warnings = history_check.warnings
         return findings
+
+    def _why_unsettled(self) -> str:
+        """Return why the writes that an eventually consistent system lacks at the end may only be late, or ""."""
+        if not self._has_read_everything:
+            return "the final reads did not finish" if self.system.workload().settle_s else ""
+        return "the reads were still gaining" if self._shortfall and self._shortfall.was_gaining else ""
 
     def _leader_problem(self) -> str:
         """Return why the adapter never named a leader, or "" if it did or need not."""

@@ -66,10 +66,10 @@ def can_lose_writes(params: Params) -> bool:
     return params.model_name in COLLECTIONS and params.partition_by == "key"
 
 
-def lost_writes(history: Path, params: Params | None = None) -> LostWrites:
+def lost_writes(history: Path, params: Params | None = None, when: str = "") -> LostWrites:
     """Describe the acknowledged writes that a set or a queue has lost, on any node.
 
-    Without the run's ``params``, only the built-in faults are considered as causes.
+    Without the run's ``params``, only the built-in faults are considered as causes. ``when`` follows "missing".
     """
     recorded = jsonl.read(history)
     writes = [op for op in recorded.operations if op.input[0] in ("add", "enqueue") and op.outcome is Outcome.OK]
@@ -85,7 +85,7 @@ def lost_writes(history: Path, params: Params | None = None) -> LostWrites:
     if not lost:
         return LostWrites()
     message = f"{len(lost):,} of {len(writes):,} acknowledged {f}s {'is' if len(lost) == 1 else 'are'} missing"
-    message += f"{_divergence(lost)}; "
+    message += f"{when}{_divergence(lost)}; "
     worst = max(_episodes((loss.operation for loss in lost), nodes), key=len)
     who = _name(worst[0].node)
     if len(worst) == 1:

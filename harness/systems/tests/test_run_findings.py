@@ -95,6 +95,7 @@ async def recover(run, *, is_healthy=True, final_reads="", states=("up", "up"), 
         wait_for_progress=step("progress"),
         read_everything=step("all keys", final_reads),
         read_remaining_keys=step("remaining keys"),
+        shortfall=None,
     )
     run.system.is_healthy_again = is_healthy
     run._read_after_set_up = step("set up")

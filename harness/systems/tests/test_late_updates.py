@@ -1,0 +1,206 @@
+"""A run waits for the acknowledged adds that a worker has not applied yet, and tells late ones from lost ones."""
+
+import json
+import math
+import re
+from types import SimpleNamespace
+
+import pytest
+import trio
+
+from harness.run.backlog import Backlog
+from harness.run.built_in_workloads import WORKLOADS, Mix
+from harness.run.checker_process import check_history
+from harness.run.keyed_workload import KeyedWorkload
+from harness.run.recorder import Recorder
+from harness.run.tests.conclusion import codes, concluded
+from harness.run.workload import Request
+from harness.systems import NotDone
+from harness.systems.adapter_calls import SystemCaller
+from harness.systems.tests.scripted_system import SITES
+from harness.systems.tests.table_system import Table, system_run
+
+pytestmark = pytest.mark.long
+
+both_models = pytest.mark.parametrize("model", ["eventual-set", "eventual-counter"])
+
+
+class JobQueue(Table):
+    """Acknowledges each add at once. ``due(number, at_s)`` says when the worker applies it."""
+
+    patience_s = 30
+    extra = ()  # what the reads of one key also return from ``extra_from_s`` on
+    extra_from_s = 0
+    unreadable_s = (0, 0)
+
+    def __init__(self, model, due, **attributes):
+        super().__init__(model)
+        self.due, self.jobs, self.began_s = due, [], trio.current_time()
+        vars(self).update(attributes)
+
+    async def ask(self, connection, f, key, value):
+        await trio.sleep(0.002)
+        now_s = trio.current_time() - self.began_s
+        if f == "add":
+            return self.jobs.append((self.due(len(self.jobs), now_s), key, value))
+        if self.unreadable_s[0] < now_s < self.unreadable_s[1]:
+            raise NotDone("unavailable")
+        seen = [value for due_s, of_key, value in self.jobs if of_key == key and due_s <= now_s]
+        if key == self.jobs[0][1] and now_s >= self.extra_from_s:
+            seen += self.extra
+        return sum(seen) if self.model == "eventual-counter" else seen
+
+
+def delayed(delay_s):
+    return lambda number, at_s: at_s + delay_s
+
+
+def steady(number, at_s):
+    return number / 2
+
+
+def batches(period_s, size):
+    return lambda number, at_s: period_s * (1 + number // size)
+
+
+def lossy(due):
+    return lambda number, at_s: math.inf if number % 10 == 9 else due(number, at_s)
+
+
+async def run_against(system, tmp_path, recoveries=1):
+    """Return the run's record, its history's records, the notes on its screen, and how long it took."""
+    run = system_run(system, tmp_path, None, model=system.model, operations=("read", "add"), faults=(), duration_s=2)
+    cluster = SimpleNamespace(nodes={}, serving=set(SITES), sites=SITES)
+    with run.folder.history.open("wb") as stream:
+        run.recorder = Recorder(stream, lanes=4, clock_ns=lambda: int(trio.current_time() * 1e9))
+        generator = system.workload()
+        workload = KeyedWorkload(
+            run.params,
+            run.recorder,
+            lambda lane: SystemCaller(system, SITES, lane),
+            generator,
+            wait=run._backlog_wait(generator),
+        )
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(workload.run)
+            await trio.sleep(2)
+            workload.stop()
+        for _ in range(recoveries):
+            await run._check_recovery(workload, cluster)
+
+    _, record = concluded(run, check_history(run.folder.history, 60, system.model, "key"))
+    return SimpleNamespace(
+        record=record,
+        history=[json.loads(line) for line in run.folder.history.read_bytes().splitlines()],
+        notes=[text for _, text, _ in run.view.events],
+        seconds=trio.current_time() - system.began_s,
+    )
+
+
+@both_models
+@pytest.mark.parametrize(("delay_s", "longest_s"), [(0, 5.5), (20, 25)])
+async def test_a_late_worker_is_awaited_no_longer_than_needed(model, delay_s, longest_s, tmp_path, autojump_clock):
+    done = await run_against(JobQueue(model, delayed(delay_s)), tmp_path)
+    assert done.record["history_verdict"] == "valid"
+    assert done.seconds < longest_s
+    assert any(re.match(r"waiting, after \d of 30 s: the .* \d+ ", note) for note in done.notes) == bool(delay_s)
+
+
+@both_models
+@pytest.mark.parametrize(
+    ("due", "patience_s"),
+    [(steady, 30), (lossy(steady), 30), (batches(10, 20), 24), (batches(10, 20), 14), (batches(10, 20), 60)],
+    ids=["steady", "steady-and-lossy", "two-batches", "one-batch", "many-batches"],
+)
+async def test_a_backlog_that_outlasts_the_wait_is_unknown(model, due, patience_s, tmp_path, autojump_clock):
+    record = (await run_against(JobQueue(model, due, patience_s=patience_s), tmp_path)).record
+    assert (record["verdict"], codes(record)[0], record["violations"]) == ("unknown", "still-catching-up", {})
+    assert f"a wait of {patience_s} s" in record["reason"]
+
+
+@both_models
+@pytest.mark.parametrize(
+    "due",
+    [lossy(delayed(0)), lossy(delayed(20)), lossy(batches(10, 1000)), delayed(math.inf)],
+    ids=["prompt", "late", "one-batch", "dead"],
+)
+async def test_adds_that_stopped_arriving_are_lost_after_the_wait(model, due, tmp_path, autojump_clock):
+    record = (await run_against(JobQueue(model, due), tmp_path)).record
+    assert record["verdict"] == "invalid"
+    assert "after a wait of 30 s" in record["reason"]
+    assert "after a wait of 30 s" in record["headline"][1]
+
+
+@pytest.mark.parametrize("from_s", [0, 35])
+@pytest.mark.parametrize(("model", "anomaly"), [("eventual-set", "phantom"), ("eventual-counter", "overcount")])
+async def test_a_backlog_excuses_no_other_violation(model, anomaly, from_s, tmp_path, autojump_clock):
+    record = (await run_against(JobQueue(model, steady, extra=[10**9], extra_from_s=from_s), tmp_path)).record
+    assert (record["verdict"], list(record["violations"]), record["lost"]) == ("invalid", [anomaly], "")
+    assert f"operation {record['core'][0]} " in record["reason"]
+
+
+@both_models
+@pytest.mark.parametrize(("until_s", "doubt"), [(28, None), (math.inf, "no-progress")])
+async def test_reads_that_fail_during_the_wait_show_no_loss(model, until_s, doubt, tmp_path, autojump_clock):
+    record = (await run_against(JobQueue(model, delayed(35), unreadable_s=(4, until_s)), tmp_path)).record
+    assert record["history_verdict"] == ("unknown" if doubt else "valid")
+    assert not doubt or doubt in codes(record)
+
+
+async def test_a_long_wait_adds_few_reads_to_the_history(tmp_path, autojump_clock):
+    system = JobQueue("eventual-set", lambda number, at_s: 0 if number else math.inf, patience_s=600)
+    done = await run_against(system, tmp_path)
+    polls = [one for one in done.history if (one["type"], one["f"]) == ("invoke", "read") and one["time"] > 6e9]
+    assert {one["value"]["key"] for one in polls} == {system.jobs[0][1]}
+    assert len(polls) < 60 * len(SITES)
+
+
+async def test_a_second_recovery_gives_its_own_writes_time(tmp_path, autojump_clock):
+    done = await run_against(JobQueue("eventual-set", delayed(10)), tmp_path, recoveries=2)
+    assert done.record["history_verdict"] == "valid"
+
+
+async def test_a_workload_of_the_user_waits_only_for_agreement(tmp_path, autojump_clock):
+    class Own(Mix):
+        pass
+
+    own = Own(WORKLOADS["eventual-set"].weights, "eventual-set", accumulates=True, settle_s=1)
+    done = await run_against(JobQueue("eventual-set", delayed(20), workload=lambda: own), tmp_path)
+    assert done.record["verdict"] == "invalid"
+    assert done.seconds < 4
+
+
+def counter_with(initial=None):
+    """Return the backlog of a counter with an acknowledged add of 10, a failed one of 2, and an uncertain one of 5."""
+    backlog = Backlog(is_counter=True, initial=initial)
+    for amount, outcome in ((10, "ok"), (2, "fail"), (5, "info")):
+        backlog.note_call(Request("add", "a", amount))
+        backlog.note_outcome(Request("add", "a", amount), outcome)
+    return backlog
+
+
+@pytest.mark.parametrize("initial", [None, 100])
+@pytest.mark.parametrize(("value", "missing"), [(7, 3), (10, 0), (12, 3), (15, 0), (16, 0)])
+def test_a_counter_lacks_adds_until_it_is_a_possible_sum(value, missing, initial):
+    backlog = counter_with(initial)
+    backlog.note_read("a", 1, value + (initial or 0), 0)
+    assert backlog.missing() == missing
+
+
+def test_a_counter_that_uncertain_adds_may_have_raised_must_keep_its_value():
+    backlog = counter_with()
+    settled = []
+    for now_s in (0, 0.1, 1):
+        backlog.note_read("a", 1, 10, now_s)
+        settled.append(backlog.is_settled("a", 1))
+    assert settled == [False, False, True]
+
+
+@pytest.mark.parametrize(
+    ("values", "is_gaining"), [((3, 5, 3, 5), False), ((3, 10, 10, 15), False), ((3, 10, 10, 12), True)]
+)
+def test_only_progress_toward_missing_adds_is_a_gain(values, is_gaining):
+    backlog = counter_with()
+    for now_s, value in zip((0, 1, 2, 60), values, strict=True):
+        backlog.note_read("a", 1, value, now_s)
+    assert backlog.is_gaining(0, 60) == is_gaining
