@@ -6,6 +6,8 @@ import shutil
 import subprocess
 import sys
 import time
+from importlib.resources import files
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -118,33 +120,94 @@ async def test_a_run_refuses_to_step_clocks_that_its_system_does_not_read(tmp_pa
         await SupervisedCluster({1: node}).check_fault_support()
 
 
-WAITS = """
-import ctypes, time
-class Timespec(ctypes.Structure):
-    _fields_ = [("s", ctypes.c_long), ("ns", ctypes.c_long)]
-soon = Timespec(int(time.time()) + 1, 0)
-libc, words = ctypes.CDLL(None), [ctypes.create_string_buffer(64) for _ in range(3)]
-libc.sem_init(words[0], 0, 0)
-print(libc.sem_timedwait(words[0], ctypes.byref(soon)))
-libc.pthread_mutex_lock(words[1])
-print(libc.pthread_mutex_timedlock(words[1], ctypes.byref(soon)))
-print(libc.pthread_cond_timedwait(words[2], words[1], ctypes.byref(soon)))
+@pytest.fixture(scope="module")
+def library(tmp_path_factory):
+    return SteppedClock.compile_library(tmp_path_factory.mktemp("library"))
+
+
+def build(output, source, *flags):
+    command = ["gcc", "-w", "-o", output, "-x", "c", "-", *flags, "-pthread", "-lrt", "-ldl"]
+    subprocess.run(command, input=source, text=True, check=True)
+    return str(output)
+
+
+def output_of(command, environment):
+    return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120, check=True).stdout
+
+
+@pytest.mark.long
+def test_every_wait_ends_when_its_own_clock_shows_the_deadline(library, tmp_path):
+    program = build(tmp_path / "waits", Path(__file__).with_name("timed_waits.c").read_text())
+    clock = SteppedClock(tmp_path / "1.clock", library)
+    for step_s in (3600, -7200):
+        clock.step(step_s)
+        outcomes = dict(line.split() for line in output_of([program], clock.environment).splitlines())
+        assert {name: outcome for name, outcome in outcomes.items() if outcome != "punctual"} == {}
+        assert len(outcomes) == 43
+
+
+TWO_VERSIONS = """
+int oldest(void) { return 1; }
+int newest(void) { return 2; }
+__asm__(".symver oldest, NAME@OLD");
+__asm__(".symver newest, NAME@@NEW");
+"""
+
+OLD_DLSYM = """
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <string.h>
+void *old_dlsym(void *handle, const char *name) {
+    return handle == RTLD_NEXT && !strcmp(name, "NAME") ? dlvsym(handle, name, "OLD") : dlsym(handle, name);
+}
+"""
+"""Finds the oldest version of the next symbol, as glibc did before 2.36."""
+
+CALLS = 'int NAME(); long zeros[9]; int main(void) { printf("%d", NAME(zeros, 0L, zeros, 0L)); }'
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["pthread_cond_timedwait", "timer_settime"])
+def test_a_wrapper_calls_the_default_version_in_the_next_preloaded_library(name, tmp_path):
+    (tmp_path / "versions").write_text(f"OLD {{ {name}; }}; NEW {{ {name}; }} OLD;")
+    shared = ["-shared", "-fPIC"]
+    versions = f"-Wl,--version-script={tmp_path}/versions"
+    later = build(tmp_path / "later.so", TWO_VERSIONS.replace("NAME", name), *shared, versions)
+
+    source = (files("harness.cluster") / "stepped_clock.c").read_text()
+    with_old_dlsym = f"{OLD_DLSYM.replace('NAME', name)}#define dlsym old_dlsym\n{source}"
+    clock = SteppedClock(tmp_path / "1.clock", Path(build(tmp_path / "clock.so", with_old_dlsym, *shared)))
+
+    program = build(tmp_path / "calls", f"#include <stdio.h>\n{CALLS.replace('NAME', name)}")
+    assert output_of([program], merge_environments({"LD_PRELOAD": later}, clock.environment)) == "2"
+
+
+CALLS_EARLY = """
+#include <errno.h>
+#include <stdio.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+__attribute__((constructor)) static void early(void) {
+    struct timespec now = {0};
+    int has_failed = syscall(SYS_close, -1) == -1 && errno == EBADF;
+    int has_time = clock_gettime(CLOCK_REALTIME, &now) == 0 && now.tv_sec > 0;
+    int has_slept = clock_nanosleep(CLOCK_REALTIME, TIMER_ABSTIME, &now, NULL) == 0;
+    dprintf(1, "%d %d %d", has_failed, has_time, has_slept);
+}
 """
 
 
 @pytest.mark.long
-def test_a_wait_until_a_time_of_day_ends_when_the_stepped_clock_shows_it(tmp_path):
-    clock = SteppedClock(tmp_path / "1.clock", SteppedClock.compile_library(tmp_path))
-    clock.step(86400)
-    command = [sys.executable, "-P", "-c", WAITS]
-    done = subprocess.run(command, env=os.environ | clock.environment, capture_output=True, timeout=120, check=True)
-    timed_out = 110
-    assert list(map(int, done.stdout.split())) == [-1, timed_out, timed_out]
+def test_wrappers_work_before_their_constructors_have_run(library, tmp_path):
+    early = build(tmp_path / "early.so", CALLS_EARLY, "-shared", "-fPIC")
+    environment = merge_environments({"LD_PRELOAD": early}, SteppedClock(tmp_path / "1.clock", library).environment)
+    assert output_of([shutil.which("true")], environment) == "1 1 1"
 
 
 @pytest.mark.long
-def test_a_program_that_does_not_see_the_steps_is_named(tmp_path):
-    clock = SteppedClock(tmp_path / "1.clock", SteppedClock.compile_library(tmp_path))
+def test_a_program_that_does_not_see_the_steps_is_named(library, tmp_path):
+    clock = SteppedClock(tmp_path / "1.clock", library)
     in_go = tmp_path / "in-go"
     shutil.copy(shutil.which("sleep"), in_go)
     with in_go.open("ab") as file:
