@@ -18,6 +18,7 @@ from harness.cluster.node import HOST, SupervisedCluster, SupervisedNode
 from harness.cluster.tracer.messages import TracerSettings
 from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.run.adapter_error import call_method, describe_method, wrong_result
+from harness.systems.service.adapter import scratch_patterns
 from harness.systems.shared_proxies import SharedProxies
 from harness.systems.system import Site, System
 
@@ -88,13 +89,12 @@ async def prepare(
             node.on_kill = partial(links.stop_listening, number)
         clock_file = home / f"{number}.clock"
         if needs_tracer or ((aim_kills or step_clocks) and not avoid_tracer):
-            scratch = tuple(system.scratch_files)
             settings = TracerSettings(
                 site.directory.resolve(),
                 node.disk.path,
                 tracks_writes,
                 delays_syncs,
-                scratch,
+                scratch_patterns(system, site),
                 only_aims=not needs_tracer,
                 keeps_startup_names=system.keeps_startup_names,
                 clock_file=clock_file if step_clocks else None,

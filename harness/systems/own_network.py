@@ -93,7 +93,8 @@ class OwnNetwork:
             return NodeRoot(site.directory, scratch, image=None, volumes=(), user="", shared=shared)
 
         service = system.description
-        volumes = [*service.volumes, *(self._image.config.volumes if self._image else ())]
+        volumes = [system.expand(volume, site) for volume in service.volumes]
+        volumes += self._image.config.volumes if self._image else ()
         root = NodeRoot(site.directory, scratch, image=self._image, volumes=volumes, user=service.user, shared=shared)
         for path, text in service.files.items():
             root.write_file(system.expand(path, site), system.expand(text, site))

@@ -210,8 +210,10 @@ def params_for(
             raise SystemUnusable(f"{system} does not exist")
         system = str(path)
 
+    from harness.systems.service.adapter import file_warnings  # its HTTP client would slow down every command
+
     adapter = load(system)
-    for warning in misspellings(adapter):
+    for warning in (*misspellings(adapter), *file_warnings(adapter)):
         ERROR.write_line(f"warning: {warning}")
     check_attributes(adapter)
 

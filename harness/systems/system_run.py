@@ -55,6 +55,7 @@ from harness.systems.damaged_leader import needs_promotion, promote_damaged_node
 from harness.systems.late_updates import UNSETTLED, without_late_updates
 from harness.systems.params import SystemParams
 from harness.systems.paused_calls import PausedCalls
+from harness.systems.service.adapter import file_warnings
 from harness.systems.shared_proxies import SharedProxies
 from harness.systems.signal_reach import ReachCheck
 from harness.systems.system import Site, System
@@ -515,6 +516,8 @@ class SystemRun(Run[SystemCluster]):
             options=self.params.all_options,
             uncut=list(self.system.uncut),
         )
+        if warnings := file_warnings(type(self.system)):
+            keys.warnings = warnings + keys.warnings
         extras = super().verdict_extras()
         if self.params.loses_power:  # which has warnings of its own
             keys.warnings = SystemKeys.model_validate(extras).warnings + keys.warnings

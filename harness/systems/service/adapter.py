@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
+import glob
 import math
 import os
-import re
 import shutil
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from functools import cache, cached_property
+from functools import cache
 from pathlib import Path
 from typing import Any, ClassVar, TypeAlias
 
 import trio
 
-from harness.cluster.machines.image import ImageError, read_config
+from harness.cluster.machines.image import ImageConfig, ImageError, read_config
 from harness.cluster.network.direct_stream import connect
 from harness.run.adapter_error import AdapterError
 from harness.run.built_in_workloads import WORKLOADS
@@ -25,11 +25,10 @@ from harness.systems.service.client_program import ClientProgram, ProgramSetting
 from harness.systems.service.description import HEALTHY, LEADER, Description, read_description
 from harness.systems.service.http_client import HttpClient
 from harness.systems.service.replies import UnknownOutcome, typed_reply
+from harness.systems.service.variables import LISTED, node_variables, substitute, unknown_variables
 from harness.systems.system import NotDone, Site, System
 
 Client: TypeAlias = ClientProgram | HttpClient
-
-VARIABLE = re.compile(r"\$(\w+)|\$\{(\w+)\}")
 
 ATTRIBUTES = {"keeps_startup_names", "scratch_files", "fault_s", "operation_timeout_s", "patience_s"}
 """The keys that set the attribute of ``System`` with their name."""
@@ -42,11 +41,12 @@ _cached_config = cache(read_config)  # a run creates several adapters, and a gzi
 
 def adapter_for(file: Path) -> type[DescribedService]:
     """Return the adapter class for a TOML file. Raises ``ConfigError``."""
-    description = read_description(file)
+    description, warnings = read_description(file)
     models = [model for model in (description.model, *WORKLOADS) if not description.missing_requests(model)]
     can_name_leader = bool(description.client) or LEADER in description.http
     attributes = description.model_dump(include=ATTRIBUTES) | {
         "description": description,
+        "warnings": tuple(warnings),
         "folder": file.resolve().parent,
         "name": file.stem,
         "models": tuple(dict.fromkeys(models)),
@@ -59,6 +59,7 @@ class DescribedService(System):
     """The base of the classes that ``adapter_for`` creates."""
 
     description: ClassVar[Description]
+    warnings: ClassVar[tuple[str, ...]]  # about the file
     folder: ClassVar[Path]  # that of the file
 
     ports = ("client",)
@@ -74,56 +75,73 @@ class DescribedService(System):
 
     @property
     def image(self) -> Path | None:
-        return self.folder / os.path.expanduser(self.description.image) if self.description.image else None
+        name = self.description.image
+        return self.folder / os.path.expanduser(self._expand_here(name)) if name else None
 
-    @cached_property
-    def _command(self) -> list[str]:
-        """The command with its variables. It combines with the image's as in ``docker run``."""
-        entrypoint = self.description.entrypoint
-        command = self.description.command
-        if self.image is None:
-            program, *arguments = (entrypoint or []) + command
-            return [self._local(program), *arguments]
-        if entrypoint is not None:
-            return [*entrypoint, *command]
-        config = _cached_config(self.image)
-        return [*config.entrypoint, *(command or config.command)]
+    @property
+    def _written_command(self) -> list[str]:
+        """The words of a node's command that come from the file, with their variables."""
+        return [*(self.description.entrypoint or ()), *self.description.command]
+
+    def _image_command(self) -> list[str]:
+        """Return the words that the image puts before those of the file, as in ``docker run``."""
+        config = ImageConfig() if self.image is None else _cached_config(self.image)
+        if self.description.entrypoint is not None:
+            return []
+        return [*config.entrypoint, *(() if self.description.command else config.command)]
 
     def _local(self, program: str) -> str:
         """Resolve a program with a relative path from the file's folder."""
-        program = _substitute(os.path.expanduser(program), {"here": str(self.folder)})
+        program = os.path.expanduser(program)
         return str(self.folder / program) if "/" in program else program
 
     def missing(self) -> str:
         if self.image is not None and not os.path.exists(self.image):
+            if variables := node_variables(self.description.image):
+                return f"`image` cannot use {variables[0]}, because all nodes run one image. Only $here works there"
             return f"{self.image} does not exist. `image` is a file or a folder, such as one from `docker save -o`"
         try:
-            if not self._command:
+            if not self._image_command() and not self._written_command:
                 return "the image has no command; give a `command`"
         except ImageError as error:
             return str(error)
 
-        programs = [(program, os.environ.get("PATH")) for program in self.description.client[:1]]
+        programs = [(program, "") for program in self.description.client[:1]]
         if self.image is None:
-            programs.append((self._command[0], self.description.environment.get("PATH")))
-        for program, path in programs:
-            if not shutil.which(self._local(program), path=path):
+            programs.append((self._written_command[0], self.description.environment.get("PATH", "")))
+        for written, path in programs:
+            if node_variables(written) or node_variables(path):  # only a start can tell
+                continue
+            program = self._local(self._expand_here(written))
+            if not shutil.which(program, path=self._expand_here(path) or None):
                 return f"{program} is not an executable file" if "/" in program else f"{program} is not on PATH"
         return ""
 
     def commands(self, site: Site) -> Sequence[Sequence[str]]:
-        line = []
-        for word in self._command:
+        line = self._image_command()
+        for word in self._written_command:
             is_list = word in ("$peers", "${peers}") and self.description.peer_separator.isspace()
             line += self.expand(word, site).split() if is_list else [self.expand(word, site)]
+        if self.image is None:
+            line[0] = self._local(line[0])
         return [line]
 
     def expand(self, text: str, site: Site) -> str:
-        """Replace the variables of a node. Other dollar signs are left for a shell."""
-        peers = [_substitute(self.description.peer, self._variables(peer)) for peer in site.sites.values()]
-        return _substitute(text, self._variables(site) | {"peers": self.description.peer_separator.join(peers)})
+        """Replace the variables of a node."""
+        return substitute(text, self._variables(site))
+
+    def expand_pattern(self, pattern: str, site: Site) -> str:
+        """Replace the variables of a node in a pattern for paths. Their values match only themselves."""
+        return substitute(pattern, {name: glob.escape(value) for name, value in self._variables(site).items()})
+
+    def _expand_here(self, text: str) -> str:
+        return substitute(text, {"here": str(self.folder)})
 
     def _variables(self, site: Site) -> dict[str, str]:
+        peers = [substitute(self.description.peer, self._peer_variables(peer)) for peer in site.sites.values()]
+        return self._peer_variables(site) | {"peers": self.description.peer_separator.join(peers)}
+
+    def _peer_variables(self, site: Site) -> dict[str, str]:
         return {
             "name": site.host_name,
             "id": str(site.node),
@@ -133,10 +151,12 @@ class DescribedService(System):
         }
 
     def advice(self, log_tail: str) -> str:
-        """Explain a node's error that names an unknown variable or a file beside the description, or return ""."""
-        for variable in VARIABLE.finditer(" ".join([*self.description.command, *self.description.files.values()])):
-            if variable[0] in log_tail:
-                return f"{variable[0]} was not replaced. The variables are $name, $id, $address, $nodes, $peers, $here"
+        """Explain a node's error by a variable that was not replaced or a file beside the description, or return ""."""
+        for variable in unknown_variables(" ".join([*self._written_command, *self.description.files.values()])):
+            if variable in log_tail:
+                return f"{variable} was not replaced. The variables are {LISTED}"
+        if variables := node_variables(" ".join(self._image_command())):
+            return f"{variables[0]} is not replaced in the image's own command. If it should be, give a `command`"
         for word in [] if self.image else self.description.command[1:]:
             if not os.path.isabs(word) and os.path.isfile(self.folder / word) and os.path.basename(word) in log_tail:
                 return f"Each node runs in a folder of its own. For the file beside the TOML file, write $here/{word}"
@@ -180,8 +200,9 @@ class DescribedService(System):
         client: Client
         if description.client:
             variables = {"HOST": host, "PORT": str(description.port), "NODE_NAME": site.host_name}
+            program, *arguments = (self.expand(word, site) for word in description.client)
             settings = ProgramSettings(
-                [self.expand(word, site) for word in description.client],
+                [self._local(program), *arguments],
                 self.folder,
                 os.environ | variables | {"PYTHONUNBUFFERED": "1"},
                 site.directory.parents[1] / "client.log",
@@ -258,5 +279,13 @@ class DescribedService(System):
         return self._claimants[-1] if claims else None
 
 
-def _substitute(text: str, variables: Mapping[str, str]) -> str:
-    return VARIABLE.sub(lambda match: variables.get(match[1] or match[2], match[0]), text)
+def scratch_patterns(system: System, site: Site) -> tuple[str, ...]:
+    """Return the ``scratch_files`` of any system, for one node."""
+    if isinstance(system, DescribedService):
+        return tuple(system.expand_pattern(pattern, site) for pattern in system.scratch_files)
+    return tuple(system.scratch_files)
+
+
+def file_warnings(adapter: type[System]) -> list[str]:
+    """Return the warnings about the TOML file of any system, if it has one."""
+    return list(adapter.warnings) if issubclass(adapter, DescribedService) else []

@@ -17,6 +17,8 @@ from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Fie
 
 from harness.run.built_in_workloads import MIXES, WORKLOADS
 from harness.run.params import MAX_OPERATION_TIMEOUT_S
+from harness.systems.service.shell_syntax import ASSIGNMENT, shell_words
+from harness.systems.service.variables import DOLLAR, LISTED, unknown_variables
 from harness.systems.system import System
 from impl.runtime.config import ConfigError, read_toml_text
 
@@ -35,6 +37,8 @@ REQUEST_VARIABLES = {
 
 MAX_OCCURRENCES = 50
 """How many places with a key's name are examined to find its line."""
+
+WORDS_SHOWN = 4
 
 Location = Sequence[str | int]
 
@@ -76,6 +80,11 @@ class HttpOperation(_Table):
     null: list[int] = []
     false: list[int] = []
 
+    @property
+    def template(self) -> Template:
+        """The request, in which both ``$$`` and the escape of the other keys give a dollar sign."""
+        return Template("$$".join(part.replace(DOLLAR, "$$") for part in self.request.split("$$")))
+
 
 class Description(_Table):
     """The content of the file. The manual explains each key."""
@@ -83,7 +92,7 @@ class Description(_Table):
     command: Words = []
     environment: dict[Annotated[str, _matching(r"[^=\0]+", "the name of a variable")], Text] = {}
     files: dict[Text, Text] = {}
-    volumes: list[Annotated[str, _matching(r"/[^\0]+", "an absolute path")]] = []
+    volumes: list[Annotated[str, _matching(r"/[^\0]+|\$(here|\{here\})(/[^\0]*)?", "an absolute path")]] = []
     user: Text = ""
     image: Text = ""
     entrypoint: Words | None = None
@@ -108,8 +117,8 @@ class Description(_Table):
         return [] if self.client else [name for name in needed if name not in self.http]
 
 
-def read_description(path: Path) -> Description:
-    """Raise ``ConfigError`` for the file's first mistake."""
+def read_description(path: Path) -> tuple[Description, list[str]]:
+    """Return the description, and warnings about it. Raise ``ConfigError`` for the file's first mistake."""
     text, content = read_toml_text(path, "--system")
     mistake = next(_unknown_keys(content), None)
     if mistake is None:
@@ -120,11 +129,14 @@ def read_description(path: Path) -> Description:
         else:
             mistake = next(_contradictions(description), None)
             if mistake is None:
-                return description
+                return description, [_located(path.name, text, *one) for one in _suspicions(description, content)]
 
-    location, message = mistake
+    raise ConfigError(_located(str(path), text, *mistake))
+
+
+def _located(file: str, text: str, location: Location, message: str) -> str:
     line = _line_of(location, text)
-    raise ConfigError(f"{path}, line {line}: {message}" if line else f"{path}: {message}")
+    return f"{file}, line {line}: {message}" if line else f"{file}: {message}"
 
 
 def _unknown_keys(content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
@@ -169,16 +181,40 @@ def _contradictions(service: Description) -> Iterator[tuple[Location, str]]:
         yield ["http"], f"the model {service.model} needs {needed}"
 
     for name, operation in service.http.items():
-        request = Template(operation.request)
+        request = operation.template
         if not request.is_valid() or set(request.get_identifiers()) != set(REQUEST_VARIABLES[name]):
             variables = " and ".join(f"${variable}" for variable in REQUEST_VARIABLES[name])
             rule = f"must use {variables}, and no other variable" if variables else "has no variables"
-            yield ("http", name), f"the request for `{name}` {rule}. A request with a body needs a `client` program"
+            advice = f"Write {DOLLAR} for a dollar sign. A request with a body needs a `client` program"
+            yield ("http", name), f"the request for `{name}` {rule}. {advice}"
         if REQUEST_VARIABLES[name] == ("key",):
             if operation.false or operation.equals is not None:
                 yield ("http", name), f"`{name}` returns a value, so it takes neither `false` nor `equals`"
         elif operation.null:
             yield ("http", name), f"`null` is only for reads, not for `{name}`"
+
+
+def _suspicions(service: Description, content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
+    """Yield what is probably a mistake, but may be meant. ``content`` still has the quotes of the commands."""
+    for key in ("entrypoint", "command", "client"):
+        if words := shell_words(content.get(key, ())):
+            message = f"no shell runs `{key}`, so the program gets {_some(words)} as plain text"
+            yield [key], f"{message}. Use sh -c '...' for shell syntax, or quote what is meant as an argument"
+
+    node_key = "entrypoint" if service.entrypoint else "command"
+    for key, words in ((node_key, service.entrypoint or service.command), ("client", service.client)):
+        assignment = ASSIGNMENT.match(words[0]) if words else None
+        may_be_argument = key == "command" and service.image and service.entrypoint is None  # of the image's program
+        if assignment and (assignment[0].isupper() or not may_be_argument):
+            yield [key], f"no shell runs `{key}`, so `{assignment[0]}...` sets no variable. Put `env` before it"
+
+    for key in ("volumes", "scratch_files", "files"):
+        if unknown := [variable for path in getattr(service, key) for variable in unknown_variables(path)]:
+            yield [key], f"a path in `{key}` has {_some(unknown)}, which is not replaced. The variables are {LISTED}"
+
+
+def _some(words: list[str]) -> str:
+    return ", ".join(f"`{word}`" for word in islice(dict.fromkeys(words), WORDS_SHOWN))
 
 
 def _keys(content: Any, table: Location) -> list[str]:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import math
 from collections.abc import Mapping
-from string import Template
 from typing import Any
 from urllib.parse import quote
 
@@ -35,7 +34,7 @@ class HttpClient:
         operation = self._operations[f]
         old, new = value if f == "cas" else (None, value)
         variables = {name: quote(str(part), safe="") for name, part in (("key", key), ("old", old), ("value", new))}
-        method, path = Template(operation.request).substitute(variables).split()
+        method, path = operation.template.substitute(variables).split()
         body = None if method == "GET" else b""
 
         try:

@@ -1,10 +1,14 @@
 """A file becomes an adapter, or an error that names the line of its mistake."""
 
+import json
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 import pytest
 
+from harness.cluster.machines.tests.local_images import save_image
 from harness.systems.registry import SystemUnusable, load
+from harness.systems.service.adapter import scratch_patterns
 from harness.systems.system import Site
 
 DOCS = Path(__file__).parents[4] / "docs"
@@ -19,6 +23,8 @@ healthy.request = "GET /"
 read = { request = "GET /$key", null = [404] }
 write = { request = "PUT /$key/$value" }
 '''
+
+REST = '\nport = 1\nclient = "cat"'
 
 
 @pytest.fixture
@@ -54,6 +60,8 @@ def second_of_two():
         ("port = 80", "port = 80\nmodel = 'cas-register'", "line 7: the model cas-register needs cas"),
         ("port = 80", "port = 80\nclient = 'cat'", "line 5: give either"),
         ("env ", "env\xa0", "line 2: `command`: it has a no-break space"),
+        ("port = 80", "port = 80\nvolumes = ['$name/data']", "line 5: `volumes`: expected an absolute path"),
+        ("GET /$key", "GET /$id/$key", "line 8: .* no other variable. Write .{} for a dollar sign"),
         ("/$value", "", "line 9: the request for `write` must use"),
         ("GET /$key", "GET /$key\\r\\nHost: x", "line 8: `http.read.request`: expected a method"),
         ("null =", "false =", "line 8: `read` returns a value"),
@@ -97,3 +105,109 @@ def test_path_of_the_nodes_does_not_apply_to_the_client(adapter):
     rest = '\nport = 1\nclient = "cat"\nenvironment.PATH = "/absent"'
     assert adapter(f'command = "/bin/sh"{rest}')().missing() == ""
     assert adapter(f'command = "sh"{rest}')().missing() == "sh is not on PATH"
+
+
+@pytest.mark.parametrize(
+    ("written", "meant"),
+    [
+        # As in release 0.7.0.
+        ("echo $$ > pid", "echo $$ > pid"),
+        ("$$id $$name $$$id $${id} ${$id}", "$2 $node2 $$2 $2 ${2}"),
+        (r"\$id \$HOME \\$name", r"\2 \$HOME \\node2"),
+        ("${name} ${id:-1} ${$}id $identity", "node2 ${id:-1} ${$}id $identity"),
+        ("${} ${}HOME ${}identity ${}{x}", "${} ${}HOME ${}identity ${}{x}"),
+        # The escape.
+        ("${}id ${}{name}x ${}here/$id $${}id", "$id ${name}x $here/2 $$id"),
+        ("$peers", "$id=1,$id=2"),
+    ],
+)
+def test_dollar_signs_keep_their_meaning_and_one_spelling_is_an_escape(adapter, written, meant):
+    service = adapter(f"command = {json.dumps(['env', written])}\npeer = '${{}}id=$id'{REST}")()
+    assert service.commands(second_of_two()) == [["env", meant]]
+
+
+def test_request_has_two_spellings_of_a_dollar_sign(adapter):
+    read = adapter(GOOD.replace("GET /$key", "GET /$key?${}id&$$name&$${}&${}$key")).description.http["read"]
+    assert read.template.substitute(key="k") == "GET /k?$id&$name&${}&$k"
+
+
+def test_folder_of_the_file_is_plain_text(tmp_path):
+    folder = tmp_path / "$id[1]"
+    folder.mkdir()
+    (folder / "store.toml").write_text(f'command = "$here/server"\nscratch_files = ["$here/$name/*"]{REST}')
+    service = load(str(folder / "store.toml"))()
+    assert service.commands(second_of_two()) == [[f"{folder}/server"]]
+
+    (pattern,) = scratch_patterns(service, second_of_two())
+    assert fnmatchcase(f"{folder}/node2/cache", pattern)
+    assert not fnmatchcase(f"{folder}/node1/cache", pattern)
+
+
+def test_programs_and_their_search_path_may_have_variables(adapter, tmp_path):
+    (tmp_path / "server").touch(0o755)
+    assert adapter(f'command = "server"\nenvironment.PATH = "$here"{REST}')().missing() == ""
+    assert adapter(f'command = "server"\nenvironment.PATH = "/opt/$name"{REST}')().missing() == ""
+    service = adapter('entrypoint = "./$name/run"\ncommand = "$id"\nclient = "./client$id"\nport = 1')()
+    assert service.missing() == ""
+    assert service.commands(second_of_two()) == [[f"{tmp_path}/node2/run", "2"]]
+
+
+def test_image_is_found_through_here_and_refuses_the_variables_of_a_node(adapter, tmp_path):
+    save_image(tmp_path / "1.tar", [], Cmd=["server"])
+    assert adapter(f'image = "$here/1.tar"{REST}')().missing() == ""
+    assert "`image` cannot use $id" in adapter(f'image = "$here/$id.tar"{REST}')().missing()
+
+
+def test_own_command_of_an_image_has_no_variables(adapter, tmp_path):
+    save_image(tmp_path / "i.tar", [], Entrypoint=["run", "$name"], Cmd=["$id ${}id"])
+    service = adapter(f'image = "i.tar"{REST}')()
+    assert service.commands(second_of_two()) == [["run", "$name", "$id ${}id"]]
+    assert "$name is not replaced in the image's own command" in service.advice("")
+    assert adapter(f'image = "i.tar"\ncommand = "$id"{REST}')().commands(second_of_two()) == [["run", "$name", "2"]]
+
+
+@pytest.mark.parametrize("key", ["command", "entrypoint", "client"])
+@pytest.mark.parametrize(
+    ("command", "named"),
+    [
+        ("server # the first\n --fast", "`#`"),
+        ("server >log 2>&1 &", "`>log`, `2>&1`, `&`"),
+        ("cd data; init && server | tee", "`data;`, `&&`, `|`"),
+        ("server --dir=$HOME/a ~/b $(hostname)", "`--dir=$HOME/a`, `~/b`, `$(hostname)`"),
+        ("sh -c 'server' > \"a log\"", "`>`"),
+        ("MODE=fast server", "`MODE=...`"),
+        (["server", ">", "log", "2>&1"], "`>`, `2>&1`"),
+    ],
+)
+def test_shell_syntax_causes_a_warning(adapter, key, command, named):
+    keys = {"command": "server", "client": "cat", "port": 1} | {key: command}
+    (warning,) = adapter("\n".join(f"{name} = {json.dumps(value)}" for name, value in keys.items())).warnings
+    assert warning.startswith(f"store.toml, line {list(keys).index(key) + 1}: no shell runs `{key}`")
+    assert f" {named} " in warning
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "sh -c 'A=1 init && server $HOME > log 2>&1; # done'",
+        'sh -c "echo \\"a\\" | server"',
+        "server '#' \">\" \\; --prompt='> ' '$HOME'",
+        "server --url=http://a/?b=1&c=2#d --peers=a;b Outer$Inner lib/* mode=fast $here/$id ${}id",
+        ["sh", "-c", "init && server > log"],
+        ["server", "#general", "<config/>", 1],
+    ],
+)
+def test_quoted_syntax_and_ordinary_arguments_cause_no_warning(adapter, command):
+    assert adapter(f"command = {json.dumps(command)}{REST}").warnings == ()
+
+
+@pytest.mark.parametrize("start", ['image = "i.tar"', 'entrypoint = "server"'])
+def test_assignment_may_be_an_argument_of_the_entry_point(adapter, start):
+    assert adapter(f'{start}\ncommand = "mode=fast"{REST}').warnings == ()
+
+
+@pytest.mark.parametrize("line", ['volumes = ["/$ID"]', 'scratch_files = ["/$ID/*"]', 'files."/$ID" = "$HOME"'])
+def test_unknown_variable_in_a_path_causes_a_warning(adapter, line):
+    (warning,) = adapter(f'command = "server"\n{line}{REST}').warnings
+    assert "has `$ID`, which is not replaced" in warning
+    assert adapter(f'command = "server"\n{line.replace("$ID", "$id")}{REST}').warnings == ()

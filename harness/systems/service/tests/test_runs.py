@@ -80,6 +80,30 @@ def test_image_supplies_the_entry_point_and_the_file_adds_to_it(flags, tmp_path)
     assert 'user = "' in record["reason"]
 
 
+def test_volumes_scratch_files_and_files_have_variables(flags, tmp_path):
+    store = [sys.executable, "-P", str(Path(__file__).with_name("relay_store.py"))]
+    (tmp_path / "cache").mkdir()
+    script = 'cat /etc/$name > $here/cache/$id; exec "$@"'
+    more = f'command = {json.dumps(["sh", "-c", script, "sh", *store])}\nscratch_files = ["$here/cache/$id"]\n'
+    more += 'files."/etc/$name" = "$id ${}id"\n'
+    rest = SERVICE.split("\n", 2)[2].replace('"/relay_store"', '"$here/data-$id"')
+
+    record = run_harness(flags(more + rest, "--faults=none", "--lose-unsynced", "--duration=2"))
+    assert (tmp_path / f"latest/nodes/1{tmp_path}/data-1/health").exists(), record["reason"]
+    assert not (tmp_path / "data-1").exists()
+    assert (tmp_path / "cache/2").read_text() == "2 $id"
+    assert json.dumps(record).count("a scratch file") == 2
+
+
+def test_warning_about_the_command_comes_first_and_stays_in_the_verdict_of_a_failed_start(flags):
+    arguments = flags('command = "false > log"\nport = 1\nclient = "cat"', "--faults=none", "--json")
+    done = subprocess.run([*COMMAND, *arguments], capture_output=True, text=True, check=False)
+    record = json.loads(done.stdout)
+    assert record["verdict"] == "unknown"
+    assert done.stderr.startswith("warning: store.toml, line 1: no shell runs `command`")
+    assert record["warnings"] == [done.stderr.splitlines()[0].removeprefix("warning: ")]
+
+
 def is_running(pid):
     try:
         return bool(Path(f"/proc/{pid}/cmdline").read_bytes())

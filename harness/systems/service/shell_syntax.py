@@ -1,0 +1,35 @@
+"""Finds shell syntax in a command that no shell will run, such as the ``>`` of ``server > log``."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Sequence
+
+from harness.systems.service.variables import unknown_variables
+
+QUOTED = re.compile(r"""'[^']*'|"(?:\\.|[^"\\])*"|\\.""", re.DOTALL)
+WORD = re.compile(rf"(?:{QUOTED.pattern}|[^ \t\r\n])+", re.DOTALL)
+
+SYNTAX = re.compile(r"^[#|;&]|^\d?[<>]|^~/|[|;&]$|&&|\|\||>[>/&]|\$\(|`")
+"""In the unquoted parts of a word. Within a word, one separator is usually data, as in ``--peers=a;b``."""
+
+OPERATOR = re.compile(r"#|;|&&?|\|[|&]?|[\d&]?(?:<|>>?)(?:&\d|/\S*)?")
+"""A whole word of a list. A list has no quotes that would tell syntax from data, so less is suspected."""
+
+VALUE_START = re.compile(r"(?:^|[=:/])(\$[A-Za-z_]\w*|\$\{\w+\})")
+"""A variable where a value begins. Elsewhere, a dollar sign may be part of a name, as in Java's ``Outer$Inner``."""
+
+ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
+
+
+def shell_words(command: str | Sequence[object]) -> list[str]:
+    """Return the words that only a shell would understand. A text must have balanced quotes."""
+    if not isinstance(command, str):
+        return [word for word in map(str, command) if OPERATOR.fullmatch(word)]
+    return [shlex.split(word)[0] for word in WORD.findall(command.replace("\\\n", "")) if _is_syntax(word)]
+
+
+def _is_syntax(word: str) -> bool:
+    unquoted = QUOTED.sub("'", word)
+    return bool(SYNTAX.search(unquoted)) or any(map(unknown_variables, VALUE_START.findall(unquoted)))

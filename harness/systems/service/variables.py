@@ -1,0 +1,44 @@
+"""Replaces the variables in the texts of a service's file.
+
+Only the names in ``NAMES`` are ours. Every other dollar sign is left for a shell or for the service.
+
+``${}id`` gives the text ``$id``. The usual escapes are taken: in a shell script, ``$$id`` selects the positional
+parameter with the node's number, and a backslash belongs to the shell. No shell accepts ``${}``.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+NAMES = ("name", "id", "address", "nodes", "peers", "here")
+
+LISTED = ", ".join(f"${name}" for name in NAMES)
+
+DOLLAR = "${}"
+
+_NAME = "|".join(NAMES)
+_REFERENCE = re.compile(rf"\$(\w+)|\$\{{(\w+)\}}|{re.escape(DOLLAR)}(?=(?:{_NAME})\b|\{{(?:{_NAME})\}})")
+
+
+def substitute(text: str, values: Mapping[str, str]) -> str:
+    """Replace the variables that have a value, and the escapes. The result must not be substituted again."""
+
+    def replacement(match: re.Match[str]) -> str:
+        return "$" if match[0] == DOLLAR else values.get(match[1] or match[2], match[0])
+
+    return _REFERENCE.sub(replacement, text)
+
+
+def node_variables(text: str) -> list[str]:
+    """Return the variables in a text that have a value only once there are nodes, as they are written."""
+    return [written for written, name in _references(text) if name in NAMES and name != "here"]
+
+
+def unknown_variables(text: str) -> list[str]:
+    """Return what looks like a variable but is not one of ours, such as ``$HOME``."""
+    return [written for written, name in _references(text) if name not in NAMES]
+
+
+def _references(text: str) -> list[tuple[str, str]]:
+    return [(match[0], match[1] or match[2]) for match in _REFERENCE.finditer(text) if match[0] != DOLLAR]
