@@ -245,6 +245,8 @@ class SupervisedNode:
                 raise NodeFailed(f"node {self.node_id}: {error}") from error
         if self.clock is not None:
             environment = merge_environments(environment, self.clock.environment)
+        if self.machine is not None:
+            await self.machine.power_on()
 
         self.on_spawn()
         for command in commands:
@@ -273,7 +275,10 @@ class SupervisedNode:
         await self.crash(self.loses_unsynced)
 
     async def crash(self, cuts_power: bool) -> None:
-        """Kill the node. A power loss also undoes its unsynced writes, and strikes during a sync unless it is aimed."""
+        """Kill the node. A power loss also undoes its unsynced writes, and strikes during a sync unless it is aimed.
+
+        If the node has a network of its own, a power loss silences it until its next start.
+        """
         async with self._files:
             disk = self.traced_disk
             if disk is None:
@@ -286,6 +291,8 @@ class SupervisedNode:
                     await trio.to_thread.run_sync(disk.hold_syncs)
                     with self.move_on_after(HOLD_SYNCS_S):
                         await trio.sleep_forever()
+                if loses_data and self.machine is not None:
+                    self.machine.network.cut_power()
                 await self._kill()
                 self.awaits_restart = False
                 await trio.to_thread.run_sync(disk.power_off if loses_data else disk.end)

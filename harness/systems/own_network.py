@@ -15,8 +15,9 @@ import trio
 from harness.cluster.fault_interface import NodeFailed
 from harness.cluster.machines.image import Image, ImageError, unpack
 from harness.cluster.machines.machine import Machine
+from harness.cluster.machines.node_network import NodeNetwork
 from harness.cluster.machines.node_root import NodeRoot, remove_tree
-from harness.cluster.machines.private_network import create_interface, new_network, publish_host_names
+from harness.cluster.machines.private_network import create_interface, publish_host_names
 from harness.cluster.network.forwarder import Forwarder
 from harness.cluster.network.links import CLIENTS
 from harness.cluster.network.packets import MAX_PACKET_BYTES, NETMASK, address_of
@@ -35,7 +36,7 @@ class OwnNetwork:
         self._home = home
         self._resources = resources
         self._scratch = home / "machines"
-        self._networks: dict[int, int] = {}
+        self._networks: dict[int, NodeNetwork] = {}
         self._image: Image | None = None
 
         self.direct_sites: dict[int, Site] = {}
@@ -64,17 +65,17 @@ class OwnNetwork:
             except ImageError as error:
                 raise NodeFailed(str(error)) from error
 
-        devices = {CLIENTS: self._create_interface(CLIENTS)}
+        devices = {CLIENTS: create_interface(address_of(CLIENTS), NETMASK, MAX_PACKET_BYTES)}
+        self._resources.callback(os.close, devices[CLIENTS])
         for number in sites:
-            with new_network() as self._networks[number]:
-                self._resources.callback(os.close, self._networks[number])
-                devices[number] = self._create_interface(number)
-        return Forwarder(devices, self._ports)
+            network = self._networks[number] = NodeNetwork(number)
+            self._resources.callback(network.close)
+            devices[number] = network.device
 
-    def _create_interface(self, node: int) -> int:
-        device = create_interface(address_of(node), NETMASK, MAX_PACKET_BYTES)
-        self._resources.callback(os.close, device)
-        return device
+        forwarder = Forwarder(devices, self._ports)
+        for network in self._networks.values():
+            network.forwarder = forwarder
+        return forwarder
 
     def machine(self, site: Site, shared: Sequence[Path]) -> Machine:
         """Return a node's machine, which sees the files ``shared`` even if it runs an image."""

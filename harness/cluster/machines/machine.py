@@ -11,13 +11,14 @@ from harness.cluster.fault_interface import NodeFailed
 from harness.cluster.machines import namespaces
 from harness.cluster.machines.image import ImageError
 from harness.cluster.machines.namespaces import Namespace
+from harness.cluster.machines.node_network import NodeNetwork
 from harness.cluster.machines.node_root import NodeRoot
 
 
 @dataclass
 class Machine:
     host_name: str
-    network: int  # a descriptor of its network namespace
+    network: NodeNetwork
     install: Callable[[], NodeRoot]  # sets up the files for a first start
     variables: Mapping[str, str] = field(default_factory=dict)
     explain: Callable[[str], str] = lambda log_tail: ""
@@ -34,9 +35,16 @@ class Machine:
             raise NodeFailed(f"{self.host_name}: {error}") from error
         return {**inherited, "HOSTNAME": self.host_name, **self.variables}
 
+    async def power_on(self) -> None:
+        """Undo a power loss, if there was one. Raises ``NodeFailed``."""
+        try:
+            await self.network.restore_power()
+        except OSError as error:
+            raise NodeFailed(f"{self.host_name}: its network cannot be set up after a power loss: {error}") from error
+
     def enter(self) -> None:
         """Move a newly forked process to this machine."""
-        namespaces.join(self.network)
+        self.network.enter()
         namespaces.unshare(Namespace.HOST_NAME | Namespace.IPC)
         socket.sethostname(self.host_name)
         self.root.enter()

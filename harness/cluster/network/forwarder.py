@@ -10,6 +10,13 @@ now runs from end to end:
 - A cut in one direction passes bare acknowledgments. Otherwise the other direction would stall too.
 - A reset answers the last segment from each end, and every later one, with an RST.
 
+Unlike with proxies, a node can lose power. Nothing reaches it or comes from it then, except on the harness's direct
+address. It returns with a new device, whose kernel resets an old connection when a segment of it arrives.
+
+A client whose request went unanswered sends no such segment. It would wait for its timeout, and the next faults would
+find no load. So shortly after the restart, the forwarder repeats that request, as the client's kernel would if its
+acknowledgment had been lost. Idle clients and other nodes get no such help.
+
 Only IPv4 unicast is forwarded, and only among the nodes and the harness.
 """
 
@@ -21,6 +28,8 @@ from collections import deque
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import count
+from typing import NamedTuple
 
 import trio
 
@@ -38,7 +47,19 @@ MAX_WAITING_PACKETS = 1024
 
 PACKETS_PER_TURN = 64
 
+REPEAT_AFTER_S = 0.5
+"""From a node's return until its clients' unanswered segments are repeated. Many servers have started by then."""
+
 TCP = int(socket.IPPROTO_TCP)
+
+
+@dataclass(eq=False, slots=True)
+class _Boot:
+    """A host, until it returns from a power loss."""
+
+    device: int
+    has_power: bool = True
+    readable: Readable | None = None  # once its packets are being read
 
 
 @dataclass(eq=False, slots=True)
@@ -47,17 +68,27 @@ class _Flow:
 
     lane: _Lane
     last_segment: bytes = b""
+    last_data: bytes = b""  # the last segment with a payload
+    last_data_number: int = 0  # its place among those of all flows
     is_reset: bool = False
     has_ended: bool = False
+
+
+class _Waiting(NamedTuple):
+    arrival_s: float
+    packet: bytes
+    flow: _Flow | None
+    sender: _Boot
 
 
 @dataclass(eq=False, slots=True)
 class _Lane:
     link: Link
     direction: Direction
-    device: int  # the receiver's
+    sender: int
+    receiver: int
     reverse: _Lane = field(init=False)
-    waiting: deque[tuple[float, bytes, _Flow | None]] = field(default_factory=deque)  # each with its time of arrival
+    waiting: deque[_Waiting] = field(default_factory=deque)
 
     @property
     def is_open(self) -> bool:
@@ -77,19 +108,22 @@ class Forwarder(Links):
                 if target not in (CLIENTS, source)
             }
         )
-        self._devices = devices
+        self._boots = {node: _Boot(device) for node, device in devices.items()}
         self._port_names = {number: name for name, number in ports.items()}
         self._owners = {
             socket.inet_aton(address_of(node, direct=direct)): node for node in devices for direct in (False, True)
         }
         self._flows: dict[bytes, _Flow] = {}  # by the endpoints of their segments
+        self._data_numbers = count(1)
+        # For each node that has lost power, the segments of its clients that are to be repeated, by their endpoints.
+        self._unanswered: dict[int, dict[bytes, bytes]] = {node: {} for node in devices}
         self._nursery: trio.Nursery
 
         self._forward_lanes: dict[Route, _Lane] = {}
         for route, link in self.routes.items():
             source, target, _ = route
-            lane = self._forward_lanes[route] = _Lane(link, Direction.FORWARD, devices[target])
-            lane.reverse = _Lane(link, Direction.BACKWARD, devices[source])
+            lane = self._forward_lanes[route] = _Lane(link, Direction.FORWARD, source, target)
+            lane.reverse = _Lane(link, Direction.BACKWARD, target, source)
             lane.reverse.reverse = lane
             link.on_reset = partial(self._reset, link)
 
@@ -98,15 +132,57 @@ class Forwarder(Links):
 
     async def serve(self) -> None:
         async with trio.open_nursery() as self._nursery:
-            for node, device in self._devices.items():
-                self._nursery.start_soon(self._read, node, device)
+            for node, boot in self._boots.items():
+                self._nursery.start_soon(self._read, node, boot)
 
-    async def _read(self, source: int, device: int) -> None:
-        readable = Readable(device)
-        while await readable.wait():
+    # --- power ---
+
+    def has_power(self, node: int) -> bool:
+        return self._boots[node].has_power
+
+    def cut_power(self, node: int) -> None:
+        """Drop all packets from and to a node, including those of it that a fault holds, and forget its connections."""
+        self._boots[node].has_power = False
+
+        flows = {ends: flow for ends, flow in self._flows.items() if node in (flow.lane.sender, flow.lane.receiver)}
+        for endpoints, flow in flows.items():
+            del self._flows[endpoints]
+            if flow.lane.sender == CLIENTS and flow.last_data and not flow.is_reset:
+                reply = flows[packets.reply_endpoints(flow.last_data)]
+                if reply.last_data_number < flow.last_data_number:
+                    self._note_unanswered(node, flow.last_data)
+
+    def restore_power(self, node: int, device: int) -> None:
+        """Connect a node again, through a new device. The old one may be closed afterwards."""
+        if readable := self._boots[node].readable:
+            readable.end_wait()
+        boot = self._boots[node] = _Boot(device)
+        self._nursery.start_soon(self._read, node, boot)
+        self._nursery.start_soon(self._repeat_unanswered, node, boot)
+
+    def _note_unanswered(self, node: int, segment: bytes) -> None:
+        if len(self._unanswered[node]) < MAX_WAITING_PACKETS:
+            self._unanswered[node][segment[ENDPOINTS]] = segment
+
+    async def _repeat_unanswered(self, node: int, boot: _Boot) -> None:
+        await trio.sleep(REPEAT_AFTER_S)
+        if not boot.has_power:  # the next boot gets them
+            return
+
+        segments = self._unanswered[node]
+        self._unanswered[node] = {}
+        for endpoints, segment in segments.items():
+            if endpoints not in self._flows:  # or the client has connected meanwhile
+                self._route(CLIENTS, segment)
+
+    # --- packets ---
+
+    async def _read(self, source: int, boot: _Boot) -> None:
+        readable = boot.readable = Readable(boot.device)
+        while await readable.wait() and self._boots[source] is boot:
             for _ in range(PACKETS_PER_TURN):
                 try:
-                    packet = os.read(device, packets.MAX_PACKET_BYTES)
+                    packet = os.read(boot.device, packets.MAX_PACKET_BYTES)
                 except BlockingIOError:
                     break
                 if packet[0] != packets.PLAIN_IPV4:
@@ -125,7 +201,13 @@ class Forwarder(Links):
             return
         if packet[packets.TARGET_SUBNET]:
             if CLIENTS in (source, target):  # nodes must not evade a partition
-                os.write(self._devices[target], packets.translated(packet))
+                os.write(self._boots[target].device, packets.translated(packet))
+            return
+        if not self.has_power(source):
+            return
+        if not self.has_power(target):
+            if source == CLIENTS and packet[packets.PROTOCOL] == TCP and _awaits_answer(packet):
+                self._note_unanswered(target, packet)
             return
 
         lane = self._lane(source, target, *packets.ports_of(packet))
@@ -150,13 +232,16 @@ class Forwarder(Links):
     def _send_segment(self, flow: _Flow, segment: bytes) -> None:
         lane = flow.lane
         if flow.is_reset:
-            _refuse(lane, segment)
+            self._refuse(lane, segment)
             return
 
         flow.last_segment = segment[: packets.HEADER_BYTES]
+        if packets.payload_bytes(segment):
+            flow.last_data = segment
+            flow.last_data_number = next(self._data_numbers)
         if not lane.is_open:
             if lane.reverse.is_open and segment[TCP_FLAGS] == ACK and not packets.payload_bytes(segment):
-                os.write(lane.device, segment)
+                os.write(self._boots[lane.receiver].device, segment)
                 return
             lane.link.counts.chunks_held += 1
         self._send(lane, segment, flow)
@@ -168,21 +253,24 @@ class Forwarder(Links):
                 return
             self._nursery.start_soon(self._drain, lane)
         if len(lane.waiting) < MAX_WAITING_PACKETS:
-            lane.waiting.append((trio.current_time() + lane.link.delay_s, packet, flow))
+            lane.waiting.append(
+                _Waiting(trio.current_time() + lane.link.delay_s, packet, flow, self._boots[lane.sender])
+            )
 
     async def _drain(self, lane: _Lane) -> None:
         while lane.waiting:
-            arrival_s, packet, flow = lane.waiting[0]
+            arrival_s, packet, flow, sender = lane.waiting[0]
             if arrival_s > trio.current_time():
                 await trio.sleep_until(arrival_s)
             await lane.link.valves[lane.direction].wait_open()
 
             lane.waiting.popleft()
-            if flow is None or not flow.is_reset:
+            has_power = sender.has_power and self.has_power(lane.receiver)
+            if has_power and (flow is None or not flow.is_reset):
                 self._deliver(lane, packet, flow)
 
     def _deliver(self, lane: _Lane, packet: bytes, flow: _Flow | None) -> None:
-        os.write(lane.device, packet)
+        os.write(self._boots[lane.receiver].device, packet)
         if flow is not None:
             lane.link.count_bytes(lane.direction, packets.payload_bytes(packet))
             if packet[TCP_FLAGS] & (FIN | RST):
@@ -205,13 +293,16 @@ class Forwarder(Links):
                 flow.is_reset = True
                 link.counts.connections_reset += flow.lane.direction is Direction.FORWARD
                 if flow.last_segment:
-                    _refuse(flow.lane, flow.last_segment)
+                    self._refuse(flow.lane, flow.last_segment)
+
+    def _refuse(self, lane: _Lane, segment: bytes) -> None:
+        if not segment[TCP_FLAGS] & RST:
+            os.write(self._boots[lane.sender].device, packets.reset_for(segment))
 
 
 def _is_opening(segment: bytes) -> bool:
     return segment[TCP_FLAGS] & (SYN | ACK) == SYN
 
 
-def _refuse(lane: _Lane, segment: bytes) -> None:
-    if not segment[TCP_FLAGS] & RST:
-        os.write(lane.reverse.device, packets.reset_for(segment))
+def _awaits_answer(segment: bytes) -> bool:
+    return packets.payload_bytes(segment) > 0 or _is_opening(segment)

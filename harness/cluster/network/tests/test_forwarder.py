@@ -1,14 +1,16 @@
-"""Which packets the forwarder lets through a cut. Its hosts send single packets of every kind, in virtual time."""
+"""Which packets the forwarder lets through a cut or a power loss. Its hosts send single packets, in virtual time."""
 
 import socket
 from contextlib import ExitStack
+from functools import partial
 from itertools import product
 
 import pytest
 import trio
 
 from harness.cluster.network import forwarder
-from harness.cluster.network.packets import ACK, FIN, RST, SYN, TCP_FLAGS
+from harness.cluster.network.links import CLIENTS
+from harness.cluster.network.packets import ACK, FIN, RST, SOURCE, SYN, TCP_FLAGS, address_of
 from harness.cluster.network.tests.virtual_networks import PORTS, PSH, Devices, ip_packet, segment
 
 TO_PEER_PORT = 40_000, PORTS["peer"]
@@ -22,10 +24,16 @@ class Hosts(Devices):
     def handle(self, node, packet):
         self.received.append((node, packet))
 
+    def restore_power(self, node):
+        self.hosts[node], device = self.socket_pair()
+        self.nursery.start_soon(self.read, self.hosts[node], partial(self.handle, node))
+        self.links.restore_power(node, device.fileno())
+
     async def after(self, *packets):
-        """Send packets from node 1, and return all that has arrived anywhere since the last call."""
+        """Send packets from their source addresses, and return all that has arrived anywhere since the last call."""
         for packet in packets:
-            self.hosts[1].send(packet)
+            sender = next(host for host in self.hosts if socket.inet_aton(address_of(host)) == packet[SOURCE])
+            self.hosts[sender].send(packet)
         await trio.sleep(10)
         received, self.received = self.received, []
         return received
@@ -86,3 +94,67 @@ async def test_reset_connection_stays_dead_until_its_ports_are_used_again(autoju
     ((receiver, answer),) = await hosts.after(data)
     assert (receiver, answer[TCP_FLAGS]) == (1, RST)
     assert await hosts.after(opening, data) == [(2, opening), (2, data)]
+
+
+# --- power loss ------------------------------------------------------------------------------------------------------
+
+TO_CLIENT_PORT = 40_000, PORTS["client"]
+
+
+async def test_node_without_power_neither_sends_nor_receives(autojump_clock, hosts):
+    await hosts.after(segment(1, 2, TO_PEER_PORT, SYN), segment(CLIENTS, 2, TO_CLIENT_PORT, SYN))
+    hosts.links.cut_power(2)
+    for other, ports in ((1, TO_PEER_PORT), (CLIENTS, TO_CLIENT_PORT)):
+        for flags in (SYN, ACK, FIN | ACK, RST):
+            assert await hosts.after(segment(2, other, ports[::-1], flags), segment(other, 2, ports, flags)) == []
+        for protocol in (socket.IPPROTO_ICMP, socket.IPPROTO_UDP):
+            assert (
+                await hosts.after(*(ip_packet(protocol, *ends, bytes(30)) for ends in ((2, other), (other, 2)))) == []
+            )
+
+    between_others = segment(1, 3, TO_PEER_PORT, SYN)
+    assert await hosts.after(between_others) == [(3, between_others)]
+
+
+@pytest.mark.parametrize("resets", [False, True])
+@pytest.mark.parametrize("is_back", [False, True])
+async def test_healing_releases_nothing_from_before_a_power_loss(autojump_clock, hosts, is_back, resets):
+    await hosts.after(segment(1, 2, TO_PEER_PORT, SYN))
+    hosts.links.cut("fault", [(1, 2), (2, 1)])
+    await hosts.after(segment(2, 1, TO_PEER_PORT[::-1], FIN | ACK))
+    hosts.links.cut_power(2)
+    if is_back:
+        hosts.restore_power(2)
+    hosts.links.heal("fault", reset=resets)
+    assert await hosts.after() == []
+
+
+async def test_only_the_new_device_is_connected_after_a_power_loss(autojump_clock, hosts):
+    await hosts.after(segment(1, 2, TO_PEER_PORT, SYN))
+    hosts.links.cut_power(2)
+    hosts.hosts[2].send(segment(2, 1, TO_PEER_PORT[::-1], FIN | ACK))
+    hosts.restore_power(2)
+    assert await hosts.after() == []
+
+    data, reset = segment(1, 2, TO_PEER_PORT, ACK, b"x"), segment(2, 1, TO_PEER_PORT[::-1], RST)
+    assert await hosts.after(data) == [(2, data)]
+    assert await hosts.after(reset) == [(1, reset)]
+
+
+@pytest.mark.parametrize("losses", [1, 2])
+async def test_only_unanswered_segments_of_clients_are_repeated_after_a_power_loss(autojump_clock, hosts, losses):
+    waiting, idle, connecting = ((port, PORTS["client"]) for port in (40_000, 40_001, 40_002))
+    for sender, ports in ((CLIENTS, waiting), (CLIENTS, idle), (1, waiting)):
+        await hosts.after(segment(sender, 2, ports, SYN), segment(sender, 2, ports, ACK, b"request"))
+    await hosts.after(segment(2, CLIENTS, waiting[::-1], ACK), segment(2, CLIENTS, idle[::-1], ACK, b"reply"))
+
+    hosts.links.cut_power(2)
+    await hosts.after(segment(CLIENTS, 2, connecting, SYN), segment(1, 2, connecting, SYN))
+    for _ in range(losses - 1):
+        hosts.restore_power(2)
+        hosts.links.cut_power(2)
+        assert await hosts.after() == []
+    hosts.restore_power(2)
+
+    repeated = [segment(CLIENTS, 2, waiting, ACK, b"request"), segment(CLIENTS, 2, connecting, SYN)]
+    assert await hosts.after() == [(2, packet) for packet in repeated]

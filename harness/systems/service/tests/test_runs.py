@@ -68,6 +68,20 @@ def test_store_is_judged_through_a_client_program(flags, flaw, verdict):
     assert record["verdict"] == verdict, record["reason"]
 
 
+@pytest.mark.parametrize(("family", "outcome"), [("power-loss", "silent, then reset"), ("kill", "ended")])
+def test_only_a_power_loss_leaves_the_connections_of_a_peer_open(flags, tmp_path, family, outcome):
+    # After a boot, no old connection occupies a port, so a server needs no SO_REUSEADDR.
+    binding = "reuse" if outcome == "ended" else "plain"
+    script = f'"$0" -I -S "$1/idle_peer.py" {binding} & exec "$0" -I -S "$1/line_store.py" register'
+    command = ["sh", "-c", script, sys.executable, str(Path(__file__).parent)]
+    text = f"command = {json.dumps(command)}\nport = 8000\nhas_leader = false\n{PROGRAM}"
+    schedule = tmp_path / "faults.json"
+    schedule.write_text(json.dumps([{"family": family, "nodes": [1], "start_s": 0.5, "duration_s": 0.3}]))
+
+    run_harness(flags(text, f"--schedule={schedule}", "--duration=4"))
+    assert (tmp_path / "latest/nodes/2.log").read_text() == f"{outcome}\n"
+
+
 def test_image_supplies_the_entry_point_and_the_file_adds_to_it(flags, tmp_path):
     entry = '#!/bin/sh\necho "$HOSTNAME $A $B $1" > /data/seen; echo "chown: Invalid argument"; exit 1'
     layer = {**programs("sh"), "entry": entry}

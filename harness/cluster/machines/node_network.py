@@ -1,0 +1,55 @@
+"""The network namespace of one node, which lasts until the node loses power.
+
+The kernel outlives a power loss. It would go on closing the node's connections, and keep their ports in use. So the
+node restarts in a new namespace, which knows none of them, as after a boot.
+"""
+
+from __future__ import annotations
+
+import os
+from contextlib import ExitStack
+
+import trio
+
+from harness.cluster.machines import namespaces
+from harness.cluster.machines.private_network import create_interface, new_network
+from harness.cluster.network.forwarder import Forwarder
+from harness.cluster.network.packets import MAX_PACKET_BYTES, NETMASK, address_of
+
+
+class NodeNetwork:
+    """Methods raise ``OSError``."""
+
+    def __init__(self, node: int) -> None:
+        self._node = node
+        self.forwarder: Forwarder  # set once all nodes have their devices
+        self._create()
+
+    def _create(self) -> None:
+        with ExitStack() as descriptors, new_network() as namespace:
+            descriptors.callback(os.close, namespace)
+            self.device = create_interface(address_of(self._node), NETMASK, MAX_PACKET_BYTES)
+            descriptors.callback(os.close, self.device)
+            self._namespace = namespace
+            self._descriptors = descriptors.pop_all()
+
+    def enter(self) -> None:
+        namespaces.join(self._namespace)
+
+    def cut_power(self) -> None:
+        """Silence the node. Call this before its processes are killed."""
+        self.forwarder.cut_power(self._node)
+
+    async def restore_power(self) -> None:
+        """If the node has no power, connect it again, with a new namespace."""
+        if self.forwarder.has_power(self._node):
+            return
+
+        old = self._descriptors
+        with trio.CancelScope(shield=True):  # both steps wait for the kernel, so they run in threads
+            await trio.to_thread.run_sync(self._create)
+            self.forwarder.restore_power(self._node, self.device)
+            await trio.to_thread.run_sync(old.close)
+
+    def close(self) -> None:
+        self._descriptors.close()
