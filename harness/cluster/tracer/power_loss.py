@@ -621,7 +621,7 @@ class PowerLoss:
             return set()
         return {
             path
-            for file, path in _regular_files(after.tree).items()
+            for file, path in _data_files(after.tree).items()
             if file in before.contents
             and self._startup_content.is_lost(file, before.contents[file], after.contents[file])
         }
@@ -631,7 +631,7 @@ class PowerLoss:
         if self._settings.follows_ext4 or not self._spared:
             return set()
         spared = {file for files in self._spared.values() for file in files}
-        with_data = [path for file, path in _regular_files(after.tree).items() if self._synced_content(file).size]
+        with_data = [path for file, path in _data_files(after.tree).items() if self._synced_content(file).size]
         needed = {above for path in with_data for above in (path, *path.parents)} & after.tree.keys()
         return {path for path in needed if after.tree[path].file in spared}
 
@@ -639,7 +639,7 @@ class PowerLoss:
         """Return the files with content that has survived only because of ``keeps_startup_names``."""
         if not self._settings.keeps_startup_names:
             return set()
-        return {path for file, path in _regular_files(after.tree).items() if file in self._startup_content}
+        return {path for file, path in _data_files(after.tree).items() if file in self._startup_content}
 
     def _relative(self, paths: Iterable[Path]) -> tuple[str, ...]:
         return tuple(str(path.relative_to(self._directory)) for path in sorted(paths))
@@ -693,6 +693,11 @@ class PowerLoss:
 
 def _regular_files(tree: Tree) -> dict[FileId, Path]:
     return {entry.file: path for path, entry in tree.items() if stat.S_ISREG(entry.mode)}
+
+
+def _data_files(tree: Tree) -> dict[FileId, Path]:
+    """Leave out the shared memory of SQLite databases, which is never synced, and is rebuilt at each start."""
+    return {file: path for file, path in _regular_files(tree).items() if not path.name.endswith("-shm")}
 
 
 def wait_for_tick(after_ns: int) -> None:

@@ -72,6 +72,15 @@ def test_content_that_the_node_syncs_later_gives_no_warning(spans, spared, make_
     assert disk.status.losses[-1].spared_names == spared
 
 
+def test_the_shared_memory_of_sqlite_gives_no_warning(make_disk):
+    disk = make_disk(keeps_startup_names=True)
+    for name in ("store.db-shm", "store.db-wal"):
+        disk.write(name, b"data")
+    disk.power.note_workload()
+    disk.lose()
+    assert disk.status.losses[-1].spared_names == ("store.db-wal",)
+
+
 def run_workload(machine, first_start, workload):
     with machine.running(f"{first_start}\nsay('set up')\ninput()\n{workload}") as program:
         assert program.stdout.readline() == b"set up\n"
