@@ -5,7 +5,7 @@ A node is ``down``, ``up`` or ``paused``. If it exits by itself, or fails to shu
 so the node keeps each failure until ``take_failures`` collects it.
 
 A node may have several commands. All are killed together, but only the first, the server, is paused. Either reaches
-every process that the command has started. Output goes to one log file: unlike a pipe, a file never blocks the writer.
+every process that the command has started. Output goes to one log file, so a busy harness never blocks the writer.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ import trio
 from harness.cluster.disk_control import DiskControl
 from harness.cluster.fault_interface import FaultUnsupported, NodeFailed
 from harness.cluster.ld_preload import SteppedClock, merge_environments
+from harness.cluster.log_reading import LineSearch, last_lines
 from harness.cluster.network.links import Links
 from harness.cluster.network.ports import is_free
 from harness.cluster.process_tree import ProcessTree
@@ -127,6 +128,7 @@ class SupervisedNode:
         self._files = trio.Lock()  # keeps a start from overlapping the rollback of unsynced writes
         self._trees: list[ProcessTree] = []  # one for each command of the last start
         self._log_offset = 0  # where the log of the last start begins
+        self._ready_line: LineSearch | None = None  # that of the last start, if it waits for one
 
     def as_new(self, log_path: Path) -> Self:
         """Return a copy of this stopped node that has never started, and has no faults, proxies or observers."""
@@ -230,6 +232,7 @@ class SupervisedNode:
     async def _spawn(self) -> None:
         self.log_path.touch()
         self._log_offset = self.log_path.stat().st_size
+        self._ready_line = self._is_ready_line and LineSearch(self.log_path, self._is_ready_line, self._log_offset)
         self._trees = []
         self.crashed = ""
 
@@ -266,9 +269,7 @@ class SupervisedNode:
         self.state = "up"
 
     def _is_ready(self) -> bool:
-        if self._is_ready_line is None:
-            return True
-        return any(line.endswith(b"\n") and self._is_ready_line(line) for line in self._log().splitlines(keepends=True))
+        return self._ready_line is None or self._ready_line.is_found()
 
     async def kill(self) -> None:
         """Send SIGKILL and wait for the processes to exit. With ``--lose-unsynced``, this is a power loss."""
@@ -388,13 +389,8 @@ class SupervisedNode:
 
     def log_tail(self, max_lines: int = LOG_TAIL_LINES) -> str:
         """Return the last lines that were logged since the last start, for an error message."""
-        lines = self._log().decode(errors="replace").splitlines()[-max_lines:]
+        lines = last_lines(self.log_path, max_lines, self._log_offset)
         return "\n".join(f"  {line}" for line in lines) or "  (empty)"
-
-    def _log(self) -> bytes:
-        with self.log_path.open("rb") as log:
-            log.seek(self._log_offset)
-            return log.read()
 
     def _signal(self, number: signal.Signals, trees: Iterable[ProcessTree] | None = None) -> None:
         if number == signal.SIGKILL:

@@ -4,10 +4,14 @@ The reaper is a child subreaper: it adopts the command's orphans, so a server st
 daemonizes, starts a session or changes its user. It kills them all once the command exits or the harness dies, and
 then exits as the command did. It has its own process group and is never paused, so it survives what kills the harness.
 
+The reaper also copies the command's output from a pipe to the log. If the command had the file itself, a script's
+``> /dev/stderr`` would open it again, and truncate it.
+
 This file also runs as a script, and imports little so that it starts quickly.
 """
 
 import ctypes
+import fcntl
 import os
 import resource
 import signal
@@ -16,6 +20,20 @@ from contextlib import suppress
 
 PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
+
+OUTPUT_PIPE = 0  # in the reaper, it takes the place of the standard input
+STANDARD_OUTPUT = 1
+LOG = 2
+
+READ_BYTES = 1 << 20
+"""As much as a process without privileges can make a pipe hold. One read empties the pipe, and so splits no line."""
+
+SIGNALS = {signal.SIGCHLD, signal.SIGTERM, signal.SIGIO}
+
+DAEMON_NOTE = (
+    b"telegraft: the command exited with status 0 while processes that it had started were running, so they were "
+    b"killed. Turn off the program's daemon mode, or use a wrapper that stays: sh -c 'server && exec sleep infinity'\n"
+)
 
 
 def adopt_orphans() -> None:
@@ -49,9 +67,14 @@ def fork_below_reaper(harness: int) -> None:
     adopt_orphans()
     _signal_at_exit_of(harness, signal.SIGTERM)
     reaper = os.getpid()
+    reader, writer = os.pipe()
     if command := os.fork():
+        os.dup2(reader, OUTPUT_PIPE)
         os.execv(sys.executable, [sys.executable, "-P", "-S", __file__, str(command)])
 
+    if os.path.sameopenfile(STANDARD_OUTPUT, LOG):  # a client program's carries its answers
+        os.dup2(writer, STANDARD_OUTPUT)
+    os.dup2(writer, LOG)
     _signal_at_exit_of(reaper, signal.SIGKILL)
     os.setpgid(0, 0)  # a script may signal its whole group
     signal.pthread_sigmask(signal.SIG_SETMASK, mask)
@@ -64,13 +87,41 @@ def _signal_at_exit_of(parent: int, number: int) -> None:
 
 
 def _wait_for(command: int) -> int:
-    """Reap children until the command exits, and return its return code. SIGTERM kills it."""
+    """Copy output and reap children until the command exits, and return its return code. SIGTERM kills it."""
+    fcntl.fcntl(OUTPUT_PIPE, fcntl.F_SETOWN, os.getpid())
+    fcntl.fcntl(OUTPUT_PIPE, fcntl.F_SETFL, os.O_NONBLOCK | os.O_ASYNC)  # output raises SIGIO
     while True:
         child, status = os.waitpid(-1, os.WNOHANG)
         if child == command:
             return os.waitstatus_to_exitcode(status)
-        if not child and signal.sigwait({signal.SIGCHLD, signal.SIGTERM}) == signal.SIGTERM:
+
+        output = _take_output()
+        _log(output)
+        received = signal.sigtimedwait(SIGNALS, 0) if child or output else signal.sigwaitinfo(SIGNALS)
+        if received is not None and received.si_signo == signal.SIGTERM:
             os.kill(command, signal.SIGKILL)
+
+
+def _take_output() -> bytes:
+    try:
+        return os.read(OUTPUT_PIPE, READ_BYTES)
+    except BlockingIOError:
+        return b""
+
+
+def _log(output: bytes) -> None:
+    with suppress(OSError):  # a full disk loses the output, but must not end the node
+        while output:
+            output = output[os.write(LOG, output) :]
+
+
+def _has_running_children() -> bool:
+    try:
+        while os.waitpid(-1, os.WNOHANG)[0]:
+            pass
+    except ChildProcessError:
+        return False
+    return True
 
 
 def _exit_with(returncode: int) -> None:
@@ -88,7 +139,11 @@ def main(command: int) -> None:
     inherited = max(map(int, os.listdir("/proc/self/fd")))
     os.closerange(3, inherited + 1)
     returncode = _wait_for(command)
+    has_daemonized = returncode == 0 and _has_running_children()
     kill_descendants()
+    _log(_take_output())
+    if has_daemonized:
+        _log(DAEMON_NOTE)
     _exit_with(returncode)
 
 

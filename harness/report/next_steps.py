@@ -6,11 +6,11 @@ trace`` finds the first one that the specification does not allow.
 
 from __future__ import annotations
 
-import mmap
 import shlex
 from collections.abc import Iterable, Iterator
 from pathlib import Path, PurePosixPath
 
+from harness.cluster.log_reading import contains
 from harness.report.recorded_run import RecordedRun
 from harness.report.result import FAILED_RESTART, FAILED_SYNCS
 from impl.cli.portable_paths import portable
@@ -121,7 +121,7 @@ def search_text(times: Iterable[str], logs: Iterable[Path]) -> str:
     files = [log for log in logs if log.is_file()]
     if not files:
         return shared
-    return next((text for text in _formats(shared) if any(_contains(log, text.encode()) for log in files)), "")
+    return next((text for text in _formats(shared) if any(contains(log, text.encode()) for log in files)), "")
 
 
 def _formats(shared: str) -> Iterator[str]:
@@ -131,11 +131,3 @@ def _formats(shared: str) -> Iterator[str]:
         yield time.replace("T", " ")
         if len(time) >= MINUTE_END:  # a shorter pattern matches many lines by chance
             yield time[DATE_END:]
-
-
-def _contains(log: Path, text: bytes) -> bool:
-    with log.open("rb") as file:
-        if not log.stat().st_size:  # nothing to map
-            return False
-        with mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
-            return content.find(text) >= 0

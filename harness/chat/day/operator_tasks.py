@@ -21,6 +21,7 @@ from harness.chat.cluster import Cluster, Node, prepare_direct
 from harness.chat.day.bulk_writer import BulkWriter
 from harness.chat.day.params import DayParams
 from harness.cluster.disk_control import DiskState
+from harness.cluster.log_reading import contains
 from impl.cli.members import Group, member_of
 from impl.client.operator import NodeApi, OperatorError
 from impl.runtime import log_events
@@ -206,14 +207,7 @@ class Maintenance:
         before = log.stat().st_size
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.bulk_writer.fill, self.bulk_writer.bytes + DISK_FILL_BYTES)
-            while not reports_disk_full(log, before):  # noqa: ASYNC110 - a log file has no event
+            while not contains(log, log_events.DISK_FULL.encode(), before):  # noqa: ASYNC110 - a file has no event
                 await trio.sleep(POLL_S)
             await trio.sleep(min(self.params.pause_s, FULL_MAX_S))
             nursery.cancel_scope.cancel()
-
-
-def reports_disk_full(log: Path, offset: int) -> bool:
-    """Return whether the node's log reports a full disk after ``offset``."""
-    with log.open("rb") as file:
-        file.seek(offset)
-        return log_events.DISK_FULL.encode() in file.read()

@@ -120,3 +120,35 @@ def test_no_server_outlives_a_harness_whose_process_group_is_killed(is_paused, t
                 with suppress(ProcessLookupError):
                     signal.pidfd_send_signal(handle, signal.SIGKILL)
                 os.close(handle)
+
+
+async def run_until_exit(node):
+    with suppress(NodeFailed):
+        await node.start()
+    await until(lambda: node.has_exited)
+    node.note_crash()
+
+
+async def test_reopening_the_standard_streams_keeps_the_log_of_every_start(tmp_path):
+    script = "echo a; echo b > /dev/stderr; echo c > /dev/stdout; echo d | tee /proc/self/fd/2; echo e >&2"
+    node = SupervisedNode(1, tmp_path / "log", lambda: [["sh", "-c", script]])
+    for _ in range(2):
+        await run_until_exit(node)
+    assert node.log_path.read_text().split() == 2 * ["a", "b", "c", "d", "d", "e"]
+
+
+async def test_output_that_exceeds_a_pipe_is_complete_when_the_exit_is_reported(tmp_path):
+    node = SupervisedNode(1, tmp_path / "log", lambda: [["seq", "200000"]])
+    await run_until_exit(node)
+    assert node.log_path.read_text().split() == [str(n) for n in range(1, 200_001)]
+    assert node.crashed.endswith("200000")
+
+
+@pytest.mark.parametrize(
+    ("script", "is_explained"), [("setsid sleep 100 &", True), ("sleep 100 & exit 1", False), ("true", False)]
+)
+async def test_error_says_if_the_command_has_daemonized(tmp_path, script, is_explained):
+    node = SupervisedNode(1, tmp_path / "log", lambda: [["sh", "-c", script]])
+    await run_until_exit(node)
+    assert "exited unexpectedly" in node.crashed
+    assert ("a wrapper that stays" in node.crashed) == is_explained

@@ -71,6 +71,12 @@ async def test_program_outlives_its_errors(tmp_path):
     assert (tmp_path / "log").read_text() == "hi\n"
 
 
+async def test_program_that_reopens_standard_error_keeps_the_log(tmp_path):
+    with program(tmp_path, "echo a >&2; echo b > /dev/stderr; read r; ok 1") as client:
+        assert await ask(client) == 1
+    assert (tmp_path / "log").read_text() == "a\nb\n"
+
+
 @pytest.mark.parametrize(("limit_s", "expected"), [(60, 2), (0, 1)])
 async def test_late_answer_is_discarded_and_a_silent_program_is_replaced(tmp_path, limit_s, expected):
     with program(tmp_path, "read r; until [ -e go ]; do sleep 0.01; done; ok 1; read r; ok 2", limit_s) as client:
