@@ -2,21 +2,29 @@
 
 from __future__ import annotations
 
-import gzip
 import os
 import platform
 import tarfile
 import tempfile
-import zlib
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
+from itertools import chain, repeat
 from pathlib import Path
-from typing import NamedTuple
+from typing import IO, NamedTuple
 
 import msgspec
 
-from harness.cluster.machines.image_archive import Budget, ImageArchive, ImageError, TarReader
+from harness.cluster.machines.image_archive import (
+    DIGEST,
+    Budget,
+    ImageArchive,
+    ImageError,
+    TarReader,
+    digest_in_name,
+    has_digest,
+)
+from harness.cluster.machines.image_compression import UnsupportedCompression, damage_errors, decompressed
 from harness.cluster.machines.image_layers import Layer
 
 __all__ = ["Image", "ImageConfig", "ImageError", "host_architecture", "read_config", "unpack"]
@@ -63,8 +71,13 @@ class _Platform(msgspec.Struct):
         return f"{self.os or 'linux'}/{self.architecture or host_architecture()}"
 
 
+class _RootFs(msgspec.Struct):
+    diff_ids: list[str] | None = None  # the digest of each layer, uncompressed
+
+
 class _ConfigFile(_Platform):
     config: _Settings | None = None
+    rootfs: _RootFs | None = None
 
 
 class _Descriptor(msgspec.Struct, rename="camel"):
@@ -108,7 +121,12 @@ def read_config(source: Path) -> ImageConfig:
     """Return the settings of an image without unpacking it. Raises ``ImageError``."""
     with _explaining_errors(source), ExitStack() as stack:
         archive = ImageArchive(source, stack)
-        return _config_of(archive, _choose(archive))
+        parts = _choose(archive)
+        if not archive.is_compressed:  # otherwise, only unpacking reaches the layers at a low cost
+            for name, _ in parts.layers:
+                with archive.open(name) as file:
+                    decompressed(file)  # a missing package is reported before a run begins
+        return _config_of(archive, parts)
 
 
 def unpack(source: Path, folder: Path) -> Image:
@@ -129,26 +147,45 @@ def unpack(source: Path, folder: Path) -> Image:
 
 
 def _check_layers(archive: ImageArchive, parts: _Parts) -> None:
-    """Read all headers first, so that an image that is damaged or too large is refused before it fills the disk."""
+    """Read all layers first, so that an image that is damaged or too large is refused before it fills the disk."""
+    rootfs = msgspec.convert(archive.read_json(parts.config), _ConfigFile).rootfs or _RootFs()
+    diff_ids = rootfs.diff_ids or ()
+
     budget = Budget()
-    for name, size in parts.layers:
+    for (name, size), diff_id in zip(parts.layers, chain(diff_ids, repeat("")), strict=False):
         with archive.open(name) as file:
-            if file.seek(0, os.SEEK_END) < size:
-                raise EOFError(f"{name} is too short")
-            file.seek(0)
-            for _ in TarReader(file, budget).members():
-                pass
+            try:
+                _check_layer(file, name, size, diff_id, budget)
+            except damage_errors() as error:
+                raise ImageError(f"the layer {name} is truncated or damaged ({error}); save the image again") from error
+
+
+def _check_layer(file: IO[bytes], name: str, size: int, diff_id: str, budget: Budget) -> None:
+    if file.seek(0, os.SEEK_END) < size:
+        raise EOFError("it is too short")
+
+    # A blob is named by the digest of its stored bytes. Docker's older archives have only the digest of the content.
+    file.seek(0)
+    blob_digest = digest_in_name(name)
+    digest = blob_digest or diff_id
+    if DIGEST.fullmatch(digest) and not has_digest(file, digest):
+        is_content_intact = not blob_digest and has_digest(decompressed(file), digest)
+        if not is_content_intact:
+            raise tarfile.ReadError(f"it does not have the digest {digest}")
+
+    for _ in TarReader(file, budget).members():
+        pass
 
 
 @contextmanager
 def _explaining_errors(source: Path) -> Iterator[None]:
     try:
         yield
-    except (tarfile.TarError, EOFError, zlib.error, gzip.BadGzipFile) as error:
+    except damage_errors() as error:
         raise ImageError(f"the image {source} is truncated, damaged or no tar file ({error}); save it again") from error
     except (msgspec.ValidationError, ValueError, OverflowError, RecursionError) as error:
         raise ImageError(f"the image {source} has an invalid manifest or entry: {error}") from error
-    except (ImageError, OSError) as error:
+    except (ImageError, UnsupportedCompression, OSError) as error:
         raise ImageError(f"the image {source} cannot be used: {error}") from error
 
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import gzip
+import hashlib
 import io
 import json
 import posixpath
+import re
 import shutil
 import tarfile
 from collections.abc import Iterator
@@ -15,6 +16,7 @@ from pathlib import Path
 from typing import IO, Any, cast
 
 from harness.cluster.machines.confined_paths import MAX_LINKS, locate
+from harness.cluster.machines.image_compression import decompressed
 
 MAX_BYTES = 8 * 2**30
 MAX_ENTRIES = 200_000
@@ -23,8 +25,10 @@ MAX_ENTRIES = 200_000
 MAX_METADATA_BYTES = 4 * 2**20
 """The limit for a JSON file or a tar header, which are read into memory."""
 
-GZIP = b"\x1f\x8b"
-OTHER_COMPRESSIONS = {b"\x28\xb5\x2f\xfd": "zstd", b"\xfd7zXZ": "xz", b"BZh91AY": "bzip2"}
+DIGEST = re.compile(r"sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128}")
+"""The digests that can be checked."""
+
+HASHED_BYTES = 2**20  # at a time
 
 
 class ImageError(Exception):
@@ -47,18 +51,32 @@ class Budget:
             raise ImageError(f"it has more than the limit of {MAX_ENTRIES:,} files and folders")
 
 
+def digest_in_name(name: str) -> str:
+    """Return the digest that a file's name claims, as ``blobs/sha256/HEX`` and ``HEX.json`` do, or else ""."""
+    path = posixpath.normpath(name)
+    digest = path.removeprefix("blobs/").replace("/", ":") if path.startswith("blobs/") else path
+    if path.endswith(".json"):
+        digest = f"sha256:{path.removesuffix('.json')}"
+    return digest if DIGEST.fullmatch(digest) else ""
+
+
+def has_digest(file: IO[bytes], digest: str) -> bool:
+    """Return whether the rest of a file has this digest."""
+    algorithm, _, expected = digest.partition(":")
+    found = hashlib.new(algorithm)
+    budget = Budget()
+    while chunk := file.read(HASHED_BYTES):
+        budget.spend(size=len(chunk))
+        found.update(chunk)
+    return found.hexdigest() == expected
+
+
 class TarReader:
-    """A tar file, which may be gzipped. ``tarfile`` reads through it, as it would load a header of any size."""
+    """A tar file, plain or compressed. ``tarfile`` reads through it, as it would load a header of any size."""
 
     def __init__(self, file: IO[bytes], budget: Budget) -> None:
-        start = file.read(tarfile.BLOCKSIZE)
-        file.seek(0)
-        for magic, name in OTHER_COMPRESSIONS.items():
-            if start.startswith(magic):
-                raise ImageError(f"{name} compression is not supported; save it uncompressed or with gzip")
-
-        self.is_compressed = start.startswith(GZIP)
-        self._file = gzip.GzipFile(fileobj=file, mode="rb") if self.is_compressed else file
+        self._file = decompressed(file)
+        self.is_compressed = self._file is not file
         self._budget = budget
         self._last_read = b""
         self.seek = self._file.seek
@@ -84,7 +102,7 @@ class TarReader:
 
         if any(self._last_read):  # tarfile takes a damaged header for the end
             raise tarfile.ReadError("a header is invalid")
-        self.read(MAX_METADATA_BYTES)  # gzip has its checksum after the padding
+        self.read(MAX_METADATA_BYTES)  # a compressed file has its checksum after the padding
 
     def open(self, member: tarfile.TarInfo) -> IO[bytes]:
         content = self._tar.extractfile(member)
@@ -99,7 +117,7 @@ class TarReader:
 class ImageArchive:
     """The manifests and layers of an image, in a folder or a tar file that is open until ``stack`` closes.
 
-    Seeking back in a gzipped file decompresses it again. So one pass keeps the small files in memory, and copies the
+    Seeking back in a compressed file decompresses it again. So one pass keeps the small files in memory, and copies the
     others to the folder ``spool``, if there is one.
     """
 
@@ -138,6 +156,10 @@ class ImageArchive:
             name = posixpath.join(posixpath.dirname(name), member.linkname) if member.issym() else member.linkname
         return None
 
+    @property
+    def is_compressed(self) -> bool:
+        return self._tar is not None and self._tar.is_compressed
+
     def has(self, name: str) -> bool:
         return self._find(name) is not None
 
@@ -154,4 +176,7 @@ class ImageArchive:
 
     def read_json(self, name: str) -> Any:
         with self.open(name) as file:
+            if (digest := digest_in_name(name)) and not has_digest(file, digest):
+                raise ImageError(f"{name} is damaged: its content does not have the digest in its name; save it again")
+            file.seek(0)
             return json.loads(file.read(MAX_METADATA_BYTES))

@@ -36,7 +36,7 @@ ATTRIBUTES = {"keeps_startup_names", "scratch_files", "fault_s", "operation_time
 LATE_ANSWER_TIMEOUTS = 2
 """The operation timeouts after which a silent client program is replaced."""
 
-_cached_config = cache(read_config)  # a run creates several adapters, and a gzipped archive must be read whole
+_cached_config = cache(read_config)  # a run creates several adapters, and a compressed archive must be read whole
 
 
 def adapter_for(file: Path) -> type[DescribedService]:

@@ -3,13 +3,26 @@
 import gzip
 import hashlib
 import json
+import sys
 import tarfile
+from importlib import import_module
 
 import pytest
 
-from harness.cluster.machines import image_archive
+from harness.cluster.machines import image_archive, image_compression
 from harness.cluster.machines.image import ImageConfig, ImageError, host_architecture, read_config, unpack
 from harness.cluster.machines.tests.local_images import FOLDER, Special, hard_link, link, save_image, tar_of
+
+zstd = import_module(image_compression.ZSTD_MODULE)
+
+SKIPPED_FRAME = b"\x50\x2a\x4d\x18\x01\x00\x00\x00."
+
+COMPRESSIONS = {
+    "plain": bytes,
+    "gzip": lambda tar: gzip.compress(tar, mtime=0),
+    "zstd": zstd.compress,
+    "zstd in frames": lambda tar: SKIPPED_FRAME + zstd.compress(tar[:700]) + zstd.compress(tar[700:]) + SKIPPED_FRAME,
+}
 
 
 def files_of(source):
@@ -18,7 +31,7 @@ def files_of(source):
     return {str(path.relative_to(root)): path.read_text() for path in files}
 
 
-def oci_layout(*architectures):
+def oci_layout(*architectures, compress=gzip.compress):
     files = {}
 
     def blob(content, **fields):
@@ -33,7 +46,7 @@ def oci_layout(*architectures):
 
     listed = [manifest({"os": "unknown", "architecture": "unknown"}, b"{}"), {"digest": "sha256:not-pulled"}]
     for name in architectures:
-        listed.append(manifest({"os": "linux", "architecture": name}, gzip.compress(tar_of({"f": name}))))
+        listed.append(manifest({"os": "linux", "architecture": name}, compress(tar_of({"f": name}))))
     files["index.json"] = json.dumps({"manifests": [blob({"manifests": listed})] * 2}).encode()
     return files
 
@@ -129,7 +142,10 @@ def header(size, kind=tarfile.REGTYPE):
         (header(100), "truncated"),
         (header(0) + header(0)[:100], "truncated"),
         (gzip.compress(tar_of({"f": ""}))[:-4], "truncated"),
-        (b"\x28\xb5\x2f\xfd", "zstd compression is not supported"),
+        (zstd.compress(tar_of({"f": ""}))[:-4], "truncated"),
+        (b"\x28\xb5\x2f\xfd" + 20 * b"\xff", "layer 0/layer.tar is truncated or damaged"),
+        (zstd.compress(header(2**40)), "limit of 8 GiB"),
+        (b"\xfd7zXZ", "xz compression is not supported"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
@@ -158,3 +174,61 @@ def test_an_image_that_is_too_large_is_refused_before_a_layer_is_unpacked(source
     with pytest.raises(ImageError, match="limit"):
         files_of(save_image(source, [{"f": ""}, header(2**40)]))
     assert not any((tmp_path / "unpacked/root").iterdir())
+
+
+def docker_archive(content, stored):
+    config = json.dumps({"rootfs": {"diff_ids": [f"sha256:{hashlib.sha256(content).hexdigest()}"]}}).encode()
+    name = f"{hashlib.sha256(config).hexdigest()}.json"
+    return {
+        "a/layer.tar": stored,
+        name: config,
+        "manifest.json": json.dumps([{"Config": name, "Layers": ["a/layer.tar"]}]),
+    }
+
+
+@pytest.mark.parametrize("compress", COMPRESSIONS.values(), ids=COMPRESSIONS)
+@pytest.mark.parametrize("is_oci", [True, False])
+def test_a_layer_is_unpacked_only_if_it_has_its_digest(is_oci, compress, source, tmp_path):
+    content = tar_of({"f": host_architecture()})
+    layer = compress(content)
+    files = oci_layout(host_architecture(), compress=compress) if is_oci else docker_archive(content, layer)
+    source.write_bytes(compress(tar_of(files)))
+    assert files_of(source) == {"f": host_architecture()}
+
+    (name,) = (name for name in files if files[name] == layer)
+    files[name] = compress(tar_of({"f": host_architecture().upper()})).ljust(len(layer), b"\0")
+    source.write_bytes(tar_of(files))
+    with pytest.raises(ImageError, match=f"the layer {name} is truncated or damaged .it does not have the digest"):
+        unpack(source, tmp_path / "damaged")
+    assert not any((tmp_path / "damaged/root").iterdir())
+
+
+@pytest.mark.parametrize(
+    ("files", "key"),
+    [
+        (oci_layout(host_architecture()), b'"Cmd"'),
+        (oci_layout(host_architecture()), b'"layers"'),
+        (docker_archive(b"", b""), b'"rootfs"'),
+    ],
+    ids=["OCI config", "OCI manifest", "Docker config"],
+)
+def test_a_changed_config_or_manifest_is_refused(files, key, source):
+    source.write_bytes(tar_of(files).replace(key, key.upper()))
+    with pytest.raises(ImageError, match="is damaged: its content does not have the digest in its name"):
+        read_config(source)
+
+
+def test_checking_a_digest_stops_at_the_limit(source, monkeypatch):
+    monkeypatch.setattr(image_archive, "MAX_BYTES", 2**16)
+    content = tar_of({}) + bytes(2**17)  # no header announces this
+    source.write_bytes(tar_of(docker_archive(content, zstd.compress(content))))
+    with pytest.raises(ImageError, match="more than the limit"):
+        files_of(source)
+
+
+def test_zstd_without_its_package_names_the_extra_before_anything_is_unpacked(source, monkeypatch):
+    monkeypatch.setattr(image_compression, "HAS_BUILT_IN_ZSTD", False)
+    monkeypatch.setitem(sys.modules, image_compression.ZSTD_MODULE, None)
+    save_image(source, [zstd.compress(tar_of({}))])
+    with pytest.raises(ImageError, match=r"compressed with zstd, but .* 'telegraft\[zstd\]'"):
+        read_config(source)

@@ -1,0 +1,49 @@
+"""Recognizes and undoes the compression of an image's archive or layer."""
+
+from __future__ import annotations
+
+import gzip
+import re
+import sys
+import tarfile
+import zlib
+from importlib import import_module
+from typing import IO, cast
+
+from impl.runtime.extras import import_problem, missing_extra
+
+GZIP = b"\x1f\x8b"
+ZSTD = re.compile(rb"\x28\xb5\x2f\xfd|[\x50-\x5f]\x2a\x4d\x18")  # a frame with data, or one to be skipped
+OTHERS = {b"\xfd7zXZ": "xz", b"BZh91AY": "bzip2"}
+MAGIC_BYTES = 8
+
+HAS_BUILT_IN_ZSTD = sys.version_info >= (3, 14)
+ZSTD_MODULE = "compression.zstd" if HAS_BUILT_IN_ZSTD else "backports.zstd"
+
+
+class UnsupportedCompression(Exception):
+    """The message is for the user."""
+
+
+def decompressed(file: IO[bytes]) -> IO[bytes]:
+    """Return a file's uncompressed content from its start, which for a plain file is ``file`` itself."""
+    file.seek(0)
+    start = file.read(MAGIC_BYTES)
+    file.seek(0)
+
+    if start.startswith(GZIP):
+        return cast("IO[bytes]", gzip.GzipFile(fileobj=file, mode="rb"))
+    if ZSTD.match(start):
+        if missing := import_problem(ZSTD_MODULE) if HAS_BUILT_IN_ZSTD else missing_extra("zstd", ZSTD_MODULE):
+            raise UnsupportedCompression(f"it is compressed with zstd, but {missing}")
+        return cast("IO[bytes]", import_module(ZSTD_MODULE).ZstdFile(file))
+    for magic, name in OTHERS.items():
+        if start.startswith(magic):
+            raise UnsupportedCompression(f"{name} compression is not supported; save it uncompressed or with gzip")
+    return file
+
+
+def damage_errors() -> tuple[type[Exception], ...]:
+    """Return the errors that reading a damaged tar file raises, compressed or not."""
+    of_zstd = () if import_problem(ZSTD_MODULE) else (import_module(ZSTD_MODULE).ZstdError,)
+    return (tarfile.TarError, EOFError, zlib.error, gzip.BadGzipFile, *of_zstd)
