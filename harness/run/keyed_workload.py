@@ -322,7 +322,7 @@ class KeyedWorkload:
                 await self._call(self._lanes[0], reads[key], node)
 
         began_s = trio.current_time()
-        with self._move_on_after(wait.patience_s):
+        with trio.move_on_after(wait.patience_s):  # not longer on a busy machine: a slow worker is still gaining
             await poll()
             backlog.forget_gains()  # they may be from any time since the adds
             while unsettled():
