@@ -72,6 +72,11 @@ by_call = attrgetter("call", "index")
 """The sort key of all lists of operations in this package: call time, then index."""
 
 
+def by_end(op: Operation) -> tuple[int, int]:
+    """The sort key that puts the earliest of several wrong replies first: return time, then index."""
+    return op.call if op.ret is None else op.ret, op.index
+
+
 class CheckError(Exception):
     """The base class of all errors that this library raises on purpose. The message says what to do next."""
 

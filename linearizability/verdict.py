@@ -10,7 +10,7 @@ from collections.abc import Hashable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from linearizability.history import Operation
+from linearizability.history import Operation, by_end
 
 NO_VERDICT = "no verdict: "
 """The prefix of the reason for an unknown verdict."""
@@ -202,7 +202,7 @@ class Result:
     def offending(self) -> Operation | None:
         """The operation at whose return the history becomes invalid, if known."""
         candidates = [part.offending for part in self.partitions if part.offending is not None]
-        return min(candidates, key=lambda op: (op.ret or 0, op.index), default=None)
+        return min(candidates, key=by_end, default=None)
 
 
 def describe_check(result: Result) -> str:

@@ -31,7 +31,7 @@ from harness.run.params import OPERATION_TIMEOUT_S
 from harness.run.recorded_calls import Completion
 from harness.run.recorder import EndType, Value
 from harness.run.workload import FINAL_READ, READS, Request
-from harness.systems.system import Aborted, NotDone, Site, System
+from harness.systems.system import Aborted, NotConnected, NotDone, Site, System
 
 MAX_THREADS = 10_000
 """An abandoned thread lives as long as its library blocks. The most clients abandon this many in a few minutes."""
@@ -266,7 +266,7 @@ class SystemCaller:
             outcome = "fail" if is_certain or f in self._reads else "info"  # a failed read has no effect either way
             value["error"] = "not done" if is_certain else "unknown"
             timed_out = f"timed out after {timeout_s:.3g} s"
-            value["method"] = "ask" if client.has_sent else "connect"
+            value["method"] = "ask" if client.has_sent and not isinstance(error, NotConnected) else "connect"
             value["timed_out"] = limit.cancelled_caught if client.has_sent else not client.problem
             if not client.has_sent:
                 value["detail"] = "no connection: " + (client.problem or f"`connect` {timed_out}")

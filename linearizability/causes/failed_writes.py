@@ -8,29 +8,29 @@ Among many failed writes, some would explain almost any stale read or lost updat
 the other operations explain it when they may be delayed or lost. Only a single write that takes effect before its
 failure was reported may explain such a reply, and the reason then gives both readings.
 
-The trials use only the failing part of the history, and of a long register only its recent past.
+These trials use only the failing part of the history, and of a long register only its recent past. If they find writes,
+one more trial uses all of it: the recording is not in doubt if a violation remains whichever failed writes took effect.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import islice, takewhile
 from typing import Any, NamedTuple
 
 from linearizability.causes.failing_part import COLLECTIONS, conflict_of, failing_part
-from linearizability.causes.trials import Trial, Trials, up_to_conflict, without_reply
+from linearizability.causes.trials import Trial, Trials, leaves_violation, up_to_conflict, without_reply
 from linearizability.causes.value_sources import shows_old_value, supplier_test
 from linearizability.contracts.subclass_overrides import built_in_name
-from linearizability.history import FAIL, OK, UNKNOWN, Operation, Outcome, by_call
-from linearizability.limits import Exhausted, Limits
+from linearizability.history import FAIL, OK, UNKNOWN, Operation, Outcome, by_call, by_end
+from linearizability.limits import Limits
 from linearizability.model import INITIAL, Model
 from linearizability.search.overwrites import recent_past
 from linearizability.shrinking import Shrunk, shrink
 from linearizability.vacuity import is_update
-from linearizability.values import ByContent, literal, name_operation, scalars
+from linearizability.values import literal, name_operation, scalars
 from linearizability.verdict import Result, Verdict
 
 MAX_TRIED_SINGLY = 8
@@ -39,14 +39,13 @@ MAX_TRIED_SINGLY = 8
 MAX_NAMED_WRITES = 3
 """The most writes that the reason lists."""
 
-MAX_RECHECKED_OPERATIONS = 2_000
-"""A longer partition is not checked again only to learn whether another violation would remain."""
+NEVER_SENT = {"method": "connect", "error": "unreachable"}
+"""How the harness records that a call got no connection: with an adapter, and with the chat's client."""
 
 
 class _Explanation(NamedTuple):
     writes: Sequence[Operation]
     is_late: bool  # whether they take effect after their failure was reported
-    is_partial: bool = False  # whether they explain only one element of the reply
     is_ambiguous: bool = False  # whether a stale read or a lost update would give the same reply
 
 
@@ -60,7 +59,7 @@ def name_failed_writes(
     if not any(op.outcome is FAIL for op in reversed(operations)):  # callers mostly put them last
         return result
     part = list(failing_part(model, operations, result))
-    failed = [op for op in part if op.outcome is FAIL]
+    failed = [op for op in part if _may_have_happened(op)]
     if not failed:
         return result
 
@@ -72,10 +71,38 @@ def name_failed_writes(
         found = search.run(failed)
         if found is None:
             return result
-        sentence = _sentence(found, search.leaves_violation(found))
+        rest = _with_other_violations(operations, part, result)
+        if rest and leaves_violation(partial(decide, model), _with_all_revived(model, rest), result, limits):
+            return result
     except Exception:  # the verdict stands, also if the model cannot handle an unknown reply
         return result
-    return replace(result, reason=f"{result.reason}. {sentence}", failed_writes=tuple(found.writes))
+    return replace(result, reason=f"{result.reason}. {_sentence(found)}", failed_writes=tuple(found.writes))
+
+
+def _may_have_happened(op: Operation) -> bool:
+    """Return whether a call is recorded as failed, unless by a client of the harness that could not even send it."""
+    if op.outcome is not FAIL:
+        return False
+    failure = (op.details or {}).get("value")
+    is_of_harness = isinstance(failure, dict) and "request" in failure
+    return not (is_of_harness and any(failure.get(name) == mark for name, mark in NEVER_SENT.items()))
+
+
+def _with_other_violations(
+    operations: Sequence[Operation], part: Sequence[Operation], result: Result
+) -> Sequence[Operation]:
+    """Return what may have further violations: all ``operations``, only the failing ``part``, or nothing."""
+    if not result.invalid_partition or sum(each.verdict is not Verdict.VALID for each in result.partitions) > 1:
+        return operations
+    end = max(map(by_end, conflict_of(result)), default=None)
+    return part if end is None or any(op.outcome is OK and by_end(op) > end for op in part) else ()
+
+
+def _with_all_revived(model: Model[Any], operations: Sequence[Operation]) -> list[Operation]:
+    """Return the history in which each failed write may take effect at any time after its call."""
+    writes = [_revived(op, is_late=True) for op in operations if _may_have_happened(op) and is_update(model, op)]
+    others = [op for op in operations if op.outcome is not FAIL]
+    return [*_with_initial_value_before(others, min(op.call for op in writes)), *writes]
 
 
 class _Search:
@@ -115,22 +142,7 @@ class _Search:
         found = self._explain(scope, is_late=False)
         if self._is_possible_by_delays(scope):
             return found._replace(is_ambiguous=True) if found and len(found.writes) == 1 else None
-        found = found or self._explain(scope, is_late=True)
-        if found is not None:
-            return found
-
-        # Earlier reads may show other violations, which no failed write explains.
-        scope = [op for op in scope if op.index not in self.reads]
-        if self.trials.verdict(scope) is Verdict.INVALID:
-            found = self._explain(scope, is_late=False) or self._explain(scope, is_late=True)
-        return found or self._explain_element(scope)
-
-    def leaves_violation(self, found: _Explanation) -> bool:
-        """Return whether the partition is known to be invalid even if the writes took effect."""
-        if len(self.operations) <= MAX_RECHECKED_OPERATIONS:
-            with suppress(Exhausted):
-                return self._verdict(self.operations, found.writes, found.is_late) is Verdict.INVALID
-        return False
+        return found or self._explain(scope, is_late=True)
 
     def _recent_writes(self, failed: Sequence[Operation], start: int) -> list[Operation]:
         """Return the ``failed`` calls that matter to a register which was overwritten after the instant ``start``."""
@@ -214,20 +226,6 @@ class _Search:
                 return _Explanation(needed.items, is_late)
         return None
 
-    def _explain_element(self, scope: Sequence[Operation]) -> _Explanation | None:
-        """Return a write that explains one element of a listing which is also wrong in other ways, or None."""
-        reads = [op for op in scope if op.index in self.blamed and op.outcome is OK]
-        written = {value for op in self.trials.limits.interruptible(scope) for value in scalars(op.input)}
-        for read in reads:
-            unsourced = set(scalars(read.output)) - written
-            pairs = ((op, value) for op in self.writes for value in scalars(op.input) if value in unsourced)
-            for write, element in islice(pairs, MAX_TRIED_SINGLY):
-                alone = [replace(read, output=_only_element(read.output, element))]
-                is_impossible = alone[0].output != read.output and self.trials.verdict(alone) is Verdict.INVALID
-                if is_impossible and self._verdict(alone, [write], is_late=False) is Verdict.VALID:
-                    return _Explanation([write], is_late=False, is_partial=True)
-        return None
-
     def _needed(
         self, scope: Sequence[Operation], writes: list[Operation], is_late: bool, *, is_optional: bool
     ) -> Shrunk[Operation]:
@@ -264,17 +262,6 @@ def _with_initial_value_before(operations: Sequence[Operation], instant: int) ->
     return [*moved, *operations[len(initial) :]]
 
 
-def _only_element(reply: Any, element: Any) -> Any:
-    """Return a reply in which each list or set that has ``element`` has nothing else."""
-    if isinstance(reply, ByContent):
-        reply = reply.value
-    if isinstance(reply, dict):
-        return {name: _only_element(field, element) for name, field in reply.items()}
-    if not isinstance(reply, list | tuple | set | frozenset):
-        return reply
-    return [element] if element in reply else [_only_element(part, element) for part in reply]
-
-
 def describe_request(op: Operation) -> str:
     """Describe a request as it was recorded, such as "write 71"."""
     request = op.input
@@ -284,22 +271,18 @@ def describe_request(op: Operation) -> str:
     return f if value is None else f"{f} {literal(value)}"
 
 
-def _sentence(found: _Explanation, leaves_violation: bool) -> str:
+def _sentence(found: _Explanation) -> str:
     names = [name_operation(op, describe_request) for op in found.writes[:MAX_NAMED_WRITES]]
     if len(found.writes) > MAX_NAMED_WRITES:
         names.append(f"{len(found.writes) - MAX_NAMED_WRITES:,} more")
 
-    if found.is_partial:
-        text = f"But {names[0]} is recorded as failed, and would explain one element of the reply if it took effect"
-    elif len(names) == 1:
+    if len(names) == 1:
         text = f"But {names[0]} is recorded as failed, and would explain this if it took effect"
     else:
         listed = f"{', '.join(names[:-1])} and {names[-1]}"
         text = f"But {listed} are recorded as failed, and would explain this if they took effect"
     if found.is_late:
         text += " after the failure was reported"
-    if leaves_violation:
-        text += "; another violation would remain"
     if found.is_ambiguous:
         text += ". A stale read or a lost update would give the same reply"
     return f"{text}. Record a call that may have taken effect, such as one that timed out, as info instead of fail"

@@ -87,6 +87,15 @@ class Trials:
             self._work_left -= max(limits.configurations, clock.readings // STEPS_PER_CONFIGURATION)
 
 
+def leaves_violation(decide: Decide, variant: Sequence[Operation], result: Result, limits: Limits) -> bool:
+    """Return whether a ``variant`` of the whole history of ``result`` is seen to be invalid, in any partition."""
+    trials = Trials(decide, replace(result, invalid_partition=(), operations=len(variant)), limits)
+    try:
+        return trials.verdict(variant) is Verdict.INVALID
+    except Exhausted:
+        return False
+
+
 class _CountingClock:
     """Limits the steps of a model, each of which reads the clock."""
 

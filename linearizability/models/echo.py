@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
-from linearizability.history import OK, UNKNOWN, Operation
+from linearizability.history import OK, UNKNOWN, Operation, by_end
 from linearizability.limits import ticking
 from linearizability.model import Model
 from linearizability.models.operation_parsing import parse_request
@@ -47,7 +47,7 @@ class Echo(Model[None]):
         if not wrong:
             return Decision(Verdict.VALID, f"{self.guarantee} holds: every reply repeats its request")
 
-        first = wrong[0]
+        first = min(wrong, key=by_end)
         sentence = f"{name_operation(first, self.describe_operation)} did not get its request back"
         return Decision(
             Verdict.INVALID,

@@ -22,7 +22,7 @@ from dataclasses import replace
 from itertools import accumulate
 from typing import NamedTuple
 
-from linearizability.history import FAIL, OK, Operation, by_call
+from linearizability.history import FAIL, OK, Operation, by_end
 from linearizability.limits import ticking
 from linearizability.model import INITIAL
 from linearizability.models.counter import Counter, normalize
@@ -102,7 +102,7 @@ class EventualCounter(Counter):
         )
 
     def _violation(self, history: AddsAndReads, wrong: list[_Miscount]) -> Decision:
-        wrong = sorted(wrong, key=lambda miscount: by_call(miscount.read))
+        wrong = sorted(wrong, key=lambda miscount: by_end(miscount.read))
         firsts: dict[str, _Miscount] = {}
         for miscount in wrong:
             firsts.setdefault(miscount.anomaly, miscount)

@@ -19,7 +19,7 @@ from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from linearizability.history import FAIL, OK, Operation, by_call
+from linearizability.history import FAIL, OK, Operation, by_call, by_end
 from linearizability.limits import ITEMS_PER_TICK, ticking
 from linearizability.model import INITIAL, WHOLE
 from linearizability.models.final_reads import (
@@ -128,7 +128,7 @@ class EventualSet(Set):
 
 def _by_read(violation: _Violation) -> tuple[Any, ...]:
     """Return the sort key that puts the earliest violation first."""
-    return by_call(violation.read), by_call(violation.evidence or violation.read), repr(violation[:2])
+    return by_end(violation.read), by_call(violation.evidence or violation.read), repr(violation[:2])
 
 
 def _example(violation: _Violation, *, is_allowed: bool = False) -> AnomalyExample:

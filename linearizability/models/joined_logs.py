@@ -13,7 +13,7 @@ from typing import Any, TypeAlias
 
 from linearizability.contracts.subclass_overrides import built_in
 from linearizability.fast_check import Contradiction, FastResult, Monitor
-from linearizability.history import UNKNOWN, HistoryError, Operation, by_call
+from linearizability.history import UNKNOWN, HistoryError, Operation, by_call, by_end
 from linearizability.log.check import check_log
 from linearizability.log.claims import Claims
 from linearizability.log.multi_log import Chain, Statement, order_of
@@ -93,7 +93,7 @@ class JoinedLogs(Model[State]):
             if found is None:
                 return None
             if not isinstance(found, Solution):
-                return _single_log_violation(name, projected, recorded, tick)
+                return _earliest_log_violation(parts, recorded, tick)
             if _has_unlocated(claims, found):
                 return None
             appends[name] = [append.op for append in found.order]
@@ -155,6 +155,19 @@ def _has_unlocated(claims: Claims, found: Solution) -> bool:
     reported = {a.message for a in claims.appends if a.position}
     shown = {message for observation in claims.observations for message in observation.shown}
     return any(append.message not in reported and append.message not in shown for append in found.order)
+
+
+def _earliest_log_violation(
+    parts: Mapping[Hashable, Sequence[Operation]], recorded: Mapping[int, Operation], tick: Callable[[], None]
+) -> FastResult | None:
+    """Check each log alone, and return the result of the one that became invalid first."""
+
+    def by_time(result: FastResult) -> tuple[bool, tuple[int, ...]]:
+        offending = (result.contradiction or result).offending
+        return offending is None, () if offending is None else by_end(offending)
+
+    results = (_single_log_violation(name, projected, recorded, tick) for name, projected in parts.items())
+    return min((each for each in results if each and each.verdict is Verdict.INVALID), key=by_time, default=None)
 
 
 def _single_log_violation(

@@ -13,7 +13,7 @@ from typing import Any
 from linearizability.history import OK, UNKNOWN, Operation, by_call
 from linearizability.limits import gc_paused, ticking
 from linearizability.model import NO_REPLY, Model, ModelError
-from linearizability.models.kafka_anomalies import CLASSES, Anomalies
+from linearizability.models.kafka_anomalies import CLASSES, Anomalies, proven_at
 from linearizability.models.kafka_delivery import Delivery, check_delivery
 from linearizability.models.kafka_logs import Logs
 from linearizability.models.kafka_operations import (
@@ -66,6 +66,8 @@ class Kafka(Model[None]):
 
         found = logs.anomalies
         forbidden = [anomaly for anomaly in CLASSES if anomaly in found.forbidden]
+        earliest = min(forbidden, key=lambda anomaly: proven_at(found.forbidden[anomaly]), default=None)
+        forbidden.sort(key=lambda anomaly: anomaly != earliest)
         allowed = tuple(anomaly for anomaly in CLASSES if anomaly in found.allowed and anomaly not in forbidden)
         examples = [found.forbidden[anomaly] for anomaly in forbidden]
         examples += [found.allowed[anomaly] for anomaly in allowed]

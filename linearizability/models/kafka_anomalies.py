@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 
-from linearizability.history import Operation, by_call
+from linearizability.history import Operation, by_call, by_end
 from linearizability.models.kafka_operations import Entry
 from linearizability.values import literal, shorten
 from linearizability.verdict import AnomalyExample, Dependency
@@ -41,11 +41,11 @@ CLASSES = (
     POLL_SKIP,
     UNSEEN,
 )
-"""In the order of reports: a class comes before those that it often causes."""
+"""In the order of reports, after the earliest violation: a class comes before those that it often causes."""
 
 
 class Anomalies:
-    """The ``counts`` of forbidden anomalies, and the first ``forbidden`` and ``allowed`` example of each class."""
+    """The ``counts`` of forbidden anomalies, and one ``allowed`` and the earliest ``forbidden`` example of each."""
 
     def __init__(self) -> None:
         self.counts: Counter[str] = Counter()
@@ -56,12 +56,16 @@ class Anomalies:
         self, anomaly: str, sentence: str, operations: Iterable[Operation], cycle: tuple[Dependency, ...] = ()
     ) -> None:
         self.counts[anomaly] += 1
-        if anomaly not in self.forbidden:
-            self.forbidden[anomaly] = AnomalyExample(anomaly, sentence, _core(operations), cycle)
+        example = AnomalyExample(anomaly, sentence, _core(operations), cycle)
+        self.forbidden[anomaly] = min(self.forbidden.get(anomaly, example), example, key=proven_at)
 
     def allow(self, anomaly: str, sentence: str, operations: Iterable[Operation]) -> None:
         if anomaly not in self.allowed:
             self.allowed[anomaly] = AnomalyExample(anomaly, sentence, _core(operations), is_allowed=True)
+
+
+def proven_at(example: AnomalyExample) -> tuple[int, int]:
+    return max(map(by_end, example.core))
 
 
 def _core(operations: Iterable[Operation]) -> tuple[Operation, ...]:

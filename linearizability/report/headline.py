@@ -135,8 +135,9 @@ def distinct_examples(result: Result) -> Sequence[AnomalyExample]:
 
 
 def invalid_partition(model: Model[Any], result: Result) -> str | None:
-    """Describe the partition that is invalid. Return None if none is, or if the history has a single partition."""
-    bad = [part.label for part in result.partitions if part.verdict is Verdict.INVALID]
+    """Describe the partition that became invalid first. Return None if none did, or if there is only one."""
+    first = result.offending
+    bad = [part.label for part in result.partitions if part.verdict is Verdict.INVALID and part.offending is first]
     return model.describe_partition(bad[0]) if bad and len(result.partitions) > 1 else None
 
 

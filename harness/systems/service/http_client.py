@@ -13,7 +13,7 @@ import httpx2
 from harness.systems.http_pool import HttpPool, Response
 from harness.systems.service.description import HEALTHY, LEADER, HttpOperation
 from harness.systems.service.replies import READS, UnknownOutcome, parsed
-from harness.systems.system import NotDone
+from harness.systems.system import NotConnected, NotDone
 
 QUOTED_CHARS = 120
 
@@ -40,7 +40,7 @@ class HttpClient:
         try:
             response = await self._pool.request(method, self._url, path, {}, body, deadline=math.inf)
         except httpx2.ConnectError as error:
-            raise NotDone(str(error)) from error
+            raise NotConnected(str(error)) from error
         except httpx2.TransportError as error:
             raise UnknownOutcome(str(error)) from error
         return interpret(f, operation, response)

@@ -119,10 +119,39 @@ def test_a_reply_that_a_lost_update_explains_too_gets_both_readings_and_no_combi
     assert named("counter", calls(*lost, ("add", 2, FAILED), ("add", 3, FAILED), ("read", None, 10))) == []
 
 
-def test_other_violations_do_not_hide_the_write():
-    stale = [("write", 1), ("write", 2), ("read", None, 1)]
-    result = check(find("register"), calls(("write", 7, FAILED), ("read", None, 7), *stale))
-    assert "another violation would remain" in result.reason
+def test_no_write_is_named_if_a_later_violation_would_remain():
+    explained = [("write", 7, FAILED), ("read", None, 7)]
+    assert named("register", calls(*explained, ("write", 1), ("write", 2), ("read", None, 1))) == []
+    assert named("register", calls(*explained, ("write", 1), ("write", 2, FAILED), ("read", None, 2))) == [0]
+
+
+@pytest.mark.parametrize("name", ["register", "counter", "eventual-counter", "counter-bounds"])
+@pytest.mark.parametrize(("other_read", "expected"), [(5, [0]), (6, [])])
+def test_a_write_is_named_only_if_failed_writes_could_explain_every_key(name, other_read, expected):
+    f = "write" if name == "register" else "add"
+    steps = [(f, ["x", 7], FAILED), ("read", ["x", None], ["x", 7])]
+    steps += [(f, ["y", 5], FAILED), ("read", ["y", None], ["y", other_read])]
+    assert named(Keyed(find(name), "0"), calls(*steps)) == expected
+
+
+@pytest.mark.parametrize(
+    ("failure", "expected"),
+    [({"method": "connect"}, []), ({"error": "unreachable"}, []), ({"method": "ask", "error": "not done"}, [0])],
+)
+def test_a_call_for_which_the_harness_got_no_connection_is_not_named(failure, expected):
+    write, read = calls(("write", 7, FAILED), ("read", None, 7))
+    assert named("register", [replace(write, details={"value": {"request": 7, **failure}}), read]) == expected
+
+
+@pytest.mark.parametrize(("size", "is_kept"), [(1, True), (5, False)])
+def test_a_clock_error_is_offered_only_if_it_could_explain_every_log(size, is_kept):
+    steps = [
+        ("append", ["x", "a"], 1),
+        ("size", ["x", None], 0),
+        ("append", ["y", "b"], 1),
+        ("size", ["y", None], size),
+    ]
+    assert (check(find("logs"), calls(*steps)).clock_error is not None) == is_kept
 
 
 @pytest.mark.long
@@ -133,10 +162,8 @@ def test_one_read_may_show_many_failed_writes():
     assert "and 27 more are recorded as failed" in result.reason
 
 
-def test_a_failed_add_is_named_although_the_same_read_also_lost_an_element():
-    result = check(find("set"), calls(("add", 1), ("add", 2), ("add", 5, FAILED), ("read", None, [2, 5])))
-    assert "(add 5) is recorded as failed, and would explain one element" in result.reason
-    assert "another violation would remain" in result.reason
+def test_a_failed_add_is_not_named_if_the_same_read_also_lost_an_element():
+    assert named("set", calls(("add", 1), ("add", 2), ("add", 5, FAILED), ("read", None, [2, 5]))) == []
     assert named("set", calls(("add", 1), ("add", 2), ("remove", 5, FAILED), ("read", None, [2, 5]))) == []
 
 
