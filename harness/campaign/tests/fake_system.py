@@ -24,6 +24,8 @@ def params_of(seed):
 class FakeSystem:
     """``rule(plan, rng)`` returns "valid", "unknown", "crash", or a violation and the index of the fault before it."""
 
+    wait_s = 0  # the extra time of an invalid run
+
     def __init__(self, rule, luck=0):
         self.rule, self.rng = rule, random.Random(luck)
         self.now_s, self.plans = 0.0, []
@@ -31,8 +33,9 @@ class FakeSystem:
     def run(self, plans):
         for plan in plans:
             self.plans.append(plan)
-            self.now_s += (elapsed_s := plan.params.duration_s + OVERHEAD_S)
             result = self.rule(plan, self.rng)
+            elapsed_s = plan.params.duration_s + OVERHEAD_S + (0 if isinstance(result, str) else self.wait_s)
+            self.now_s += elapsed_s
             yield plan, NoResult("its process died") if result == "crash" else self._record(plan, result, elapsed_s)
 
     def _record(self, plan, result, elapsed_s):

@@ -103,6 +103,15 @@ def test_the_reported_rate_counts_only_fresh_runs(tmp_path):
     assert f"in {example.reproduced} of {FRESH_RUNS} fresh runs" in example.shrinking
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("budget_s", [500, 520, 540])
+def test_a_fresh_run_starts_only_if_it_has_time_to_wait_for_lost_adds(tmp_path, budget_s):
+    system = FakeSystem(needs(REMOVING[0], REMOVING[-1]))
+    system.wait_s = 60
+    example = system.campaign(tmp_path, SEED, budget_s=budget_s, shrink_s=1).counterexample
+    assert not example.runs or system.now_s <= budget_s - WRAP_UP_S
+
+
 def test_ctrl_c_during_shrinking_keeps_the_smallest_schedule_so_far(tmp_path):
     def rule(plan, rng):
         if len(system.plans) == 3:
