@@ -9,11 +9,16 @@ from linearizability.report import headline
 from linearizability.report.headline import NO_FAULT_YET, counts_sentence, split_reason
 
 
+def _leads_with_loss(result: Result) -> bool:
+    """Return whether writes were lost, and no other violation came first."""
+    return bool(result.lost) and result.anomaly in ("lost-write", "")
+
+
 def title(result: Result) -> str:
     """Return the lower-case name of the violation."""
     if result.anomaly == FAILED_RESTART and not result.unsynced_writes_lost:
         return "a node cannot restart after a kill"
-    return headline.title("lost-write" if result.lost else result.anomaly or result.violation_class)
+    return headline.title("lost-write" if _leads_with_loss(result) else result.anomaly or result.violation_class)
 
 
 def statements(result: Result, command: Command) -> list[str]:
@@ -25,17 +30,18 @@ def statements(result: Result, command: Command) -> list[str]:
     elif not result.evidence:
         fired = ", ".join(f"{family} {times}" for family, times in result.faults.items() if times)
         faults = f"The time of the violation is not known. Faults in this run: {fired}." if fired else NO_FAULT_YET
-    if result.faults_at_loss:  # ``lost`` names them itself
-        faults = ""
-    sentences = [result.lost or reason, *result.failed_restarts]
+    if _leads_with_loss(result):
+        reason = result.lost
+        faults = "" if result.faults_at_loss else faults  # ``lost`` names them itself
+    sentences = [reason, *result.failed_restarts]
     if result.anomaly != FAILED_RESTART:
-        sentences += [counts_sentence(result.violations), faults]
+        sentences += [counts_sentence(result.violations), faults, result.lost]
     sentences += result.hint_sentences(command, SyncSuspected, StartupNamesLost, FilesLost)
     return list(dict.fromkeys(filter(None, sentences)))
 
 
 def details(result: Result) -> str:
     """Return the detailed part of the verdict's reason, which the summary from ``statements`` leaves out."""
-    if result.lost:
+    if _leads_with_loss(result):
         return result.history_reason
     return split_reason(result.reason, result.violation_class)[1] if result.core else ""

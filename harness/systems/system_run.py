@@ -441,7 +441,8 @@ class SystemRun(Run[SystemCluster]):
         if history_check.verdict == "invalid":
             is_certain = can_lose_writes(self.params) and not unsettled
             lost = lost_writes(self.folder.history, self.params, after_wait) if is_certain else LostWrites()
-            findings.lost = keys.lost = lost.sentence
+            keys.lost = lost.sentence
+            findings.lost = "" if lost.follows(history_check) else lost.sentence
             keys.faults_at_loss = list(lost.faults)
             if self._was_set_up_again:
                 note = "after the faults no operation succeeded, so `set_up` was run again before the final reads"

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from harness.faults.registry import FAMILIES
+from harness.run.checker_process import HistoryCheck
 from harness.run.params import Params
 from harness.run.workload import FINAL_READ, Request
 from linearizability import Operation, Outcome, models
@@ -26,6 +27,9 @@ SAME_EPISODE_S = 2.0
 
 COLLECTIONS = ("set", "eventual-set", "unordered-queue")
 """The models in which a write can be called lost. A register's value may have been overwritten instead."""
+
+NEVER_LOSSES = ("phantom", "duplicate-element", "duplicate-delivery")
+"""The anomalies that a lost write cannot cause. A stale read may be its first sign."""
 
 NODES_SHOWN = 3
 
@@ -55,10 +59,16 @@ class Loss(NamedTuple):
 
 
 class LostWrites(NamedTuple):
-    """A sentence about lost writes, empty if there are none, and the faults that it names."""
+    """A sentence about lost writes, empty if there are none, the faults that it names, and the first write's index."""
 
     sentence: str = ""
     faults: tuple[str, ...] = ()
+    first: int = 0
+
+    def follows(self, check: HistoryCheck) -> bool:
+        """Return whether the history's earliest violation is another one than this loss."""
+        anomaly = next(iter(check.violations), "")
+        return anomaly in NEVER_LOSSES or (bool(check.core) and max(check.core) < self.first)
 
 
 def can_lose_writes(params: Params) -> bool:
@@ -86,7 +96,11 @@ def lost_writes(history: Path, params: Params | None = None, when: str = "") -> 
         return LostWrites()
     message = f"{len(lost):,} of {len(writes):,} acknowledged {f}s {'is' if len(lost) == 1 else 'are'} missing"
     message += f"{when}{_divergence(lost)}; "
-    worst = max(_episodes((loss.operation for loss in lost), nodes), key=len)
+
+    # One fault may erase writes of several nodes. Of the episodes around the earliest, the largest describes it best.
+    episodes = _episodes((loss.operation for loss in lost), nodes)
+    earliest = min(episodes, key=lambda episode: episode[0].at_s)
+    worst = max((each for each in episodes if each[0].at_s <= earliest[-1].at_s + SAME_EPISODE_S), key=len)
     who = _name(worst[0].node)
     if len(worst) == 1:
         message += f"{'it' if len(lost) == 1 else 'one'} was acknowledged by {who} at {worst[0].at_s:.1f} s"
@@ -94,7 +108,8 @@ def lost_writes(history: Path, params: Params | None = None, when: str = "") -> 
         share = "all" if len(worst) == len(lost) else f"{len(worst):,}"
         message += f"{share} of them were acknowledged by {who} between {worst[0].at_s:.1f} and {worst[-1].at_s:.1f} s"
     # The first and the last write of an episode may just touch a fault that the others do not.
-    return _with_faults(message, worst[len(worst) // 2].operation, HistoryView(recorded), params)
+    described = _with_faults(message, worst[len(worst) // 2].operation, HistoryView(recorded), params)
+    return described._replace(first=min(loss.operation.index for loss in lost))
 
 
 def _with_faults(message: str, write: Operation, recording: HistoryView, params: Params | None) -> LostWrites:

@@ -56,7 +56,7 @@ def delayed(delay_s):
 
 
 def steady(number, at_s):
-    return number / 2
+    return number
 
 
 def batches(period_s, size):
@@ -69,7 +69,9 @@ def lossy(due):
 
 async def run_against(system, tmp_path, recoveries=1):
     """Return the run's record, its history's records, the notes on its screen, and how long it took."""
-    run = system_run(system, tmp_path, None, model=system.model, operations=("read", "add"), faults=(), duration_s=2)
+    run = system_run(
+        system, tmp_path, None, model=system.model, operations=("read", "add"), faults=(), rate_per_client=15
+    )
     cluster = SimpleNamespace(nodes={}, serving=set(SITES), sites=SITES)
     with run.folder.history.open("wb") as stream:
         run.recorder = Recorder(stream, lanes=4, clock_ns=lambda: int(trio.current_time() * 1e9))
@@ -109,7 +111,7 @@ async def test_a_late_worker_is_awaited_no_longer_than_needed(model, delay_s, lo
 @both_models
 @pytest.mark.parametrize(
     ("due", "patience_s"),
-    [(steady, 30), (lossy(steady), 30), (batches(10, 20), 24), (batches(10, 20), 14), (batches(10, 20), 60)],
+    [(steady, 30), (lossy(steady), 30), (batches(10, 10), 24), (batches(10, 10), 14), (batches(10, 10), 60)],
     ids=["steady", "steady-and-lossy", "two-batches", "one-batch", "many-batches"],
 )
 async def test_a_backlog_that_outlasts_the_wait_is_unknown(model, due, patience_s, tmp_path, autojump_clock):

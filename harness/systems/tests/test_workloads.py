@@ -24,6 +24,7 @@ from harness.run.checker_process import check_history, check_in_subprocess
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.recorded_calls import PINNED_WRITERS, SetUpFailed
 from harness.run.recorder import Recorder
+from harness.run.tests.conclusion import concluded
 from harness.systems import NotDone, Request, System, Workload, expected_verdicts
 from harness.systems.adapter_calls import SystemCaller
 from harness.systems.adapters.postgresql import PostgreSQL
@@ -317,6 +318,35 @@ ADDS = [("add", 1, 1), ("add", 2, 1), ("add", 3, 2)]
 def test_diverged_replicas_are_named_whichever_was_read_last(reads, output, order, tmp_path):
     finals = [("read", elements, node) for node, elements in enumerate(reads, 1)][::order]
     assert lost_writes(history_of(tmp_path / "h", [*ADDS, *finals])).sentence.partition(";")[0] == output
+
+
+@pytest.mark.parametrize(
+    ("model", "early_read", "anomaly"),
+    [("set", [], "stale-read"), ("eventual-set", [1, 9], "phantom"), ("set", [1], "lost-write")],
+)
+def test_a_loss_leads_the_verdict_only_if_no_other_violation_came_first(model, early_read, anomaly, tmp_path):
+    run = system_run(Table(model), tmp_path, io.BytesIO(), model=model)
+    run._has_read_everything = True
+    history_of(run.folder.history, [ADDS[0], ("read", early_read, 1), *ADDS[1:], ("read", [1, 3], 1)])
+    _, record = concluded(run, check_history(run.folder.history, 60, model, "key"))
+    title, *lines = record["headline"]
+    assert (record["anomaly"], title.lower()) == (
+        anomaly,
+        f"invalid  {anomaly.replace('-', ' ')}{' value' * (anomaly == 'phantom')}.",
+    )
+    assert record["lost"].startswith("1 of 3")
+    assert (lines.index(record["lost"]) == 0) == (anomaly == "lost-write")
+
+
+def test_the_earliest_loss_is_described_although_a_later_one_is_larger(tmp_path):
+    with (tmp_path / "h").open("wb") as stream:
+        now_s = 0
+        recorder = Recorder(stream, lanes=1, clock_ns=lambda: now_s * 10**9)
+        for now_s in (5, 50, 51, 60):
+            f, request = ("add", {"key": "a", "value": now_s}) if now_s < 60 else ("read", {"key": "a"})
+            recorder.invoke(0, f, request)
+            recorder.complete(0, "ok", {"request": request, "reply": None if f == "add" else [], "node": 1})
+    assert lost_writes(tmp_path / "h").sentence.endswith("one was acknowledged by node 1 at 5.0 s")
 
 
 def test_a_node_that_was_last_read_during_the_run_has_lost_nothing(tmp_path):
