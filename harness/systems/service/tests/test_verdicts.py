@@ -5,6 +5,7 @@ One client makes a fixed series of calls, so no verdict depends on timing.
 
 from random import Random
 
+import httpx2
 import pytest
 
 from harness.run.built_in_workloads import WORKLOADS
@@ -12,8 +13,9 @@ from harness.run.checker_process import check_history
 from harness.run.recorded_calls import RecordedCaller
 from harness.run.recorder import Recorder
 from harness.run.workload import FINAL_READ, Client
+from harness.systems.http_pool import HttpPool
 from harness.systems.service.tests.line_store import Store
-from harness.systems.service.tests.local_service import PATIENCE_S, PROGRAM, local_service
+from harness.systems.service.tests.local_service import PATIENCE_S, PROGRAM, http_response, http_table, local_service
 
 pytestmark = pytest.mark.long
 
@@ -60,3 +62,25 @@ async def test_only_a_store_that_answers_untruthfully_is_invalid(tmp_path, model
     async with local_service(tmp_path, model, PROGRAM) as service:
         found = {flaw: await verdict_of(service, Store(model, *flaw), tmp_path / "history.jsonl") for flaw in expected}
     assert found == expected
+
+
+@pytest.mark.parametrize("is_refused", [True, False], ids=["connection-refused", "status-says-so"])
+async def test_only_a_failure_that_the_service_reported_may_be_recorded_wrongly(tmp_path, monkeypatch, is_refused):
+    async def refuse(*arguments, **options):
+        raise httpx2.ConnectError("connection refused")
+
+    history = tmp_path / "history.jsonl"
+    async with local_service(tmp_path, "register", http_table("write", false=[503])) as service:
+        with history.open("wb") as stream:
+            caller = RecordedCaller(service.caller, Recorder(stream, lanes=1), process=0)
+            service.nodes[1].always(http_response(503))
+            with monkeypatch.context() as patch:
+                if is_refused:
+                    patch.setattr(HttpPool, "request", refuse)
+                assert (await caller.call("write", {"key": "a", "value": 7}, timeout_s=PATIENCE_S)).outcome == "fail"
+            service.nodes[1].always(http_response(200, "7"))
+            await caller.call("read", {"key": "a"}, timeout_s=PATIENCE_S)
+
+    checked = check_history(history, PATIENCE_S, "register", "key")
+    assert checked.verdict == "invalid"
+    assert ("instead of fail" in checked.reason) != is_refused
