@@ -57,8 +57,9 @@ def format_parts(parts: Mapping[str, float], separator: str = " ") -> str:
 class KeyPool:
     """The keys of all clients of a run. Each slot holds one key at a time, which is named ``GENERATION-SLOT``."""
 
-    def __init__(self, shape: Shape | None = None) -> None:
+    def __init__(self, shape: Shape | None = None, first_generation: int = 0) -> None:
         self.shape = shape or Shape()
+        self.first_generation = first_generation
         self.seen: dict[Any, Any] = {}
         """Like ``Client.seen``, but shared."""
         self._updates: Counter[int] = Counter()  # by slot
@@ -74,7 +75,14 @@ class KeyPool:
 
         if shape.key_updates:
             generation = self._updates[slot] // shape.key_updates
-        return f"{generation}-{slot}"
+        return self._key(generation, slot)
+
+    def first_keys(self, slots: int) -> list[str]:
+        """Return the keys that ``choose`` begins with."""
+        return [self._key(0, slot) for slot in range(self.shape.keys or slots)]
+
+    def _key(self, generation: int, slot: int) -> str:
+        return f"{self.first_generation + generation}-{slot}"
 
     def count_update(self, key: str) -> None:
         """Age a key that ``choose`` returned. Every attempt counts, which bounds its updates of unknown outcome."""

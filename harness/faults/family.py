@@ -171,6 +171,8 @@ class Family(ABC):
     """Whether its faults kill nodes, which ``--lose-unsynced`` turns into a power loss."""
     pauses: ClassVar[bool] = False
     """Whether its faults pause nodes."""
+    is_between_nodes: ClassVar[bool] = False
+    """Whether its faults disturb what nodes send to each other."""
     variants: ClassVar[tuple[str, ...]] = ()
     """The values of ``FaultPlan.kind``, if the kind selects what the fault does."""
 

@@ -14,7 +14,7 @@ Times are ticks of a counter, since only the order of events matters.
 from __future__ import annotations
 
 import math
-from collections.abc import Hashable, Iterable
+from collections.abc import Collection, Hashable, Iterable
 from dataclasses import dataclass, field
 from typing import Literal, TypeAlias
 
@@ -28,7 +28,7 @@ OUTCOMES: tuple[FaultOutcome, ...] = ("tested", "untested", "missed")
 
 @dataclass(frozen=True)
 class Unreached:
-    """Why a kill or a pause left the owner of a node's ports running."""
+    """Why a fault missed its subject, as when a kill leaves the owner of a node's ports running."""
 
     reason: str
     doubt: str = ""  # set if the run cannot be valid, whatever its other faults have tested
@@ -49,11 +49,12 @@ class Entry:
     had_stake: bool = False
     pauses: tuple[int, ...] = ()  # the nodes that it pauses
     unreached_nodes: dict[int, Unreached] = field(default_factory=dict)
+    bypass: Unreached | None = None  # how the data got past a link fault
 
     @property
     def unreached(self) -> Unreached | None:
         """The cause at one of the nodes that it did not reach, preferably one with a doubt."""
-        return max(self.unreached_nodes.values(), key=lambda cause: bool(cause.doubt), default=None)
+        return max(self.unreached_nodes.values(), key=lambda cause: bool(cause.doubt), default=self.bypass)
 
 
 class FaultLedger:
@@ -148,6 +149,12 @@ class FaultLedger:
             cause = entry.unreached_nodes.get(node)
             if node in entry.pauses and cause and not cause.doubt:
                 del entry.unreached_nodes[node]
+
+    def bypassed(self, families: Collection[str], cause: Unreached) -> None:
+        """Take note that the faults of these families did not affect the way that the data took."""
+        for entry in self.entries:
+            if entry.family in families:
+                entry.bypass = cause
 
     def healed(self, entry: Entry) -> None:
         if entry in self._exposed:

@@ -19,6 +19,7 @@ MIN_RING_NODES = 5
 class PartialPartition(LinkFamily):
     name = "partial-partition"
     min_nodes = 2
+    is_between_nodes = True
     variants = ("one-link", "bridge", "ring")
 
     def draw(self, rng: random.Random, nodes: int) -> Draw:

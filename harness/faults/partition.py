@@ -24,6 +24,7 @@ class Partition(LinkFamily):
     name = "partition"
     by_default = True
     min_nodes = 2
+    is_between_nodes = True
     variants = KINDS
 
     def draw(self, rng: random.Random, nodes: int) -> Draw:

@@ -11,6 +11,7 @@ DELAYS_MS = (200, 40, 800)
 class SlowLink(NodeFamily):
     name = "slow-link"
     min_nodes = 2
+    is_between_nodes = True
     track = Track("slow links", window_s=6.0, fault_s=(2.0, 4.0))  # several times the longest delay
     kinds = ("one", "minority", "all")
     leader_share = 0.6

@@ -90,6 +90,46 @@ class ProxiesBypassed(Doubt, code="proxies-bypassed"):
     detail: str
 
 
+class DataFileShared(Doubt, code="data-file-shared"):
+    """The ``nodes`` write the same data files, of which ``paths`` has a few. Faults between nodes cannot part them."""
+
+    paths: list[str]
+    nodes: list[int]
+
+    @property
+    def finding(self) -> str:
+        *others, last = map(str, self.nodes)
+        return f"nodes {', '.join(others)} and {last} write the same data file: {', '.join(self.paths)}"
+
+    def sentence(self, command: Command) -> str:
+        return (
+            f"{self.finding}. So faults between them have tested nothing. Give each node its own file, with a relative "
+            "path or in `volumes`. List a file that holds no data in `scratch_files`"
+        )
+
+
+class NewKeyHasValue(Doubt, code="new-key-has-value"):
+    """Before the workload, a read returned ``value``, in JSON, for a key that nobody can have written."""
+
+    template = (
+        "before any write, a read of the new key {key} returned {value}. The client must answer null for a missing "
+        "key, and use the key of each request. If only the body of a response shows that a key is missing, [http] "
+        "needs to be replaced by a `client` program"
+    )
+    key: str
+    value: str
+
+
+class ExtraAnswer(Doubt, code="extra-answer"):
+    """A client program wrote ``answer`` without a request, so its earlier answers may belong to other requests."""
+
+    template = (
+        "the client wrote {answer} without a request, so its earlier answers may belong to other requests. Answer each "
+        "request exactly once, even if it completes after a timeout"
+    )
+    answer: str
+
+
 class NeverSucceeded(Doubt, code="never-succeeded"):
     """No call of an operation succeeded. ``error`` is the most common outcome, which ``times`` of the calls had."""
 

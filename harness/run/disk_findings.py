@@ -67,7 +67,7 @@ def describe_files(files: Iterable[LostFile], log: str = "") -> str:
     """Name a few files with their sizes, preferring those that a node's ``log`` mentions, and then the worst losses."""
     ranked = sorted(files, key=lambda file: (os.path.basename(file.path) not in log, _rank(file)))
     named = [
-        f"{_printable(file.path)} {file.what} ({_size(file.size_before)} before, {_size(file.size_after)} after)"
+        f"{printable(file.path)} {file.what} ({_size(file.size_before)} before, {_size(file.size_after)} after)"
         for file in ranked[:LOST_FILES_NAMED]
     ]
     if more := len(ranked) - len(named):
@@ -113,25 +113,25 @@ def _ranked_files(disks: Mapping[int, TracedDisk]) -> list[LostFile]:
 
 
 def _files_lost(disks: Mapping[int, TracedDisk]) -> list[str]:
-    return list(dict.fromkeys(_printable(file.path) for file in _ranked_files(disks)))[:LOST_FILES_NAMED]
+    return list(dict.fromkeys(printable(file.path) for file in _ranked_files(disks)))[:LOST_FILES_NAMED]
 
 
 def _beyond_ext4(disks: Mapping[int, TracedDisk]) -> list[str]:
     """Return the first few paths at which a power loss discarded something that ext4 would have kept."""
     files = _ranked_files(disks)
-    return list(dict.fromkeys(_printable(file.path) for file in files if file.ext4_keeps))[:LOST_FILES_NAMED]
+    return list(dict.fromkeys(printable(file.path) for file in files if file.ext4_keeps))[:LOST_FILES_NAMED]
 
 
 def _startup_names_lost(disks: Mapping[int, TracedDisk]) -> list[str]:
     paths = (path for disk in disks.values() for loss in disk.status.losses for path in loss.startup_names)
-    return list(dict.fromkeys(map(_printable, paths)))[:LOST_FILES_NAMED]
+    return list(dict.fromkeys(map(printable, paths)))[:LOST_FILES_NAMED]
 
 
 def _spared_names_warning(disks: Mapping[int, TracedDisk]) -> list[str]:
     paths = {path for disk in disks.values() for loss in disk.status.losses for path in loss.spared_names}
     if not paths:
         return []
-    named = ", ".join(map(_printable, sorted(paths)[:FILES_NAMED]))
+    named = ", ".join(map(printable, sorted(paths)[:FILES_NAMED]))
     more = f" and {len(paths) - FILES_NAMED:,} more" if len(paths) > FILES_NAMED else ""
     message = (
         "these names or contents from the first start were not synced before a power loss, but this run kept them: "
@@ -143,12 +143,12 @@ def _spared_names_warning(disks: Mapping[int, TracedDisk]) -> list[str]:
 def _unjudged_files(disks: Mapping[int, TracedDisk]) -> list[UnjudgedFile]:
     """List the files of all nodes, beginning with those that could hide a loss."""
     files = [
-        UnjudgedFile(node=number, path=_printable(file.path), reason=file.reason, could_hide_loss=file.could_hide_loss)
+        UnjudgedFile(node=number, path=printable(file.path), reason=file.reason, could_hide_loss=file.could_hide_loss)
         for number, disk in disks.items()
         for file in disk.unjudged
     ]
     return sorted(files, key=lambda file: not file.could_hide_loss)
 
 
-def _printable(path: str) -> str:
+def printable(path: str) -> str:
     return visible(os.fsencode(path).decode(errors="backslashreplace"))

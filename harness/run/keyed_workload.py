@@ -60,6 +60,11 @@ BACKLOG_POLL_SHARE = 0.1
 """The pause between reads of a backlog grows to this share of the wait so far, since each read enlarges the history."""
 
 
+def progress_key(pool: KeyPool) -> str:
+    """Return the key that tests for progress. Like those of the pool, it must not have a value from an earlier run."""
+    return f"{PROGRESS_KEY}-{pool.first_generation}" if pool.first_generation else PROGRESS_KEY
+
+
 @dataclass
 class Lane:
     """A client, with its caller and the result of its last operation."""
@@ -97,6 +102,7 @@ class KeyedWorkload:
         move_on_after: TimeLimit = trio.move_on_after,
         pinned_writers: int = 0,
         wait: BacklogWait | None = None,
+        first_generation: int = 0,
     ) -> None:
         self._params = params
         self._workload = CheckedWorkload(workload)
@@ -108,9 +114,10 @@ class KeyedWorkload:
         self.shortfall: Shortfall | None = None
         """How the wait ended, if the final reads still lacked acknowledged adds."""
         self._ledger = recorder.ledger
-        self._effects = OperationEffects(workload, self._workload.read_request(PROGRESS_KEY))
+        pool = KeyPool(params.shape, first_generation)
+        self._progress_key = progress_key(pool)
+        self._effects = OperationEffects(workload, self._workload.read_request(self._progress_key))
         recorder.effects_of = self._effects
-        pool = KeyPool(params.shape)
 
         def lane(owner: int, slot: int = 0) -> Lane:
             number = owner + slot * params.clients
@@ -192,13 +199,13 @@ class KeyedWorkload:
         """Retry until a write and a read succeed through each node. Return "", or an error message on timeout."""
         self._is_settling = self._has_settled = False  # after earlier final reads, these writes need time too
         lane = self._lanes[0]
-        read = self._workload.read_request(PROGRESS_KEY)
+        read = self._workload.read_request(self._progress_key)
         missing = [(probe, node) for node in self.nodes for probe in ((None, read) if read else (None,))]
         with self._move_on_after(PROGRESS_TIMEOUT_S) as limit:
             self._allow_step(limit)
             while missing:
                 probe, node = missing[0]
-                request = probe or self._workload.update_request(lane.client, PROGRESS_KEY)  # a new value each time
+                request = probe or self._workload.update_request(lane.client, self._progress_key)  # with a new value
                 if await self._call(lane, request, node):
                     del missing[0]
                     self._allow_step(limit)
@@ -289,7 +296,7 @@ class KeyedWorkload:
         lane = self._lanes[0]
         with self._move_on_after(FINAL_READ_TIMEOUT_S) as limit:
             for node in self.nodes:
-                unread = [read for key, read in self._final_reads().items() if key != PROGRESS_KEY]
+                unread = [read for key, read in self._final_reads().items() if key != self._progress_key]
                 failures = 0
                 while unread and failures < MAX_FAILED_READS:
                     succeeded = await self._call(lane, unread[-1], node)

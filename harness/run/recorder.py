@@ -74,6 +74,8 @@ class Recorder:
         self._open: dict[int, tuple[str, Value, int]] = {}  # process -> f, request and tick of its pending operation
         self._retired: set[int] = set()
         self.tallies: dict[str, Tally] = {}
+        self.last_errors: dict[str, str] = {}
+        """The error of each operation type whose last call did not succeed."""
         self.replies_by_node: Counter[int] = Counter()
         self.ledger = FaultLedger()
         self.effects_of: Callable[[str, Any, Any], list[Effect]] | None = None
@@ -125,6 +127,10 @@ class Recorder:
             tally.fail += 1
         else:
             tally.unknown += 1
+        if outcome == "ok":
+            self.last_errors.pop(f, None)
+        else:
+            self.last_errors[f] = str(value.get("detail") or value.get("error") or "no answer")
         self._write(process, outcome, f, value)
         if outcome != "info":
             return process

@@ -25,7 +25,7 @@ import shlex
 import signal
 import traceback
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from functools import partial
@@ -65,6 +65,7 @@ from harness.run.verdict import MIN_SUCCEEDED, MIN_UPDATES, Findings, result_of
 from impl.runtime import event_loop
 from impl.runtime.output import EXIT_INTERRUPTED, leaf_exceptions
 from impl.runtime.shutdown import termination_signals
+from linearizability.report.formatting import visible
 from linearizability.verdict import EXIT_CODES
 
 START_ATTEMPTS = 2
@@ -80,6 +81,9 @@ MAX_WAITING = 2.0
 
 WARM_UP_S = 20.0
 """How long the schedule waits for the first updates. After that, faults may still reveal a violation."""
+
+ERROR_AFTER_S = 2.0
+"""If that wait takes longer, the errors of the operations are shown."""
 
 STOP_GRACE_S = 1.0
 """Grace period beyond the operation timeout before stopping clients are canceled."""
@@ -322,6 +326,9 @@ class Run(ABC, Generic[C]):
             file.writelines(traceback.format_exception(error))
 
     async def check(self) -> HistoryCheck:
+        return await self._check_with(self.params.check_options)
+
+    async def _check_with(self, options: Mapping[str, str]) -> HistoryCheck:
         self.enter("checking the history")
         with trio.CancelScope() as self._scope:
             params = self.params
@@ -331,7 +338,7 @@ class Run(ABC, Generic[C]):
                 params.model_name,
                 params.partition_by,
                 self.machine.move_on_after,
-                params.check_options,
+                options,
             )
         return HistoryCheck("unknown", "the check was interrupted")
 
@@ -429,11 +436,20 @@ class Run(ABC, Generic[C]):
 
     async def _wait_for_updates(self) -> None:
         ledger = self.recorder.ledger
+        quiet_until_s = trio.current_time() + ERROR_AFTER_S
+        shown: set[str] = set()
         with self.machine.move_on_after(WARM_UP_S):
-            while ledger.updates < MIN_UPDATES:  # noqa: ASYNC110
+            while ledger.updates < MIN_UPDATES:
+                if trio.current_time() >= quiet_until_s:
+                    for f in sorted(self.recorder.last_errors.keys() - shown):
+                        shown.add(f)
+                        self._note(f"waiting for updates to succeed; the last {f} ended with: {self._last_error(f)}")
                 await trio.sleep(POLL_S)
             return
         self._note(f"only {ledger.updates} of {MIN_UPDATES} updates succeeded in time; starting the faults anyway")
+
+    def _last_error(self, f: str) -> str:
+        return visible(" ".join(self.recorder.last_errors[f].split()))  # it may quote a page of HTML
 
     async def _end_when_all_exited(self, cluster: C) -> None:
         """Whenever all nodes have exited, cancel the fault injection if it is running, or else raise ``NodeFailed``."""

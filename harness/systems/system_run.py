@@ -21,6 +21,7 @@ import trio
 from harness.cluster.node import NodeState, SupervisedNode
 from harness.faults.family import Family, FaultMissed, Target
 from harness.report.doubts import ProxiesBypassed, StillCatchingUp
+from harness.report.remarks import DoubtText
 from harness.report.result_keys import Example, SystemDescription, SystemKeys
 from harness.run.adapter_error import call_method, describe_method, wrong_result
 from harness.run.backlog import Backlog, Shortfall
@@ -56,6 +57,7 @@ from harness.systems.late_updates import UNSETTLED, without_late_updates
 from harness.systems.params import SystemParams
 from harness.systems.paused_calls import PausedCalls
 from harness.systems.service.adapter import file_warnings
+from harness.systems.set_up_check import SetUpCheck
 from harness.systems.shared_proxies import SharedProxies
 from harness.systems.signal_reach import ReachCheck
 from harness.systems.system import Site, System
@@ -155,6 +157,7 @@ class SystemRun(Run[SystemCluster]):
     _shown_obstacle = ""
     _quiet_until_s = 0.0  # no obstacle is shown before then
     _reach: Mapping[int, ReachCheck] = {}
+    _set_up_check: SetUpCheck | None = None  # once the cluster is ready for the workload
     _promotion_note = ""
     _scheduled_leader_changes = 0  # those before the promotion
 
@@ -177,6 +180,14 @@ class SystemRun(Run[SystemCluster]):
     @cached_property
     def _paused_calls(self) -> PausedCalls:
         return PausedCalls()
+
+    @property
+    def cluster_options(self) -> dict[str, Any]:
+        options = super().cluster_options
+        families = (self.params.families[plan.family] for plan in self.schedule.faults)
+        if self.params.nodes > 1 and any(family.is_between_nodes for family in families):
+            options["aim_kills"] = True  # that tracer also sees the files that nodes open only briefly
+        return options
 
     async def prepare_cluster(self) -> SystemCluster:
         self._version = str(call_method(self.system.version) or "")  # here, an error still leads to a verdict
@@ -242,6 +253,8 @@ class SystemRun(Run[SystemCluster]):
         if not self.system.set_up_first:
             await self._set_up(cluster)
         self._reach = {number: self._reach_check(cluster, number) for number in cluster.nodes}
+        self._set_up_check = set_up = SetUpCheck(self.system, self.params, cluster, self.recorder.ledger)
+        await set_up.before_workload(params.operation_timeout_s)
         generator = self.system.workload()
         callers: list[SystemCaller] = []
 
@@ -249,6 +262,7 @@ class SystemRun(Run[SystemCluster]):
             callers.append(SystemCaller(self.system, cluster.sites, lane, generator.reads))
             return self._paused_calls.watching(callers[-1], generator.reads)
 
+        first_generation = set_up.initial.first_generation
         workload = KeyedWorkload(
             params,
             self.recorder,
@@ -257,9 +271,14 @@ class SystemRun(Run[SystemCluster]):
             self.machine.move_on_after,
             PINNED_WRITERS,
             self._backlog_wait(generator),
+            first_generation,
         )
         try:
-            await self.work(workload, cluster)
+            async with trio.open_nursery() as watching:
+                if params.nodes > 1:
+                    watching.start_soon(set_up.files.watch)
+                await self.work(workload, cluster)
+                watching.cancel_scope.cancel()
             if self.params.is_smoke_test and never_succeeded(self.recorder.tallies):
                 return  # the smoke test has already failed
 
@@ -405,7 +424,18 @@ class SystemRun(Run[SystemCluster]):
         advice = f"; {PATIENCE_ADVICE}" if message == timed_out else ""
         return f" within {self.system.patience_s:g} s. {message}{advice}"
 
+    async def check(self) -> HistoryCheck:
+        found = self._set_up_check.check_options if self._set_up_check else {}
+        return await self._check_with({**self.params.check_options, **found})
+
     def findings(self, history_check: HistoryCheck) -> Findings:
+        set_up = self._set_up_check
+        if set_up:
+            set_up.mark_untested_faults()
+            if history_check.verdict == "invalid" and set_up.explains_violation():
+                reason = f"the history has a violation, which the set-up may have caused: {history_check.reason}"
+                history_check = HistoryCheck("unknown", reason, history_check.check_s, history_check.operations)
+
         shortfall = self._shortfall if history_check.verdict == "invalid" and self._has_read_everything else None
         unsettled = self._why_unsettled() if history_check.verdict == "invalid" else ""
         after_wait = f" after a wait of {shortfall.waited_s:.0f} s" if shortfall and shortfall.waited_s >= 1 else ""
@@ -424,6 +454,8 @@ class SystemRun(Run[SystemCluster]):
         findings = super().findings(history_check)
         if shortfall and history_check.verdict == "unknown":
             findings.add_doubts([StillCatchingUp(waited_s=round(shortfall.waited_s, 1))])
+        if set_up:
+            findings.problems[:0] = map(DoubtText.of, set_up.doubts())  # they may be the cause of the others
         if self._promotion_note:
             findings.fault_notes.append(self._promotion_note)
             findings.leader_changes = self._scheduled_leader_changes  # later ones do not show that a fault worked
@@ -457,8 +489,8 @@ class SystemRun(Run[SystemCluster]):
             keys.cases = history_check.cases
             keys.labels = history_check.labels
             keys.examples = [Example.model_validate(example) for example in history_check.examples]
-        if history_check.warnings:
-            keys.warnings = history_check.warnings
+        if warnings := [*(set_up.warnings(history_check) if set_up else ()), *history_check.warnings]:
+            keys.warnings = warnings
         return findings
 
     def _why_unsettled(self) -> str:

@@ -98,6 +98,12 @@ class NodeRoot:
     def _is_in_volume(self, path: Path) -> bool:
         return any(map(path.is_relative_to, self._volumes))
 
+    def is_host_file(self, path: str) -> bool:
+        """Return whether the node sees this machine's file at a path without links, as other nodes then do too."""
+        file = Path(path)
+        is_own = self._is_in_volume(file) or file in self._files or file.is_relative_to(SHARED_MEMORY)
+        return self._image is None and not is_own
+
     def _add_volume(self, volume: str) -> None:
         path = self._resolve(volume)
         original = below(self._base, path)

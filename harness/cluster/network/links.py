@@ -76,6 +76,12 @@ class Links:
         return any(count.chunks_held or count.connections_held or count.datagrams_dropped for count in counts)
 
     @property
+    def peer_bytes(self) -> int:
+        """The data that nodes have sent to each other."""
+        counts = (link.statistics() for _, link in self.between_nodes())
+        return sum(count.forward_bytes + count.backward_bytes for count in counts)
+
+    @property
     def has_client_traffic(self) -> bool:
         """Whether any client has sent anything through a link."""
         return self.has_carried(clients=True)

@@ -12,9 +12,9 @@ from harness.cluster.tracer.crash_points import DiskCall
 from harness.cluster.tracer.open_file import OpenFile
 from harness.cluster.tracer.ptrace import Call
 from harness.cluster.tracer.seccomp import ALLOW, FOREIGN_CALL, TRACE, Rules
+from harness.cluster.tracer.sync_calls import OPENS, RENAMES
 
 SYNCS = ("fsync", "fdatasync", "msync", "sync", "syncfs")
-RENAMES = ("rename", "renameat", "renameat2")
 
 MINIMAL_RULES: Rules = {
     "ptrace": TRACE,  # a process can have only one tracer
@@ -22,8 +22,8 @@ MINIMAL_RULES: Rules = {
 }
 """The filter of a node that is traced only for its clock."""
 
-RULES: Rules = {**{name: sync_calls.RULES[name] for name in (*SYNCS, *RENAMES)}, **MINIMAL_RULES}
-"""The filter of a node that is traced only to aim kills."""
+RULES: Rules = {**{name: sync_calls.RULES[name] for name in (*SYNCS, *RENAMES, *OPENS)}, **MINIMAL_RULES}
+"""The filter of a node that is traced only to aim kills, and to see which files it writes."""
 
 
 def decode(call: Call, directory: Path) -> DiskCall:

@@ -31,7 +31,7 @@ STATX_ALL = 0xFFF
 STATX_BTIME = 0x800
 STATX = struct.Struct("=I28xQ40xqI44xII112x")  # mask, inode, birth in s and ns, major and minor device number
 STATFS_WORDS = 15
-INOTIFY_EVENT = struct.Struct("=i8xI")  # watch, length of the name that follows
+INOTIFY_EVENT = struct.Struct("=iI4xI")  # watch, mask, length of the name that follows
 EVENTS_DROPPED = -1  # in place of a watch
 
 
@@ -169,16 +169,20 @@ class Inotify:
         """Return the number of the watch. Raises ``OSError``."""
         return _checked(_libc().inotify_add_watch(self._events, os.fsencode(path), ctypes.c_uint32(events)), path)
 
-    def take_events(self) -> set[tuple[int, str]]:
-        """Return the watch of each event since the last call, and the name if it is about one in a directory."""
+    def take_events(self, only: int = -1) -> set[tuple[int, str]]:
+        """Return the watch of each event since the last call, and the name if it is about one in a directory.
+
+        ``only`` is a mask of events. Without it, the end of a watch is one too, as when its file is deleted.
+        """
         found = set()
         with suppress(BlockingIOError):
             while events := os.read(self._events, BLOCK_BYTES):
                 at = 0
                 while at < len(events):
-                    watch, name_bytes = INOTIFY_EVENT.unpack_from(events, at)
+                    watch, mask, name_bytes = INOTIFY_EVENT.unpack_from(events, at)
                     at += INOTIFY_EVENT.size
-                    found.add((watch, os.fsdecode(events[at : at + name_bytes].rstrip(b"\0"))))
+                    if mask & only:
+                        found.add((watch, os.fsdecode(events[at : at + name_bytes].rstrip(b"\0"))))
                     at += name_bytes
         return found
 

@@ -102,7 +102,12 @@ class Query:
     with_files: bool = False  # whether to update ``TracerStatus.unjudged``
 
 
-Request = Begin | Attach | BeginWorkload | Aim | End | PowerOff | Query
+@dataclass(frozen=True)
+class TakeWritten:
+    """Set ``TracerStatus.written`` in the reply."""
+
+
+Request = Begin | Attach | BeginWorkload | Aim | End | PowerOff | Query | TakeWritten
 
 
 @dataclass
@@ -115,6 +120,7 @@ class TracerStatus:
     writes_lost: int = 0  # pages and names
     losses: list[Loss] = field(default_factory=list)  # one for each power loss
     unjudged: list[UnjudgedFile] = field(default_factory=list)
+    written: set[str] = field(default_factory=set)  # the paths opened for writing or renamed to since the last time
     affected_syncs: Counter[SyncFault] = field(default_factory=Counter)
     has_failed_sync: bool = False  # since the node's last start
     held_syncs: int = 0  # those that are waiting now

@@ -30,6 +30,11 @@ RENAME_EXCHANGE = 2
 AT_FDCWD = -100
 PATH_MAX = 4096
 
+FOR_WRITING = os.O_WRONLY | os.O_RDWR | O_CREAT | O_TRUNC
+
+OPENS = ("creat", "open", "openat", "openat2")
+RENAMES = ("rename", "renameat", "renameat2")
+
 PROC_FILE_BYTES = 4096
 """Enough for the first lines of a file in /proc/PID/fdinfo."""
 
@@ -37,8 +42,8 @@ RULES: Rules = {
     **dict.fromkeys(NUMBERS, TRACE),
     "msync": ByFlags(2, MS_SYNC),
     "mmap": ByFlags(3, MAP_ANONYMOUS, if_set=ALLOW, if_clear=TRACE),
-    "open": ByFlags(1, O_CREAT | O_TRUNC),
-    "openat": ByFlags(2, O_CREAT | O_TRUNC),
+    "open": ByFlags(1, FOR_WRITING),
+    "openat": ByFlags(2, FOR_WRITING),
     # Syncs through kernel AIO or a ring cannot be seen. Programs then do what they do on a kernel without them.
     "io_setup": NOT_IMPLEMENTED,
     "io_uring_setup": NOT_IMPLEMENTED,
@@ -200,8 +205,25 @@ def _look_up(call: Call, argument: PathArgument, path: str) -> OpenFile | None:
 
 def named_file(call: Call) -> OpenFile | None:
     """Return the file that the only path among the arguments names, or None if there is none."""
-    argument = PathArgument(1, 0) if call.name in ("openat", "openat2") else PathArgument(0)
+    argument = _only_path(call)
     return _look_up(call, argument, _path(call, argument))
+
+
+def _only_path(call: Call) -> PathArgument:
+    return PathArgument(1, 0) if call.name in ("openat", "openat2") else PathArgument(0)
+
+
+def written_path(call: Call) -> str | None:
+    """Return the node's path of the file that a call opens for writing, or replaces by a rename."""
+    if call.name in RENAMES:
+        name = name_of(call, NAME_CALLS[call.name].changed)
+    elif call.name not in OPENS or not open_flags(call) & FOR_WRITING:
+        return None
+    elif file := named_file(call):  # perhaps through a link
+        return file.name
+    else:
+        name = name_of(call, _only_path(call))
+    return None if name is None else name.path
 
 
 def name_of(call: Call, argument: PathArgument | None) -> Name | None:

@@ -29,6 +29,7 @@ from harness.cluster.tracer.messages import (
     Query,
     Request,
     SyncFault,
+    TakeWritten,
     TracerSettings,
     TracerStatus,
     UnjudgedFile,
@@ -174,6 +175,10 @@ class TracedDisk:
 
     def query(self) -> TracerStatus:
         return self._ask(Query())
+
+    def take_written(self) -> set[str]:
+        """Return the node's paths of the files that it has opened for writing, or replaced, since the last call."""
+        return self._ask(TakeWritten()).written
 
     def applies(self, fault: SyncFault) -> bool:
         """Return whether the tracer injects this fault, rather than the node itself."""

@@ -13,6 +13,7 @@ import select
 import signal
 import sys
 import time
+from collections import deque
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
@@ -37,6 +38,7 @@ from harness.cluster.tracer.messages import (
     PowerOff,
     Query,
     Request,
+    TakeWritten,
     TracerSettings,
     TracerStatus,
     UnjudgedFile,
@@ -45,12 +47,15 @@ from harness.cluster.tracer.outside_files import OutsideFiles
 from harness.cluster.tracer.power_loss import PowerLoss, Sync
 from harness.cluster.tracer.ptrace import Call, Event, Exec, Exit, Return, Tracer
 from harness.cluster.tracer.seccomp import FOREIGN_CALL
-from harness.cluster.tracer.sync_calls import FOREIGN_PROGRAM
+from harness.cluster.tracer.sync_calls import FOREIGN_PROGRAM, RENAMES, written_path
 
 POLL_S = 0.005
 """How often the disk's faults are read while a sync is held."""
 
 WAKEUP_BYTES = 4096
+
+MAX_WRITTEN_PATHS = 4096
+"""Older ones are forgotten if the harness does not take them."""
 
 
 @dataclass
@@ -77,6 +82,7 @@ class NodeTracer:
         self._calls = FileCalls()
         self._watched: dict[int, tuple[Call, Watched]] = {}  # by thread
         self._held: dict[int, HeldSync] = {}  # by thread
+        self._written: deque[str] = deque(maxlen=MAX_WRITTEN_PATHS)
         self._is_running = False
         self._downtime: Downtime | None = None  # after a plain kill
 
@@ -123,7 +129,9 @@ class NodeTracer:
     # --- requests ---
 
     def _handle_request(self, request: Request) -> TracerStatus:
+        status = self._status
         unjudged = []
+        written: set[str] = set()
         with self._noting_errors():
             match request:
                 case Begin(harness_files):
@@ -144,7 +152,11 @@ class NodeTracer:
                     self._power_off(seed)
                 case Query(with_files=True):
                     unjudged = self._unjudged_files()
-        return replace(self._status, held_syncs=len(self._held), has_groups=bool(self._counts.total), unjudged=unjudged)
+                case TakeWritten():
+                    written.update(self._written)
+                    self._written.clear()
+        has_groups = bool(self._counts.total)
+        return replace(status, held_syncs=len(self._held), has_groups=has_groups, unjudged=unjudged, written=written)
 
     def _begin(self, harness_files: frozenset[str]) -> None:
         self._end()
@@ -263,9 +275,13 @@ class NodeTracer:
             self._abandon(self._held.pop(thread).sync)
 
     def _before_call(self, call: Call) -> None:
+        with suppress(OSError):  # the node may not be inspected, or has been killed
+            if path := written_path(call):
+                self._written.append(path)
+
         watched = self._watch(call)
         disk_call = None
-        if call.name in aimed_calls.RENAMES or (watched is not None and watched.is_sync):
+        if call.name in RENAMES or (watched is not None and watched.is_sync):
             disk_call = aimed_calls.decode(call, self._settings.directory)
             self._counts.add(disk_call, time.monotonic())
 
@@ -277,7 +293,7 @@ class NodeTracer:
         if watched is not None or disk_call is not None:
             self._watched[call.thread] = (call, watched or Watched())
 
-        if call.name in aimed_calls.RENAMES and self._reaches_point("before", disk_call):
+        if call.name in RENAMES and self._reaches_point("before", disk_call):
             self._stopped_thread = call.thread
         else:
             self._resume(call.thread)

@@ -178,6 +178,12 @@ class DescribedService(System):
         for client in self._clients:
             client.close()
 
+    def extra_answer(self) -> str:
+        """Stop the clients, and quote an answer that a program has given without a request, or return ""."""
+        self.stop_clients()
+        programs = (client for client in self._clients if isinstance(client, ClientProgram))
+        return next(filter(None, (program.extra_answer for program in programs)), "")
+
     async def _require_listener(self, host: str) -> None:
         """Raise ``NotDone`` if the node is down. A program may report that as an unknown outcome, or wait."""
         port = self.description.port

@@ -2,11 +2,14 @@
 
 A program may take seconds to start, so it outlives errors and timeouts. It never has two requests at once: a late
 answer is read and discarded before the next request, so it cannot be taken for that one's.
+
+A second answer to one request does get taken for the next one's. That shows only later, when an answer is left over.
 """
 
 from __future__ import annotations
 
 import json
+import math
 import os
 import signal
 import subprocess
@@ -19,6 +22,7 @@ import trio
 
 from harness.cluster.process_tree import ProcessTree
 from harness.run.adapter_error import AdapterError
+from harness.systems.service.description import HEALTHY, LEADER
 from harness.systems.service.replies import UnknownOutcome
 from harness.systems.system import NotDone
 from impl.runtime.supervisor import Process
@@ -27,7 +31,17 @@ MAX_LINE_BYTES = 16 * 1024 * 1024
 
 QUOTED_CHARS = 120
 
+PIPE_BYTES = 64 * 1024
+
+FLUSH_S = 1.0
+"""Time for a program to write what it has buffered, once its input has ended."""
+
 ONE_LINE = 'Write one line such as {"type": "ok", "value": 1} for each request, and all other output to stderr'
+
+BUFFERED = (
+    "the client answered only when its input ended. It must read one line at a time, end each answer with a newline, "
+    "and flush its output"
+)
 
 
 class ProgramSettings(NamedTuple):
@@ -51,22 +65,44 @@ class ClientProgram:
         self._received = bytearray()
         self._has_answered = False
         self._due_s: float | None = None  # set while an answer is outstanding
+        self._has_served_workload = False
+
+        self.extra_answer = ""
+        """A quotation of an answer without a request, if the history may have other answers that are misplaced."""
 
     async def prepare(self) -> None:
         """Wait until the program can take a request. Start or replace it if necessary."""
         if self._due_s is not None:
             with trio.move_on_at(self._due_s), suppress(UnknownOutcome):
                 await self._receive()
+        if self._due_s is not None and not self._has_answered:
+            await self._check_buffering()
         if self._due_s is not None or self._tree is None or self._tree.process.poll() is not None:
             self.close()
             self._start()
 
+    async def _check_buffering(self) -> None:
+        """End the input of a program that has never answered. Raises ``AdapterError`` if that brings out an answer."""
+        self._take_output()
+        if self._received.endswith(b"\n"):
+            return  # it is only late
+
+        self._requests.close()
+        self._due_s = -math.inf  # if this is canceled, the program must still be replaced
+        with trio.move_on_after(FLUSH_S):
+            async for chunk in self._answers:
+                self._received += chunk
+                if len(self._received) > MAX_LINE_BYTES:
+                    return
+            if _parse(self._received.strip()):
+                raise AdapterError(BUFFERED)
+
     async def ask(self, f: str, key: str | None, value: Any) -> Any:
-        with suppress(BlockingIOError):
-            self._received += os.read(self._answers.fileno(), QUOTED_CHARS)
+        self._take_output()
         if self._received.strip():
             raise AdapterError(f"the client wrote {_quoted(self._received)} without a request. {ONE_LINE}")
 
+        self._has_served_workload |= f not in (HEALTHY, LEADER)
         limit_s = self._settings.answer_s if self._has_answered else self._settings.first_answer_s
         self._due_s = trio.current_time() + limit_s
         with suppress(trio.BrokenResourceError):  # it has exited, which the answer will show
@@ -82,10 +118,8 @@ class ClientProgram:
         while not (line := (await self._receive_line()).strip()):
             pass
 
-        answer = None
-        with suppress(ValueError, RecursionError):
-            answer = json.loads(line)
-        if not isinstance(answer, dict) or "type" not in answer:
+        answer = _parse(line)
+        if answer is None:
             raise AdapterError(f"the client wrote {_quoted(line)}. {ONE_LINE}")
 
         self._due_s = None
@@ -105,6 +139,18 @@ class ClientProgram:
 
         line, _, self._received = self._received.partition(b"\n")
         return line
+
+    def _take_output(self) -> None:
+        """Receive what the program has written so far, without waiting."""
+        with suppress(BlockingIOError):
+            self._received += os.read(self._answers.fileno(), PIPE_BYTES)
+
+    def _note_extra_answer(self) -> None:
+        self._take_output()
+        answers = [line for line in self._received.splitlines() if _parse(line)]
+        expected = 0 if self._due_s is None else 1
+        if len(answers) > expected and self._has_served_workload:
+            self.extra_answer = self.extra_answer or _quoted(answers[-1])
 
     def _start(self) -> None:
         settings = self._settings
@@ -138,13 +184,23 @@ class ClientProgram:
 
     def close(self) -> None:
         """Kill the program, and all that it has started."""
-        self._due_s = None
         if self._tree is not None:
             self._tree.send_signal(signal.SIGKILL)
             self._tree.process.wait()
             self._tree = None
+            self._note_extra_answer()
             self._requests.close()
             self._answers.close()
+        self._due_s = None
+
+
+def _parse(line: bytearray) -> dict[str, Any] | None:
+    """Return the answer in a line, or None if it is other output."""
+    try:
+        answer = json.loads(line)
+    except (ValueError, RecursionError):
+        return None
+    return answer if isinstance(answer, dict) and "type" in answer else None
 
 
 def _quoted(output: bytearray) -> str:

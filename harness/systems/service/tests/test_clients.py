@@ -5,6 +5,7 @@ from contextlib import closing
 
 import pytest
 import trio
+import trio.testing
 
 from harness.run.adapter_error import AdapterError
 from harness.systems.http_pool import Response
@@ -61,6 +62,14 @@ async def ask(client):
     return await client.ask("read", "k", None)
 
 
+async def abandon_request(client):
+    await client.prepare()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(client.ask, "read", "k", None)
+        await trio.testing.wait_all_tasks_blocked()
+        nursery.cancel_scope.cancel()
+
+
 async def test_program_outlives_its_errors(tmp_path):
     script = """read r; echo '{"type": "fail"}'; read r; echo '{"type": "oops"}'; read r; echo hi >&2; ok "$r" """
     with program(tmp_path, script) as client:
@@ -80,9 +89,7 @@ async def test_program_that_reopens_standard_error_keeps_the_log(tmp_path):
 @pytest.mark.parametrize(("limit_s", "expected"), [(60, 2), (0, 1)])
 async def test_late_answer_is_discarded_and_a_silent_program_is_replaced(tmp_path, limit_s, expected):
     with program(tmp_path, "read r; until [ -e go ]; do sleep 0.01; done; ok 1; read r; ok 2", limit_s) as client:
-        await client.prepare()
-        with trio.move_on_after(0.3):
-            await ask(client)
+        await abandon_request(client)
         (tmp_path / "go").touch()
         assert await ask(client) == expected
 
@@ -102,3 +109,37 @@ async def test_stray_output_ends_the_run(tmp_path):
         assert await ask(client) == 1
         with pytest.raises(AdapterError, match="without a request"):
             await ask(client)
+
+
+@pytest.mark.parametrize(
+    ("f", "output", "expected"),
+    [
+        ("read", "ok 1; ok 2", """'{"type": "ok", "value": 2}'"""),
+        ("read", "ok 1", ""),
+        ("read", "ok 1; echo connected", ""),  # that cannot be taken for an answer
+        ("healthy", "ok 1; ok 2", ""),  # the history has no answer of this program
+    ],
+)
+async def test_answer_that_is_left_over_at_the_end_is_noted(tmp_path, f, output, expected):
+    with program(tmp_path, f'read r; echo "$({output})"; cat') as client:
+        await client.prepare()
+        await client.ask(f, None, None)
+    assert client.extra_answer == expected
+
+
+async def test_late_answer_at_the_end_is_not_an_extra_one(tmp_path):
+    with program(tmp_path, "read r; until [ -e go ]; do sleep 0.01; done; ok 1; touch done; cat") as client:
+        await abandon_request(client)
+        (tmp_path / "go").touch()
+        while not (tmp_path / "done").exists():
+            await trio.sleep(0.01)
+    assert client.extra_answer == ""
+
+
+@pytest.mark.parametrize("script", ["read r; cat; ok 1", """read r; printf '{"type": "ok"}'; cat"""])
+async def test_program_that_answers_only_at_the_end_of_its_input_is_told_to_flush(tmp_path, script, monkeypatch):
+    monkeypatch.setattr("harness.systems.service.client_program.FLUSH_S", 60)
+    with program(tmp_path, script, limit_s=0) as client:
+        await abandon_request(client)
+        with pytest.raises(AdapterError, match="flush its output"):
+            await client.prepare()

@@ -1,0 +1,49 @@
+"""A store for tests, with a file for each key in the folder of its first argument. It replicates nothing.
+
+The further arguments are its quirks. With "chatty", each write also sends its peers as much as a replica would need.
+"""
+
+import os
+import socket
+import sys
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from itertools import count
+from pathlib import Path
+
+FOLDER = Path(sys.argv[1])
+QUIRKS = sys.argv[2:]
+MISSING = b"0" if "zero" in QUIRKS else b"null"
+
+writes = count(1)
+sender = socket.socket(type=socket.SOCK_DGRAM)
+
+
+def write(key, value):
+    if "forgets" not in QUIRKS or next(writes) % 3:
+        with (FOLDER / key).open("ab", buffering=0) as file:
+            file.write(f" {value}".encode())
+    if "chatty" in QUIRKS:
+        sender.sendto(bytes(100), ("node2" if socket.gethostname() == "node1" else "node1", 7000))
+
+
+def read(key):
+    file = FOLDER / key
+    return [MISSING, *(file.read_bytes().split() if file.exists() else ())][-1]
+
+
+class Handler(BaseHTTPRequestHandler):
+    def do_GET(self):
+        key, value = self.path.split("/")[1:]
+        is_refused = value and "refuses" in QUIRKS
+        if value and not is_refused:
+            write(key, value)
+        self.send_response_only(500 if is_refused else 200)
+        self.end_headers()
+        self.wfile.write(b"no such table" if is_refused else read(key))
+
+
+if __name__ == "__main__":
+    FOLDER.mkdir(exist_ok=True)
+    os.open(FOLDER / "index", os.O_RDWR | os.O_CREAT)
+    HTTPServer.request_queue_size = 128
+    HTTPServer(("0.0.0.0", 8000), Handler).serve_forever()

@@ -1,0 +1,126 @@
+"""In whole runs, a mistake in the set-up gives no verdict, and does not hide a violation that it cannot explain."""
+
+import json
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from harness.cluster.machines import private_network
+from harness.systems.harness_process import run_harness
+
+pytestmark = pytest.mark.long
+
+STORE = [sys.executable, "-I", "-S", str(Path(__file__).with_name("folder_store.py"))]
+
+HTTP = """
+[http]
+healthy.request = "GET /health/"
+read.request = "GET /$key/"
+write.request = "GET /$key/$value"
+"""
+
+SMOKE_TEST = ("--nodes=1", "--faults=none", "--duration=2")
+
+
+@pytest.fixture
+def flags(tmp_path):
+    if obstacle := private_network.describe_obstacle():
+        pytest.skip(obstacle)
+
+    def flags(arguments, *more, fault=None, rest=HTTP):
+        command = json.dumps([*STORE, *arguments.split()])
+        (tmp_path / "store.toml").write_text(f"command = {command}\nport = 8000\nhas_leader = false\n{rest}")
+        if fault:
+            (tmp_path / "fault.json").write_text(json.dumps([{"family": fault, "start_s": 0.5, "duration_s": 0.5}]))
+            more = (*more, "--nodes=2", "--duration=2", f"--schedule={tmp_path}/fault.json")
+        return [f"--system={tmp_path}/store.toml", f"--out={tmp_path}/runs", "--seed=1", "--no-report", *more]
+
+    return flags
+
+
+def first_doubt(record):
+    assert record["verdict"] == "unknown", record["reason"]
+    return record["coded_doubts"][0]
+
+
+def test_partition_between_nodes_that_share_their_files_is_untested(flags, tmp_path):
+    record = run_harness(flags("$here/data chatty", fault="partition"))
+    doubt = first_doubt(record)
+    assert (doubt["code"], doubt["nodes"]) == ("data-file-shared", [1, 2])
+    assert f"{tmp_path}/data/" in record["reason"]
+    assert record["fault_outcomes"]["partition"]["untested"] == 1
+
+
+def test_nodes_may_share_their_files_in_a_run_without_faults_between_them(flags):
+    record = run_harness(flags("$here/data", fault="pause"))
+    assert record["verdict"] == "valid", record["reason"]
+
+
+def test_violation_in_shared_files_counts_unless_replicas_may_have_overwritten_each_other(flags):
+    record = run_harness(flags("$here/one forgets", fault="partition"))
+    assert record["verdict"] == "invalid", record["reason"]
+    assert "write the same data file" in record["warnings"][0]
+
+    record = run_harness(flags("$here/two forgets chatty", fault="partition"))
+    assert first_doubt(record)["code"] == "data-file-shared"
+    assert record["core"] == []
+
+
+def test_volume_has_the_same_path_in_all_nodes_and_is_not_shared(flags, tmp_path):
+    (tmp_path / "data").mkdir()
+    record = run_harness(flags("$here/data chatty", fault="partition", rest=f'volumes = ["{tmp_path}/data"]\n{HTTP}'))
+    assert record["verdict"] == "invalid", record["reason"]
+    assert not record.get("warnings")
+
+
+@pytest.mark.parametrize(("quirk", "verdict"), [("", "valid"), ("forgets", "invalid")])
+def test_data_of_an_earlier_run_is_no_violation_and_hides_none(flags, tmp_path, quirk, verdict):
+    (tmp_path / "data").mkdir()
+    for key in ("0-2", "1-0", "progress"):
+        (tmp_path / "data" / key).write_text("-5")
+
+    record = run_harness(flags(f"$here/data {quirk}", *SMOKE_TEST))
+    assert record["verdict"] == verdict, record["reason"]
+    assert "phantom" not in record["anomaly"]
+    (warning,) = record["warnings"]
+    assert "the key 0-2 had the value -5" in warning
+    assert f"{tmp_path}/data/index" in warning
+
+
+def test_value_for_a_missing_key_is_a_doubt_and_hides_no_violation(flags):
+    doubt = first_doubt(run_harness(flags("data zero", *SMOKE_TEST)))
+    assert (doubt["code"], doubt["value"]) == ("new-key-has-value", "0")
+
+    record = run_harness(flags("data zero forgets", *SMOKE_TEST))
+    assert record["verdict"] == "invalid", record["reason"]
+    assert "phantom" not in record["anomaly"]
+
+
+SHIFTING_CLIENT = """
+import json, sys
+from itertools import count
+
+for number, line in zip(count(), sys.stdin):
+    print(json.dumps({"type": "ok", "value": True if "healthy" in line else -1 if number > 20 else None}))
+    if number == 40:
+        print(json.dumps({"type": "info"}))
+"""
+
+
+def test_history_of_a_client_that_answers_twice_is_no_evidence(flags):
+    client = json.dumps([sys.executable, "-I", "-S", "-u", "-c", SHIFTING_CLIENT])
+    record = run_harness(flags("data", "--nodes=1", "--faults=none", "--duration=30", rest=f"client = {client}"))
+    assert first_doubt(record)["code"] == "extra-answer"
+    assert "the history has a violation" in record["history_reason"]
+
+
+def test_error_of_every_update_is_shown_before_the_faults_begin(flags):
+    command = [sys.executable, "-P", "-m", "impl", "harness", "run", *flags("data refuses", fault="pause")]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as harness:
+        line = next(line for line in harness.stdout if "status 500" in line or "faults anyway" in line)
+        harness.send_signal(signal.SIGTERM)
+        harness.communicate()
+    assert "the last write ended with" in line

@@ -1,0 +1,151 @@
+"""Finds the data that nodes keep outside their directories, and the data files that several nodes write.
+
+A node's tracer reports each file that it opens for writing or renames. /proc adds those that an untraced node holds
+open. Nodes may well share a log, a lock or a PID file, so a name proves nothing. A shared file holds *data* if it
+changes more often than the nodes start, and if it is read or mapped.
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+import zlib
+from collections import defaultdict
+from collections.abc import Sequence
+from contextlib import closing, suppress
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+
+import trio
+
+from harness.cluster.open_files import open_files, shared_mappings
+from harness.cluster.tracer.file_tree import Inotify
+from harness.cluster.tracer.outside_files import CACHES, READ_ONCE
+from harness.systems import socket_owners
+from harness.systems.cluster import SystemCluster
+
+POLL_S = 0.2
+
+MIN_CHANGES = 3
+"""The changes of shared files, beyond one for each start of a node, that show that they follow the workload."""
+
+MAX_WATCHED = 256
+"""Further shared files are ignored. A store with a file for each key shows itself in the first ones."""
+
+HEAD_BYTES = 64 * 1024
+"""How much of a mapped file is compared, since a write to memory need not change the file's time."""
+
+NO_DATA = (*CACHES, "/proc/*", "/sys/*", "/var/log/*", "*.pid")
+
+
+@dataclass
+class _SharedFile:
+    version: object = None  # changes with the content
+    changes: int = 0
+    is_read: bool = False
+    watch: int | None = None
+
+
+class SharedFiles:
+    """Watches the files of this machine that the nodes of ``cluster`` write. ``scratch`` has patterns to ignore."""
+
+    def __init__(self, cluster: SystemCluster, scratch: Sequence[str]) -> None:
+        self._cluster = cluster
+        self._ignored = (*NO_DATA, *scratch)
+        self._writers: defaultdict[str, set[int]] = defaultdict(set)
+        self._mapped: set[str] = set()
+        self._shared: dict[str, _SharedFile] = {}
+        self._starts = 0
+
+        self.outside: dict[str, int] = {}
+        """The files outside its directory that a node had open for reading and writing, each with such a node."""
+
+    def scan(self) -> None:
+        """Note the files that the nodes have open now."""
+        for number, node in self._cluster.nodes.items():
+            pids = node.all_pids()
+            mappings = shared_mappings(pids)
+            self._mapped.update(mappings)
+            modes = [(file.path, file.mode) for file in open_files(pids) if file.mode != os.O_RDONLY]
+            modes += [(path, os.O_WRONLY) for path, is_writable in mappings.items() if is_writable]
+
+            directory = self._cluster.sites[number].directory
+            for path, mode in modes:
+                is_noted = self._note_writer(number, path)
+                if is_noted and mode == os.O_RDWR and not path.startswith((f"{directory}/", "/dev/")):
+                    self.outside.setdefault(path, number)
+
+    def _note_writer(self, number: int, path: str) -> bool:
+        """Note that a node writes a file. Return False if only that node sees it, or if it holds no data."""
+        machine = self._cluster.nodes[number].machine
+        if machine is not None and not machine.root.is_host_file(path):
+            return False
+        if path.endswith(" (deleted)") or any(fnmatchcase(path, pattern) for pattern in self._ignored):
+            return False
+
+        self._writers[path].add(number)
+        if len(self._writers[path]) > 1 and len(self._shared) < MAX_WATCHED:
+            self._shared.setdefault(path, _SharedFile())
+        return True
+
+    async def watch(self) -> None:
+        """Follow the files while the workload runs, until canceled."""
+        # Without inotify, reads go unseen. No other part of a run without power loss needs it.
+        with suppress(OSError), closing(Inotify()) as reads:
+            self._starts = self._count_starts()
+            await trio.to_thread.run_sync(self.poll, reads)
+            for file in self._shared.values():
+                file.changes = 0  # these were written during the start
+            while True:
+                await trio.sleep(POLL_S)
+                await trio.to_thread.run_sync(self.poll, reads)
+
+    def _count_starts(self) -> int:
+        return sum(node.starts for node in self._cluster.nodes.values())
+
+    def poll(self, reads: Inotify) -> None:
+        for number, node in self._cluster.nodes.items():
+            for path in node.traced_disk.take_written() if node.traced_disk else ():
+                self._note_writer(number, path)
+
+        new_starts = self._count_starts() - self._starts
+        self._starts += new_starts
+        fired = {watch for watch, _ in reads.take_events(only=READ_ONCE)}
+        for path, file in self._shared.items():
+            file.changes -= new_starts
+            file.is_read |= file.watch in fired or path in self._mapped
+            with suppress(OSError):  # it has been removed, or the node may not create it
+                version = _version(path, is_mapped=path in self._mapped)
+                file.changes += version != file.version
+                file.version = version
+                if not file.is_read:
+                    file.watch = reads.watch(path, READ_ONCE)  # anew, since a rename may have replaced the file
+
+    def data_files(self) -> dict[str, set[int]]:
+        """Return the data files that several nodes have written, each with those nodes."""
+        changes = {path: file.changes for path, file in self._shared.items() if file.is_read and file.changes > 0}
+        if changes:
+            for path in _followed_logs():
+                changes.pop(path, None)
+        if sum(changes.values()) < MIN_CHANGES:
+            return {}
+        return {path: self._writers[path] for path in sorted(changes)}
+
+
+def _version(path: str, *, is_mapped: bool) -> object:
+    """Return a value that changes with a file's content, or None if it has none, like a lock or a device."""
+    status = os.stat(path)
+    if not stat.S_ISREG(status.st_mode) or not status.st_size:
+        return None
+    checksum = 0
+    if is_mapped:
+        with open(path, "rb") as file:
+            checksum = zlib.crc32(file.read(HEAD_BYTES))
+    return status.st_ino, status.st_size, status.st_mtime_ns, checksum
+
+
+def _followed_logs() -> set[str]:
+    """Return the files that a program such as ``tail -f`` is reading. Unlike a server, it has no sockets."""
+    readers = [file for file in open_files(socket_owners.all_processes()) if file.mode == os.O_RDONLY]
+    servers = {pid for pid in {file.pid for file in readers} if socket_owners.descriptors([pid])}
+    return {file.path for file in readers if file.pid not in servers}

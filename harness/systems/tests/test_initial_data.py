@@ -1,0 +1,80 @@
+"""Every built-in workload moves away from keys that have a value, and only from those."""
+
+import json
+from copy import copy
+from random import Random
+
+import pytest
+
+from harness.run.built_in_workloads import WORKLOADS
+from harness.run.workload import Client
+from harness.shape import KeyPool, Shape
+from harness.systems.initial_data import InitialData, examine
+from harness.systems.service.replies import typed_reply
+from harness.systems.service.tests.line_store import Store
+from harness.systems.tests.scripted_system import SITES, Scripted
+
+
+class Stores(Scripted):
+    """Each node has a store of its own."""
+
+    def __init__(self, model, refuses=()):
+        super().__init__([], refuses)
+        self.model = model
+        self.stores = {node: Store(model) for node in SITES}
+
+    async def ask(self, connection, f, key, value):
+        answer = json.loads(self.stores[connection].answer(json.dumps({"f": f, "key": key, "value": value})))
+        return typed_reply(self.model, f, answer["value"])
+
+    async def write(self, node, key):
+        await self.ask(node, *self.workload().update_request(Client(Random(1), 1), key))
+
+
+async def examined(system, *, may_have_data=False, **shape):
+    return await examine(system, SITES, Shape(**shape), 1, may_have_data=may_have_data)
+
+
+@pytest.mark.parametrize("model", WORKLOADS)
+async def test_empty_service_keeps_the_usual_keys(model):
+    assert await examined(Stores(model)) == InitialData()
+
+
+@pytest.mark.parametrize("key", ["0-3", "progress"])
+@pytest.mark.parametrize("model", WORKLOADS)
+async def test_value_on_any_node_moves_the_workload_to_other_keys(model, key, autojump_clock):
+    system = Stores(model, refuses={1})
+    await system.write(3, key)
+    found = await examined(system)
+    assert (found.old.key, found.default) == (key, None)
+
+    client = Client(Random(1), 1, pool=KeyPool(Shape(), found.first_generation))
+    keys = system.workload().keys_of(system.workload().generate(client))
+    assert found.first_generation > 0
+    assert all(key.startswith(f"{found.first_generation}-") for key in keys)
+
+
+async def test_all_first_keys_of_a_shape_are_read():
+    system = Stores("register")
+    await system.write(1, "0-15")
+    assert (await examined(system, keys=16)).old.key == "0-15"
+
+
+async def test_data_outside_a_node_s_directory_moves_the_workload_without_a_finding():
+    found = await examined(Stores("register"), may_have_data=True)
+    assert found.first_generation > 0
+    assert found.old is found.default is None
+
+
+@pytest.mark.parametrize("value", [0, "", [], {"value": None}])
+async def test_value_of_every_key_is_a_default(value):
+    found = await examined(Scripted([value] * 100))
+    assert (found.old, found.default.value) == (None, value)
+
+
+async def test_workload_with_an_initial_value_is_not_examined():
+    workload = copy(WORKLOADS["register"])
+    workload.check_options = {"initial": "0"}
+    system = Scripted([0] * 100)
+    system.workload = lambda: workload
+    assert await examined(system) == InitialData()

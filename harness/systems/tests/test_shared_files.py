@@ -1,0 +1,158 @@
+"""A file that two nodes write counts as shared data however they write it, and a log or a lock does not."""
+
+import subprocess
+import sys
+from contextlib import asynccontextmanager, closing
+
+import pytest
+import trio
+
+from harness.cluster.tracer.file_tree import Inotify
+from harness.systems.cluster import prepare
+from harness.systems.shared_files import SharedFiles
+from harness.systems.tests.scripted_system import Scripted
+
+pytestmark = pytest.mark.long
+
+STEPS = 6
+
+NODE = """
+import mmap, os, socket, sqlite3, sys
+path = sys.argv[1]
+def write(mode, name=path):
+    with open(name, mode) as file:
+        file.write("x" * (n + 1))
+def read(name=path):
+    open(name).read()
+n = 0
+{start}
+with socket.socket(socket.AF_UNIX) as harness:
+    harness.connect(sys.argv[2])
+    while harness.send(b".") and harness.recv(1):
+        n += 1
+        {step}
+"""
+
+SQLITE = "db = sqlite3.connect(path, 60, isolation_level=None); db.execute('CREATE TABLE IF NOT EXISTS t (v)')"
+MAPPED = "file = open(path, 'a+b'); file.truncate(64); memory = mmap.mmap(file.fileno(), 64); file.close()"
+HELD = "file = open(path, 'a+', 1)"
+
+DATA = {
+    "sqlite": (SQLITE, "db.execute('INSERT INTO t VALUES (1)'); db.execute('SELECT * FROM t').fetchall()"),
+    "opened for each write": ("", "write('a'); read()"),
+    "opened without O_CREAT": ("", "write('r+'); read()"),
+    "replaced": ("", "read(); write('w', f'{path}.{os.getpid()}'); os.rename(f'{path}.{os.getpid()}', path)"),
+    "through a link": ("os.symlink(path, 'link')", "write('a', 'link'); read('link')"),
+    "a file for each key": ("", "write('a', f'{path}{n}'); read(f'{path}{n - 1}' if n > 1 else path)"),
+    "mapped": (MAPPED, "memory[0] = n"),
+}
+
+NO_DATA = {
+    "a log": ("", "write('a')"),
+    "a log that is open for reading too": (HELD, "print(n, file=file); os.fsync(file.fileno())"),
+    "a lock": ("path += '.empty'", "open(path, 'w+').read()"),
+    "written only at the start": ("write('a')", "read()"),
+    "only read": (SQLITE, "db.execute('SELECT * FROM t').fetchall()"),
+    "one for each node": ("", "write('a', f'{path}{os.getpid()}'); read(f'{path}{os.getpid()}')"),
+    "a relative path": ("", "write('a', 'own'); read('own')"),
+    "a scratch file": ("", "write('a', path + '.cache'); read(path + '.cache')"),
+}
+
+
+class Nodes:
+    """Two nodes that take a step when the test says so."""
+
+    def __init__(self, cluster, listener):
+        self.cluster = cluster
+        self.files = SharedFiles(cluster, ["*.cache"])
+        self._listener = listener
+        self._streams = []
+
+    async def stop(self):
+        for node in self.cluster.nodes.values():
+            await node.kill()
+        while self._streams:
+            self._streams.pop().close()
+
+    async def start(self):
+        await self.stop()
+        for node in self.cluster.nodes.values():
+            await node.start()
+            self._streams.append((await self._listener.accept())[0])
+            await self._streams[-1].recv(1)
+
+    async def step(self):
+        for stream in self._streams:
+            await stream.send(b".")
+            assert await stream.recv(1), self.cluster.nodes[1].log_tail()
+
+    async def data_files(self, action):
+        self.files.scan()
+        with closing(Inotify()) as reads:
+            for _ in range(STEPS):
+                self.files.poll(reads)
+                await action()
+            self.files.poll(reads)
+        return self.files.data_files()
+
+
+@asynccontextmanager
+async def started(folder, start, step, *, is_traced=True):
+    (folder / "store.log").touch()  # the name says nothing
+    address = f"\0{folder}"[:100]
+    program = NODE.format(start=start, step=step).replace("sys.argv[2]", repr(address))
+    system = Scripted([])
+    system.commands = lambda site: [[sys.executable, "-I", "-S", "-c", program, folder / "store.log"]]
+    cluster = await prepare(system, folder, 2, aim_kills=is_traced)
+
+    with trio.socket.socket(trio.socket.AF_UNIX) as listener, trio.fail_after(120):
+        await listener.bind(address)
+        listener.listen()
+        nodes = Nodes(cluster, listener)
+        try:
+            await nodes.start()
+            yield nodes
+        finally:
+            await nodes.stop()
+            await cluster.stop()
+
+
+@pytest.mark.parametrize("way", DATA)
+async def test_data_file_of_two_nodes_is_found(tmp_path, way):
+    async with started(tmp_path, *DATA[way]) as nodes:
+        found = await nodes.data_files(nodes.step)
+    assert found
+    assert all(path.startswith(f"{tmp_path}/store.log") and writers == {1, 2} for path, writers in found.items())
+
+
+@pytest.mark.parametrize("what", NO_DATA)
+async def test_other_files_are_no_evidence(tmp_path, what):
+    async with started(tmp_path, *NO_DATA[what]) as nodes:
+        assert await nodes.data_files(nodes.step) == {}
+
+
+async def test_file_that_untraced_nodes_hold_open_is_found_and_is_outside(tmp_path):
+    async with started(tmp_path, *DATA["sqlite"], is_traced=False) as nodes:
+        assert await nodes.data_files(nodes.step) == {f"{tmp_path}/store.log": {1, 2}}
+    assert nodes.files.outside == {f"{tmp_path}/store.log": 1}
+
+
+async def test_file_that_each_start_reads_and_writes_is_no_evidence(tmp_path):
+    async with started(tmp_path, "read(); write('a')", "pass") as nodes:
+        assert await nodes.data_files(nodes.start) == {}
+
+
+async def test_log_that_somebody_follows_is_no_evidence(tmp_path):
+    async with started(tmp_path, "", "write('a')") as nodes:
+
+        async def step():
+            await nodes.step()
+            await tail.stdout.receive_some()
+
+        tail = await trio.lowlevel.open_process(["tail", "-f", tmp_path / "store.log"], stdout=subprocess.PIPE)
+        try:
+            assert await nodes.data_files(step) == {}
+        finally:
+            tail.kill()
+            await tail.wait()
+        assert nodes.files.data_files(), "without the follower, the reads are the nodes'"
