@@ -23,6 +23,7 @@ class NodeNetwork:
     def __init__(self, node: int) -> None:
         self._node = node
         self.forwarder: Forwarder  # set once all nodes have their devices
+        self._replaced = ExitStack()  # the descriptors of earlier namespaces, which the forwarder may still read
         self._create()
 
     def _create(self) -> None:
@@ -45,11 +46,13 @@ class NodeNetwork:
         if self.forwarder.has_power(self._node):
             return
 
-        old = self._descriptors
-        with trio.CancelScope(shield=True):  # both steps wait for the kernel, so they run in threads
-            await trio.to_thread.run_sync(self._create)
-            self.forwarder.restore_power(self._node, self.device)
-            await trio.to_thread.run_sync(old.close)
+        self._replaced.push(self._descriptors)
+        await trio.to_thread.run_sync(self._create)
+        await trio.lowlevel.checkpoint_if_cancelled()  # if the run was interrupted meanwhile, the forwarder has ended
+
+        self.forwarder.restore_power(self._node, self.device)
+        await trio.to_thread.run_sync(self._replaced.close)  # removing a device takes the kernel a while
 
     def close(self) -> None:
+        self._replaced.close()
         self._descriptors.close()
