@@ -129,7 +129,8 @@ def read_description(path: Path) -> tuple[Description, list[str]]:
         else:
             mistake = next(_contradictions(description), None)
             if mistake is None:
-                return description, [_located(path.name, text, *one) for one in _suspicions(description, content)]
+                suspicions = _suspicions(description, content)
+                return description, [_located(f"in {path.name}", text, *one) for one in suspicions]
 
     raise ConfigError(_located(str(path), text, *mistake))
 

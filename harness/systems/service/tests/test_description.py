@@ -182,7 +182,7 @@ def test_own_command_of_an_image_has_no_variables(adapter, tmp_path):
 def test_shell_syntax_causes_a_warning(adapter, key, command, named):
     keys = {"command": "server", "client": "cat", "port": 1} | {key: command}
     (warning,) = adapter("\n".join(f"{name} = {json.dumps(value)}" for name, value in keys.items())).warnings
-    assert warning.startswith(f"store.toml, line {list(keys).index(key) + 1}: no shell runs `{key}`")
+    assert warning.startswith(f"in store.toml, line {list(keys).index(key) + 1}: no shell runs `{key}`")
     assert f" {named} " in warning
 
 

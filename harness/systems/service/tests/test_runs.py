@@ -114,7 +114,7 @@ def test_warning_about_the_command_comes_first_and_stays_in_the_verdict_of_a_fai
     done = subprocess.run([*COMMAND, *arguments], capture_output=True, text=True, check=False)
     record = json.loads(done.stdout)
     assert record["verdict"] == "unknown"
-    assert done.stderr.startswith("warning: store.toml, line 1: no shell runs `command`")
+    assert done.stderr.startswith("warning: in store.toml, line 1: no shell runs `command`")
     assert record["warnings"] == [done.stderr.splitlines()[0].removeprefix("warning: ")]
 
 
