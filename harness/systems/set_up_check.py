@@ -20,7 +20,7 @@ from harness.run.disk_findings import printable
 from harness.systems import initial_data
 from harness.systems.cluster import SystemCluster
 from harness.systems.params import SystemParams
-from harness.systems.service.adapter import DescribedService
+from harness.systems.service.adapter import DescribedService, scratch_patterns
 from harness.systems.shared_files import SharedFiles
 from harness.systems.system import System
 
@@ -40,7 +40,8 @@ class SetUpCheck:
         self._params = params
         self._cluster = cluster
         self._ledger = ledger
-        self.files = SharedFiles(cluster, system.scratch_files)
+        scratch = [pattern for site in cluster.sites.values() for pattern in scratch_patterns(system, site)]
+        self.files = SharedFiles(cluster, scratch)
         self.initial = initial_data.InitialData()
 
     async def before_workload(self, timeout_s: float) -> None:

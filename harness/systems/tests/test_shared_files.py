@@ -8,7 +8,11 @@ import pytest
 import trio
 
 from harness.cluster.tracer.file_tree import Inotify
+from harness.faults.ledger import FaultLedger
 from harness.systems.cluster import prepare
+from harness.systems.params import SystemParams
+from harness.systems.service.adapter import adapter_for
+from harness.systems.set_up_check import SetUpCheck
 from harness.systems.shared_files import SharedFiles
 from harness.systems.tests.scripted_system import Scripted
 
@@ -128,6 +132,15 @@ async def test_data_file_of_two_nodes_is_found(tmp_path, way):
 @pytest.mark.parametrize("what", NO_DATA)
 async def test_other_files_are_no_evidence(tmp_path, what):
     async with started(tmp_path, *NO_DATA[what]) as nodes:
+        assert await nodes.data_files(nodes.step) == {}
+
+
+async def test_scratch_files_of_a_service_are_exempt_if_they_are_named_with_variables(tmp_path):
+    file = tmp_path / "service.toml"
+    file.write_text('command = "true"\nport = 1\nclient = "cat"\nscratch_files = ["$here/store.*"]')
+    params = SystemParams(seed=1, adapter=str(file), model="register", operations=("read", "write"))
+    async with started(tmp_path, *DATA["opened for each write"]) as nodes:
+        nodes.files = SetUpCheck(adapter_for(file)(), params, nodes.cluster, FaultLedger()).files
         assert await nodes.data_files(nodes.step) == {}
 
 
