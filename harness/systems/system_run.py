@@ -452,8 +452,6 @@ class SystemRun(Run[SystemCluster]):
             self.recorder.ledger.pauses_reached(node)
 
         findings = super().findings(history_check)
-        if shortfall and history_check.verdict == "unknown":
-            findings.add_doubts([StillCatchingUp(waited_s=round(shortfall.waited_s, 1))])
         if set_up:
             findings.problems[:0] = map(DoubtText.of, set_up.doubts())  # they may be the cause of the others
         if self._promotion_note:
@@ -469,6 +467,8 @@ class SystemRun(Run[SystemCluster]):
         keys = self._keys
         if self.params.is_smoke_test and not findings.interrupted:
             keys.adapter = evaluate_smoke_test(self.params, self.system, findings, self.folder.root)
+        if shortfall and history_check.verdict == "unknown":  # after the smoke test: it is no fault of the adapter
+            findings.add_doubts([StillCatchingUp(waited_s=round(shortfall.waited_s, 1))])
 
         if history_check.verdict == "invalid":
             is_certain = can_lose_writes(self.params) and not unsettled

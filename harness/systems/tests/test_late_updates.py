@@ -118,6 +118,7 @@ async def test_a_backlog_that_outlasts_the_wait_is_unknown(model, due, patience_
     record = (await run_against(JobQueue(model, due, patience_s=patience_s), tmp_path)).record
     assert (record["verdict"], codes(record)[0], record["violations"]) == ("unknown", "still-catching-up", {})
     assert f"a wait of {patience_s} s" in record["reason"]
+    assert record["adapter"]["works"]
 
 
 @both_models
