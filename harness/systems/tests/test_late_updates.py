@@ -111,8 +111,15 @@ async def test_a_late_worker_is_awaited_no_longer_than_needed(model, delay_s, lo
 @both_models
 @pytest.mark.parametrize(
     ("due", "patience_s"),
-    [(steady, 30), (lossy(steady), 30), (batches(10, 10), 24), (batches(10, 10), 14), (batches(10, 10), 60)],
-    ids=["steady", "steady-and-lossy", "two-batches", "one-batch", "many-batches"],
+    [
+        (steady, 30),
+        (lossy(steady), 30),
+        (batches(10, 10), 24),
+        (batches(10, 10), 14),
+        (batches(10, 10), 60),
+        (lossy(batches(30, 1000)), 30),
+    ],
+    ids=["steady", "steady-and-lossy", "two-batches", "one-batch", "many-batches", "just-now"],
 )
 async def test_a_backlog_that_outlasts_the_wait_is_unknown(model, due, patience_s, tmp_path, autojump_clock):
     record = (await run_against(JobQueue(model, due, patience_s=patience_s), tmp_path)).record
@@ -124,8 +131,14 @@ async def test_a_backlog_that_outlasts_the_wait_is_unknown(model, due, patience_
 @both_models
 @pytest.mark.parametrize(
     "due",
-    [lossy(delayed(0)), lossy(delayed(20)), lossy(batches(10, 1000)), delayed(math.inf)],
-    ids=["prompt", "late", "one-batch", "dead"],
+    [
+        lossy(delayed(0)),
+        lossy(delayed(20)),
+        lossy(batches(10, 1000)),
+        delayed(math.inf),
+        lossy(lambda number, at_s: 20 * (number % 2)),
+    ],
+    ids=["prompt", "late", "one-batch", "dead", "half-late"],
 )
 async def test_adds_that_stopped_arriving_are_lost_after_the_wait(model, due, tmp_path, autojump_clock):
     record = (await run_against(JobQueue(model, due), tmp_path)).record

@@ -95,16 +95,17 @@ def test_a_store_leads_with_the_key_that_failed_first(name):
 
 def test_joined_logs_lead_with_the_log_that_failed_first():
     steps = [("append", [log, "m"], 1) for log in "xy"] + [("size", [log, None], 0) for log in "yx"]
-    assert check(find("joined-logs"), sequential(steps)).offending.index == 2
+    assert check(find("joined-logs"), sequential(steps)).reason.startswith("in log 'y'")
 
 
-@pytest.mark.parametrize("later", [[["x", 0, 9]], [["x", 5, 9]]], ids=["other-class", "same-class"])
-def test_kafka_leads_with_the_key_that_failed_first(later):
+@pytest.mark.parametrize(("first", "second"), [((5, 9), (0, 9)), ((0, 9), (0, 9))], ids=["other-class", "same-class"])
+def test_kafka_leads_with_the_key_that_failed_first(first, second):
     def poll(key, offset, message):
         return "poll", [["poll"]], [["poll", {key: [[offset, message]]}]]
 
     sends = [("send", [["send", key, 1]], [["send", key, [0, 1]]]) for key in "xy"]
-    assert check(find("kafka"), sequential([*sends, poll("y", 5, 9), poll(*later[0])])).offending.index == 2
+    *earlier, slow, quick = sequential([*sends, poll("x", *second), poll("y", *first)])
+    assert check(find("kafka"), [*earlier, replace(slow, process=1, ret=99), quick]).offending.index == quick.index
 
 
 class Sum(Model):
@@ -145,7 +146,7 @@ def test_hard_keys_neither_hold_up_the_verdict_nor_hide_an_easy_earlier_violatio
     inner = Sum()
     result = check(Keyed(inner, "key"), [wrong_read("late", 0, 0, 99), *hard, wrong_read("early", 1, 8, 9)])
     assert result.offending.index == 1
-    assert inner.steps < 200_000
+    assert inner.steps < 12_000
 
 
 def test_calls_after_the_violation_are_not_examined():
