@@ -29,6 +29,9 @@ from linearizability.verdict import Verdict
 MOVES_PER_OPERATION = 10
 """The moves that each search gets for each of its operations: enough for one that rarely backtracks."""
 
+TICKS_PER_OPERATION = 50
+"""The same for the ticks of a fast check, which may bisect the history."""
+
 SPARE_MOVES = 100_000
 """The further moves that all searches share, beside twice the configurations of the check: a fraction of a second."""
 
@@ -121,7 +124,7 @@ class EarliestViolation:
         return Refuted(part, _invalid_by(prefix, fast, search), fast, search)
 
     def _check(self, operations: Sequence[Operation]) -> tuple[FastResult | None, Engine | None]:
-        if self._fast and (fast := self._fast_check(operations, self._limits.tick)):
+        if self._fast and (fast := self._check_fast(operations)):
             return fast, None
 
         search = self._searches.start(operations)
@@ -138,6 +141,25 @@ class EarliestViolation:
             moves += len(operations)
         self._spare_moves -= moves
         return None, search
+
+    def _check_fast(self, operations: Sequence[Operation]) -> FastResult | None:
+        """Run the fast check, which may itself search, as that of drains does. Raise ``_TooHard`` if it takes long."""
+        spare_moves = int(SPARE_SHARE * self._spare_moves)
+        ticks_left = TICKS_PER_OPERATION * len(operations) + spare_moves
+
+        def tick() -> None:
+            nonlocal ticks_left
+            ticks_left -= 1
+            if ticks_left < 0:
+                self._spare_moves = max(self._spare_moves - spare_moves, 0)
+                raise _TooHard
+            self._limits.tick()
+
+        return self._fast_check(operations, tick)
+
+
+class _TooHard(Exception):
+    """A fast check has used up its share of the work."""
 
 
 def _by_time(refuted: Refuted) -> tuple[tuple[int, int], int]:

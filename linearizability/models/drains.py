@@ -61,6 +61,10 @@ class Drainable(Protocol):
 
 def check(model: Drainable, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult:
     """Decide a partition that has drains. Raise ``Exhausted`` at a limit."""
+    # In a prefix of the history, a drain that is still running may have taken only some of its values.
+    operations = [
+        replace(op, output=UNKNOWN) if op.input[0] == DRAIN and op.outcome is not OK else op for op in operations
+    ]
     history = _Steps(model, operations, tick)
     stepwise = _Stepwise(model)
     wide = history.wide()

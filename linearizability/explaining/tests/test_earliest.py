@@ -10,6 +10,7 @@ import pytest
 
 from linearizability import UNKNOWN, Model, Operation, Outcome, Verdict, check
 from linearizability.explaining import earliest
+from linearizability.fast_check import FastResult
 from linearizability.fast_paths.intervals import history_prefix
 from linearizability.models import find
 from linearizability.models.keyed import STORES, Keyed
@@ -98,7 +99,7 @@ def test_joined_logs_lead_with_the_log_that_failed_first():
     assert check(find("joined-logs"), sequential(steps)).reason.startswith("in log 'y'")
 
 
-@pytest.mark.parametrize(("first", "second"), [((5, 9), (0, 9)), ((0, 9), (0, 9))], ids=["other-class", "same-class"])
+@pytest.mark.parametrize(("first", "second"), [((5, 9), (0, 9)), ((5, 9), (5, 9))], ids=["other-class", "same-class"])
 def test_kafka_leads_with_the_key_that_failed_first(first, second):
     def poll(key, offset, message):
         return "poll", [["poll"]], [["poll", {key: [[offset, message]]}]]
@@ -147,6 +148,28 @@ def test_hard_keys_neither_hold_up_the_verdict_nor_hide_an_easy_earlier_violatio
     result = check(Keyed(inner, "key"), [wrong_read("late", 0, 0, 99), *hard, wrong_read("early", 1, 8, 9)])
     assert result.offending.index == 1
     assert inner.steps < 12_000
+
+
+def test_a_fast_check_that_searches_is_given_up(monkeypatch):
+    class Slow(Sum):
+        def fast_check(self, operations, tick):
+            for self.steps in range(10**6 if operations[0].index == 1 else 0):
+                tick()
+            return FastResult(Verdict.INVALID, "slow", offending=operations[0])
+
+    monkeypatch.setattr(earliest, "SPARE_MOVES", 1_000)
+    inner = Slow()
+    operations = [wrong_read("late", 0, 0, 99), wrong_read("hard", 1, 1, 2), wrong_read("early", 2, 3, 4)]
+    assert check(Keyed(inner, "key"), operations).offending.index == 2
+    assert inner.steps < 1_000
+
+
+def test_a_drain_that_was_still_running_does_not_make_its_key_invalid():
+    drain = Operation(1, 1, 1, 30, ("drain", None), [6], key="valid")
+    enqueue = Operation(2, 2, 20, 23, ("enqueue", 6), None, key="valid")
+    earlier = Operation(3, 3, 0, 1, ("dequeue", None), None, key="valid")
+    wrong = Operation(0, 0, -1, 10, ("dequeue", None), 7, key="invalid")
+    assert check(Keyed(find("queue"), "key"), [wrong, earlier, drain, enqueue]).offending.index == 0
 
 
 def test_calls_after_the_violation_are_not_examined():
