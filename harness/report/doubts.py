@@ -91,15 +91,14 @@ class ProxiesBypassed(Doubt, code="proxies-bypassed"):
 
 
 class DataFileShared(Doubt, code="data-file-shared"):
-    """The ``nodes`` write the same data files, of which ``paths`` has a few. Faults between nodes cannot part them."""
+    """The ``nodes`` write the same data files, of which ``paths`` has a few. Link faults do not affect those."""
 
     paths: list[str]
     nodes: list[int]
 
     @property
     def finding(self) -> str:
-        *others, last = map(str, self.nodes)
-        return f"nodes {', '.join(others)} and {last} write the same data file: {', '.join(self.paths)}"
+        return f"nodes {' and '.join(map(str, self.nodes))} write the same data file: {', '.join(self.paths)}"
 
     def sentence(self, command: Command) -> str:
         return (
@@ -128,6 +127,48 @@ class ExtraAnswer(Doubt, code="extra-answer"):
         "request exactly once, even if it completes after a timeout"
     )
     answer: str
+
+
+class ValueWrapped(Doubt, code="value-wrapped"):
+    """The reads return the written values only inside something else, such as ``value``, which is in JSON."""
+
+    template = (
+        "reads return {value} instead of the value that was written. Select it with `reply` in [http], or make the "
+        "client return it alone, and with the type that it was given"
+    )
+    value: str
+
+
+class KeyIgnored(Doubt, code="key-ignored"):
+    """Most reads return a value that was written to another key."""
+
+    template = "most reads return the value of another key. The client and the service must use the key of each request"
+
+
+class ErrorTakenForNull(Doubt, code="error-taken-for-null"):
+    """``null`` lists the server error ``status``, which a read had, although a missing key has another status."""
+
+    template = "reads with the status {status} counted as finding nothing, but that is an error. Remove it from `null`"
+    status: int
+
+
+class HostIgnored(Doubt, code="host-ignored"):
+    """The client program never sent anything to these ``nodes``."""
+
+    nodes: list[int]
+
+    def sentence(self, command: Command) -> str:
+        nodes = " or ".join(f"node {node}" for node in self.nodes)
+        return f"the client never sent anything to {nodes}. It must connect to the address in its variable HOST"
+
+
+class HealthCheckDeletes(Doubt, code="health-check-deletes"):
+    """A test value was gone after each call of the health check, which is called again before the final reads."""
+
+    template = (
+        "the health check deletes data, and it is called again before the final reads. It may create a missing table, "
+        "but must leave an existing one as it is"
+    )
 
 
 class NeverSucceeded(Doubt, code="never-succeeded"):

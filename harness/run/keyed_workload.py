@@ -259,7 +259,8 @@ class KeyedWorkload:
         unread = [pair for pair in product(reads, self.nodes) if pair in left]
         await self._read_with_retries(self._lanes[0], reads, unread)
         keys = {key for key, _ in unread}
-        return f"{len(keys)} keys could not be read through every node at the end" if keys else ""
+        error = f": {self._lanes[0].error}" if self._lanes[0].error else ""
+        return f"{len(keys)} keys could not be read through every node at the end{error}" if keys else ""
 
     async def _read_while_connected(self, lane: Lane, reads: Mapping[Any, Request], keys: list[Any]) -> None:
         """Read keys through a pinned writer's node and remove them from ``keys``, until reads keep failing."""

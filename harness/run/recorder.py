@@ -75,7 +75,7 @@ class Recorder:
         self._retired: set[int] = set()
         self.tallies: dict[str, Tally] = {}
         self.last_errors: dict[str, str] = {}
-        """The error of each operation type whose last call did not succeed."""
+        """The last error of each operation type."""
         self.replies_by_node: Counter[int] = Counter()
         self.ledger = FaultLedger()
         self.effects_of: Callable[[str, Any, Any], list[Effect]] | None = None
@@ -92,6 +92,11 @@ class Recorder:
     @property
     def operations_succeeded(self) -> int:
         return sum(tally.ok for tally in self.tallies.values())
+
+    @property
+    def records(self) -> int:
+        """The length of the history so far."""
+        return self._next_index
 
     @property
     def in_flight(self) -> int:
@@ -127,9 +132,7 @@ class Recorder:
             tally.fail += 1
         else:
             tally.unknown += 1
-        if outcome == "ok":
-            self.last_errors.pop(f, None)
-        else:
+        if outcome != "ok":
             self.last_errors[f] = str(value.get("detail") or value.get("error") or "no answer")
         self._write(process, outcome, f, value)
         if outcome != "info":

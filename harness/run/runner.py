@@ -82,8 +82,8 @@ MAX_WAITING = 2.0
 WARM_UP_S = 20.0
 """How long the schedule waits for the first updates. After that, faults may still reveal a violation."""
 
-ERROR_AFTER_S = 2.0
-"""If that wait takes longer, the errors of the operations are shown."""
+FAILURES_SHOWN_AFTER = 10
+"""The error of an operation type is shown once this many of its calls have ended, if none has succeeded."""
 
 STOP_GRACE_S = 1.0
 """Grace period beyond the operation timeout before stopping clients are canceled."""
@@ -436,20 +436,11 @@ class Run(ABC, Generic[C]):
 
     async def _wait_for_updates(self) -> None:
         ledger = self.recorder.ledger
-        quiet_until_s = trio.current_time() + ERROR_AFTER_S
-        shown: set[str] = set()
         with self.machine.move_on_after(WARM_UP_S):
-            while ledger.updates < MIN_UPDATES:
-                if trio.current_time() >= quiet_until_s:
-                    for f in sorted(self.recorder.last_errors.keys() - shown):
-                        shown.add(f)
-                        self._note(f"waiting for updates to succeed; the last {f} ended with: {self._last_error(f)}")
+            while ledger.updates < MIN_UPDATES:  # noqa: ASYNC110
                 await trio.sleep(POLL_S)
             return
         self._note(f"only {ledger.updates} of {MIN_UPDATES} updates succeeded in time; starting the faults anyway")
-
-    def _last_error(self, f: str) -> str:
-        return visible(" ".join(self.recorder.last_errors[f].split()))  # it may quote a page of HTML
 
     async def _end_when_all_exited(self, cluster: C) -> None:
         """Whenever all nodes have exited, cancel the fault injection if it is running, or else raise ``NodeFailed``."""
@@ -485,6 +476,7 @@ class Run(ABC, Generic[C]):
                 with trio.CancelScope() as self._faults_scope:
                     async with trio.open_nursery() as monitor:
                         monitor.start_soon(self._watch_rate, cluster)
+                        monitor.start_soon(self._show_failures)
                         await self.inject_faults(cluster, self.observer)
                         monitor.cancel_scope.cancel()
                 workload.stop()
@@ -572,6 +564,17 @@ class Run(ABC, Generic[C]):
             return [pid for node in cluster.nodes.values() for pid in node.all_pids()]
 
         await self.rate.watch(lambda: self.recorder.operations_completed, node_pids)
+
+    async def _show_failures(self) -> None:
+        """Show why operations never succeed, which the verdict may say only minutes later."""
+        shown: set[str] = set()
+        while True:
+            await trio.sleep(REFRESH_S)
+            for f, tally in self.recorder.tallies.items():
+                if not tally.ok and tally.completed >= FAILURES_SHOWN_AFTER and f not in shown:
+                    shown.add(f)
+                    error = " ".join(self.recorder.last_errors[f].split())  # it may quote a page of HTML
+                    self._note(f"no {f} has succeeded yet: {visible(error)}")
 
     async def refresh_display(self) -> None:
         while True:

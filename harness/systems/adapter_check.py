@@ -1,4 +1,4 @@
-"""Checks an adapter rather than its system: whether it works at all, and whether its ``set_up`` deletes data.
+"""Checks an adapter rather than its system: whether it works at all, and whether one of its methods deletes data.
 
 A run without faults only asks whether the harness can start the nodes and whether each node serves clients. One
 successful operation of each kind is then enough for ``valid``, and the verdict tells the author what to do next.
@@ -9,12 +9,13 @@ from __future__ import annotations
 import itertools
 import os
 import re
+import secrets
 import shlex
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import aclosing, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 import msgspec
 import trio
@@ -37,6 +38,11 @@ from impl.cli.portable_paths import portable
 from impl.runtime.supervisor import TimeLimit
 
 NUMBER = re.compile(r"\d+")
+
+CANARY_KEYS = 2**31
+
+CANARY_READS = 2
+"""A single read that misses the test value may only be stale."""
 
 
 def evaluate_smoke_test(params: SystemParams, system: System, findings: Findings, root: Path) -> SmokeTest:
@@ -117,8 +123,10 @@ def describe_failures(history: Path, kinds: list[str]) -> Iterator[NeverSucceede
         yield NeverSucceeded(operation=kind, calls=calls, times=times, error=str(failure["detail"]), detail=advice)
 
 
-async def set_up_keeps_data(system: System, sites: Mapping[int, Site], move_on_after: TimeLimit) -> bool:
-    """Write a test value, call the adapter's ``set_up``, and return whether the value survived; False on a timeout.
+async def data_survives(
+    system: System, method: Callable[..., Any], sites: Mapping[int, Site], move_on_after: TimeLimit
+) -> Literal["yes", "no", "unknown"]:
+    """Write a test value, call a method of the adapter for all nodes, and return whether the value has survived.
 
     These operations use their own keys and stay out of the history, so a deleted test value is not a violation.
     """
@@ -126,31 +134,41 @@ async def set_up_keeps_data(system: System, sites: Mapping[int, Site], move_on_a
     timeout_s = 2 * system.operation_timeout_s  # each operation has to connect
     patience_s = max(PROGRESS_TIMEOUT_S, 3 * timeout_s)
     client = Client(substream(0, "canary"), 0)
-    nodes = itertools.cycle(sites)
 
-    async def attempt(request: Request) -> Completion:
+    async def attempt(request: Request, node: int) -> Completion:
         # On a new connection: an old one may have a cache, or refer to a table that was replaced.
         async with aclosing(SystemCaller(system, sites, lane=0)) as caller:
-            done = await caller.call(request.f, request.recorded, node=next(nodes), timeout_s=timeout_s)
+            done = await caller.call(request.f, request.recorded, node=node, timeout_s=timeout_s)
         await trio.sleep(RETRY_PAUSE_S)
         return done
 
+    async def reply_to(read: Request, node: int) -> Any:
+        while (done := await attempt(read, node)).outcome != "ok":
+            pass
+        return done.reply
+
     with move_on_after(patience_s) as writing:
-        for number in itertools.count():  # a new key each time: a write that timed out may take effect after set_up
-            key = f"canary-{number}"
+        for node in itertools.cycle(sites):
+            key = f"canary-{secrets.randbelow(CANARY_KEYS)}"  # an earlier write may still take effect, or have done so
             if (read := workload.read_request(key)) is None:
-                return False
-            empty = await attempt(read)
-            if empty.outcome == "ok" and (await attempt(workload.update_request(client, key))).outcome == "ok":
+                return "unknown"
+            empty = await attempt(read, node)
+            if empty.outcome == "ok" and (await attempt(workload.update_request(client, key), node)).outcome == "ok":
                 break
+        assert read is not None
+        is_stored = workload.read_removes or await reply_to(read, node) != empty.reply
     if writing.cancelled_caught:
-        return False
-    with move_on_after(system.patience_s) as setting_up, suppress(Exception):  # it may refuse to replace the table
-        await call_adapter(system.set_up, sites)
-    if setting_up.cancelled_caught:
-        return False
+        return "unknown"
+
+    with move_on_after(system.patience_s) as calling, suppress(Exception):  # it may refuse to replace the table
+        await call_adapter(method, sites)
+    if calling.cancelled_caught:
+        return "unknown"
+
+    assert read is not None
     with move_on_after(patience_s):
-        while read:
-            if (found := await attempt(read)).outcome == "ok":
-                return found.reply != empty.reply
-    return False
+        for _ in range(CANARY_READS):
+            if await reply_to(read, node) != empty.reply:
+                return "yes"
+        return "no" if is_stored else "unknown"
+    return "unknown"

@@ -39,6 +39,7 @@ async def prepare(
     lose_unsynced: bool = False,
     lose_power: bool = False,
     aim_kills: bool = False,
+    watch_files: bool = False,
     delay_syncs: bool = False,
     fail_syncs: bool = False,
     step_clocks: bool = False,
@@ -50,7 +51,8 @@ async def prepare(
     """Create a cluster in ``directory``/nodes and open its links, without starting it.
 
     With ``lose_unsynced`` every kill discards unsynced writes, and with ``lose_power`` those that cut the power do.
-    ``aim_kills`` traces the nodes where that is possible. With ``delay_syncs`` faults can make syncs slow or hung,
+    ``aim_kills`` traces the nodes where that is possible. So does ``watch_files``, but only to see which files they
+    write, and without stopping at syncs. With ``delay_syncs`` faults can make syncs slow or hung,
     and with ``fail_syncs`` they can make them fail. With ``step_clocks`` faults can step the nodes' clocks, and
     a missing compiler raises ``FaultUnsupported``. That too traces the nodes, for the sake of Go programs, unless
     ``avoid_tracer`` limits tracing to the disk faults. ``traces`` is the folder for the nodes' traces.
@@ -88,7 +90,7 @@ async def prepare(
             node.on_spawn = partial(links.listen, number)
             node.on_kill = partial(links.stop_listening, number)
         clock_file = home / f"{number}.clock"
-        if needs_tracer or ((aim_kills or step_clocks) and not avoid_tracer):
+        if needs_tracer or ((aim_kills or watch_files or step_clocks) and not avoid_tracer):
             settings = TracerSettings(
                 site.directory.resolve(),
                 node.disk.path,

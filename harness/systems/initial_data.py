@@ -6,21 +6,18 @@ value too, the service returns one for any key. These reads stay out of the hist
 
 from __future__ import annotations
 
-import json
 import secrets
 from collections.abc import Mapping
 from contextlib import aclosing
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 import trio
 
 from harness.run.built_in_workloads import ListAppend, Mix
 from harness.run.keyed_workload import progress_key
-from harness.run.workload import Workload
 from harness.shape import KeyPool, Shape
 from harness.systems.adapter_calls import SystemCaller
 from harness.systems.system import Site, System
-from linearizability.report.formatting import shortened
 
 GENERATIONS_PER_RUN = 1_000_000
 
@@ -30,18 +27,12 @@ RANGES = 2000
 NEW_KEY_ATTEMPTS = 2
 """An earlier run may have chosen the same range."""
 
-VALUE_CHARS = 60
-
 
 class Found(NamedTuple):
-    """A value that a key had before the workload."""
+    """A key and its value."""
 
     key: str
     value: Any
-
-    @property
-    def text(self) -> str:
-        return shortened(json.dumps(self.value, default=str), VALUE_CHARS)
 
 
 class InitialData(NamedTuple):
@@ -50,50 +41,67 @@ class InitialData(NamedTuple):
     default: Found | None = None  # in keys that nobody can have written
 
 
-async def examine(
-    system: System, sites: Mapping[int, Site], shape: Shape, timeout_s: float, *, may_have_data: bool
-) -> InitialData:
-    """Choose the workload's keys. ``may_have_data`` avoids the usual ones even if the first of them are empty."""
-    workload = system.workload()
-    if type(workload) not in (Mix, ListAppend) or "initial" in workload.check_options:
-        return InitialData()  # the keys and their initial values are the user's
+class KeyReader:
+    """Reads the first keys of a system's workload, if that is built in."""
 
-    old = await _first_value(system, workload, sites, KeyPool(shape), timeout_s)
+    def __init__(self, system: System, sites: Mapping[int, Site], shape: Shape, timeout_s: float) -> None:
+        self._system = system
+        self._sites = sites
+        self._shape = shape
+        self._timeout_s = timeout_s
+
+        workload = system.workload()
+        is_built_in = type(workload) in (Mix, ListAppend) and "initial" not in workload.check_options
+        self.workload = cast("Mix | ListAppend", workload) if is_built_in else None
+        """None if the keys or their initial values are the user's."""
+
+    async def first_value(self, first_generation: int, *, with_progress: bool = True) -> Found | None:
+        """Read through each node. One whose read fails is skipped, as the run will report that."""
+        workload = self.workload
+        assert workload is not None
+        pool = KeyPool(self._shape, first_generation)
+        keys = pool.first_keys(workload.keys) + ([progress_key(pool)] if with_progress else [])
+        found: dict[int, Found] = {}
+
+        async def read_through(node: int) -> None:
+            async with aclosing(SystemCaller(self._system, self._sites, lane=0, reads=workload.reads)) as caller:
+                for key in keys:
+                    request = workload.read_request(key)
+                    done = await caller.call(request.f, request.recorded, node=node, timeout_s=self._timeout_s)
+                    if done.outcome != "ok":
+                        return
+                    if (value := _content(workload, done.value["reply"])) is not None:
+                        found[node] = Found(key, value)
+                        return
+
+        async with trio.open_nursery() as nursery:
+            for node in self._sites:
+                nursery.start_soon(read_through, node)
+        return found[min(found)] if found else None
+
+    async def has_lost_first_keys(self, first_generation: int) -> bool:
+        """After the workload, return whether none of its first keys has a value. A queue is empty anyway."""
+        if self.workload is None or self.workload.read_removes:
+            return False
+        return await self.first_value(first_generation, with_progress=False) is None
+
+
+async def examine(reader: KeyReader, *, may_have_data: bool) -> InitialData:
+    """Choose the workload's keys. ``may_have_data`` avoids the usual ones even if the first of them are empty."""
+    if reader.workload is None:
+        return InitialData()
+
+    old = await reader.first_value(0)
     if old is None and not may_have_data:
         return InitialData()
 
     for _ in range(NEW_KEY_ATTEMPTS):
         # Not from the seed: the earlier run, or one that is running now, may have the same.
         first_generation = (1 + secrets.randbelow(RANGES)) * GENERATIONS_PER_RUN
-        found = await _first_value(system, workload, sites, KeyPool(shape, first_generation), timeout_s)
+        found = await reader.first_value(first_generation)
         if found is None:
             return InitialData(first_generation, old)
     return InitialData(first_generation, default=found)
-
-
-async def _first_value(
-    system: System, workload: Workload, sites: Mapping[int, Site], pool: KeyPool, timeout_s: float
-) -> Found | None:
-    """Read a pool's first keys through each node. A node whose read fails is skipped, as the run will report that."""
-    assert isinstance(workload, Mix | ListAppend)
-    keys = [*pool.first_keys(workload.keys), progress_key(pool)]
-    found: dict[int, Found] = {}
-
-    async def read_through(node: int) -> None:
-        async with aclosing(SystemCaller(system, sites, lane=0, reads=workload.reads)) as caller:
-            for key in keys:
-                request = workload.read_request(key)
-                done = await caller.call(request.f, request.recorded, node=node, timeout_s=timeout_s)
-                if done.outcome != "ok":
-                    return
-                if (value := _content(workload, done.value["reply"])) is not None:
-                    found[node] = Found(key, value)
-                    return
-
-    async with trio.open_nursery() as nursery:
-        for node in sites:
-            nursery.start_soon(read_through, node)
-    return found[min(found)] if found else None
 
 
 def _content(workload: Mix | ListAppend, reply: Any) -> Any:

@@ -1,7 +1,7 @@
 """Checks what a run assumes about the set-up of a system, before the verdict blames or clears that system.
 
 Evidence against an assumption is a doubt, and also sets aside a violation that the mistake can explain. A mere
-suspicion is a warning.
+suspicion is a warning. The checks of keys and values need a built-in workload, whose meaning is known.
 """
 
 from __future__ import annotations
@@ -9,48 +9,87 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from functools import cached_property
+from pathlib import Path
+from typing import NamedTuple
 
 import trio
 
-from harness.faults.ledger import FaultLedger, Unreached
+from harness.faults.ledger import Unreached
 from harness.report import doubts
 from harness.report.remarks import Doubt
+from harness.run.built_in_workloads import Mix
 from harness.run.checker_process import HistoryCheck
 from harness.run.disk_findings import printable
-from harness.systems import initial_data
+from harness.run.recorder import Recorder
+from harness.systems import initial_data, read_values
+from harness.systems.adapter_check import data_survives
 from harness.systems.cluster import SystemCluster
 from harness.systems.params import SystemParams
 from harness.systems.service.adapter import DescribedService, scratch_patterns
 from harness.systems.shared_files import SharedFiles
 from harness.systems.system import System
+from impl.runtime.supervisor import TimeLimit
+from linearizability.report.formatting import shortened
 
 FILES_NAMED = 3
+VALUE_CHARS = 60
 
 REGISTERS = ("register", "cas-register")
+
+EXTRA_VALUES = ("phantom", "duplicate", "overcount")
+"""The anomalies that no read causes by finding nothing."""
 
 MIN_REPLICATION_BYTES = 10
 """The least that a peer must be sent to learn the key and the value of an update."""
 
+DELETION_TRIALS = 2
+"""A system that loses a value now and then must not pass for a health check that deletes it."""
+
+
+class Mistake(NamedTuple):
+    doubt: Doubt
+    explains_violation: bool = True
+
+
+class Conclusion(NamedTuple):
+    history_check: HistoryCheck  # without a violation that a mistake explains
+    doubts: list[Doubt]
+    warnings: list[str]
+
 
 class SetUpCheck:
-    """Collects the evidence of one run."""
+    """Collects the evidence of one run. ``timeout_s`` is the time limit of an operation."""
 
-    def __init__(self, system: System, params: SystemParams, cluster: SystemCluster, ledger: FaultLedger) -> None:
+    def __init__(
+        self, system: System, params: SystemParams, cluster: SystemCluster, recorder: Recorder, timeout_s: float
+    ) -> None:
         self._system = system
+        self._service = system if isinstance(system, DescribedService) else None
         self._params = params
         self._cluster = cluster
-        self._ledger = ledger
+        self._recorder = recorder
+        self._reader = initial_data.KeyReader(system, cluster.sites, params.shape, timeout_s)
+        self._deleted_from: int | None = None  # the first record of the history after the health check deleted data
+
         scratch = [pattern for site in cluster.sites.values() for pattern in scratch_patterns(system, site)]
         self.files = SharedFiles(cluster, scratch)
         self.initial = initial_data.InitialData()
 
-    async def before_workload(self, timeout_s: float) -> None:
+    async def before_workload(self) -> None:
         await trio.to_thread.run_sync(self.files.scan)
-        self.initial = await initial_data.examine(
-            self._system, self._cluster.sites, self._params.shape, timeout_s, may_have_data=bool(self.files.outside)
-        )
+        self.initial = await initial_data.examine(self._reader, may_have_data=bool(self.files.outside))
 
-    # --- after the run ---
+    async def after_final_reads(self, health_check_index: int, move_on_after: TimeLimit) -> None:
+        """If the first keys have lost their values, test whether the health check does that.
+
+        ``health_check_index`` is the length of the history when that check was called again.
+        """
+        if not await self._reader.has_lost_first_keys(self.initial.first_generation):
+            return
+        for _ in range(DELETION_TRIALS):
+            if await data_survives(self._system, self._system.is_healthy, self._cluster.sites, move_on_after) != "no":
+                return
+        self._deleted_from = health_check_index
 
     @property
     def check_options(self) -> dict[str, str]:
@@ -60,6 +99,60 @@ class SetUpCheck:
             return {}
         return {"initial": json.dumps(default.value, default=str)}
 
+    def conclude(self, history_check: HistoryCheck, history: Path) -> Conclusion:
+        """Also tell the ledger which faults have tested nothing."""
+        workload = self._system.workload()
+        is_invalid = history_check.verdict == "invalid"
+        has_unique_values = type(workload) is Mix and not workload.increments
+        reads = None
+        if is_invalid and has_unique_values:
+            assert isinstance(workload, Mix)
+            reads = read_values.classify(history, workload)
+
+        mistakes = [*self._client_mistakes(history_check, reads), *self._data_mistakes(history_check)]
+        warnings = list(self._warnings())
+        if is_invalid and any(mistake.explains_violation for mistake in mistakes):
+            reason = f"the history has a violation, which the set-up may have caused: {history_check.reason}"
+            history_check = HistoryCheck("unknown", reason, history_check.check_s, history_check.operations)
+        elif is_invalid:
+            warnings += self._possible_causes(reads)
+        return Conclusion(history_check, [mistake.doubt for mistake in mistakes], warnings)
+
+    # --- evidence ---
+
+    def _client_mistakes(self, check: HistoryCheck, reads: read_values.ReadValues | None) -> Iterator[Mistake]:
+        if self._service and (answer := self._service.extra_answer()):
+            yield Mistake(doubts.ExtraAnswer(answer=answer))
+        if self._service and (status := self._service.statuses.error_as_null) and check.verdict == "invalid":
+            yield Mistake(doubts.ErrorTakenForNull(status=status), check.anomaly not in EXTRA_VALUES)
+
+        if reads and reads.miss_all_writes and reads.are_mostly("wrapped"):
+            yield Mistake(doubts.ValueWrapped(value=_quoted(reads.examples["wrapped"])))
+        if reads and reads.are_mostly("of another key"):
+            yield Mistake(doubts.KeyIgnored())
+        if default := self.initial.default:
+            doubt = doubts.NewKeyHasValue(key=default.key, value=_quoted(default.value))
+            yield Mistake(doubt, not self.check_options or bool(reads and reads.miss_all_writes))
+
+        # The program of a node is asked whether that node is healthy, so even one that seeks the leader must reach it.
+        unused = self._cluster.links.nodes_without_clients()
+        if self._service and self._service.description.client and unused and self._recorder.operations_succeeded:
+            yield Mistake(doubts.HostIgnored(nodes=unused), explains_violation=len(unused) == self._params.nodes)
+
+    def _data_mistakes(self, history_check: HistoryCheck) -> Iterator[Mistake]:
+        if self._deleted_from is not None:
+            is_later = max(history_check.core, default=self._deleted_from) >= self._deleted_from
+            yield Mistake(doubts.HealthCheckDeletes(), is_later)
+
+        ledger = self._recorder.ledger
+        families = {entry.family for entry in ledger.entries if self._params.families[entry.family].is_between_nodes}
+        if families and self._shared:
+            ledger.bypassed(families, Unreached("the nodes write the same data file"))
+
+            # Replicas in one file overwrite each other's data. Without replication, the file is simply the only copy.
+            needed_bytes = MIN_REPLICATION_BYTES * ledger.updates * (self._params.nodes - 1)
+            yield Mistake(self._shared, self._cluster.links.peer_bytes >= needed_bytes)
+
     @cached_property
     def _shared(self) -> doubts.DataFileShared | None:
         if not (files := self.files.data_files()):
@@ -67,52 +160,36 @@ class SetUpCheck:
         nodes = sorted(set().union(*files.values()))
         return doubts.DataFileShared(paths=[printable(path) for path in files][:FILES_NAMED], nodes=nodes)
 
-    @cached_property
-    def _bypassed_faults(self) -> set[str]:
-        """The families of the faults between nodes that have started, if the nodes share their data."""
-        started = {entry.family for entry in self._ledger.entries}
-        return {name for name in started if self._shared and self._params.families[name].is_between_nodes}
+    # --- suspicions ---
 
-    @cached_property
-    def _extra_answer(self) -> doubts.ExtraAnswer | None:
-        answer = self._system.extra_answer() if isinstance(self._system, DescribedService) else ""
-        return doubts.ExtraAnswer(answer=answer) if answer else None
-
-    def mark_untested_faults(self) -> None:
-        self._ledger.bypassed(self._bypassed_faults, Unreached("the nodes write the same data file"))
-
-    def doubts(self) -> Iterator[Doubt]:
-        if self._extra_answer:
-            yield self._extra_answer
-        if default := self.initial.default:
-            yield doubts.NewKeyHasValue(key=default.key, value=default.text)
-        if self._shared and self._bypassed_faults:
-            yield self._shared
-
-    def explains_violation(self) -> bool:
-        """Return whether a mistake in the set-up could make the history of a correct system invalid."""
-        if self._extra_answer or (self.initial.default and not self.check_options):
-            return True
-
-        # Replicas in one file overwrite each other's data. Without replication, the file is simply the only copy.
-        needed_bytes = MIN_REPLICATION_BYTES * self._ledger.updates * (self._params.nodes - 1)
-        return bool(self._bypassed_faults) and self._cluster.links.peer_bytes >= needed_bytes
-
-    def warnings(self, history_check: HistoryCheck) -> Iterator[str]:
+    def _warnings(self) -> Iterator[str]:
         if old := self.initial.old:
-            found = f"the service did not start empty: the key {old.key} had the value {old.text}"
+            found = f"the service did not start empty: the key {old.key} had the value {_quoted(old.value)}"
             yield f"{found}, so this run used other keys. {self._outside_files()}"
-        if history_check.verdict != "invalid":
-            return
+        if self._service and self._service.do_all_nodes_lead:
+            yield "every node always claimed to lead, so faults on the leader may have missed it. Check `leader`"
 
+    def _possible_causes(self, reads: read_values.ReadValues | None) -> Iterator[str]:
+        """Describe what could have caused a violation, as far as the run shows nothing against it."""
         if self._shared:
             yield f"{self._shared.finding}. If each should have its own, that may be the cause"
-        elif self.files.outside and not self.initial.first_generation:
+        elif self._params.nodes > 1 and self._service and not self._cluster.links.peer_bytes:
+            yield "the nodes sent each other nothing. Check that they form a cluster; for one server, use --nodes 1"
+        if self.files.outside and not self.initial.first_generation:
             yield f"data of an earlier run may be the cause. {self._outside_files()}"
-        if default := self.initial.default:
-            yield f"a key that was never written returned {default.text}, so that was taken for the initial value"
+
+        if reads and reads.miss_all_writes:
+            yield "no read ever returned a written value. Check that reads and writes reach the same data"
+        elif reads and reads.have_no_swap:
+            yield "no `cas` ever succeeded. Check its request, and the order of the old and the new value"
+        if self._service and (status := self._service.statuses.error_as_refusal):
+            yield f"`false` takes status {status} for an update that had no effect. If that is not certain, remove it"
 
     def _outside_files(self) -> str:
         advice = "Keep each node's data in its own folder, with a relative path or in `volumes`"
         files = [f"{printable(path)} (node {node})" for path, node in sorted(self.files.outside.items())]
         return f"{advice}. These files are outside: {', '.join(files[:FILES_NAMED])}" if files else advice
+
+
+def _quoted(value: object) -> str:
+    return shortened(json.dumps(value, default=str), VALUE_CHARS)

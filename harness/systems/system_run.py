@@ -45,10 +45,10 @@ from harness.systems.adapter_calls import (
     describe_error,
 )
 from harness.systems.adapter_check import (
+    data_survives,
     describe_failures,
     evaluate_smoke_test,
     never_succeeded,
-    set_up_keeps_data,
 )
 from harness.systems.bypass_detection import udp_socket
 from harness.systems.cluster import SystemCluster, prepare
@@ -57,7 +57,7 @@ from harness.systems.late_updates import UNSETTLED, without_late_updates
 from harness.systems.params import SystemParams
 from harness.systems.paused_calls import PausedCalls
 from harness.systems.service.adapter import file_warnings
-from harness.systems.set_up_check import SetUpCheck
+from harness.systems.set_up_check import Conclusion, SetUpCheck
 from harness.systems.shared_proxies import SharedProxies
 from harness.systems.signal_reach import ReachCheck
 from harness.systems.system import Site, System
@@ -183,11 +183,9 @@ class SystemRun(Run[SystemCluster]):
 
     @property
     def cluster_options(self) -> dict[str, Any]:
-        options = super().cluster_options
         families = (self.params.families[plan.family] for plan in self.schedule.faults)
-        if self.params.nodes > 1 and any(family.is_between_nodes for family in families):
-            options["aim_kills"] = True  # that tracer also sees the files that nodes open only briefly
-        return options
+        has_faults_between_nodes = self.params.nodes > 1 and any(family.is_between_nodes for family in families)
+        return super().cluster_options | {"watch_files": has_faults_between_nodes}
 
     async def prepare_cluster(self) -> SystemCluster:
         self._version = str(call_method(self.system.version) or "")  # here, an error still leads to a verdict
@@ -253,8 +251,9 @@ class SystemRun(Run[SystemCluster]):
         if not self.system.set_up_first:
             await self._set_up(cluster)
         self._reach = {number: self._reach_check(cluster, number) for number in cluster.nodes}
-        self._set_up_check = set_up = SetUpCheck(self.system, self.params, cluster, self.recorder.ledger)
-        await set_up.before_workload(params.operation_timeout_s)
+        set_up = SetUpCheck(self.system, self.params, cluster, self.recorder, params.operation_timeout_s)
+        self._set_up_check = set_up
+        await set_up.before_workload()
         generator = self.system.workload()
         callers: list[SystemCaller] = []
 
@@ -286,11 +285,14 @@ class SystemRun(Run[SystemCluster]):
             # workload they stay connected, because closing may release a lock.
             if isinstance(generator, Mix | ListAppend):
                 await _close(callers[DEFAULT_CLIENTS : params.clients])
+            health_check_index = self.recorder.records
             await self._check_recovery(workload, cluster)
             await self._read_under_damaged_leader(workload, cluster)
         finally:
             with trio.CancelScope(shield=True):
                 await _close(callers)
+        if not self.liveness:
+            await set_up.after_final_reads(health_check_index, self.machine.move_on_after)
 
     def _backlog_wait(self, generator: Workload) -> BacklogWait | None:
         """Return the wait for missing adds, if the workload is a built-in one for an eventually consistent system."""
@@ -388,7 +390,7 @@ class SystemRun(Run[SystemCluster]):
             await self._set_up(cluster)
         except SetUpFailed:
             return
-        if await set_up_keeps_data(self.system, cluster.sites, self.machine.move_on_after):
+        if await data_survives(self.system, self.system.set_up, cluster.sites, self.machine.move_on_after) == "yes":
             self._was_set_up_again = True
             await workload.read_remaining_keys()
         else:
@@ -429,12 +431,10 @@ class SystemRun(Run[SystemCluster]):
         return await self._check_with({**self.params.check_options, **found})
 
     def findings(self, history_check: HistoryCheck) -> Findings:
-        set_up = self._set_up_check
-        if set_up:
-            set_up.mark_untested_faults()
-            if history_check.verdict == "invalid" and set_up.explains_violation():
-                reason = f"the history has a violation, which the set-up may have caused: {history_check.reason}"
-                history_check = HistoryCheck("unknown", reason, history_check.check_s, history_check.operations)
+        set_up = Conclusion(history_check, [], [])
+        if self._set_up_check:
+            set_up = self._set_up_check.conclude(history_check, self.folder.history)
+        history_check = set_up.history_check
 
         shortfall = self._shortfall if history_check.verdict == "invalid" and self._has_read_everything else None
         unsettled = self._why_unsettled() if history_check.verdict == "invalid" else ""
@@ -452,8 +452,7 @@ class SystemRun(Run[SystemCluster]):
             self.recorder.ledger.pauses_reached(node)
 
         findings = super().findings(history_check)
-        if set_up:
-            findings.problems[:0] = map(DoubtText.of, set_up.doubts())  # they may be the cause of the others
+        findings.problems[:0] = map(DoubtText.of, set_up.doubts)  # they may be the cause of the others
         if self._promotion_note:
             findings.fault_notes.append(self._promotion_note)
             findings.leader_changes = self._scheduled_leader_changes  # later ones do not show that a fault worked
@@ -489,7 +488,7 @@ class SystemRun(Run[SystemCluster]):
             keys.cases = history_check.cases
             keys.labels = history_check.labels
             keys.examples = [Example.model_validate(example) for example in history_check.examples]
-        if warnings := [*(set_up.warnings(history_check) if set_up else ()), *history_check.warnings]:
+        if warnings := set_up.warnings + history_check.warnings:
             keys.warnings = warnings
         return findings
 

@@ -86,6 +86,11 @@ class Links:
         """Whether any client has sent anything through a link."""
         return self.has_carried(clients=True)
 
+    def nodes_without_clients(self) -> list[int]:
+        """Return the nodes to which no client has sent anything."""
+        used = {target for target, link in self.from_clients() if link.statistics().forward_bytes}
+        return sorted(self.client.keys() - used)
+
     async def open(self) -> None:
         """Bind each link to a free port."""
         for route, link in self.routes.items():

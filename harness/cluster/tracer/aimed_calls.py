@@ -17,13 +17,14 @@ from harness.cluster.tracer.sync_calls import OPENS, RENAMES
 SYNCS = ("fsync", "fdatasync", "msync", "sync", "syncfs")
 
 MINIMAL_RULES: Rules = {
+    **{name: sync_calls.RULES[name] for name in (*OPENS, *RENAMES)},
     "ptrace": TRACE,  # a process can have only one tracer
     FOREIGN_CALL: ALLOW,
 }
-"""The filter of a node that is traced only for its clock."""
+"""The filter of a node that is traced only for its clock, or to see which files it writes."""
 
-RULES: Rules = {**{name: sync_calls.RULES[name] for name in (*SYNCS, *RENAMES, *OPENS)}, **MINIMAL_RULES}
-"""The filter of a node that is traced only to aim kills, and to see which files it writes."""
+RULES: Rules = {**{name: sync_calls.RULES[name] for name in SYNCS}, **MINIMAL_RULES}
+"""The filter of a node that is traced only to aim kills."""
 
 
 def decode(call: Call, directory: Path) -> DiskCall:

@@ -58,7 +58,7 @@ class TracerSettings:
     follows_ext4: bool = False  # a power loss keeps what ext4 would, beyond the promises of fsync(2)
     keeps_startup_names: bool = False  # names and content from before the workload count as written back
     clock_file: Path | None = None  # has the offset for Go programs; see ``harness.cluster.vdso``
-    stops_at_syncs: bool = True  # False if the node is traced only for its clock
+    stops_at_syncs: bool = True  # False if the node is traced only for its clock or its files
 
 
 @dataclass(frozen=True)

@@ -18,6 +18,8 @@ SHOWING = ("demo", "verify", "harness replay", "harness day", "harness shrink", 
 def values_of(annotation):
     if Remark in get_args(annotation) or any(Remark in get_args(inner) for inner in get_args(annotation)):
         return [None, TryAgain()]
+    if annotation == list[int]:
+        return [[1, 2]]
     by_type = {bool: [True, False], str: ["{text}"], list: [["power-loss"], []], dict: [{"kill": "why"}]}
     return by_type.get(get_origin(annotation) or annotation, [2])
 

@@ -23,7 +23,7 @@ from harness.run.recorded_calls import PINNED_WRITERS
 from harness.systems.adapter_calls import FAILOVER_SHARE
 from harness.systems.service.client_program import ClientProgram, ProgramSettings
 from harness.systems.service.description import HEALTHY, LEADER, Description, read_description
-from harness.systems.service.http_client import HttpClient
+from harness.systems.service.http_client import HttpClient, SeenStatuses
 from harness.systems.service.replies import UnknownOutcome, typed_reply
 from harness.systems.service.variables import LISTED, node_variables, substitute, unknown_variables
 from harness.systems.system import NotDone, Site, System
@@ -70,6 +70,9 @@ class DescribedService(System):
         self._clients: list[Client] = []
         self._idle: dict[str, list[Client]] = defaultdict(list)  # by host
         self._claimants: list[int] = []  # the nodes that say that they lead, the newest last
+        self.statuses = SeenStatuses()
+        self._has_seen_follower = False
+        self._has_seen_rivals = False
 
     # --- nodes ---
 
@@ -217,7 +220,7 @@ class DescribedService(System):
             )
             client = ClientProgram(settings, host)
         else:
-            client = HttpClient(description.http, host, description.port)
+            client = HttpClient(description.http, host, description.port, self.statuses)
         self._clients.append(client)
         return client
 
@@ -263,12 +266,15 @@ class DescribedService(System):
 
         async def query(site: Site) -> None:
             try:
-                if await self._query(site, LEADER):
-                    claims.add(site.node)
+                is_leader = await self._query(site, LEADER)
             except (NotDone, UnknownOutcome) as error:
                 errors.append(error)
             except AdapterError as mistake:
                 mistakes.append(mistake)
+            else:
+                self._has_seen_follower |= not is_leader
+                if is_leader:
+                    claims.add(site.node)
 
         # A paused node must not use up the caller's time limit.
         with trio.move_on_after(0.8 * FAILOVER_SHARE * self.operation_timeout_s):
@@ -282,7 +288,13 @@ class DescribedService(System):
 
         # A leader that is cut off may not know that it has been replaced.
         self._claimants = [node for node in dict.fromkeys([*self._claimants, *sorted(claims)]) if node in claims]
+        self._has_seen_rivals |= len(claims) == len(sites) > 1
         return self._claimants[-1] if claims else None
+
+    @property
+    def do_all_nodes_lead(self) -> bool:
+        """Whether all nodes have claimed to lead at once, and none has ever denied it."""
+        return self._has_seen_rivals and not self._has_seen_follower
 
 
 def scratch_patterns(system: System, site: Site) -> tuple[str, ...]:

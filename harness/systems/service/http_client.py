@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import math
 from collections.abc import Mapping
+from dataclasses import dataclass
+from http import HTTPStatus
 from typing import Any
 from urllib.parse import quote
 
@@ -18,14 +20,33 @@ from harness.systems.system import NotConnected, NotDone
 QUOTED_CHARS = 120
 
 
+@dataclass
+class SeenStatuses:
+    """The statuses that responses have had, and that the file may have given a wrong meaning."""
+
+    missing: int | None = None  # of the first read that found nothing, which precedes all faults
+    error_as_null: int | None = None  # another status in ``null`` that is a server error
+    error_as_refusal: int | None = None  # a server error in ``false`` of an update
+
+    def note(self, f: str, operation: HttpOperation, status: int) -> None:
+        is_error = status >= HTTPStatus.INTERNAL_SERVER_ERROR
+        if status in operation.null:
+            self.missing = self.missing or status
+            if is_error and status != self.missing:
+                self.error_as_null = status
+        elif is_error and status in operation.false and f not in (HEALTHY, LEADER):
+            self.error_as_refusal = status
+
+
 class HttpClient:
     """A client of one node. It follows no redirects."""
 
-    def __init__(self, operations: Mapping[str, HttpOperation], host: str, port: int) -> None:
+    def __init__(self, operations: Mapping[str, HttpOperation], host: str, port: int, statuses: SeenStatuses) -> None:
         self.host = host
         self._operations = operations
         self._url = f"http://{host}:{port}"
         self._pool = HttpPool()
+        self._statuses = statuses
 
     async def prepare(self) -> None:
         """Do nothing: the pool connects when it must."""
@@ -43,6 +64,7 @@ class HttpClient:
             raise NotConnected(str(error)) from error
         except httpx2.TransportError as error:
             raise UnknownOutcome(str(error)) from error
+        self._statuses.note(f, operation, response.status)
         return interpret(f, operation, response)
 
     def close(self) -> None:

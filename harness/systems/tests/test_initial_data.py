@@ -9,7 +9,7 @@ import pytest
 from harness.run.built_in_workloads import WORKLOADS
 from harness.run.workload import Client
 from harness.shape import KeyPool, Shape
-from harness.systems.initial_data import InitialData, examine
+from harness.systems.initial_data import InitialData, KeyReader, examine
 from harness.systems.service.replies import typed_reply
 from harness.systems.service.tests.line_store import Store
 from harness.systems.tests.scripted_system import SITES, Scripted
@@ -32,7 +32,7 @@ class Stores(Scripted):
 
 
 async def examined(system, *, may_have_data=False, **shape):
-    return await examine(system, SITES, Shape(**shape), 1, may_have_data=may_have_data)
+    return await examine(KeyReader(system, SITES, Shape(**shape), 1), may_have_data=may_have_data)
 
 
 @pytest.mark.parametrize("model", WORKLOADS)

@@ -15,11 +15,12 @@ QUIRKS = sys.argv[2:]
 MISSING = b"0" if "zero" in QUIRKS else b"null"
 
 writes = count(1)
+reads = count(1)
 sender = socket.socket(type=socket.SOCK_DGRAM)
 
 
 def write(key, value):
-    if "forgets" not in QUIRKS or next(writes) % 3:
+    if "forgets" not in QUIRKS or key.startswith("canary") or next(writes) % 3:
         with (FOLDER / key).open("ab", buffering=0) as file:
             file.write(f" {value}".encode())
     if "chatty" in QUIRKS:
@@ -28,16 +29,26 @@ def write(key, value):
 
 def read(key):
     file = FOLDER / key
-    return [MISSING, *(file.read_bytes().split() if file.exists() else ())][-1]
+    value = [MISSING, *(file.read_bytes().split() if file.exists() else ())][-1]
+    return b'{"value": %s}' % value if "wraps" in QUIRKS and value != MISSING else value
+
+
+def status_of(key, value):
+    if "busy" not in QUIRKS or value or key == "health":
+        return 200
+    return 404 if not (FOLDER / key).exists() else 200 if next(reads) % 5 else 503
 
 
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         key, value = self.path.split("/")[1:]
+        if key == "health" and "resets" in QUIRKS:
+            for file in FOLDER.iterdir():
+                file.unlink()
         is_refused = value and "refuses" in QUIRKS
         if value and not is_refused:
             write(key, value)
-        self.send_response_only(500 if is_refused else 200)
+        self.send_response_only(500 if is_refused else status_of(key, value))
         self.end_headers()
         self.wfile.write(b"no such table" if is_refused else read(key))
 

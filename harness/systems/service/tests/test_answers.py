@@ -348,3 +348,27 @@ async def test_leader_is_the_node_that_has_claimed_to_lead_for_the_shortest_time
             for node, stance in zip(service.nodes.values(), stances, strict=True):
                 node.always(STANCES[client][stance])
             assert await service.system.leader(service.sites) == leader
+
+
+@pytest.mark.parametrize(("missing", "expected"), [(404, 503), (503, None)])
+async def test_server_error_in_null_is_noted_unless_a_missing_key_has_it(tmp_path, missing, expected):
+    async with local_service(tmp_path, "register", http_table("read", null=[404, 503])) as service:
+        await service.expect("read", http_response(missing), None)
+        await service.expect("read", http_response(503), None)
+    assert service.system.statuses.error_as_null == expected
+
+
+@pytest.mark.parametrize(("status", "doubtful"), [(409, None), (503, 503)])
+async def test_server_error_that_is_taken_for_a_refusal_is_noted(tmp_path, status, doubtful):
+    async with local_service(tmp_path, "register", http_table("write", false=[409, 503])) as service:
+        await service.expect("write", http_response(status), Ending.FAILED)
+    assert service.system.statuses.error_as_refusal == doubtful
+
+
+async def test_nodes_that_all_claim_to_lead_are_noted_until_one_denies_it(tmp_path):
+    async with local_service(tmp_path, "register", http_table(), nodes=2) as service:
+        for reply, expected in (("true", True), ("false", False), ("true", False)):
+            service.nodes[1].always(http_response(200, "true"))
+            service.nodes[2].always(http_response(200, reply))
+            await service.system.leader(service.sites)
+            assert service.system.do_all_nodes_lead == expected

@@ -76,6 +76,12 @@ def test_volume_has_the_same_path_in_all_nodes_and_is_not_shared(flags, tmp_path
     assert not record.get("warnings")
 
 
+def test_separate_servers_are_invalid_with_advice(flags):
+    record = run_harness(flags("data", "--nodes=2", "--faults=none", "--duration=2"))
+    assert record["verdict"] == "invalid", record["reason"]
+    assert "--nodes 1" in record["warnings"][0]
+
+
 @pytest.mark.parametrize(("quirk", "verdict"), [("", "valid"), ("forgets", "invalid")])
 def test_data_of_an_earlier_run_is_no_violation_and_hides_none(flags, tmp_path, quirk, verdict):
     (tmp_path / "data").mkdir()
@@ -97,6 +103,39 @@ def test_value_for_a_missing_key_is_a_doubt_and_hides_no_violation(flags):
     record = run_harness(flags("data zero forgets", *SMOKE_TEST))
     assert record["verdict"] == "invalid", record["reason"]
     assert "phantom" not in record["anomaly"]
+
+
+def test_value_inside_an_object_is_no_phantom(flags):
+    assert first_doubt(run_harness(flags("data wraps", *SMOKE_TEST)))["code"] == "value-wrapped"
+
+
+def test_server_error_in_null_is_no_stale_read(flags):
+    doubt = first_doubt(run_harness(flags("data busy", *SMOKE_TEST, rest=f"{HTTP}read.null = [404, 503]")))
+    assert doubt == {"code": "error-taken-for-null", "status": 503}
+
+
+def test_health_check_that_deletes_the_data_hides_only_later_violations(flags):
+    assert first_doubt(run_harness(flags("data resets", *SMOKE_TEST)))["code"] == "health-check-deletes"
+
+    record = run_harness(flags("data resets forgets", *SMOKE_TEST))
+    assert record["verdict"] == "invalid", record["reason"]
+    assert "the health check deletes data" in record["problems"][0]
+
+
+FIXED_HOST_CLIENT = """
+import json, sys
+from urllib.request import urlopen
+
+for request in map(json.loads, sys.stdin):
+    body = urlopen(f"http://node1:8000/{request['key']}/{request['value'] or ''}").read()
+    print(json.dumps({"type": "ok", "value": True if request["key"] is None else json.loads(body)}))
+"""
+
+
+def test_client_that_ignores_its_host_cannot_clear_the_other_nodes(flags):
+    rest = f"client = {json.dumps([sys.executable, '-I', '-S', '-u', '-c', FIXED_HOST_CLIENT])}"
+    doubt = first_doubt(run_harness(flags("data", "--nodes=2", "--faults=none", "--duration=2", rest=rest)))
+    assert doubt == {"code": "host-ignored", "nodes": [2]}
 
 
 SHIFTING_CLIENT = """
@@ -123,4 +162,4 @@ def test_error_of_every_update_is_shown_before_the_faults_begin(flags):
         line = next(line for line in harness.stdout if "status 500" in line or "faults anyway" in line)
         harness.send_signal(signal.SIGTERM)
         harness.communicate()
-    assert "the last write ended with" in line
+    assert "no write has succeeded yet" in line

@@ -1,0 +1,100 @@
+"""Compares what the reads of an invalid history returned with what was written, to recognize a misconfigured client.
+
+A bug shows in some reads. A wrong route, a missing ``reply`` or an ignored key shows in nearly all of them.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, Literal, NamedTuple, TypeAlias
+
+import msgspec
+
+from harness.run.built_in_workloads import Mix
+from harness.run.keyed_workload import PROGRESS_KEY
+from harness.run.workload import FINAL_READ, Request
+
+MIN_CALLS = 10
+"""Fewer calls show no pattern."""
+
+MOSTLY = 0.6
+"""A client that ignores the keys returns another key's value in three of four reads."""
+
+WORD = re.compile(r"[\w-]+")
+
+Kind: TypeAlias = Literal["written", "wrapped", "of another key", "foreign", "nothing"]
+
+
+class ReadValues(NamedTuple):
+    """What the reads returned from keys that had an acknowledged update."""
+
+    kinds: Counter[Kind]
+    examples: dict[Kind, Any]
+    compares: Counter[bool]  # by reply
+
+    def are_mostly(self, kind: Kind) -> bool:
+        """Return whether most values are of this kind. Reads that found nothing do not count."""
+        values = self.kinds.total() - self.kinds["nothing"]
+        return self.kinds[kind] >= max(MIN_CALLS, MOSTLY * values)
+
+    @property
+    def miss_all_writes(self) -> bool:
+        return self.kinds.total() >= MIN_CALLS and not self.kinds["written"]
+
+    @property
+    def have_no_swap(self) -> bool:
+        return self.compares[False] >= MIN_CALLS and not self.compares[True]
+
+
+def classify(history: Path, workload: Mix) -> ReadValues:
+    """Classify the reads of a workload whose values are unique."""
+    found = ReadValues(Counter(), {}, Counter())
+    written: defaultdict[str, set[str]] = defaultdict(set)  # the keys, by value in JSON
+    updated: set[str] = set()
+
+    for kind, request, reply in _calls(history):
+        if request.f not in (workload.read, FINAL_READ):
+            value = request.value[1] if request.f == "cas" else request.value
+            written[json.dumps(value)].add(request.key)
+            if kind == "ok" and request.f == "cas":
+                found.compares[bool(reply)] += 1
+            elif kind == "ok":
+                updated.add(request.key)
+        elif kind == "ok" and request.key in updated:
+            is_collection = workload.accumulates and not workload.read_removes and isinstance(reply, list)
+            value = next(iter(reply), None) if is_collection else reply
+            read = _kind(value, request.key, written)
+            found.kinds[read] += 1
+            found.examples.setdefault(read, value)
+    return found
+
+
+def _kind(value: Any, key: str, written: dict[str, set[str]]) -> Kind:
+    if value is None or value == "":
+        return "nothing"
+    text = json.dumps(int(value) if isinstance(value, float) and value.is_integer() else value)
+    if text in written:
+        return "written" if key in written[text] else "of another key"
+
+    spellings = (spelling for word in WORD.findall(text) for spelling in (word, f'"{word}"'))
+    return "wrapped" if any(key in written.get(spelling, ()) for spelling in spellings) else "foreign"
+
+
+def _calls(history: Path) -> Iterator[tuple[str, Request, Any]]:
+    """Yield the type, the request and any reply of each invocation and success.
+
+    The small values of the progress key are left out, since they could be taken for a version number.
+    """
+    with history.open("rb") as lines:
+        for line in lines:
+            record: dict[str, Any] = msgspec.json.decode(line)
+            if record["type"] not in ("invoke", "ok"):
+                continue
+            call = record["value"] if record["type"] == "ok" else {"request": record["value"]}
+            request = Request.from_record(record["f"], call["request"])
+            if not request.key.startswith(PROGRESS_KEY):
+                yield record["type"], request, call.get("reply")
