@@ -84,8 +84,9 @@ def _may_have_happened(op: Operation) -> bool:
     if op.outcome is not FAIL:
         return False
     failure = (op.details or {}).get("value")
-    is_of_harness = isinstance(failure, dict) and "request" in failure
-    return not (is_of_harness and any(failure.get(name) == mark for name, mark in NEVER_SENT.items()))
+    if not isinstance(failure, dict) or "request" not in failure:
+        return True
+    return not any(failure.get(name) == mark for name, mark in NEVER_SENT.items())
 
 
 def _with_other_violations(

@@ -15,8 +15,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from linearizability import monitors
-from linearizability.fast_check import FastResult
+from linearizability.fast_check import FastCheck, FastResult
 from linearizability.fast_paths.intervals import history_prefix
 from linearizability.history import OK, Operation, by_end
 from linearizability.limits import Exhausted, Limits
@@ -52,14 +51,18 @@ class Refuted(NamedTuple):
 
 
 class EarliestViolation:
-    """Checks prefixes of the ``parts`` of a history. With ``fast``, it uses the model's fast check and monitor."""
+    """Checks prefixes of the ``parts`` of a history. Without a ``monitor``, it uses no fast check either."""
 
     def __init__(
-        self, model: Model[Any], parts: Sequence[Sequence[Operation]], limits: Limits, engine: EngineType, *, fast: bool
+        self,
+        model: Model[Any],
+        parts: Sequence[Sequence[Operation]],
+        limits: Limits,
+        engine: EngineType,
+        monitor: FastCheck | None,
     ) -> None:
-        self._model = model
         self._parts = parts
-        self._fast = fast
+        self._monitor = monitor
         self._spare_moves = SPARE_MOVES + 2 * limits.configurations
         self._limits = limits.for_subtask(limits.max_configurations)
         if limits.deadline_s is not None:
@@ -124,15 +127,15 @@ class EarliestViolation:
         return Refuted(part, _invalid_by(prefix, fast, search), fast, search)
 
     def _check(self, operations: Sequence[Operation]) -> tuple[FastResult | None, Engine | None]:
-        if self._fast and (fast := self._check_fast(operations)):
+        if self._monitor and (fast := self._check_fast(operations)):
             return fast, None
 
         search = self._searches.start(operations)
         if search.run(MOVES_PER_OPERATION * len(operations)):
             return None, search
 
-        if self._fast and (contradiction := monitors.run_monitor(self._model, operations, self._limits.tick)):
-            return FastResult(Verdict.INVALID, monitors.METHOD, contradiction=contradiction), None
+        if self._monitor and (fast := self._monitor(operations, self._limits.tick)):
+            return fast, None
 
         spare_moves = int(SPARE_SHARE * self._spare_moves)
         moves = 0

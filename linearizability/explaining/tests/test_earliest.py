@@ -150,6 +150,12 @@ def test_hard_keys_neither_hold_up_the_verdict_nor_hide_an_easy_earlier_violatio
     assert inner.steps < 12_000
 
 
+def test_the_monitor_refutes_an_earlier_key_that_is_hard_to_search():
+    result = check(Keyed(find("counter"), "key"), [wrong_read("late", 0, 0, 99), *hard_key("hard", 100)])
+    assert result.offending.index == 140
+    assert result.reason.count("in key 'hard'") == 1
+
+
 def test_a_fast_check_that_searches_is_given_up(monkeypatch):
     class Slow(Sum):
         def fast_check(self, operations, tick):
