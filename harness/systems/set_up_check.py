@@ -36,7 +36,7 @@ VALUE_CHARS = 60
 
 REGISTERS = ("register", "cas-register")
 
-EXTRA_VALUES = ("phantom", "duplicate", "overcount")
+EXTRA_VALUES = ("phantom", "duplicate", "duplicate-delivery", "overcount")
 """The anomalies that no read causes by finding nothing."""
 
 MIN_REPLICATION_BYTES = 10
