@@ -25,6 +25,7 @@ from harness.systems.service.client_program import ClientProgram, ProgramSetting
 from harness.systems.service.description import HEALTHY, LEADER, Description, read_description
 from harness.systems.service.http_client import HttpClient, SeenStatuses
 from harness.systems.service.replies import UnknownOutcome, typed_reply
+from harness.systems.service.shell_syntax import assigned_names
 from harness.systems.service.variables import LISTED, node_variables, substitute, unknown_variables
 from harness.systems.system import NotDone, Site, System
 
@@ -121,13 +122,25 @@ class DescribedService(System):
         return ""
 
     def commands(self, site: Site) -> Sequence[Sequence[str]]:
-        line = self._image_command()
+        values = self._variables(site)
+        line = []
+        for word in self._image_command():
+            line += self._arguments(word, self._without_image_variables(values, word))
         for word in self._written_command:
-            is_list = word in ("$peers", "${peers}") and self.description.peer_separator.isspace()
-            line += self.expand(word, site).split() if is_list else [self.expand(word, site)]
+            line += self._arguments(word, values)
         if self.image is None:
             line[0] = self._local(line[0])
         return [line]
+
+    def _arguments(self, word: str, values: Mapping[str, str]) -> list[str]:
+        is_list = word in ("$peers", "${peers}") and self.description.peer_separator.isspace()
+        return substitute(word, values).split() if is_list else [substitute(word, values)]
+
+    def _without_image_variables(self, values: Mapping[str, str], word: str) -> dict[str, str]:
+        """Leave out the names to which the image gives a value, in its environment or in the script ``word``."""
+        assert self.image is not None
+        own = _cached_config(self.image).environment.keys() | assigned_names(word)
+        return {name: value for name, value in values.items() if name not in own}
 
     def expand(self, text: str, site: Site) -> str:
         """Replace the variables of a node."""
@@ -158,8 +171,6 @@ class DescribedService(System):
         for variable in unknown_variables(" ".join([*self._written_command, *self.description.files.values()])):
             if variable in log_tail:
                 return f"{variable} was not replaced. The variables are {LISTED}"
-        if variables := node_variables(" ".join(self._image_command())):
-            return f"{variables[0]} is not replaced in the image's own command. If it should be, give a `command`"
         for word in [] if self.image else self.description.command[1:]:
             if not os.path.isabs(word) and os.path.isfile(self.folder / word) and os.path.basename(word) in log_tail:
                 return f"Each node runs in a folder of its own. For the file beside the TOML file, write $here/{word}"

@@ -22,6 +22,14 @@ VALUE_START = re.compile(r"(?:^|[=:/])(\$[A-Za-z_]\w*|\$\{\w+\})")
 
 ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
 
+DEFINITION = re.compile(r"(?:^|[\s;&|(])(?:(\w+)=(?![\"']?\$\{?\1\b)|for\s+(\w+)\s+in\b|read\s+([-\w ]+))")
+"""Of shell variables. An argument such as ``id=$id`` only passes a value on."""
+
+
+def assigned_names(script: str) -> set[str]:
+    """Return the variables that a shell script sets, such as ``name`` in ``for name in a b; do echo $name; done``."""
+    return {name for groups in DEFINITION.findall(script) for name in "".join(groups).split()}
+
 
 def shell_words(command: str | Sequence[object]) -> list[str]:
     """Return the words that only a shell would understand. A text must have balanced quotes."""

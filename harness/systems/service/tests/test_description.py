@@ -158,12 +158,21 @@ def test_image_is_found_through_here_and_refuses_the_variables_of_a_node(adapter
     assert "`image` cannot use $id" in adapter(f'image = "$here/$id.tar"{REST}')().missing()
 
 
-def test_own_command_of_an_image_has_no_variables(adapter, tmp_path):
-    save_image(tmp_path / "i.tar", [], Entrypoint=["run", "$name"], Cmd=["$id ${}id"])
-    service = adapter(f'image = "i.tar"{REST}')()
-    assert service.commands(second_of_two()) == [["run", "$name", "$id ${}id"]]
-    assert "$name is not replaced in the image's own command" in service.advice("")
-    assert adapter(f'image = "i.tar"\ncommand = "$id"{REST}')().commands(second_of_two()) == [["run", "$name", "2"]]
+@pytest.mark.parametrize(
+    ("word", "expected"),
+    [
+        ("--id=$id", "--id=2"),
+        ("id=$id", "id=2"),
+        ("exec server $name ${}id", "exec server node2 $id"),
+        ("name=$(hostname); exec server $name $id", "name=$(hostname); exec server $name 2"),
+        ("for id in 1 2; do mkdir $name-$id; done", "for id in 1 2; do mkdir node2-$id; done"),
+        ("while read -r id name; do echo $id ${name}; done", "while read -r id name; do echo $id ${name}; done"),
+        ("exec server $address", "exec server $address"),
+    ],
+)
+def test_own_command_of_an_image_keeps_the_variables_that_the_image_sets(adapter, tmp_path, word, expected):
+    save_image(tmp_path / "i.tar", [], Entrypoint=["run"], Cmd=[word], Env=["address=own"])
+    assert adapter(f'image = "i.tar"{REST}')().commands(second_of_two()) == [["run", expected]]
 
 
 @pytest.mark.parametrize("key", ["command", "entrypoint", "client"])
