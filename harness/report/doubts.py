@@ -107,6 +107,18 @@ class DataFileShared(Doubt, code="data-file-shared"):
         )
 
 
+class SocketShared(Doubt, code="socket-shared"):
+    """The node ``client`` is connected to the node ``server`` through the Unix socket ``path``."""
+
+    template = (
+        "node {client} reaches node {server} through the Unix socket {path}, so faults between them have tested "
+        "nothing. Give each node its own socket, with a relative path or in `volumes`"
+    )
+    path: str
+    client: int
+    server: int
+
+
 class NewKeyHasValue(Doubt, code="new-key-has-value"):
     """Before the workload, a read returned ``value``, in JSON, for a key that nobody can have written."""
 

@@ -21,7 +21,7 @@ from harness.run.built_in_workloads import Mix
 from harness.run.checker_process import HistoryCheck
 from harness.run.disk_findings import printable
 from harness.run.recorder import Recorder
-from harness.systems import initial_data, read_values
+from harness.systems import initial_data, read_values, shared_sockets
 from harness.systems.adapter_check import data_survives
 from harness.systems.cluster import SystemCluster
 from harness.systems.params import SystemParams
@@ -41,6 +41,8 @@ EXTRA_VALUES = ("phantom", "duplicate", "duplicate-delivery", "overcount")
 
 MIN_REPLICATION_BYTES = 10
 """The least that a peer must be sent to learn the key and the value of an update."""
+
+SOCKET_POLL_S = 0.2
 
 DELETION_TRIALS = 2
 """A system that loses a value now and then must not pass for a health check that deletes it."""
@@ -72,12 +74,21 @@ class SetUpCheck:
         self._deleted_from: int | None = None  # the first record of the history after the health check deleted data
 
         scratch = [pattern for site in cluster.sites.values() for pattern in scratch_patterns(system, site)]
-        self.files = SharedFiles(cluster, scratch)
+        self._files = SharedFiles(cluster, scratch)
+        self._socket: shared_sockets.SharedSocket | None = None
         self.initial = initial_data.InitialData()
 
     async def before_workload(self) -> None:
-        await trio.to_thread.run_sync(self.files.scan)
-        self.initial = await initial_data.examine(self._reader, may_have_data=bool(self.files.outside))
+        await trio.to_thread.run_sync(self._files.scan)
+        self.initial = await initial_data.examine(self._reader, may_have_data=bool(self._files.outside))
+
+    async def watch(self) -> None:
+        """Look for what the nodes share while the workload runs, until canceled."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._files.watch)
+            while self._system.own_network and not self._socket:
+                self._socket = await trio.to_thread.run_sync(shared_sockets.find, self._cluster.nodes)
+                await trio.sleep(SOCKET_POLL_S)
 
     async def after_final_reads(self, health_check_index: int, move_on_after: TimeLimit) -> None:
         """If the first keys have lost their values, test whether the health check does that.
@@ -152,10 +163,14 @@ class SetUpCheck:
             # Replicas in one file overwrite each other's data. Without replication, the file is simply the only copy.
             needed_bytes = MIN_REPLICATION_BYTES * ledger.updates * (self._params.nodes - 1)
             yield Mistake(self._shared, self._cluster.links.peer_bytes >= needed_bytes)
+        elif families and (socket := self._socket):
+            ledger.bypassed(families, Unreached("the nodes are connected through a Unix socket"))
+            doubt = doubts.SocketShared(path=printable(socket.path), client=socket.client, server=socket.server)
+            yield Mistake(doubt, explains_violation=False)
 
     @cached_property
     def _shared(self) -> doubts.DataFileShared | None:
-        if not (files := self.files.data_files()):
+        if not (files := self._files.data_files()):
             return None
         nodes = sorted(set().union(*files.values()))
         return doubts.DataFileShared(paths=[printable(path) for path in files][:FILES_NAMED], nodes=nodes)
@@ -175,7 +190,7 @@ class SetUpCheck:
             yield f"{self._shared.finding}. If each should have its own, that may be the cause"
         elif self._params.nodes > 1 and self._service and not self._cluster.links.peer_bytes:
             yield "the nodes sent each other nothing. Check that they form a cluster; for one server, use --nodes 1"
-        if self.files.outside and not self.initial.first_generation:
+        if self._files.outside and not self.initial.first_generation:
             yield f"data of an earlier run may be the cause. {self._outside_files()}"
 
         if reads and reads.miss_all_writes:
@@ -187,7 +202,7 @@ class SetUpCheck:
 
     def _outside_files(self) -> str:
         advice = "Keep each node's data in its own folder, with a relative path or in `volumes`"
-        files = [f"{printable(path)} (node {node})" for path, node in sorted(self.files.outside.items())]
+        files = [f"{printable(path)} (node {node})" for path, node in sorted(self._files.outside.items())]
         return f"{advice}. These files are outside: {', '.join(files[:FILES_NAMED])}" if files else advice
 
 

@@ -59,6 +59,7 @@ SIOCGSTAMP = 0x8906
 RECEIVE_BYTES = 1 << 16
 
 UNIX_LISTENER = re.compile(rb"^\w+: \w+ \w+ 00010000 \w+ \w+ +(\d+) (.+)$", re.MULTILINE)
+UNIX_CONNECTION = re.compile(rb"^\w+: \w+ \w+ 00000000 \w+ 03 +(\d+) (.+)$", re.MULTILINE)
 """A listening socket in /proc/net/unix: its inode and its name."""
 
 ROW = re.compile(r"^ *\d+: (\w+):(\w{4}) (\w+):(\w{4}) (\w\w) \S+ \S+ \S+ +\d+ +\d+ (\d+)", re.MULTILINE)
@@ -197,11 +198,20 @@ def unix_peers() -> dict[int, tuple[str, int]]:
 
 def unix_listeners(member: int | None = None) -> dict[int, str]:
     """Map the inode of each listening Unix socket to the name that it was bound to. ``member``: see ``listeners``."""
+    return _named_unix_sockets(UNIX_LISTENER, member)
+
+
+def unix_connections(member: int) -> dict[int, str]:
+    """Like ``unix_listeners``, for the servers' ends of the connections that were made from the member's network."""
+    return _named_unix_sockets(UNIX_CONNECTION, member)
+
+
+def _named_unix_sockets(row: re.Pattern[bytes], member: int | None) -> dict[int, str]:
     try:
         table = (PROC / ("net" if member is None else f"{member}/net") / "unix").read_bytes()
     except OSError:
         return {}
-    return {int(inode): os.fsdecode(name) for inode, name in UNIX_LISTENER.findall(table)}
+    return {int(inode): os.fsdecode(name) for inode, name in row.findall(table)}
 
 
 def last_arrival_s(pid: int, descriptor: int) -> float | None:

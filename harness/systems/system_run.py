@@ -275,7 +275,7 @@ class SystemRun(Run[SystemCluster]):
         try:
             async with trio.open_nursery() as watching:
                 if params.nodes > 1:
-                    watching.start_soon(set_up.files.watch)
+                    watching.start_soon(set_up.watch)
                 await self.work(workload, cluster)
                 watching.cancel_scope.cancel()
             if self.params.is_smoke_test and never_succeeded(self.recorder.tallies):

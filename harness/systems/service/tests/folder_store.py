@@ -6,9 +6,12 @@ The further arguments are its quirks. With "chatty", each write also sends its p
 import os
 import socket
 import sys
+import time
+from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from itertools import count
 from pathlib import Path
+from threading import Thread
 
 FOLDER = Path(sys.argv[1])
 QUIRKS = sys.argv[2:]
@@ -53,8 +56,25 @@ class Handler(BaseHTTPRequestHandler):
         self.wfile.write(b"no such table" if is_refused else read(key))
 
 
+def hold_connections(path):
+    """Serve a Unix socket, unless another node does, and connect to it."""
+    listener = socket.socket(socket.AF_UNIX)
+    client = socket.socket(socket.AF_UNIX)
+    with suppress(OSError):
+        listener.bind(path)
+        listener.listen()
+    while client.connect_ex(path):
+        time.sleep(0.01)
+    accepted = []
+    while listener.getsockname():
+        accepted.append(listener.accept())
+    time.sleep(600)
+
+
 if __name__ == "__main__":
     FOLDER.mkdir(exist_ok=True)
     os.open(FOLDER / "index", os.O_RDWR | os.O_CREAT)
+    if "socket" in QUIRKS:
+        Thread(target=hold_connections, args=(QUIRKS[-1],)).start()
     HTTPServer.request_queue_size = 128
     HTTPServer(("0.0.0.0", 8000), Handler).serve_forever()

@@ -71,9 +71,18 @@ def test_violation_in_shared_files_counts_unless_replicas_may_have_overwritten_e
 
 def test_volume_has_the_same_path_in_all_nodes_and_is_not_shared(flags, tmp_path):
     (tmp_path / "data").mkdir()
-    record = run_harness(flags("$here/data chatty", fault="partition", rest=f'volumes = ["{tmp_path}/data"]\n{HTTP}'))
+    rest = f'volumes = ["$here/data"]\n{HTTP}'
+    record = run_harness(flags("$here/data chatty socket $here/data/s", fault="partition", rest=rest))
     assert record["verdict"] == "invalid", record["reason"]
     assert not record.get("warnings")
+    assert record["problems"] == []
+
+
+def test_partition_between_nodes_that_share_a_unix_socket_is_untested(flags, tmp_path):
+    record = run_harness(flags("data chatty socket ../s", fault="partition"))
+    assert record["verdict"] == "invalid", record["reason"]  # they replicate nothing
+    assert "through the Unix socket ../s" in record["problems"][0]
+    assert record["fault_outcomes"]["partition"]["untested"] == 1
 
 
 def test_separate_servers_are_invalid_with_advice(flags):
