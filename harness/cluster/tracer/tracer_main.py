@@ -84,6 +84,7 @@ class NodeTracer:
         self._held: dict[int, HeldSync] = {}  # by thread
         self._written: deque[str] = deque(maxlen=MAX_WRITTEN_PATHS)
         self._is_running = False
+        self._has_workload_begun = False
         self._downtime: Downtime | None = None  # after a plain kill
 
         self._counts = CallCounts()
@@ -141,6 +142,7 @@ class NodeTracer:
                     if self._outside is not None:
                         self._outside.note_command(process)
                 case BeginWorkload():
+                    self._has_workload_begun = True
                     self._counts = CallCounts()
                     if self._power is not None:
                         self._power.note_workload()
@@ -258,6 +260,8 @@ class NodeTracer:
 
     def _withdraw(self, problem: str) -> None:
         """Kill a node that tracing would break, so that the harness starts it untraced. A filter cannot be removed."""
+        if self._has_workload_begun and not self._settings.stops_at_syncs:
+            return  # the run may have no kills, and its nodes may then keep their data in memory
         self._give_up(problem)
         self._tracer.kill_all()
 

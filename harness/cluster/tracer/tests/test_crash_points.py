@@ -122,7 +122,11 @@ async def test_a_node_runs_untraced_if_the_filter_is_rejected(aiming_machine, mo
 
 
 @pytest.mark.long
-async def test_a_node_that_runs_a_setuid_program_during_the_workload_restarts_untraced(aiming_machine, tmp_path):
+@pytest.mark.parametrize(("aims_kills", "starts"), [(True, 2), (False, 1)])
+async def test_a_node_that_runs_a_setuid_program_during_the_workload_restarts_only_if_kills_are_aimed(
+    make_machine, tmp_path, aims_kills, starts
+):
+    aiming_machine = make_machine(loses_unsynced=False, only_aims=True, stops_at_syncs=aims_kills)
     program = shutil.which("su")
     if os.geteuid() == 0:  # root gains nothing from su
         program = shutil.copy(shutil.which("true"), tmp_path)
@@ -131,6 +135,7 @@ async def test_a_node_that_runs_a_setuid_program_during_the_workload_restarts_un
     body = f"say('up'); os.spawnl(os.P_WAIT, {program!r}, 'program', '--version'); put('done', b'')"
     node = node_of(aiming_machine, body)
     cluster = SupervisedCluster({1: node})
+    aiming_machine.disk.begin()  # it starts the tracer
     aiming_machine.disk.begin_workload()
 
     crashes = []
@@ -143,4 +148,4 @@ async def test_a_node_that_runs_a_setuid_program_during_the_workload_restarts_un
                 nursery.cancel_scope.cancel()
     finally:
         await cluster.stop()
-    assert (node.starts, crashes) == (2, [])
+    assert (node.starts, crashes) == (starts, [])
