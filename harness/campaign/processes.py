@@ -204,12 +204,17 @@ def _supervise(caller: Connection, requests: socket.socket) -> None:
 
 
 def call_in_child(
-    function: Callable[[], R], name: str, timeout_s: float, callers: Sequence[Connection], grace_s: float = 0.0
+    function: Callable[[], R],
+    name: str,
+    timeout_s: float,
+    callers: Sequence[Connection],
+    grace_s: float = 0.0,
+    extensions: Connection | None = None,
 ) -> tuple[R | NoResult, int, float]:
     """Call ``function`` in a forked process. Return its result, and the exit code and CPU time of that process.
 
     It is killed early if standard input or one of ``callers`` closes, ``grace_s`` after a SIGTERM if that is given.
-    A result that arrives within that time counts.
+    A result that arrives within that time counts. Each number that arrives on ``extensions`` adds to ``timeout_s``.
     """
     reader, writer = Pipe(duplex=False)
     supervisor = os.getpid()
@@ -225,7 +230,14 @@ def call_in_child(
     with reader:
         with writer:
             child = _fork(run)
-        has_ended = reader in wait([reader, sys.stdin.fileno(), *callers], timeout_s)
+        watched: list[Connection | int] = [reader, sys.stdin.fileno(), *callers]
+        ready = wait(watched, timeout_s)
+        while not ready and extensions and extensions.poll():
+            extra_s = extensions.recv()
+            timeout_s += extra_s
+            ready = wait(watched, extra_s)
+
+        has_ended = reader in ready
         result = _receive(reader) if has_ended else NoResult(f"it did not end within {timeout_s:g} s")
         if not has_ended:
             if grace_s:

@@ -107,6 +107,9 @@ class Display:
     def refresh(self, view: View) -> None:
         """Update the display. Called every ``REFRESH_S``."""
 
+    def expect_delay(self, longest_s: float) -> None:
+        """Take note that the workload is over, and that the verdict needs a wait of up to ``longest_s``."""
+
     def close(self) -> None:
         """Restore the terminal."""
 

@@ -84,6 +84,7 @@ class BacklogWait:
 
     backlog: Backlog
     patience_s: float
+    announce: Callable[[float], None]  # takes ``patience_s``, when the wait begins
     show: Callable[[float, str], None]  # takes the time waited and what is missing, which is "" once the wait is over
 
 
@@ -329,6 +330,7 @@ class KeyedWorkload:
             for key, node in unsettled():
                 await self._call(self._lanes[0], reads[key], node)
 
+        wait.announce(wait.patience_s)
         began_s = trio.current_time()
         with trio.move_on_after(wait.patience_s):  # not longer on a busy machine: a slow worker is still gaining
             await poll()

@@ -305,7 +305,8 @@ class SystemRun(Run[SystemCluster]):
                 self._note_obstacle(missing, f"waiting, after {waited_s:.0f} of {self.system.patience_s:g} s: ")
 
         initial = json.loads(self.params.check_options.get("initial", "null"))
-        return BacklogWait(Backlog(is_counter=generator.increments, initial=initial), self.system.patience_s, show)
+        backlog = Backlog(is_counter=generator.increments, initial=initial)
+        return BacklogWait(backlog, self.system.patience_s, self.display.expect_delay, show)
 
     @contextmanager
     def _waiting(self, obstacle: str, *, quiet_s: float) -> Iterator[None]:

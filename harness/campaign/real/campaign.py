@@ -243,8 +243,7 @@ class CampaignRun:
             try:
                 shrinker.run(left_s, lambda: show(plural(shrinker.trials, "trial")))
                 best = shrinker.best.plan
-                # A run that waits for lost adds takes longer than others. If only those were canceled at the deadline,
-                # the schedule would seem less reliable than it is.
+                # A run that waits for lost adds takes longer than others, and the deadline does not cancel it.
                 hit_s = min(hit.elapsed_s for hit in shrinker.best.hits)
                 repeats = (
                     best for _ in range(FRESH_RUNS) if self.clock() + max(self.pace.typical_s(best), hit_s) <= deadline

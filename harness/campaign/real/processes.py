@@ -10,18 +10,17 @@ import time
 from collections.abc import Iterable
 from functools import partial
 from importlib import import_module
-from multiprocessing.connection import Connection
+from multiprocessing.connection import Connection, Pipe
 from pathlib import Path
 
 import msgspec
 import trio
 from msgspec.structs import replace
-from rich.console import Console
 
 from harness.campaign.processes import ForkServer, Jobs, NoResult, Results, call_in_child, run_in_processes
 from harness.cluster.reaper import adopt_orphans, kill_descendants
 from harness.report.result import Result
-from harness.run.display import PlainLines
+from harness.run.display import Display
 from harness.run.params import Params
 from harness.run.runner import run
 from harness.systems.run_setup import enter_network, run_class
@@ -42,7 +41,7 @@ class RunPlan(msgspec.Struct, frozen=True):
     report: bool = False
     is_remote: bool = False  # whether its files travel in the outcome
     attempt: int = 0  # distinguishes repetitions
-    deadline: float = math.inf  # the Unix time at which it is canceled
+    deadline: float = math.inf  # the Unix time at which it is canceled, unless it waits for missing adds
 
 
 class RunOutcome(msgspec.Struct, frozen=True):
@@ -73,11 +72,24 @@ def warm_up() -> None:
 FORK_SERVER = ForkServer(warm_up)
 
 
+class _Supervised(Display):
+    """Shows nothing, but extends the run's time limit by its waits. A run that is canceled in one has no verdict."""
+
+    def __init__(self, supervisor: Connection) -> None:
+        self._supervisor = supervisor
+
+    def expect_delay(self, longest_s: float) -> None:
+        self._supervisor.send(longest_s)
+
+
 def _supervise(plan: RunPlan, caller: Connection) -> RunOutcome | NoResult:
     if sys.platform == "linux":
         adopt_orphans()  # such as the client processes of an adapter
     timeout_s = min(TIMEOUT_S + TIMEOUT_PER_DURATION * plan.params.duration_s, plan.deadline - time.time())
-    result, _, _ = call_in_child(partial(_execute, plan), "the run", max(timeout_s, 0), [caller], STOP_GRACE_S)
+    extensions, supervisor = Pipe(duplex=False)
+    with extensions, supervisor:
+        execute = partial(_execute, plan, _Supervised(supervisor))
+        result, _, _ = call_in_child(execute, "the run", max(timeout_s, 0), [caller], STOP_GRACE_S, extensions)
     kill_descendants()
     if isinstance(result, NoResult):
         is_late = time.time() >= plan.deadline
@@ -87,9 +99,8 @@ def _supervise(plan: RunPlan, caller: Connection) -> RunOutcome | NoResult:
     return replace(result, cpu_s=usage.ru_utime + usage.ru_stime)
 
 
-def _execute(plan: RunPlan) -> RunOutcome | NoResult:
+def _execute(plan: RunPlan, display: Display) -> RunOutcome | NoResult:
     started = time.monotonic()
-    display = PlainLines(Console(quiet=True))
     enter_network(plan.params)
     done = trio.run(partial(run, plan.params, plan.out, display, run_class(plan.params), report=plan.report))
     if done.interrupted and done.result.verdict != "invalid":

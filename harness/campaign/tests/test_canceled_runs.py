@@ -35,6 +35,23 @@ def test_the_result_that_a_child_sends_after_sigterm_counts():
     assert subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout == "checked so far\n"
 
 
+LATE_CHILD = """
+import sys, time
+from multiprocessing import Pipe
+from harness.campaign.processes import call_in_child
+
+(extensions, extend), (sys.stdin, open_end) = Pipe(duplex=False), Pipe(duplex=False)
+extend.send(0.01)
+extend.send(120)
+print(call_in_child(lambda: time.sleep(0.1) or "finished", "the run", 0, [], extensions=extensions)[0])
+"""
+
+
+def test_a_child_outlasts_its_time_limit_by_all_extensions():
+    command = [sys.executable, "-P", "-c", LATE_CHILD]
+    assert subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout == "finished\n"
+
+
 @pytest.mark.parametrize("is_interrupted", [False, True])
 def test_a_campaign_keeps_the_logs_but_not_the_data_of_an_unfinished_run(is_interrupted, tmp_path):
     def rule(plan, rng):

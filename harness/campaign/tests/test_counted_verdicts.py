@@ -11,6 +11,8 @@ from harness.campaign.real.processes import RunOutcome, RunPlan
 from harness.campaign.tests.fake_system import FakeSystem, params_of
 from harness.report.result import Result
 
+WAIT_S = 60
+
 
 @pytest.fixture
 def supervised(monkeypatch, tmp_path):
@@ -20,7 +22,8 @@ def supervised(monkeypatch, tmp_path):
     monkeypatch.setattr(processes, "call_in_child", lambda function, *arguments: (function(), 0, 0.0))
 
     def supervise(keys, *, interrupted=False, deadline=math.inf):
-        async def run(*arguments, report):
+        async def run(params, out, display, kind, *, report):
+            display.expect_delay(WAIT_S)
             result = Result.model_validate({"reason": "why", **keys})
             return SimpleNamespace(folder=SimpleNamespace(path=tmp_path), result=result, interrupted=interrupted)
 
@@ -40,6 +43,19 @@ def test_an_interrupted_run_has_a_result_only_if_it_found_a_violation(verdict, i
         assert ("canceled at the time limit" in outcome.reason) == (deadline == 0)
     else:
         assert (outcome.result.verdict, outcome.folder.exists()) == (verdict, True)
+
+
+def test_a_wait_for_missing_adds_extends_the_time_limit_of_its_run(supervised, monkeypatch):
+    received = []
+
+    def call_in_child(function, name, timeout_s, callers, grace_s, extensions):
+        outcome = function()
+        received.append(extensions.poll() and extensions.recv())
+        return outcome, 0, 0.0
+
+    monkeypatch.setattr(processes, "call_in_child", call_in_child)
+    supervised({"verdict": "invalid"})
+    assert received == [WAIT_S]
 
 
 class Reporting(FakeSystem):

@@ -72,6 +72,8 @@ async def run_against(system, tmp_path, recoveries=1):
     run = system_run(
         system, tmp_path, None, model=system.model, operations=("read", "add"), faults=(), rate_per_client=15
     )
+    delays_s = []
+    run.display.expect_delay = delays_s.append
     cluster = SimpleNamespace(nodes={}, serving=set(SITES), sites=SITES)
     with run.folder.history.open("wb") as stream:
         run.recorder = Recorder(stream, lanes=4, clock_ns=lambda: int(trio.current_time() * 1e9))
@@ -95,6 +97,7 @@ async def run_against(system, tmp_path, recoveries=1):
         record=record,
         history=[json.loads(line) for line in run.folder.history.read_bytes().splitlines()],
         notes=[text for _, text, _ in run.view.events],
+        delays_s=delays_s,
         seconds=trio.current_time() - system.began_s,
     )
 
@@ -105,6 +108,7 @@ async def test_a_late_worker_is_awaited_no_longer_than_needed(model, delay_s, lo
     done = await run_against(JobQueue(model, delayed(delay_s)), tmp_path)
     assert done.record["history_verdict"] == "valid"
     assert done.seconds < longest_s
+    assert done.delays_s == [30]
     assert any(re.match(r"waiting, after \d of 30 s: the .* \d+ ", note) for note in done.notes) == bool(delay_s)
 
 
