@@ -22,8 +22,8 @@ VALUE_START = re.compile(r"(?:^|[=:/])(\$[A-Za-z_]\w*|\$\{\w+\})")
 
 ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
 
-DEFINITION = re.compile(r"(?:^|[\s;&|(])(?:(\w+)=(?![\"']?\$\{?\1\b)|for\s+(\w+)\s+in\b|read\s+([-\w ]+))")
-"""Of shell variables. An argument such as ``id=$id`` only passes a value on."""
+DEFINITION = re.compile(r"(?:^|[\s;&|(])(?:(\w+)=(?![^\s;&|]*\$\{?\1\b)|for\s+(\w+)\s+in\b|read\s+([-\w ]+))")
+"""Of shell variables. An argument such as ``id=node$id`` only passes a value on."""
 
 
 def assigned_names(script: str) -> set[str]:

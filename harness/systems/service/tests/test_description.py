@@ -163,6 +163,7 @@ def test_image_is_found_through_here_and_refuses_the_variables_of_a_node(adapter
     [
         ("--id=$id", "--id=2"),
         ("id=$id", "id=2"),
+        ("exec server id=n$id name=a-${name}", "exec server id=n2 name=a-node2"),
         ("exec server $name ${}id", "exec server node2 $id"),
         ("name=$(hostname); exec server $name $id", "name=$(hostname); exec server $name 2"),
         ("for id in 1 2; do mkdir $name-$id; done", "for id in 1 2; do mkdir node2-$id; done"),
