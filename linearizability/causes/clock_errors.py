@@ -1,4 +1,4 @@
-"""Withdraws the doubt that a client's clock explains a violation, if other partitions have violations beyond it."""
+"""Raises the clock error that explains one partition to the one that explains all, or withdraws it if none does."""
 
 from __future__ import annotations
 
@@ -8,25 +8,27 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from linearizability.causes.trials import Trial, leaves_violation
+from linearizability.causes.trials import Trial, Trials
 from linearizability.history import Operation
 from linearizability.limits import Limits
+from linearizability.log.diagnosis import widened
 from linearizability.model import Model
-from linearizability.verdict import Result
+from linearizability.verdict import Result, Verdict
 
 
 def confirm_clock_error(
     model: Model[Any], operations: Sequence[Operation], result: Result, limits: Limits, decide: Callable[..., Trial]
 ) -> Result:
-    """Return the invalid ``result``, without its ``clock_error`` if the history is invalid even with that error.
+    """Return the invalid ``result`` with the ``clock_error`` that its whole history needs.
 
-    ``decide`` is ``checker.run_trial``.
+    For example, if one log needs 1 ms and another 5 ms, that is 5 ms. ``decide`` is ``checker.run_trial``.
     """
     error = result.clock_error
-    if error is None or len(result.partitions) < 2:
+    if len(result.partitions) < 2:
         return result
-    widened = [replace(op, call=op.call - error, ret=None if op.ret is None else op.ret + error) for op in operations]
-    with suppress(Exception):  # the verdict stands, also if the model fails on another partition
-        if leaves_violation(partial(decide, model), widened, result, limits):
-            return replace(result, clock_error=None)
-    return result
+
+    trials = Trials(partial(decide, model), replace(result, invalid_partition=()), limits)
+    with suppress(Exception):  # the verdict stands at a limit, and also if the model fails on another partition
+        while error is not None and (trial := trials.run(widened(operations, error))).verdict is Verdict.INVALID:
+            error = error + trial.clock_error if trial.clock_error else None
+    return replace(result, clock_error=error)

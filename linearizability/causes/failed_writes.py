@@ -208,20 +208,20 @@ class _Search:
             return _Explanation(self._needed(scope, sources, is_late, is_optional=False).items, is_late)
 
         optional = [_revived(op, is_late=is_late, is_optional=True) for op in ranked]
-        with_any, applied = self.trials.run([*scope, *optional])
-        if with_any is Verdict.INVALID:
+        with_any = self.trials.run([*scope, *optional])
+        if with_any.verdict is Verdict.INVALID:
             return None
 
         # An order mostly has only the optional writes that it needs, which spares a trial for each of the others.
-        used = [op for op in ranked if op.index in applied]
+        used = [op for op in ranked if op.index in with_any.applied]
         if 0 < len(used) <= MAX_NAMED_WRITES:
             return _Explanation(self._needed(scope, used, is_late, is_optional=True).items, is_late)
-        ranked.sort(key=lambda op: op.index not in applied)
+        ranked.sort(key=lambda op: op.index not in with_any.applied)
 
         for op in ranked[:MAX_TRIED_SINGLY]:
             if self._verdict(scope, [op], is_late) is Verdict.VALID:
                 return _Explanation([op], is_late)
-        if with_any is Verdict.VALID:
+        if with_any.verdict is Verdict.VALID:
             needed = self._needed(scope, used or ranked, is_late, is_optional=True)
             if needed.is_complete:  # otherwise most of them may be unrelated
                 return _Explanation(needed.items, is_late)

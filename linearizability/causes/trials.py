@@ -36,10 +36,15 @@ STEPS_PER_CONFIGURATION = 4
 
 
 class Trial(NamedTuple):
-    """The verdict on a variant. ``applied`` has the indices of the uncertain operations that a valid order used."""
+    """The verdict on a variant.
+
+    ``applied`` has the indices of the uncertain operations that a valid order used. ``clock_error`` would explain the
+    partition that was found invalid.
+    """
 
     verdict: Verdict
     applied: frozenset[int] = frozenset()
+    clock_error: int | None = None
 
 
 Decide: TypeAlias = Callable[[Sequence[Operation], Limits], Trial]

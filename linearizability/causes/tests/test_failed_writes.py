@@ -154,6 +154,17 @@ def test_a_clock_error_is_offered_only_if_it_could_explain_every_log(size, is_ke
     assert (check(find("logs"), calls(*steps)).clock_error is not None) == is_kept
 
 
+@pytest.mark.parametrize("gaps", [(10, 50, 30), (50, 10, 30), (10, 30, 50)])
+def test_the_clock_error_is_that_of_the_log_which_needs_the_most(gaps):
+    operations = []
+    for number, gap in enumerate(gaps):
+        start = 1000 * number
+        append, size = calls(("append", [number, "a"], 1), ("size", [number, None], 0))
+        operations.append(replace(append, index=2 * number, call=start, ret=start + 1))
+        operations.append(replace(size, index=2 * number + 1, call=start + 1 + gap, ret=start + 100))
+    assert check(find("logs"), operations).clock_error == 25
+
+
 @pytest.mark.long
 def test_one_read_may_show_many_failed_writes():
     adds = [("add", n, FAILED) for n in range(60)]
