@@ -85,7 +85,24 @@ class EarliestViolation:
                     found = found or [known]
                     found.append(self._located(rival))
                     earliest = min(earliest, found[-1], key=_by_time)
-        return sorted(found, key=_by_time)
+        found.sort(key=_by_time)
+        if found and found[0].fast is not fast:
+            found[0] = self._with_later_calls(found[0])
+        return found
+
+    def _with_later_calls(self, refuted: Refuted) -> Refuted:
+        """Describe a prefix's contradiction as the fast check of the whole partition does, if that finds the same one.
+
+        For example, a value that the prefix never enqueues may only have been dequeued before its enqueue.
+        """
+        if refuted.fast is None or refuted.fast.contradiction is None:
+            return refuted
+        blamed = {op.index for op in refuted.fast.contradiction.operations}
+        with suppress(Exception):  # the prefix's contradiction stands
+            whole = self._check_fast(self._parts[refuted.part])
+            if whole and whole.contradiction and blamed <= {op.index for op in whole.contradiction.operations}:
+                return refuted._replace(fast=whole)
+        return refuted
 
     def _located(self, refuted: Refuted) -> Refuted:
         """Return the refutation of the shortest prefix that can be refuted."""

@@ -72,6 +72,11 @@ def test_a_key_that_is_used_first_but_fails_later_does_not_lead(name, wrong):
     assert [op.index for op in result.core][-1] == result.offending.index == 3
 
 
+def test_the_earliest_violation_is_described_with_the_later_calls_of_its_key():
+    steps = [("a", "push", 5, None), ("b", "pop", None, 1), ("b", "push", 1, None), ("a", "pop", None, 9)]
+    assert check(Keyed(find("stack"), "key"), with_keys(*steps)).reason == "the value 1 was popped before it was pushed"
+
+
 @pytest.mark.parametrize(("name", "slow", "quick"), [("eventual-counter", 8, 9), ("eventual-set", [8], [9])])
 def test_of_overlapping_wrong_reads_the_first_to_return_leads(name, slow, quick):
     add, first, second = sequential([("add", 1, None), ("read", None, slow), ("read", None, quick)])
