@@ -61,6 +61,8 @@ class Backlog:
         self._readings: dict[tuple[Hashable, int], _Reading] = {}
         self._gains_s: list[float] = []
         self._gained = 0
+        self.has_lagged = False
+        """Whether any read has lacked acknowledged adds."""
 
     def note_call(self, add: Request) -> None:
         self._adds[add.key].uncertain.append(add.value)
@@ -85,6 +87,7 @@ class Backlog:
         else:
             level = missing = 0
 
+        self.has_lagged |= missing > 0
         before = self._readings.get((key, node), _Reading(0, now_s, 0, False))
         since_s = now_s if level > before.level else before.since_s
         if level > before.level and (missing or not before.is_settled):  # a settled key is not read until the end

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from itertools import product
+from itertools import cycle, islice, product
 from typing import Any
 
 import trio
@@ -58,6 +58,9 @@ AGREEMENT_POLL_S = 1.0
 
 BACKLOG_POLL_SHARE = 0.1
 """The pause between reads of a backlog grows to this share of the wait so far, since each read enlarges the history."""
+
+CONFIRMING_READS = 20
+"""So many complete reads in a row end a backlog. A node may answer from several replicas, of which only one lags."""
 
 
 def progress_key(pool: KeyPool) -> str:
@@ -329,6 +332,11 @@ class KeyedWorkload:
         async def poll() -> None:
             for key, node in unsettled():
                 await self._call(self._lanes[0], reads[key], node)
+            if backlog.has_lagged and not unsettled():
+                for key, node in islice(cycle(product(reads, self.nodes)), CONFIRMING_READS):
+                    await self._call(self._lanes[0], reads[key], node)
+                    if not backlog.is_settled(key, node):
+                        break
 
         wait.announce(wait.patience_s)
         began_s = trio.current_time()

@@ -2,6 +2,7 @@
 
 import json
 import math
+import random
 import re
 from types import SimpleNamespace
 
@@ -49,6 +50,19 @@ class JobQueue(Table):
         if key == self.jobs[0][1] and now_s >= self.extra_from_s:
             seen += self.extra
         return sum(seen) if self.model == "eventual-counter" else seen
+
+
+class LaggingReplica(JobQueue):
+    """Applies each add at once, but answers a third of the reads from a replica that is 20 s behind."""
+
+    def __init__(self, model):
+        super().__init__(model, delayed(0), rng=random.Random(1))
+
+    async def ask(self, connection, f, key, value):
+        reply = await super().ask(connection, f, key, value)
+        if f == "read" and self.rng.random() < 1 / 3 and trio.current_time() - self.began_s < 20:
+            return type(reply)()
+        return reply
 
 
 def delayed(delay_s):
@@ -110,6 +124,13 @@ async def test_a_late_worker_is_awaited_no_longer_than_needed(model, delay_s, lo
     assert done.seconds < longest_s
     assert done.delays_s == [30]
     assert any(re.match(r"waiting, after \d of 30 s: the .* \d+ ", note) for note in done.notes) == bool(delay_s)
+
+
+@both_models
+async def test_one_complete_read_does_not_end_the_wait_for_a_lagging_replica(model, tmp_path, autojump_clock):
+    done = await run_against(LaggingReplica(model), tmp_path)
+    assert done.record["history_verdict"] == "valid"
+    assert done.seconds > 20
 
 
 @both_models
