@@ -74,6 +74,8 @@ def fork_below_reaper(harness: int) -> None:
 
     if os.path.sameopenfile(STANDARD_OUTPUT, LOG):  # a client program's carries its answers
         os.dup2(writer, STANDARD_OUTPUT)
+        with suppress(OSError):  # Node.js makes the pipe non-blocking for all its writers, so it should rarely be full
+            fcntl.fcntl(writer, fcntl.F_SETPIPE_SZ, READ_BYTES)
     os.dup2(writer, LOG)
     _signal_at_exit_of(reaper, signal.SIGKILL)
     os.setpgid(0, 0)  # a script may signal its whole group

@@ -112,7 +112,8 @@ class SocketShared(Doubt, code="socket-shared"):
 
     template = (
         "node {client} reaches node {server} through the Unix socket {path}, so faults between them have tested "
-        "nothing. Give each node its own socket, with a relative path or in `volumes`"
+        "nothing. Give each node its own socket, with a relative path or in `volumes`. List one that carries no "
+        "data in `scratch_files`"
     )
     path: str
     client: int
@@ -165,13 +166,13 @@ class ErrorTakenForNull(Doubt, code="error-taken-for-null"):
 
 
 class HostIgnored(Doubt, code="host-ignored"):
-    """The client program never sent anything to these ``nodes``."""
+    """The client program never connected to these ``nodes``."""
 
     nodes: list[int]
 
     def sentence(self, command: Command) -> str:
         nodes = " or ".join(f"node {node}" for node in self.nodes)
-        return f"the client never sent anything to {nodes}. It must connect to the address in its variable HOST"
+        return f"the client never connected to {nodes}. It must use the address in its variable HOST"
 
 
 class HealthCheckDeletes(Doubt, code="health-check-deletes"):

@@ -372,7 +372,7 @@ class Run(ABC, Generic[C]):
                     raise
             if obstacle:
                 self._avoids_tracer = True
-                self._note(f"restarting the nodes untraced, so kills are not aimed: {obstacle}")
+                self._note(f"restarting the nodes untraced, so any kills are not aimed: {obstacle}")
             else:
                 self._note("a port is in use; restarting the nodes on other ports")
             self.crashes.clear()
@@ -466,7 +466,7 @@ class Run(ABC, Generic[C]):
         for number, disk in self._traced_disks.items():
             await trio.to_thread.run_sync(disk.begin_workload)
             if disk.has_withdrawn():
-                self._note(f"kills of node {number} are not aimed, because it cannot be traced: {disk.status.problem}")
+                self._note(f"node {number} cannot be traced, so any kills are not aimed: {disk.status.problem}")
 
         began = self.view.workload_began = trio.current_time()
         self.enter(f"{self.activity} under faults" if self.schedule.faults else self.activity)

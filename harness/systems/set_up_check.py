@@ -73,12 +73,14 @@ class SetUpCheck:
         self._reader = initial_data.KeyReader(system, cluster.sites, params.shape, timeout_s)
         self._deleted_from: int | None = None  # the first record of the history after the health check deleted data
 
-        scratch = [pattern for site in cluster.sites.values() for pattern in scratch_patterns(system, site)]
-        self._files = SharedFiles(cluster, scratch)
+        self._scratch = [pattern for site in cluster.sites.values() for pattern in scratch_patterns(system, site)]
+        self._files = SharedFiles(cluster, self._scratch)
+        self._contacted: set[int] = set()  # the nodes to which client programs connected before the workload
         self._socket: shared_sockets.SharedSocket | None = None
         self.initial = initial_data.InitialData()
 
     async def before_workload(self) -> None:
+        self._contacted = self._cluster.links.nodes_with_clients(or_connections=True)  # the harness connects only later
         await trio.to_thread.run_sync(self._files.scan)
         self.initial = await initial_data.examine(self._reader, may_have_data=bool(self._files.outside))
 
@@ -87,7 +89,7 @@ class SetUpCheck:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._files.watch)
             while self._system.own_network and not self._socket:
-                self._socket = await trio.to_thread.run_sync(shared_sockets.find, self._cluster.nodes)
+                self._socket = await trio.to_thread.run_sync(shared_sockets.find, self._cluster.nodes, self._scratch)
                 await trio.sleep(SOCKET_POLL_S)
 
     async def after_final_reads(self, health_check_index: int, move_on_after: TimeLimit) -> None:
@@ -146,9 +148,15 @@ class SetUpCheck:
             yield Mistake(doubt, not self.check_options or bool(reads and reads.miss_all_writes))
 
         # The program of a node is asked whether that node is healthy, so even one that seeks the leader must reach it.
-        unused = self._cluster.links.nodes_without_clients()
-        if self._service and self._service.description.client and unused and self._recorder.operations_succeeded:
-            yield Mistake(doubts.HostIgnored(nodes=unused), explains_violation=len(unused) == self._params.nodes)
+        if ignored := [node for node in self._unused_nodes if node not in self._contacted]:
+            yield Mistake(doubts.HostIgnored(nodes=ignored), len(self._unused_nodes) == self._params.nodes)
+
+    @cached_property
+    def _unused_nodes(self) -> list[int]:
+        """The nodes to which a client program has sent nothing, although operations have succeeded."""
+        if not (self._service and self._service.description.client and self._recorder.operations_succeeded):
+            return []
+        return sorted(self._cluster.nodes.keys() - self._cluster.links.nodes_with_clients())
 
     def _data_mistakes(self, history_check: HistoryCheck) -> Iterator[Mistake]:
         if self._deleted_from is not None:
@@ -181,6 +189,10 @@ class SetUpCheck:
         if old := self.initial.old:
             found = f"the service did not start empty: the key {old.key} had the value {_quoted(old.value)}"
             yield f"{found}, so this run used other keys. {self._outside_files()}"
+        if idle := [f"node {node}" for node in self._unused_nodes if node in self._contacted]:
+            yield f"the client sent no request to {' or '.join(idle)}, so stale reads there would go unseen"
+        if self._files.problem:
+            yield f"the nodes were not checked for shared files: {self._files.problem}"
         if self._service and self._service.do_all_nodes_lead:
             yield "every node always claimed to lead, so faults on the leader may have missed it. Check `leader`"
 

@@ -3,11 +3,15 @@
 A node's tracer reports each file that it opens for writing or renames. /proc adds those that an untraced node holds
 open. Nodes may well share a log, a lock or a PID file, so a name proves nothing. A shared file holds *data* if it
 changes more often than the nodes start, and if it is read or mapped.
+
+Inotify does not say who has read a file, and people read logs. So a file that is named like a log must be read all the
+time, and no file counts that a program such as ``tail`` holds open.
 """
 
 from __future__ import annotations
 
 import os
+import re
 import stat
 import zlib
 from collections import defaultdict
@@ -37,13 +41,19 @@ HEAD_BYTES = 64 * 1024
 
 NO_DATA = (*CACHES, "/proc/*", "/sys/*", "/var/log/*", "*.pid")
 
+LOG_NAME = re.compile(r"(?i)(log|\.out|\.err|\.txt)([.-][^/]*)?$|/logs?/[^/]*$")
+
 
 @dataclass
 class _SharedFile:
     version: object = None  # changes with the content
     changes: int = 0
-    is_read: bool = False
+    polls_with_change: int = 0
+    polls_with_read: int = 0
     watch: int | None = None
+
+    def is_read(self, path: str) -> bool:
+        return self.polls_with_read > (self.polls_with_change / 2 if LOG_NAME.search(path) else 0)
 
 
 class SharedFiles:
@@ -55,8 +65,12 @@ class SharedFiles:
         self._writers: defaultdict[str, set[int]] = defaultdict(set)
         self._mapped: set[str] = set()
         self._shared: dict[str, _SharedFile] = {}
+        self._followed: set[str] = set()
         self._starts = 0
+        self._polls_with_read = 0
 
+        self.problem = ""
+        """Why the files could not be watched."""
         self.outside: dict[str, int] = {}
         """The files outside its directory that a node had open for reading and writing, each with such a node."""
 
@@ -90,8 +104,13 @@ class SharedFiles:
 
     async def watch(self) -> None:
         """Follow the files while the workload runs, until canceled."""
-        # Without inotify, reads go unseen. No other part of a run without power loss needs it.
-        with suppress(OSError), closing(Inotify()) as reads:
+        try:
+            reads = Inotify()
+        except OSError as error:
+            self.problem = str(error)
+            return
+
+        with closing(reads):
             self._starts = self._count_starts()
             await trio.to_thread.run_sync(self.poll, reads)
             for file in self._shared.values():
@@ -113,20 +132,25 @@ class SharedFiles:
         fired = {watch for watch, _ in reads.take_events(only=READ_ONCE)}
         for path, file in self._shared.items():
             file.changes -= new_starts
-            file.is_read |= file.watch in fired or path in self._mapped
+            file.polls_with_read += file.watch in fired or path in self._mapped
             with suppress(OSError):  # it has been removed, or the node may not create it
                 version = _version(path, is_mapped=path in self._mapped)
-                file.changes += version != file.version
+                if version != file.version:
+                    file.changes += 1
+                    file.polls_with_change += 1
                 file.version = version
-                if not file.is_read:
-                    file.watch = reads.watch(path, READ_ONCE)  # anew, since a rename may have replaced the file
+                file.watch = reads.watch(path, READ_ONCE)  # anew, since a rename may have replaced the file
+
+        # The nodes' own followers end with them, so they are looked for now. That is costly, so it gets rarer.
+        if fired:
+            self._polls_with_read += 1
+            if self._polls_with_read.bit_count() == 1:
+                self._followed |= _followed_logs()
 
     def data_files(self) -> dict[str, set[int]]:
         """Return the data files that several nodes have written, each with those nodes."""
-        changes = {path: file.changes for path, file in self._shared.items() if file.is_read and file.changes > 0}
-        if changes:
-            for path in _followed_logs():
-                changes.pop(path, None)
+        read = {path: file for path, file in self._shared.items() if file.is_read(path) and path not in self._followed}
+        changes = {path: file.changes for path, file in read.items() if file.changes > 0}
         if sum(changes.values()) < MIN_CHANGES:
             return {}
         return {path: self._writers[path] for path in sorted(changes)}

@@ -6,7 +6,8 @@ The server's end of a connection belongs to the client's network namespace, and 
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from fnmatch import fnmatchcase
 from itertools import permutations
 from typing import NamedTuple
 
@@ -20,8 +21,8 @@ class SharedSocket(NamedTuple):
     server: int
 
 
-def find(nodes: Mapping[int, SupervisedNode]) -> SharedSocket | None:
-    """Look at the connections that are open now. The nodes must have networks of their own."""
+def find(nodes: Mapping[int, SupervisedNode], scratch: Sequence[str]) -> SharedSocket | None:
+    """Look at the connections that are open now, except to ``scratch`` paths. Each node must have its own network."""
     members = {number: node.pids[0] for number, node in nodes.items() if node.state != "down" and node.pids}
     accepted = {number: socket_owners.unix_connections(pid) for number, pid in members.items()}
     if not any(accepted.values()):
@@ -32,5 +33,6 @@ def find(nodes: Mapping[int, SupervisedNode]) -> SharedSocket | None:
         ends = {inode: path for inode, path in accepted[client].items() if path in bound[server]}
         held = socket_owners.descriptors(nodes[server].all_pids()) if ends else {}
         for inode in ends.keys() & held.keys():
-            return SharedSocket(ends[inode], client, server)
+            if not any(fnmatchcase(ends[inode], pattern) for pattern in scratch):
+                return SharedSocket(ends[inode], client, server)
     return None

@@ -59,8 +59,10 @@ SIOCGSTAMP = 0x8906
 RECEIVE_BYTES = 1 << 16
 
 UNIX_LISTENER = re.compile(rb"^\w+: \w+ \w+ 00010000 \w+ \w+ +(\d+) (.+)$", re.MULTILINE)
-UNIX_CONNECTION = re.compile(rb"^\w+: \w+ \w+ 00000000 \w+ 03 +(\d+) (.+)$", re.MULTILINE)
 """A listening socket in /proc/net/unix: its inode and its name."""
+
+UNIX_CONNECTION = re.compile(rb"^\w+: \w+ \w+ 00000000 \w+ 03 +(\d+) (.+)$", re.MULTILINE)
+"""The same for a connected one."""
 
 ROW = re.compile(r"^ *\d+: (\w+):(\w{4}) (\w+):(\w{4}) (\w\w) \S+ \S+ \S+ +\d+ +\d+ (\d+)", re.MULTILINE)
 """A socket in the tables of /proc: its address and port, those of the far end, the state, and the inode."""

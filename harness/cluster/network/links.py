@@ -86,10 +86,12 @@ class Links:
         """Whether any client has sent anything through a link."""
         return self.has_carried(clients=True)
 
-    def nodes_without_clients(self) -> list[int]:
-        """Return the nodes to which no client has sent anything."""
-        used = {target for target, link in self.from_clients() if link.statistics().forward_bytes}
-        return sorted(self.client.keys() - used)
+    def nodes_with_clients(self, *, or_connections: bool = False) -> set[int]:
+        """Return the nodes to which a client has sent anything or, with ``or_connections``, has at least connected."""
+        counts = ((node, link.statistics()) for node, link in self.from_clients())
+        return {
+            node for node, count in counts if count.forward_bytes or (or_connections and count.connections_accepted)
+        }
 
     async def open(self) -> None:
         """Bind each link to a free port."""

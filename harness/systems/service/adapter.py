@@ -25,7 +25,7 @@ from harness.systems.service.client_program import ClientProgram, ProgramSetting
 from harness.systems.service.description import HEALTHY, LEADER, Description, read_description
 from harness.systems.service.http_client import HttpClient, SeenStatuses
 from harness.systems.service.replies import UnknownOutcome, typed_reply
-from harness.systems.service.shell_syntax import assigned_names
+from harness.systems.service.shell_syntax import sets_variable
 from harness.systems.service.variables import LISTED, node_variables, substitute, unknown_variables
 from harness.systems.system import NotDone, Site, System
 
@@ -74,6 +74,7 @@ class DescribedService(System):
         self.statuses = SeenStatuses()
         self._has_seen_follower = False
         self._has_seen_rivals = False
+        self._has_had_answer = False
 
     # --- nodes ---
 
@@ -139,8 +140,8 @@ class DescribedService(System):
     def _without_image_variables(self, values: Mapping[str, str], word: str) -> dict[str, str]:
         """Leave out the names to which the image gives a value, in its environment or in the script ``word``."""
         assert self.image is not None
-        own = _cached_config(self.image).environment.keys() | assigned_names(word)
-        return {name: value for name, value in values.items() if name not in own}
+        own = _cached_config(self.image).environment
+        return {name: value for name, value in values.items() if name not in own and not sets_variable(word, name)}
 
     def expand(self, text: str, site: Site) -> str:
         """Replace the variables of a node."""
@@ -183,7 +184,9 @@ class DescribedService(System):
         return await self._take_client(site, site.advertise_host)
 
     async def ask(self, connection: Client, f: str, key: str | None, value: Any) -> Any:
-        return typed_reply(self.model, f, await connection.ask(f, key, value))
+        reply = await connection.ask(f, key, value)
+        self._has_had_answer = True
+        return typed_reply(self.model, f, reply)
 
     async def close(self, connection: Client) -> None:
         self._idle[connection.host].append(connection)
@@ -228,6 +231,7 @@ class DescribedService(System):
                 site.directory.parents[1] / "client.log",
                 first_answer_s=self.patience_s / 4,
                 answer_s=LATE_ANSWER_TIMEOUTS * self.operation_timeout_s,
+                may_buffer=lambda: not self._has_had_answer,
             )
             client = ClientProgram(settings, host)
         else:

@@ -51,6 +51,7 @@ class ProgramSettings(NamedTuple):
     log: Path  # for its stderr
     first_answer_s: float  # after this time without an answer, the program is replaced
     answer_s: float  # the same, once it has answered
+    may_buffer: Callable[[], bool] = lambda: True  # False once any copy of the program has answered
 
 
 class ClientProgram:
@@ -75,7 +76,7 @@ class ClientProgram:
         if self._due_s is not None:
             with trio.move_on_at(self._due_s), suppress(UnknownOutcome):
                 await self._receive()
-        if self._due_s is not None and not self._has_answered:
+        if self._due_s is not None and not self._has_answered and self._settings.may_buffer():
             await self._check_buffering()
         if self._due_s is not None or self._tree is None or self._tree.process.poll() is not None:
             self.close()
@@ -94,7 +95,8 @@ class ClientProgram:
                 self._received += chunk
                 if len(self._received) > MAX_LINE_BYTES:
                     return
-            if _parse(self._received.strip()):
+            answer = _parse(self._received.strip())
+            if answer and answer["type"] == "ok":  # an error may be due to the end of the input
                 raise AdapterError(BUFFERED)
 
     async def ask(self, f: str, key: str | None, value: Any) -> Any:

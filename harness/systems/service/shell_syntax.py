@@ -22,13 +22,16 @@ VALUE_START = re.compile(r"(?:^|[=:/])(\$[A-Za-z_]\w*|\$\{\w+\})")
 
 ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
 
-DEFINITION = re.compile(r"(?:^|[\s;&|(])(?:(\w+)=(?![^\s;&|]*\$\{?\1\b)|for\s+(\w+)\s+in\b|read\s+([-\w ]+))")
-"""Of shell variables. An argument such as ``id=node$id`` only passes a value on."""
+COMMAND_START = r"(?:^|[\n;&|({]|\b(?:do|then|else|while|export|local)\s)\s*(?:\w+=\S*\s+)*"
 
 
-def assigned_names(script: str) -> set[str]:
-    """Return the variables that a shell script sets, such as ``name`` in ``for name in a b; do echo $name; done``."""
-    return {name for groups in DEFINITION.findall(script) for name in "".join(groups).split()}
+def sets_variable(script: str, name: str) -> bool:
+    """Return whether a shell script gives a variable its value, as ``for name in a b; do echo $name; done`` does.
+
+    ``id=node$id`` only passes a value on.
+    """
+    assignment = rf"{name}=(?![^\s;&|]*\$\{{?{name}\b)"
+    return bool(re.search(rf"{COMMAND_START}(?:{assignment}|for\s+{name}\s|read\s[-\w ]*\b{name}\b)", script))
 
 
 def shell_words(command: str | Sequence[object]) -> list[str]:

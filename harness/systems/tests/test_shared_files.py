@@ -164,8 +164,15 @@ async def test_log_that_somebody_follows_is_no_evidence(tmp_path):
 
         tail = await trio.lowlevel.open_process(["tail", "-f", tmp_path / "store.log"], stdout=subprocess.PIPE)
         try:
-            assert await nodes.data_files(step) == {}
+            await nodes.data_files(step)
         finally:
             tail.kill()
             await tail.wait()
-        assert nodes.files.data_files(), "without the follower, the reads are the nodes'"
+    assert nodes.files.data_files() == {}
+
+
+@pytest.mark.parametrize(("name", "is_data"), [("all.log", False), ("store.json", True)])
+async def test_occasional_read_is_evidence_unless_the_file_is_named_like_a_log(tmp_path, name, is_data):
+    step = f"write('a', '../../{name}'); n % 3 or read('../../{name}')"
+    async with started(tmp_path, "", step) as nodes:
+        assert bool(await nodes.data_files(nodes.step)) == is_data

@@ -51,10 +51,10 @@ def test_meaning_of_a_response(f, settings, status, body, expected):
     assert repr(found) == repr(expected)
 
 
-def program(folder, script, limit_s=60):
+def program(folder, script, limit_s=60, **more):
     helpers = """ok() { echo '{"type": "ok", "value": '"$1}"; }; """
     settings = ProgramSettings(["sh", "-c", helpers + script], folder, os.environ, folder / "log", limit_s, limit_s)
-    return closing(ClientProgram(settings, "node1"))
+    return closing(ClientProgram(settings._replace(**more), "node1"))
 
 
 async def ask(client):
@@ -143,3 +143,14 @@ async def test_program_that_answers_only_at_the_end_of_its_input_is_told_to_flus
         await abandon_request(client)
         with pytest.raises(AdapterError, match="flush its output"):
             await client.prepare()
+
+
+@pytest.mark.parametrize(("answer", "may_buffer"), [("ok 1", False), ("""echo '{"type": "info"}'""", True)])
+async def test_program_that_hangs_until_its_input_ends_is_only_replaced(tmp_path, answer, may_buffer):
+    script = f"read r; if [ -e again ]; then ok 2; else touch began; cat; {answer}; fi"
+    with program(tmp_path, script, 0, may_buffer=lambda: may_buffer) as client:
+        await abandon_request(client)
+        while not (tmp_path / "began").exists():
+            await trio.sleep(0.01)
+        (tmp_path / "again").touch()
+        assert await ask(client) == 2

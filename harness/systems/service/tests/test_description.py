@@ -168,6 +168,7 @@ def test_image_is_found_through_here_and_refuses_the_variables_of_a_node(adapter
         ("name=$(hostname); exec server $name $id", "name=$(hostname); exec server $name 2"),
         ("for id in 1 2; do mkdir $name-$id; done", "for id in 1 2; do mkdir node2-$id; done"),
         ("while read -r id name; do echo $id ${name}; done", "while read -r id name; do echo $id ${name}; done"),
+        ("server -l name=x --host $name", "server -l name=x --host node2"),
         ("exec server $address", "exec server $address"),
     ],
 )

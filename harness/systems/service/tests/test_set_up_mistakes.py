@@ -147,6 +147,14 @@ def test_client_that_ignores_its_host_cannot_clear_the_other_nodes(flags):
     assert doubt == {"code": "host-ignored", "nodes": [2]}
 
 
+def test_client_that_checks_its_host_may_send_all_requests_to_another(flags):
+    program = f"import os, socket; socket.create_connection((os.environ['HOST'], 8000)).close(){FIXED_HOST_CLIENT}"
+    rest = f"client = {json.dumps([sys.executable, '-I', '-S', '-u', '-c', program])}"
+    record = run_harness(flags("data", "--nodes=2", "--faults=none", "--duration=2", rest=rest))
+    assert record["verdict"] == "valid", record["reason"]
+    assert "no request to node 2" in record["warnings"][0]
+
+
 SHIFTING_CLIENT = """
 import json, sys
 from itertools import count
