@@ -98,12 +98,25 @@ class DataFileShared(Doubt, code="data-file-shared"):
 
     @property
     def finding(self) -> str:
-        return f"nodes {' and '.join(map(str, self.nodes))} write the same data file: {', '.join(self.paths)}"
+        *others, last = map(str, self.nodes)
+        return f"nodes {', '.join(others)} and {last} write the same data file: {', '.join(self.paths)}"
 
     def sentence(self, command: Command) -> str:
         return (
             f"{self.finding}. So faults between them have tested nothing. Give each node its own file, with a relative "
             "path or in `volumes`. List a file that holds no data in `scratch_files`"
+        )
+
+
+class DataFileOfOtherRun(Doubt, code="data-file-of-other-run"):
+    """Another run wrote the data files at the same time, which may explain a violation. ``paths`` has a few."""
+
+    paths: list[str]
+
+    def sentence(self, command: Command) -> str:
+        return (
+            f"another run, such as a parallel seed, was writing the same data file: {', '.join(self.paths)}. Keep each "
+            "node's data in its own folder, with a relative path or in `volumes`"
         )
 
 

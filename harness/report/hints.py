@@ -107,4 +107,8 @@ class NoLeaderFound(Hint, code="no-leader-found"):
 class AdapterSuspected(Hint, code="adapter-suspected"):
     """A smoke test is invalid although it has no faults, so the adapter may be at fault."""
 
-    template = "No fault was injected, so first check that `ask` returns the service's actual reply"
+    is_toml_file: bool = False
+
+    def sentence(self, command: Command) -> str:
+        client = "the client or [http]" if self.is_toml_file else "`ask`"
+        return f"No fault was injected, so first check that {client} returns the service's actual reply"

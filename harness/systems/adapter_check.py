@@ -33,6 +33,7 @@ from harness.run.verdict import Findings
 from harness.run.workload import Client, Request
 from harness.systems.adapter_calls import TIMEOUT_ADVICE, SystemCaller, call_adapter
 from harness.systems.params import SystemParams
+from harness.systems.service.adapter import DescribedService
 from harness.systems.system import Site, System
 from impl.cli.portable_paths import portable
 from impl.runtime.supervisor import TimeLimit
@@ -60,7 +61,7 @@ def evaluate_smoke_test(params: SystemParams, system: System, findings: Findings
     headline = "the adapter works and every reply was correct. No faults were injected"
     go_on = next_command(params, system, root)
     if findings.history_check.verdict == "invalid":
-        hints.append(AdapterSuspected())
+        hints.append(AdapterSuspected(is_toml_file=isinstance(system, DescribedService)))
         headline = go_on = ""
     elif not works:
         headline = "the adapter does not work yet"
@@ -103,8 +104,8 @@ def never_succeeded(tallies: Mapping[str, Tally]) -> list[str]:
     return [kind for kind, tally in tallies.items() if tally.completed and not tally.ok]
 
 
-def describe_failures(history: Path, kinds: list[str]) -> Iterator[NeverSucceeded]:
-    """Describe the most common error of each of these operation types."""
+def describe_failures(history: Path, kinds: list[str], *, is_described: bool = False) -> Iterator[NeverSucceeded]:
+    """Describe the most common error of each of these operation types. A described service has no methods to name."""
     errors: dict[str, Counter[str]] = defaultdict(Counter)
     examples: dict[str, dict[str, Any]] = {}
     with history.open("rb") as lines:
@@ -118,7 +119,10 @@ def describe_failures(history: Path, kinds: list[str]) -> Iterator[NeverSucceede
     for kind in kinds:
         alike, times = errors[kind].most_common(1)[0]
         failure = examples[alike]
-        advice = TIMEOUT_ADVICE if failure["timed_out"] else f"it came from `{failure['method']}` of the adapter"
+        source = "check the request and the nodes' logs"
+        if not is_described:
+            source = f"it came from `{failure['method']}` of the adapter"
+        advice = TIMEOUT_ADVICE if failure["timed_out"] else source
         calls = errors[kind].total()
         yield NeverSucceeded(operation=kind, calls=calls, times=times, error=str(failure["detail"]), detail=advice)
 

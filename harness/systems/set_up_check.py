@@ -24,9 +24,10 @@ from harness.run.recorder import Recorder
 from harness.systems import initial_data, read_values, shared_sockets
 from harness.systems.adapter_check import data_survives
 from harness.systems.cluster import SystemCluster
+from harness.systems.other_runs import OtherRuns
 from harness.systems.params import SystemParams
 from harness.systems.service.adapter import DescribedService, scratch_patterns
-from harness.systems.shared_files import SharedFiles
+from harness.systems.shared_files import OTHER_RUN, SharedFiles
 from harness.systems.system import System
 from impl.runtime.supervisor import TimeLimit
 from linearizability.report.formatting import shortened
@@ -43,6 +44,9 @@ MIN_REPLICATION_BYTES = 10
 """The least that a peer must be sent to learn the key and the value of an update."""
 
 SOCKET_POLL_S = 0.2
+
+USUAL_KEYS = "keys"
+"""What a run claims, so that one that starts at the same time uses other keys."""
 
 DELETION_TRIALS = 2
 """A system that loses a value now and then must not pass for a health check that deletes it."""
@@ -73,8 +77,9 @@ class SetUpCheck:
         self._reader = initial_data.KeyReader(system, cluster.sites, params.shape, timeout_s)
         self._deleted_from: int | None = None  # the first record of the history after the health check deleted data
 
+        self._other_runs = OtherRuns(params.user_file)
         self._scratch = [pattern for site in cluster.sites.values() for pattern in scratch_patterns(system, site)]
-        self._files = SharedFiles(cluster, self._scratch)
+        self._files = SharedFiles(cluster, self._scratch, self._other_runs)
         self._contacted: set[int] = set()  # the nodes to which client programs connected before the workload
         self._socket: shared_sockets.SharedSocket | None = None
         self.initial = initial_data.InitialData()
@@ -82,13 +87,17 @@ class SetUpCheck:
     async def before_workload(self) -> None:
         self._contacted = self._cluster.links.nodes_with_clients(or_connections=True)  # the harness connects only later
         await trio.to_thread.run_sync(self._files.scan)
-        self.initial = await initial_data.examine(self._reader, may_have_data=bool(self._files.outside))
+        may_have_data = self._other_runs.claim(USUAL_KEYS) or bool(self._files.outside)
+        self.initial = await initial_data.examine(self._reader, may_have_data=may_have_data)
+
+    def close(self) -> None:
+        self._other_runs.close()
 
     async def watch(self) -> None:
         """Look for what the nodes share while the workload runs, until canceled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._files.watch)
-            while self._system.own_network and not self._socket:
+            while self._system.own_network and self._params.nodes > 1 and not self._socket:
                 self._socket = await trio.to_thread.run_sync(shared_sockets.find, self._cluster.nodes, self._scratch)
                 await trio.sleep(SOCKET_POLL_S)
 
@@ -129,6 +138,8 @@ class SetUpCheck:
             history_check = HistoryCheck("unknown", reason, history_check.check_s, history_check.operations)
         elif is_invalid:
             warnings += self._possible_causes(reads)
+        elif self._shared and not mistakes:
+            warnings.append(f"{self._shared.finding}. On separate machines, they could not")
         return Conclusion(history_check, [mistake.doubt for mistake in mistakes], warnings)
 
     # --- evidence ---
@@ -163,6 +174,10 @@ class SetUpCheck:
             is_later = max(history_check.core, default=self._deleted_from) >= self._deleted_from
             yield Mistake(doubts.HealthCheckDeletes(), is_later)
 
+        paths = [printable(path) for path, writers in self._data_files.items() if OTHER_RUN in writers]
+        if paths and history_check.verdict == "invalid":
+            yield Mistake(doubts.DataFileOfOtherRun(paths=paths[:FILES_NAMED]))
+
         ledger = self._recorder.ledger
         families = {entry.family for entry in ledger.entries if self._params.families[entry.family].is_between_nodes}
         if families and self._shared:
@@ -177,8 +192,13 @@ class SetUpCheck:
             yield Mistake(doubt, explains_violation=False)
 
     @cached_property
+    def _data_files(self) -> dict[str, set[int]]:
+        return self._files.data_files()
+
+    @cached_property
     def _shared(self) -> doubts.DataFileShared | None:
-        if not (files := self._files.data_files()):
+        files = {path: ours for path, writers in self._data_files.items() if len(ours := writers - {OTHER_RUN}) > 1}
+        if not files:
             return None
         nodes = sorted(set().union(*files.values()))
         return doubts.DataFileShared(paths=[printable(path) for path in files][:FILES_NAMED], nodes=nodes)
@@ -206,7 +226,9 @@ class SetUpCheck:
             yield f"data of an earlier run may be the cause. {self._outside_files()}"
 
         if reads and reads.miss_all_writes:
-            yield "no read ever returned a written value. Check that reads and writes reach the same data"
+            is_eventual = self._system.workload().settle_s > 0
+            workers = ", that any worker runs, and that `patience_s` covers its delay" if is_eventual else ""
+            yield f"no read ever returned a written value. Check that reads and writes reach the same data{workers}"
         elif reads and reads.have_no_swap:
             yield "no `cas` ever succeeded. Check its request, and the order of the old and the new value"
         if self._service and (status := self._service.statuses.error_as_refusal):

@@ -1,4 +1,4 @@
-"""Finds the data that nodes keep outside their directories, and the data files that several nodes write.
+"""Finds the data that nodes keep outside their directories, and the data files that several nodes or runs write.
 
 A node's tracer reports each file that it opens for writing or renames. /proc adds those that an untraced node holds
 open. Nodes may well share a log, a lock or a PID file, so a name proves nothing. A shared file holds *data* if it
@@ -27,8 +27,12 @@ from harness.cluster.tracer.file_tree import Inotify
 from harness.cluster.tracer.outside_files import CACHES, READ_ONCE
 from harness.systems import socket_owners
 from harness.systems.cluster import SystemCluster
+from harness.systems.other_runs import OtherRuns
 
 POLL_S = 0.2
+
+OTHER_RUN = 0
+"""Among the writers of a file, any node of another run."""
 
 MIN_CHANGES = 3
 """The changes of shared files, beyond one for each start of a node, that show that they follow the workload."""
@@ -59,8 +63,10 @@ class _SharedFile:
 class SharedFiles:
     """Watches the files of this machine that the nodes of ``cluster`` write. ``scratch`` has patterns to ignore."""
 
-    def __init__(self, cluster: SystemCluster, scratch: Sequence[str]) -> None:
+    def __init__(self, cluster: SystemCluster, scratch: Sequence[str], other_runs: OtherRuns) -> None:
         self._cluster = cluster
+        self._other_runs = other_runs
+        self._claimed: set[str] = set()  # the written paths outside the nodes' directories
         self._ignored = (*NO_DATA, *scratch)
         self._writers: defaultdict[str, set[int]] = defaultdict(set)
         self._mapped: set[str] = set()
@@ -83,24 +89,28 @@ class SharedFiles:
             modes = [(file.path, file.mode) for file in open_files(pids) if file.mode != os.O_RDONLY]
             modes += [(path, os.O_WRONLY) for path, is_writable in mappings.items() if is_writable]
 
-            directory = self._cluster.sites[number].directory
             for path, mode in modes:
-                is_noted = self._note_writer(number, path)
-                if is_noted and mode == os.O_RDWR and not path.startswith((f"{directory}/", "/dev/")):
+                self._note_writer(number, path)
+                if path in self._claimed and mode == os.O_RDWR:
                     self.outside.setdefault(path, number)
 
-    def _note_writer(self, number: int, path: str) -> bool:
-        """Note that a node writes a file. Return False if only that node sees it, or if it holds no data."""
+    def _note_writer(self, number: int, path: str) -> None:
+        """Note that a node writes a file, unless only that node sees it, or it is known to hold no data."""
         machine = self._cluster.nodes[number].machine
         if machine is not None and not machine.root.is_host_file(path):
-            return False
+            return
         if path.endswith(" (deleted)") or any(fnmatchcase(path, pattern) for pattern in self._ignored):
-            return False
+            return
 
-        self._writers[path].add(number)
+        self._add_writer(path, number)
+        is_outside = not path.startswith((f"{self._cluster.sites[number].directory}/", "/dev/"))
+        if is_outside and len(self._claimed) < MAX_WATCHED:
+            self._claimed.add(path)
+
+    def _add_writer(self, path: str, writer: int) -> None:
+        self._writers[path].add(writer)
         if len(self._writers[path]) > 1 and len(self._shared) < MAX_WATCHED:
             self._shared.setdefault(path, _SharedFile())
-        return True
 
     async def watch(self) -> None:
         """Follow the files while the workload runs, until canceled."""
@@ -126,6 +136,9 @@ class SharedFiles:
         for number, node in self._cluster.nodes.items():
             for path in node.traced_disk.take_written() if node.traced_disk else ():
                 self._note_writer(number, path)
+        for path in self._claimed:
+            if self._other_runs.claim(path):
+                self._add_writer(path, OTHER_RUN)
 
         new_starts = self._count_starts() - self._starts
         self._starts += new_starts
@@ -148,7 +161,7 @@ class SharedFiles:
                 self._followed |= _followed_logs()
 
     def data_files(self) -> dict[str, set[int]]:
-        """Return the data files that several nodes have written, each with those nodes."""
+        """Return the data files that have had several writers, each with those."""
         read = {path: file for path, file in self._shared.items() if file.is_read(path) and path not in self._followed}
         changes = {path: file.changes for path, file in read.items() if file.changes > 0}
         if sum(changes.values()) < MIN_CHANGES:

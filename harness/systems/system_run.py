@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import shutil
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from functools import cached_property, partial
 from pathlib import Path
@@ -56,7 +56,8 @@ from harness.systems.damaged_leader import needs_promotion, promote_damaged_node
 from harness.systems.late_updates import UNSETTLED, without_late_updates
 from harness.systems.params import SystemParams
 from harness.systems.paused_calls import PausedCalls
-from harness.systems.service.adapter import file_warnings
+from harness.systems.service.adapter import DescribedService, file_warnings
+from harness.systems.service.description import HEALTHY
 from harness.systems.set_up_check import Conclusion, SetUpCheck
 from harness.systems.shared_proxies import SharedProxies
 from harness.systems.signal_reach import ReachCheck
@@ -125,8 +126,11 @@ async def _query(question: Callable[[Any], Any], where: Site | dict[int, Site]) 
 
 def _describe_call(function: str, answer: Any, error: Exception | None) -> str:
     """Return a sentence that says what the adapter's ``function`` returned, or with which error it failed."""
-    ended = f"returned {answer!r}" if error is None else f"failed: {describe_error(error)}"
-    return f"`{function}` of the adapter {ended}"
+    return f"`{function}` of the adapter {_describe_end(answer, error)}"
+
+
+def _describe_end(answer: Any, error: Exception | None) -> str:
+    return f"returned {answer!r}" if error is None else f"failed: {describe_error(error)}"
 
 
 def _log_tails(cluster: SystemCluster) -> str:
@@ -141,9 +145,9 @@ def _copy_data(directory: Path) -> None:
 
 
 async def _close(callers: list[SystemCaller]) -> None:
-    async with trio.open_nursery() as closing:
+    async with trio.open_nursery() as nursery:
         for caller in callers:
-            closing.start_soon(caller.aclose)
+            nursery.start_soon(caller.aclose)
 
 
 class SystemRun(Run[SystemCluster]):
@@ -185,7 +189,8 @@ class SystemRun(Run[SystemCluster]):
     def cluster_options(self) -> dict[str, Any]:
         families = (self.params.families[plan.family] for plan in self.schedule.faults)
         has_faults_between_nodes = self.params.nodes > 1 and any(family.is_between_nodes for family in families)
-        return super().cluster_options | {"watch_files": has_faults_between_nodes}
+        may_meet_other_run = self.params.in_campaign and bool(self.params.user_file)
+        return super().cluster_options | {"watch_files": has_faults_between_nodes or may_meet_other_run}
 
     async def prepare_cluster(self) -> SystemCluster:
         self._version = str(call_method(self.system.version) or "")  # here, an error still leads to a verdict
@@ -253,7 +258,14 @@ class SystemRun(Run[SystemCluster]):
         self._reach = {number: self._reach_check(cluster, number) for number in cluster.nodes}
         set_up = SetUpCheck(self.system, self.params, cluster, self.recorder, params.operation_timeout_s)
         self._set_up_check = set_up
-        await set_up.before_workload()
+        with closing(set_up):
+            await set_up.before_workload()
+            async with trio.open_nursery() as watching:
+                watching.start_soon(set_up.watch)
+                await self._run_workload(cluster, params, set_up)
+                watching.cancel_scope.cancel()
+
+    async def _run_workload(self, cluster: SystemCluster, params: Params, set_up: SetUpCheck) -> None:
         generator = self.system.workload()
         callers: list[SystemCaller] = []
 
@@ -273,11 +285,7 @@ class SystemRun(Run[SystemCluster]):
             first_generation,
         )
         try:
-            async with trio.open_nursery() as watching:
-                if params.nodes > 1:
-                    watching.start_soon(set_up.watch)
-                await self.work(workload, cluster)
-                watching.cancel_scope.cancel()
+            await self.work(workload, cluster)
             if self.params.is_smoke_test and never_succeeded(self.recorder.tallies):
                 return  # the smoke test has already failed
 
@@ -402,11 +410,12 @@ class SystemRun(Run[SystemCluster]):
 
         Give up early if a node has crashed, or if ``is_healthy`` raises ``NotImplementedError`` at the start.
         """
-        timed_out = "`is_healthy` of the adapter timed out"
+        check = f"`{HEALTHY}`" if isinstance(self.system, DescribedService) else "`is_healthy` of the adapter"
+        timed_out = f"{check} timed out"
         message = timed_out
         limit = AdaptiveLimit()
         began_s = trio.current_time()
-        with self._waiting("`is_healthy` of the adapter has not returned", quiet_s=STATUS_INTERVAL_S):
+        with self._waiting(f"{check} has not returned", quiet_s=STATUS_INTERVAL_S):
             while True:
                 answer = None
                 error = None
@@ -415,7 +424,7 @@ class SystemRun(Run[SystemCluster]):
                     answer, error = await _query(self.system.is_healthy, sites)
                 if answer:
                     return ""
-                message = _describe_call("is_healthy", answer, error)
+                message = f"{check} {_describe_end(answer, error)}"
                 if asking.cancelled_caught:
                     message = timed_out
                 if at_start and isinstance(error, NotImplementedError):
@@ -462,7 +471,8 @@ class SystemRun(Run[SystemCluster]):
                 [ProxiesBypassed(detail=text) for text in self._bypass_problems(self.cluster, findings)]
             )
         if ineffective := never_succeeded(findings.operations):
-            findings.add_doubts(describe_failures(self.folder.history, ineffective))
+            is_described = isinstance(self.system, DescribedService)
+            findings.add_doubts(describe_failures(self.folder.history, ineffective, is_described=is_described))
         findings.leader_problem = self._leader_problem() if findings.operations else ""
         keys = self._keys
         if self.params.is_smoke_test and not findings.interrupted:

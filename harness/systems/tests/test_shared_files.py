@@ -8,12 +8,12 @@ import pytest
 import trio
 
 from harness.cluster.tracer.file_tree import Inotify
-from harness.faults.ledger import FaultLedger
 from harness.systems.cluster import prepare
+from harness.systems.other_runs import OtherRuns
 from harness.systems.params import SystemParams
 from harness.systems.service.adapter import adapter_for
 from harness.systems.set_up_check import SetUpCheck
-from harness.systems.shared_files import SharedFiles
+from harness.systems.shared_files import OTHER_RUN, SharedFiles
 from harness.systems.tests.scripted_system import Scripted
 
 pytestmark = pytest.mark.long
@@ -68,7 +68,7 @@ class Nodes:
 
     def __init__(self, cluster, listener):
         self.cluster = cluster
-        self.files = SharedFiles(cluster, ["*.cache"])
+        self.files = SharedFiles(cluster, ["*.cache"], OtherRuns(""))
         self._listener = listener
         self._streams = []
 
@@ -140,8 +140,19 @@ async def test_scratch_files_of_a_service_are_exempt_if_they_are_named_with_vari
     file.write_text('command = "true"\nport = 1\nclient = "cat"\nscratch_files = ["$here/store.*"]')
     params = SystemParams(seed=1, adapter=str(file), model="register", operations=("read", "write"))
     async with started(tmp_path, *DATA["opened for each write"]) as nodes:
-        nodes.files = SetUpCheck(adapter_for(file)(), params, nodes.cluster, FaultLedger()).files
-        assert await nodes.data_files(nodes.step) == {}
+        with closing(SetUpCheck(adapter_for(file)(), params, nodes.cluster, None, 1)) as check:
+            nodes.files = check._files
+            assert await nodes.data_files(nodes.step) == {}
+
+
+async def test_file_that_another_run_writes_is_found(tmp_path):
+    step = "write('a', path + os.getcwd()[-1]); read(path + os.getcwd()[-1])"  # one for each node
+    async with started(tmp_path, "", step) as nodes:
+        with closing(OtherRuns(__file__)) as ours, closing(OtherRuns(__file__)) as theirs:
+            assert not theirs.claim(f"{tmp_path}/store.log2")
+            nodes.files = SharedFiles(nodes.cluster, [], ours)
+            assert await nodes.data_files(nodes.step) == {f"{tmp_path}/store.log2": {OTHER_RUN, 2}}
+            assert theirs.claim(f"{tmp_path}/store.log1")
 
 
 async def test_file_that_untraced_nodes_hold_open_is_found_and_is_outside(tmp_path):

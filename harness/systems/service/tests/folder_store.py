@@ -26,6 +26,10 @@ def write(key, value):
     if "forgets" not in QUIRKS or key.startswith("canary") or next(writes) % 3:
         with (FOLDER / key).open("ab", buffering=0) as file:
             file.write(f" {value}".encode())
+    if "journal" in QUIRKS:
+        with (FOLDER / "journal").open("a+") as file:
+            file.write(".")
+        (FOLDER / "journal").read_text()
     if "chatty" in QUIRKS:
         sender.sendto(bytes(100), ("node2" if socket.gethostname() == "node1" else "node1", 7000))
 
@@ -73,7 +77,8 @@ def hold_connections(path):
 
 if __name__ == "__main__":
     FOLDER.mkdir(exist_ok=True)
-    os.open(FOLDER / "index", os.O_RDWR | os.O_CREAT)
+    if "held" in QUIRKS:
+        os.open(FOLDER / "journal", os.O_RDWR | os.O_CREAT)
     if "socket" in QUIRKS:
         Thread(target=hold_connections, args=(QUIRKS[-1],)).start()
     HTTPServer.request_queue_size = 128

@@ -4,12 +4,14 @@ import json
 import signal
 import subprocess
 import sys
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from harness.cluster.machines import private_network
 from harness.systems.harness_process import run_harness
+from harness.systems.other_runs import OtherRuns
 
 pytestmark = pytest.mark.long
 
@@ -55,8 +57,21 @@ def test_partition_between_nodes_that_share_their_files_is_untested(flags, tmp_p
 
 
 def test_nodes_may_share_their_files_in_a_run_without_faults_between_them(flags):
-    record = run_harness(flags("$here/data", fault="pause"))
+    record = run_harness(flags("$here/data journal held", fault="pause"))
     assert record["verdict"] == "valid", record["reason"]
+    assert "write the same data file" in record["warnings"][0]
+
+
+def test_seed_that_meets_another_run_uses_other_keys_and_is_not_blamed_for_their_file(flags, tmp_path):
+    arguments = [flag for flag in flags("$here/data forgets journal", *SMOKE_TEST) if flag != "--seed=1"]
+    with closing(OtherRuns(str(tmp_path / "store.toml"))) as other_run:
+        for name in ("keys", f"{tmp_path}/data/journal"):
+            other_run.claim(name)
+        run_harness([*arguments, "--seeds=1", "--no-shrink", "--fixed-shape"])
+
+    (history,) = {path.resolve() for path in (tmp_path / "runs").rglob("history.jsonl")}
+    assert '"0-1"' not in history.read_text()
+    assert first_doubt(json.loads(history.with_name("verdict.json").read_text()))["code"] == "data-file-of-other-run"
 
 
 def test_violation_in_shared_files_counts_unless_replicas_may_have_overwritten_each_other(flags):
@@ -72,7 +87,7 @@ def test_violation_in_shared_files_counts_unless_replicas_may_have_overwritten_e
 def test_volume_has_the_same_path_in_all_nodes_and_is_not_shared(flags, tmp_path):
     (tmp_path / "data").mkdir()
     rest = f'volumes = ["$here/data"]\n{HTTP}'
-    record = run_harness(flags("$here/data chatty socket $here/data/s", fault="partition", rest=rest))
+    record = run_harness(flags("$here/data journal held chatty socket $here/data/s", fault="partition", rest=rest))
     assert record["verdict"] == "invalid", record["reason"]
     assert not record.get("warnings")
     assert record["problems"] == []
@@ -97,12 +112,12 @@ def test_data_of_an_earlier_run_is_no_violation_and_hides_none(flags, tmp_path, 
     for key in ("0-2", "1-0", "progress"):
         (tmp_path / "data" / key).write_text("-5")
 
-    record = run_harness(flags(f"$here/data {quirk}", *SMOKE_TEST))
+    record = run_harness(flags(f"$here/data held {quirk}", *SMOKE_TEST))
     assert record["verdict"] == verdict, record["reason"]
     assert "phantom" not in record["anomaly"]
     (warning,) = record["warnings"]
     assert "the key 0-2 had the value -5" in warning
-    assert f"{tmp_path}/data/index" in warning
+    assert f"{tmp_path}/data/journal" in warning
 
 
 def test_value_for_a_missing_key_is_a_doubt_and_hides_no_violation(flags):
