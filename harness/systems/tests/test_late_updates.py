@@ -56,7 +56,7 @@ class LaggingReplica(JobQueue):
     """Applies each add at once, but answers a third of the reads from a replica that is 20 s behind."""
 
     def __init__(self, model):
-        super().__init__(model, delayed(0), rng=random.Random(1))
+        super().__init__(model, delayed(0), rng=random.Random(2))
 
     async def ask(self, connection, f, key, value):
         reply = await super().ask(connection, f, key, value)
