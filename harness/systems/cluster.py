@@ -51,11 +51,11 @@ async def prepare(
     """Create a cluster in ``directory``/nodes and open its links, without starting it.
 
     With ``lose_unsynced`` every kill discards unsynced writes, and with ``lose_power`` those that cut the power do.
-    ``aim_kills`` traces the nodes where that is possible. So does ``watch_files``, but only to see which files they
-    write, and without stopping at syncs. With ``delay_syncs`` faults can make syncs slow or hung,
-    and with ``fail_syncs`` they can make them fail. With ``step_clocks`` faults can step the nodes' clocks, and
-    a missing compiler raises ``FaultUnsupported``. That too traces the nodes, for the sake of Go programs, unless
-    ``avoid_tracer`` limits tracing to the disk faults. ``traces`` is the folder for the nodes' traces.
+    ``aim_kills`` traces the nodes where that is possible, and so does ``watch_files``, to see which files they write.
+    With ``delay_syncs`` faults can make syncs slow or hung, and with ``fail_syncs`` they can make them fail. With
+    ``step_clocks`` faults can step the nodes' clocks, and a missing compiler raises ``FaultUnsupported``. That too
+    traces the nodes, for the sake of Go programs, unless ``avoid_tracer`` limits tracing to the disk faults. ``traces``
+    is the folder for the nodes' traces.
 
     ``dedicated_proxies`` gives each link its own address (``Site.peer_proxies``), which works on every platform. It
     suits systems that have one client port and one peer port, and take a separate peer list on each node.
@@ -101,6 +101,7 @@ async def prepare(
                 keeps_startup_names=system.keeps_startup_names,
                 clock_file=clock_file if step_clocks else None,
                 stops_at_syncs=needs_tracer or aim_kills,
+                watches_files=watch_files,
             )
             node.traced_disk = TracedDisk(settings)
             node.traced_disk.kills_cut_power = lose_unsynced

@@ -1,7 +1,7 @@
 """Finds the data that nodes keep outside their directories, and the data files that several nodes or runs write.
 
-A node's tracer reports each file that it opens for writing or renames. /proc adds those that an untraced node holds
-open. Nodes may well share a log, a lock or a PID file, so a name proves nothing. A shared file holds *data* if it
+If a node's tracer watches files, it reports each that the node opens for writing or renames. /proc adds those that are
+held open. Nodes may well share a log, a lock or a PID file, so a name proves nothing. A shared file holds *data* if it
 changes more often than the nodes start, and if it is read or mapped.
 
 Inotify does not say who has read a file, and people read logs. So a file that is named like a log must be read all the

@@ -12,18 +12,17 @@ from harness.cluster.tracer.crash_points import DiskCall
 from harness.cluster.tracer.open_file import OpenFile
 from harness.cluster.tracer.ptrace import Call
 from harness.cluster.tracer.seccomp import ALLOW, FOREIGN_CALL, TRACE, Rules
-from harness.cluster.tracer.sync_calls import OPENS, RENAMES
+from harness.cluster.tracer.sync_calls import RENAMES
 
 SYNCS = ("fsync", "fdatasync", "msync", "sync", "syncfs")
 
 MINIMAL_RULES: Rules = {
-    **{name: sync_calls.RULES[name] for name in (*OPENS, *RENAMES)},
     "ptrace": TRACE,  # a process can have only one tracer
     FOREIGN_CALL: ALLOW,
 }
-"""The filter of a node that is traced only for its clock, or to see which files it writes."""
+"""The filter of a node that is traced only for its clock or its files."""
 
-RULES: Rules = {**{name: sync_calls.RULES[name] for name in SYNCS}, **MINIMAL_RULES}
+RULES: Rules = {**{name: sync_calls.RULES[name] for name in (*SYNCS, *RENAMES)}, **MINIMAL_RULES}
 """The filter of a node that is traced only to aim kills."""
 
 

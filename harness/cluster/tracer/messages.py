@@ -59,6 +59,7 @@ class TracerSettings:
     keeps_startup_names: bool = False  # names and content from before the workload count as written back
     clock_file: Path | None = None  # has the offset for Go programs; see ``harness.cluster.vdso``
     stops_at_syncs: bool = True  # False if the node is traced only for its clock or its files
+    watches_files: bool = False  # the paths that the node writes are noted; see ``TakeWritten``
 
 
 @dataclass(frozen=True)

@@ -42,13 +42,20 @@ RULES: Rules = {
     **dict.fromkeys(NUMBERS, TRACE),
     "msync": ByFlags(2, MS_SYNC),
     "mmap": ByFlags(3, MAP_ANONYMOUS, if_set=ALLOW, if_clear=TRACE),
-    "open": ByFlags(1, FOR_WRITING),
-    "openat": ByFlags(2, FOR_WRITING),
+    "open": ByFlags(1, O_CREAT | O_TRUNC),
+    "openat": ByFlags(2, O_CREAT | O_TRUNC),
     # Syncs through kernel AIO or a ring cannot be seen. Programs then do what they do on a kernel without them.
     "io_setup": NOT_IMPLEMENTED,
     "io_uring_setup": NOT_IMPLEMENTED,
 }
 """``sync_file_range`` is absent because it flushes neither metadata nor the disk's cache."""
+
+WATCHING_RULES: Rules = {
+    **dict.fromkeys((*OPENS, *RENAMES), TRACE),
+    "open": ByFlags(1, FOR_WRITING),
+    "openat": ByFlags(2, FOR_WRITING),
+}
+"""The further stops that ``written_path`` needs."""
 
 FOREIGN_PROGRAM = "it makes 32-bit system calls, which the harness does not decode; use a 64-bit build"
 

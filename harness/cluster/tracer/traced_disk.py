@@ -149,7 +149,9 @@ class TracedDisk:
         if problem := self._exchange(Attach(os.getpid())).problem:
             raise OSError(problem)
         rules = aimed_calls.RULES if self.settings.only_aims else sync_calls.RULES
-        seccomp.install_filter(rules if self.settings.stops_at_syncs else aimed_calls.MINIMAL_RULES)
+        if not self.settings.stops_at_syncs:
+            rules = aimed_calls.MINIMAL_RULES
+        seccomp.install_filter({**rules, **sync_calls.WATCHING_RULES} if self.settings.watches_files else rules)
 
     def begin_workload(self) -> None:
         self.has_workload_begun = True

@@ -280,7 +280,7 @@ class NodeTracer:
 
     def _before_call(self, call: Call) -> None:
         with suppress(OSError):  # the node may not be inspected, or has been killed
-            if path := written_path(call):
+            if self._settings.watches_files and (path := written_path(call)):
                 self._written.append(path)
 
         watched = self._watch(call)

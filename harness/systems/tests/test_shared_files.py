@@ -107,7 +107,7 @@ async def started(folder, start, step, *, is_traced=True):
     program = NODE.format(start=start, step=step).replace("sys.argv[2]", repr(address))
     system = Scripted([])
     system.commands = lambda site: [[sys.executable, "-I", "-S", "-c", program, folder / "store.log"]]
-    cluster = await prepare(system, folder, 2, aim_kills=is_traced)
+    cluster = await prepare(system, folder, 2, watch_files=is_traced)
 
     with trio.socket.socket(trio.socket.AF_UNIX) as listener, trio.fail_after(120):
         await listener.bind(address)

@@ -43,6 +43,10 @@ def flags(tmp_path):
     return flags
 
 
+def python_client(program):
+    return "client = " + json.dumps([sys.executable, "-I", "-S", "-u", "-c", program])
+
+
 def first_doubt(record):
     assert record["verdict"] == "unknown", record["reason"]
     return record["coded_doubts"][0]
@@ -100,6 +104,7 @@ def test_partition_between_nodes_that_share_a_unix_socket_is_untested(flags, tmp
     assert record["fault_outcomes"]["partition"]["untested"] == 1
 
 
+@pytest.mark.nightly
 def test_separate_servers_are_invalid_with_advice(flags):
     record = run_harness(flags("data", "--nodes=2", "--faults=none", "--duration=2"))
     assert record["verdict"] == "invalid", record["reason"]
@@ -133,6 +138,7 @@ def test_value_inside_an_object_is_no_phantom(flags):
     assert first_doubt(run_harness(flags("data wraps", *SMOKE_TEST)))["code"] == "value-wrapped"
 
 
+@pytest.mark.nightly
 def test_server_error_in_null_is_no_stale_read(flags):
     doubt = first_doubt(run_harness(flags("data busy", *SMOKE_TEST, rest=f"{HTTP}read.null = [404, 503]")))
     assert doubt == {"code": "error-taken-for-null", "status": 503}
@@ -157,14 +163,15 @@ for request in map(json.loads, sys.stdin):
 
 
 def test_client_that_ignores_its_host_cannot_clear_the_other_nodes(flags):
-    rest = f"client = {json.dumps([sys.executable, '-I', '-S', '-u', '-c', FIXED_HOST_CLIENT])}"
+    rest = python_client(FIXED_HOST_CLIENT)
     doubt = first_doubt(run_harness(flags("data", "--nodes=2", "--faults=none", "--duration=2", rest=rest)))
     assert doubt == {"code": "host-ignored", "nodes": [2]}
 
 
+@pytest.mark.nightly
 def test_client_that_checks_its_host_may_send_all_requests_to_another(flags):
     program = f"import os, socket; socket.create_connection((os.environ['HOST'], 8000)).close(){FIXED_HOST_CLIENT}"
-    rest = f"client = {json.dumps([sys.executable, '-I', '-S', '-u', '-c', program])}"
+    rest = python_client(program)
     record = run_harness(flags("data", "--nodes=2", "--faults=none", "--duration=2", rest=rest))
     assert record["verdict"] == "valid", record["reason"]
     assert "no request to node 2" in record["warnings"][0]
@@ -182,8 +189,8 @@ for number, line in zip(count(), sys.stdin):
 
 
 def test_history_of_a_client_that_answers_twice_is_no_evidence(flags):
-    client = json.dumps([sys.executable, "-I", "-S", "-u", "-c", SHIFTING_CLIENT])
-    record = run_harness(flags("data", "--nodes=1", "--faults=none", "--duration=30", rest=f"client = {client}"))
+    rest = python_client(SHIFTING_CLIENT)
+    record = run_harness(flags("data", "--nodes=1", "--faults=none", "--duration=30", rest=rest))
     assert first_doubt(record)["code"] == "extra-answer"
     assert "the history has a violation" in record["history_reason"]
 
