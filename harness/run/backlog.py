@@ -147,7 +147,7 @@ def _missing_amount(level: int, adds: _Adds) -> int:
 
     For example, 12 lacks 3 if 10 was acknowledged and an add of 5 is uncertain. A value above all sums lacks nothing.
     """
-    surplus = level - sum(adds.acknowledged)
+    surplus: int = level - sum(adds.acknowledged)
     if surplus <= 0:
         return -surplus
 

@@ -95,6 +95,7 @@ def test_volume_has_the_same_path_in_all_nodes_and_is_not_shared(flags, tmp_path
     assert record["verdict"] == "invalid", record["reason"]
     assert not record.get("warnings")
     assert record["problems"] == []
+    assert '"0-1"' in (tmp_path / "runs/latest/history.jsonl").read_text(), "no file counts as outside"
 
 
 def test_partition_between_nodes_that_share_a_unix_socket_is_untested(flags, tmp_path):
@@ -180,7 +181,9 @@ def test_client_that_checks_its_host_may_send_all_requests_to_another(flags):
 SHIFTING_CLIENT = """
 import json, sys
 from itertools import count
+from urllib.request import urlopen
 
+urlopen("http://node1:8000/health/").read()
 for number, line in zip(count(), sys.stdin):
     print(json.dumps({"type": "ok", "value": True if "healthy" in line else -1 if number > 20 else None}))
     if number == 40:
