@@ -52,9 +52,20 @@ LOG_NAME = re.compile(r"(?i)(log|\.out|\.err|\.txt)([.-][^/]*)?$|/logs?/[^/]*$")
 class _SharedFile:
     version: object = None  # changes with the content
     changes: int = 0
+    excused: int = 0  # the coming changes that starts of nodes explain
     polls_with_change: int = 0
     polls_with_read: int = 0
     watch: int | None = None
+
+    def note_version(self, version: object) -> None:
+        if version == self.version:
+            return
+        self.version = version
+        self.polls_with_change += 1
+        if self.excused:
+            self.excused -= 1
+        else:
+            self.changes += 1
 
     def is_read(self, path: str) -> bool:
         return self.polls_with_read > (self.polls_with_change / 2 if LOG_NAME.search(path) else 0)
@@ -144,14 +155,10 @@ class SharedFiles:
         self._starts += new_starts
         fired = {watch for watch, _ in reads.take_events(only=READ_ONCE)}
         for path, file in self._shared.items():
-            file.changes -= new_starts
+            file.excused += new_starts
             file.polls_with_read += file.watch in fired or path in self._mapped
             with suppress(OSError):  # it has been removed, or the node may not create it
-                version = _version(path, is_mapped=path in self._mapped)
-                if version != file.version:
-                    file.changes += 1
-                    file.polls_with_change += 1
-                file.version = version
+                file.note_version(_version(path, is_mapped=path in self._mapped))
                 file.watch = reads.watch(path, READ_ONCE)  # anew, since a rename may have replaced the file
 
         # The nodes' own followers end with them, so they are looked for now. That is costly, so it gets rarer.
@@ -163,7 +170,7 @@ class SharedFiles:
     def data_files(self) -> dict[str, set[int]]:
         """Return the data files that have had several writers, each with those."""
         read = {path: file for path, file in self._shared.items() if file.is_read(path) and path not in self._followed}
-        changes = {path: file.changes for path, file in read.items() if file.changes > 0}
+        changes = {path: file.changes for path, file in read.items() if file.changes}
         if sum(changes.values()) < MIN_CHANGES:
             return {}
         return {path: self._writers[path] for path in sorted(changes)}

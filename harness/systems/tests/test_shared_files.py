@@ -166,6 +166,12 @@ async def test_file_that_each_start_reads_and_writes_is_no_evidence(tmp_path):
         assert await nodes.data_files(nodes.start) == {}
 
 
+async def test_later_restarts_do_not_excuse_earlier_changes(tmp_path):
+    async with started(tmp_path, *DATA["a file for each key"]) as nodes:
+        found = await nodes.data_files(nodes.step)
+        assert await nodes.data_files(nodes.start) == found != {}
+
+
 async def test_log_that_somebody_follows_is_no_evidence(tmp_path):
     async with started(tmp_path, "", "write('a')") as nodes:
 
