@@ -70,25 +70,17 @@ class EarliestViolation:
         self._fast_check = fast_check_of(partition_model(model))
         self._searches = Searches(engine, partition_model(model), self._limits)
 
-    def find(self, part: int, fast: FastResult | None, search: Engine | None, others: Iterable[int]) -> list[Refuted]:
-        """Return the partitions among ``part`` and the ``others`` that were seen to be invalid, the earliest first.
-
-        ``fast`` or ``search`` has refuted ``part``. The list is empty if no other was invalid as early.
-        """
-        found: list[Refuted] = []
+    def find(self, part: int, fast: FastResult | None, search: Engine | None, others: Iterable[int]) -> Refuted:
+        """Return the earliest violation seen in the ``others`` or in ``part``, which ``fast`` or ``search`` refuted."""
+        earliest = Refuted(part, _invalid_by(self._parts[part], fast, search), fast, search)
         with suppress(Exhausted):
-            known = earliest = self._located(Refuted(part, _invalid_by(self._parts[part], fast, search), fast, search))
+            earliest = self._located(earliest)
             for other in sorted(filter(self._parts.__getitem__, others), key=lambda other: self._parts[other][0].call):
                 if earliest.offending.precedes(self._parts[other][0]):
                     break
                 if rival := self._refute(other, earliest.offending):
-                    found = found or [known]
-                    found.append(self._located(rival))
-                    earliest = min(earliest, found[-1], key=_by_time)
-        found.sort(key=_by_time)
-        if found and found[0].fast is not fast:
-            found[0] = self._with_later_calls(found[0])
-        return found
+                    earliest = min(earliest, self._located(rival), key=_by_time)
+        return earliest if earliest.part == part else self._with_later_calls(earliest)
 
     def _with_later_calls(self, refuted: Refuted) -> Refuted:
         """Describe a prefix's contradiction as the fast check of the whole partition does, if that finds the same one.
