@@ -156,7 +156,8 @@ class Clients:
         view = HistoryView(jsonl.read(file))
         conflicting = [operation for operation in view.operations if operation.index in result.core]
         remark, shown = self._with_context(conflicting, view.operations)
-        evidence = tuple(_event_of(operation, view) for operation in shown)
+        sources = [op for op in view.operations if op.index in result.sources and op not in shown]  # what they saw
+        evidence = tuple(_event_of(operation, view) for operation in (*shown, *sources))
         self._journal.fail("linearizability", result.reason + remark, evidence)
 
     def _with_context(self, core: list[Operation], _all: list[Operation]) -> tuple[str, list[Operation]]:
