@@ -11,6 +11,7 @@ import pytest
 import trio
 
 from harness.chat.params import ChatParams
+from harness.cluster.network.links import Links
 from harness.run.built_in_workloads import WORKLOADS
 from harness.run.checker_process import check_history
 from harness.run.keyed_workload import FEW_KEYS, KeyedWorkload
@@ -187,7 +188,7 @@ async def test_store_that_limits_its_connections_is_read_to_the_end(clients, lim
     history = io.BytesIO()
     run = system_run(store, tmp_path, history, clients=clients, shape=Shape(key_updates=1))
     run.work = work_briefly
-    cluster = SimpleNamespace(sites=SITES, serving=set(SITES), nodes={})
+    cluster = SimpleNamespace(sites=SITES, serving=set(SITES), nodes={}, links=Links({}))
     run._read_under_damaged_leader = AsyncMock()
     await run.run_clients(cluster, run.params)
 
