@@ -60,7 +60,7 @@ BACKLOG_POLL_SHARE = 0.1
 """The pause between reads of a backlog grows to this share of the wait so far, since each read enlarges the history."""
 
 CONFIRMING_READS = 20
-"""So many complete reads in a row end a backlog. A node may answer from several replicas, of which only one lags."""
+"""Consecutive complete reads that end the wait. A node may answer from several replicas, of which only one lags."""
 
 
 def progress_key(pool: KeyPool) -> str:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import Mapping
 from contextlib import aclosing
+from functools import partial
 from typing import Any, NamedTuple, cast
 
 import trio
@@ -56,7 +57,7 @@ class KeyReader:
         """None if the keys or their initial values are the user's."""
 
     async def first_value(self, first_generation: int, *, with_progress: bool = True) -> Found | None:
-        """Read through each node. One whose read fails is skipped, as the run will report that."""
+        """Read through each node. One whose read fails twice is skipped, as the run will report that."""
         workload = self.workload
         assert workload is not None
         pool = KeyPool(self._shape, first_generation)
@@ -67,7 +68,10 @@ class KeyReader:
             async with aclosing(SystemCaller(self._system, self._sites, lane=0, reads=workload.reads)) as caller:
                 for key in keys:
                     request = workload.read_request(key)
-                    done = await caller.call(request.f, request.recorded, node=node, timeout_s=self._timeout_s)
+                    read = partial(caller.call, request.f, request.recorded, node=node, timeout_s=self._timeout_s)
+                    done = await read()
+                    if done.outcome != "ok":  # a single error must not hide old data
+                        done = await read()
                     if done.outcome != "ok":
                         return
                     if (value := _content(workload, done.value["reply"])) is not None:

@@ -29,6 +29,7 @@ from harness.systems.params import SystemParams
 from harness.systems.service.adapter import DescribedService, scratch_patterns
 from harness.systems.shared_files import OTHER_RUN, SharedFiles
 from harness.systems.system import System
+from harness.systems.violation_text import NEVER_LOSSES
 from impl.runtime.supervisor import TimeLimit
 from linearizability.report.formatting import shortened
 
@@ -36,9 +37,6 @@ FILES_NAMED = 3
 VALUE_CHARS = 60
 
 REGISTERS = ("register", "cas-register")
-
-EXTRA_VALUES = ("phantom", "duplicate", "duplicate-delivery", "overcount")
-"""The anomalies that no read causes by finding nothing."""
 
 MIN_REPLICATION_BYTES = 10
 """The least that a peer must be sent to learn the key and the value of an update."""
@@ -125,10 +123,8 @@ class SetUpCheck:
         """Also tell the ledger which faults have tested nothing."""
         workload = self._system.workload()
         is_invalid = history_check.verdict == "invalid"
-        has_unique_values = type(workload) is Mix and not workload.increments
         reads = None
-        if is_invalid and has_unique_values:
-            assert isinstance(workload, Mix)
+        if is_invalid and type(workload) is Mix and not workload.increments:  # a counter's values are not unique
             reads = read_values.classify(history, workload)
 
         mistakes = [*self._client_mistakes(history_check, reads), *self._data_mistakes(history_check)]
@@ -148,7 +144,7 @@ class SetUpCheck:
         if self._service and (answer := self._service.extra_answer()):
             yield Mistake(doubts.ExtraAnswer(answer=answer))
         if self._service and (status := self._service.statuses.error_as_null) and check.verdict == "invalid":
-            yield Mistake(doubts.ErrorTakenForNull(status=status), check.anomaly not in EXTRA_VALUES)
+            yield Mistake(doubts.ErrorTakenForNull(status=status), check.anomaly not in NEVER_LOSSES)
 
         if reads and reads.miss_all_writes and reads.are_mostly("wrapped"):
             yield Mistake(doubts.ValueWrapped(value=_quoted(reads.examples["wrapped"])))

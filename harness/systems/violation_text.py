@@ -28,7 +28,7 @@ SAME_EPISODE_S = 2.0
 COLLECTIONS = ("set", "eventual-set", "unordered-queue")
 """The models in which a write can be called lost. A register's value may have been overwritten instead."""
 
-NEVER_LOSSES = ("phantom", "duplicate-element", "duplicate-delivery")
+NEVER_LOSSES = ("phantom", "duplicate-element", "duplicate-delivery", "overcount")
 """The anomalies that a lost write cannot cause. A stale read may be its first sign."""
 
 NODES_SHOWN = 3

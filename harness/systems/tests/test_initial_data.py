@@ -78,3 +78,9 @@ async def test_workload_with_an_initial_value_is_not_examined():
     system = Scripted([0] * 100)
     system.workload = lambda: workload
     assert await examined(system) == InitialData()
+
+
+async def test_one_failed_read_does_not_hide_old_data():
+    system = Scripted([ConnectionResetError(), 7, *[None] * 5])
+    found = await examine(KeyReader(system, {1: SITES[1]}, Shape(), 1), may_have_data=False)
+    assert found.old == ("0-0", 7)
