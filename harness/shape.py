@@ -64,8 +64,8 @@ class KeyPool:
         """Like ``Client.seen``, but shared."""
         self._updates: Counter[int] = Counter()  # by slot
 
-    def choose(self, rng: random.Random, slots: int, generation: int) -> str:
-        """Return a random key in use. ``slots`` and ``generation`` apply unless the shape determines them."""
+    def choose(self, rng: random.Random, slots: int, generation: int, key_updates: int = 0) -> str:
+        """Return a random key in use. The arguments apply unless the shape determines them."""
         shape = self.shape
         slots = shape.keys or slots
         if shape.skew:
@@ -73,8 +73,8 @@ class KeyPool:
         else:
             slot = rng.randrange(slots)
 
-        if shape.key_updates:
-            generation = self._updates[slot] // shape.key_updates
+        if lifetime := shape.key_updates or key_updates:
+            generation = self._updates[slot] // lifetime
         return self._key(generation, slot)
 
     def first_keys(self, slots: int) -> list[str]:
@@ -84,7 +84,16 @@ class KeyPool:
     def _key(self, generation: int, slot: int) -> str:
         return f"{self.first_generation + generation}-{slot}"
 
-    def count_update(self, key: str) -> None:
-        """Age a key that ``choose`` returned. Every attempt counts, which bounds its updates of unknown outcome."""
-        if self.shape.key_updates:
-            self._updates[int(key.rpartition("-")[2])] += 1
+    def count_update(self, key: str, key_updates: int = 0) -> int:
+        """Age a key that ``choose`` returned. Every attempt counts, which bounds its updates of unknown outcome.
+
+        Return the number of its earlier updates, or 0 if keys do not age.
+        """
+        lifetime = self.shape.key_updates or key_updates
+        if not lifetime:
+            return 0
+
+        slot = int(key.rpartition("-")[2])
+        earlier = self._updates[slot] % lifetime
+        self._updates[slot] += 1
+        return earlier

@@ -1,8 +1,8 @@
 """The built-in workloads: registers, key-value stores, sets, queues, counters, and transactions that append to lists.
 
 All clients use the same few keys and move on to new ones together, which keeps each key's history short and keeps
-readers on the keys that are being written. Sets, queues and counters keep their keys. Except for a counter's, every
-value is written once, so a read identifies the write that it saw.
+readers on the keys that are being written. Sets, queues and eventual counters keep their keys. Except for an eventual
+counter's, every value is written to a key once, so a read identifies the writes that it saw.
 
 The run's shape may change the keys, their lifetime and the mix, except where a user's instance or subclass sets them.
 """
@@ -13,6 +13,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from harness.run.bank_workload import BANK_TOTAL, Transfers
 from harness.run.params import MAX_CLIENTS
 from harness.run.workload import Client, Request, Workload
 from harness.shape import ShapeRanges
@@ -23,6 +24,9 @@ KEYS = 4
 SETTLE_S = 3.0
 
 MAX_INCREMENT = 5
+
+COUNTER_DIGITS = 8
+"""The adds that a key of ``counter`` gets. Their sum fits 32 bits, and is exact even in single precision."""
 
 REGISTER_SHAPES: ShapeRanges = {
     "keys": (1, 2, 4, 8, 16),
@@ -98,7 +102,7 @@ class Mix(Workload):
         is_built_in = any(self is workload for workload in WORKLOADS.values())
         if not is_built_in or self.keys != KEYS:
             fixed.update(("keys", "read_percent"))
-        if _overrides(self, Mix, "_key") or _overrides(self, Mix, "generate"):
+        if not is_built_in and (_overrides(self, Mix, "_key") or _overrides(self, Mix, "generate")):
             fixed.update(KEY_PARTS)
         return {name: values for name, values in ranges.items() if name not in fixed}
 
@@ -151,6 +155,33 @@ class Mix(Workload):
         if self.mismatch_share and client.rng.random() < self.mismatch_share:
             return client.rng.choice([value for value in (initial, *client.recent) if value != seen] or [seen])
         return seen
+
+
+class DigitCounter(Mix):
+    """Adds 1, 10, 100 and so on to a key, and then replaces it. Each digit of a sum counts the effects of one add.
+
+    For example, 1021 has the second add twice and lacks the third. With equal amounts, any add that timed out would
+    excuse a doubled one. With lasting keys, the check would have to try the subsets of dozens of such adds.
+    """
+
+    def generate(self, client: Client) -> Request:
+        [f] = client.rng.choices(self.operations, self._shaped_weights(client))
+        return self.read_request(self._key(client)) if f == self.read else self._next_add(client)
+
+    def update_request(self, client: Client, key: str) -> Request:
+        digit = client.seen.get((self.update, key), 0)
+        if digit == COUNTER_DIGITS:  # a system that is slow to recover has used up this key
+            return self._next_add(client)
+        client.seen[self.update, key] = digit + 1
+        return Request(self.update, key, 10**digit)
+
+    def _next_add(self, client: Client) -> Request:
+        key = self._key(client)
+        digit = client.pool.count_update(key, COUNTER_DIGITS)
+        return Request(self.update, key, 10**digit)
+
+    def _key(self, client: Client) -> str:
+        return client.pool.choose(client.rng, self.keys, 0, COUNTER_DIGITS)
 
 
 class ListAppend(Workload):
@@ -209,7 +240,7 @@ MIXES: Mapping[str, Mix] = {
     "set": Mix({"read": 5, "add": 95}, "set", accumulates=True),
     "unordered-queue": Mix({"dequeue": 50, "enqueue": 50}, "unordered-queue", accumulates=True, read_removes=True),
 }
-"""The workloads that are checked for linearizability."""
+"""The workloads whose values are unique in a run, and that are checked for linearizability."""
 
 WORKLOADS: Mapping[str, Workload] = {
     **MIXES,
@@ -218,5 +249,7 @@ WORKLOADS: Mapping[str, Workload] = {
     "eventual-counter": Mix(
         {"read": 30, "add": 70}, "eventual-counter", increments=True, accumulates=True, settle_s=SETTLE_S
     ),
+    "counter": DigitCounter({"read": 30, "add": 70}, "counter", increments=True),
+    BANK_TOTAL: Transfers(),
 }
 """By the value of ``--model``. They keep no state of their own, so runs can share them."""

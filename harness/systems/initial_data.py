@@ -14,7 +14,7 @@ from typing import Any, NamedTuple, cast
 
 import trio
 
-from harness.run.built_in_workloads import ListAppend, Mix
+from harness.run.built_in_workloads import DigitCounter, ListAppend, Mix
 from harness.run.keyed_workload import progress_key
 from harness.shape import KeyPool, Shape
 from harness.systems.adapter_calls import SystemCaller
@@ -47,12 +47,12 @@ class KeyReader:
 
     def __init__(self, system: System, sites: Mapping[int, Site], shape: Shape, timeout_s: float) -> None:
         self._system = system
-        self._sites = sites
+        self.sites = sites
         self._shape = shape
-        self._timeout_s = timeout_s
+        self.timeout_s = timeout_s
 
         workload = system.workload()
-        is_built_in = type(workload) in (Mix, ListAppend) and "initial" not in workload.check_options
+        is_built_in = type(workload) in (Mix, DigitCounter, ListAppend) and "initial" not in workload.check_options
         self.workload = cast("Mix | ListAppend", workload) if is_built_in else None
         """None if the keys or their initial values are the user's."""
 
@@ -65,10 +65,10 @@ class KeyReader:
         found: dict[int, Found] = {}
 
         async def read_through(node: int) -> None:
-            async with aclosing(SystemCaller(self._system, self._sites, lane=0, reads=workload.reads)) as caller:
+            async with aclosing(SystemCaller(self._system, self.sites, lane=0, reads=workload.reads)) as caller:
                 for key in keys:
                     request = workload.read_request(key)
-                    read = partial(caller.call, request.f, request.recorded, node=node, timeout_s=self._timeout_s)
+                    read = partial(caller.call, request.f, request.recorded, node=node, timeout_s=self.timeout_s)
                     done = await read()
                     if done.outcome != "ok":  # a single error must not hide old data
                         done = await read()
@@ -79,7 +79,7 @@ class KeyReader:
                         return
 
         async with trio.open_nursery() as nursery:
-            for node in self._sites:
+            for node in self.sites:
                 nursery.start_soon(read_through, node)
         return found[min(found)] if found else None
 

@@ -11,12 +11,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from difflib import get_close_matches
 from importlib.metadata import EntryPoint, entry_points
-from importlib.util import module_from_spec, spec_from_file_location
 from pathlib import Path
 
-from harness.run.adapter_error import MODULE, AdapterError, call_method, is_interruption
+from harness.run.adapter_error import AdapterError, call_method, is_interruption
 from harness.run.params import SYSTEM_FILES
-from harness.systems import attributes
+from harness.systems import attributes, python_file
 from harness.systems.adapter_calls import describe_error
 from harness.systems.system import System
 
@@ -118,17 +117,10 @@ def _from_description(path: Path) -> type[System]:
 
 
 def _from_file(path: Path) -> type[System]:
-    name = f"{MODULE}{path.stem}"
-    spec = spec_from_file_location(name, path)
-    assert spec is not None
-    assert spec.loader is not None
-    module = module_from_spec(spec)
-    sys.modules[name] = module  # dataclasses look themselves up there
     with reporting_errors(f"{path} cannot be loaded"):
-        spec.loader.exec_module(module)
+        module = python_file.execute(path)
 
-    classes = [value for value in vars(module).values() if isinstance(value, type)]
-    adapters: list[type[System]] = [cls for cls in classes if System in cls.__mro__ and cls.__module__ == name]
+    adapters: list[type[System]] = python_file.subclasses_in(module, System)
     if len(adapters) != 1:
         listed = ", ".join(cls.__name__ for cls in adapters) or "none"
         raise SystemUnusable(f"{path} needs one subclass of telegraft.harness.systems.System, and has {listed}")

@@ -17,6 +17,7 @@ import trio
 from harness.faults.ledger import Unreached
 from harness.report import doubts
 from harness.report.remarks import Doubt
+from harness.run.bank_workload import Transfers
 from harness.run.built_in_workloads import Mix
 from harness.run.checker_process import HistoryCheck
 from harness.run.disk_findings import printable
@@ -24,6 +25,7 @@ from harness.run.recorder import Recorder
 from harness.systems import initial_data, read_values, shared_sockets
 from harness.systems.adapter_check import data_survives
 from harness.systems.cluster import SystemCluster
+from harness.systems.opening_balances import wait_for_accounts
 from harness.systems.other_runs import OtherRuns
 from harness.systems.params import SystemParams
 from harness.systems.service.adapter import DescribedService, scratch_patterns
@@ -87,6 +89,8 @@ class SetUpCheck:
         await trio.to_thread.run_sync(self._files.scan)
         may_have_data = self._other_runs.claim(USUAL_KEYS) or bool(self._files.outside)
         self.initial = await initial_data.examine(self._reader, may_have_data=may_have_data)
+        if isinstance(self._system.workload(), Transfers):
+            await wait_for_accounts(self._system, self._reader.sites, self._reader.timeout_s)
 
     def close(self) -> None:
         self._other_runs.close()

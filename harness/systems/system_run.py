@@ -25,6 +25,7 @@ from harness.report.remarks import DoubtText
 from harness.report.result_keys import Example, SystemDescription, SystemKeys
 from harness.run.adapter_error import call_method, describe_method, wrong_result
 from harness.run.backlog import Backlog, Shortfall
+from harness.run.bank_workload import Transfers
 from harness.run.built_in_workloads import ListAppend, Mix
 from harness.run.checker_process import HistoryCheck
 from harness.run.client_log import logging_to
@@ -291,7 +292,7 @@ class SystemRun(Run[SystemCluster]):
 
             # The clients that a campaign has added may hold the last connections that the system allows. In a user's
             # workload they stay connected, because closing may release a lock.
-            if isinstance(generator, Mix | ListAppend):
+            if isinstance(generator, Mix | ListAppend | Transfers):
                 await _close(callers[DEFAULT_CLIENTS : params.clients])
             health_check_index = self.recorder.records
             await self._check_recovery(workload, cluster)

@@ -59,6 +59,7 @@ OTHER_GUARANTEES: LazyTable[Callable[[], Model[Any]]] = LazyTable(
         "eventual-set": "models.eventual_set:EventualSet",
         "eventual-counter": "models.eventual_counter:EventualCounter",
         "counter-bounds": "models.eventual_counter:CounterBounds",
+        "bank-total": "models.bank_total:BankTotal",
         "list-append": "transactions.list_append:ListAppend",
         "kafka": "models.kafka:Kafka",
         "echo": "models.echo:Echo",

@@ -76,7 +76,10 @@ def plausible_models(operations: Sequence[Operation], used: set[str], place: Key
         return _sets_or_counters(operations, place)
 
     if "transfer" in used:
-        raise CheckError(f"{NO_MODEL}. For transfers, give --model bank, and the starting balances with --initial")
+        raise CheckError(
+            f"{NO_MODEL}. For transfers, give --model bank-total to check the total as Jepsen does. For "
+            "linearizability, give --model bank, and the starting balances with --initial"
+        )
     known = ", ".join(models.names())
     raise CheckError(
         f"{NO_MODEL}, and none is evident from the operations ({listed(used) or 'there are none'}). "

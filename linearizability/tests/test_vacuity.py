@@ -96,6 +96,7 @@ READS = [
     ("unique-ids", [], ("generate", None), 1),
     ("echo", [], ("echo", 1), 1),
     ("bank", [((f, {"account": "a", "amount": 4}), None) for f in ("deposit", "withdraw")], READ, {}),
+    ("bank-total", [(READ, [4, 0]), (("transfer", {"from": 0, "to": 1, "amount": 4}), None)], READ, [0, 4]),
     ("multi-register", [txn(["w", 1, 4])], ("txn", [["r", 1, None], ["w", 2, 5]]), [["r", 1, 4], ["w", 2, 5]]),
     ("list-append", [txn(["append", 1, 4])], READ_TXN, [["r", 1, [4]]]),
     ("log", [(("append", "a"), None)], ("size", None), 1),

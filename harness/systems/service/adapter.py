@@ -20,9 +20,10 @@ from harness.run.adapter_error import AdapterError
 from harness.run.built_in_workloads import WORKLOADS
 from harness.run.params import DEFAULT_CLIENTS
 from harness.run.recorded_calls import PINNED_WRITERS
+from harness.run.workload import Workload
 from harness.systems.adapter_calls import FAILOVER_SHARE
 from harness.systems.service.client_program import ClientProgram, ProgramSettings
-from harness.systems.service.description import HEALTHY, LEADER, Description, read_description
+from harness.systems.service.description import HEALTHY, LEADER, Description, own_workload, read_description
 from harness.systems.service.http_client import HttpClient, SeenStatuses
 from harness.systems.service.replies import UnknownOutcome, typed_reply
 from harness.systems.service.shell_syntax import sets_variable
@@ -47,6 +48,7 @@ def adapter_for(file: Path) -> type[DescribedService]:
     can_name_leader = bool(description.client) or LEADER in description.http
     attributes = description.model_dump(include=ATTRIBUTES) | {
         "description": description,
+        "workload_class": own_workload(file, description),
         "warnings": tuple(warnings),
         "folder": file.resolve().parent,
         "name": file.stem,
@@ -60,6 +62,7 @@ class DescribedService(System):
     """The base of the classes that ``adapter_for`` creates."""
 
     description: ClassVar[Description]
+    workload_class: ClassVar[type[Workload] | None]  # if ``model`` names a Python file
     warnings: ClassVar[tuple[str, ...]]  # about the file
     folder: ClassVar[Path]  # that of the file
 
@@ -178,6 +181,11 @@ class DescribedService(System):
         return ""
 
     # --- clients ---
+
+    def workload(self) -> Workload:
+        if self.workload_class and self.model == self.description.model:
+            return self.workload_class()
+        return super().workload()
 
     async def connect(self, site: Site) -> Client:
         await self._require_listener(site.advertise_host)

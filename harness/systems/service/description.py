@@ -8,32 +8,37 @@ import tomllib
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from difflib import get_close_matches
+from functools import cached_property
 from itertools import islice
 from pathlib import Path
-from string import Template
 from typing import Annotated, Any
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, ValidationError
 
-from harness.run.built_in_workloads import MIXES, WORKLOADS
+from harness.run.bank_workload import BANK_TOTAL
+from harness.run.built_in_workloads import WORKLOADS
 from harness.run.params import MAX_OPERATION_TIMEOUT_S
+from harness.run.workload import Workload
+from harness.systems.service.http_request import RequestTemplate, body_text
 from harness.systems.service.shell_syntax import ASSIGNMENT, shell_words
 from harness.systems.service.variables import DOLLAR, LISTED, unknown_variables
+from harness.systems.service.workload_file import WorkloadUnusable, load_workload, names_file
 from harness.systems.system import System
 from impl.runtime.config import ConfigError, read_toml_text
 
 HEALTHY = "healthy"
 LEADER = "leader"
 
-HTTP_OPERATIONS = sorted({HEALTHY, LEADER}.union(*(mix.operations for mix in MIXES.values())))
-
 REQUEST_VARIABLES = {
     **dict.fromkeys((HEALTHY, LEADER), ()),
     **dict.fromkeys(("read", "get", "dequeue"), ("key",)),
     **dict.fromkeys(("write", "put", "add", "enqueue"), ("key", "value")),
     "cas": ("key", "value", "old"),
+    "transfer": ("from", "to", "amount"),
 }
 """By operation. A request that left one out would make a correct service look wrong."""
+
+HTTP_OPERATIONS = sorted(REQUEST_VARIABLES)
 
 MAX_OCCURRENCES = 50
 """How many places with a key's name are examined to find its line."""
@@ -41,6 +46,10 @@ MAX_OCCURRENCES = 50
 WORDS_SHOWN = 4
 
 Location = Sequence[str | int]
+
+
+def request_variables(model: str, f: str) -> tuple[str, ...]:
+    return () if (model, f) == (BANK_TOTAL, "read") else REQUEST_VARIABLES[f]
 
 
 def _split(command: object) -> object:
@@ -75,15 +84,16 @@ class _Table(BaseModel):
 
 class HttpOperation(_Table):
     request: Annotated[str, _matching(r"[A-Z]+ /[!-~]*", 'a method and a path, as in "GET /keys/$key"')]
+    headers: dict[str, Text] = {}
+    body: Annotated[str | None, BeforeValidator(body_text)] = None
     reply: str = ""
     equals: str | bool | int | None = None
     null: list[int] = []
     false: list[int] = []
 
-    @property
-    def template(self) -> Template:
-        """The request, in which both ``$$`` and the escape of the other keys give a dollar sign."""
-        return Template("$$".join(part.replace(DOLLAR, "$$") for part in self.request.split("$$")))
+    @cached_property
+    def template(self) -> RequestTemplate:
+        return RequestTemplate(self.request, self.headers, self.body)
 
 
 class Description(_Table):
@@ -113,8 +123,11 @@ class Description(_Table):
     patience_s: Seconds = System.patience_s
 
     def missing_requests(self, model: str) -> list[str]:
+        if self.client:
+            return []
         needed = [HEALTHY, *WORKLOADS[model].operations, *([LEADER] if self.has_leader else [])]
-        return [] if self.client else [name for name in needed if name not in self.http]
+        usable = [name for name in self.http if request_variables(model, name) == request_variables(self.model, name)]
+        return [name for name in needed if name not in usable]
 
 
 def read_description(path: Path) -> tuple[Description, list[str]]:
@@ -129,10 +142,21 @@ def read_description(path: Path) -> tuple[Description, list[str]]:
         else:
             mistake = next(_contradictions(description), None)
             if mistake is None:
-                suspicions = _suspicions(description, content)
+                suspicions = [*_suspicions(description, content), *_request_suspicions(description)]
                 return description, [_located(f"in {path.name}", text, *one) for one in suspicions]
 
     raise ConfigError(_located(str(path), text, *mistake))
+
+
+def own_workload(path: Path, service: Description) -> type[Workload] | None:
+    """Return the workload in the Python file that ``model`` names, if it names one. Raises ``ConfigError``."""
+    if not names_file(service.model):
+        return None
+    try:
+        return load_workload(service.model, path.resolve().parent, reserved=(HEALTHY, LEADER))
+    except WorkloadUnusable as error:
+        text, _ = read_toml_text(path, "--system")
+        raise ConfigError(_located(str(path), text, ["model"], f"`model`: {error}")) from error
 
 
 def _located(file: str, text: str, location: Location, message: str) -> str:
@@ -141,6 +165,9 @@ def _located(file: str, text: str, location: Location, message: str) -> str:
 
 
 def _unknown_keys(content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
+    if content.get("http") and names_file(str(content.get("model"))):
+        yield ["http"], "[http] serves only the built-in models. A workload of your own needs a `client` program"
+
     for table in ("http", "environment", "files"):
         for key in _keys(content, [table]):
             if key in Description.model_fields and key not in content:
@@ -175,19 +202,29 @@ def _contradictions(service: Description) -> Iterator[tuple[Location, str]]:
     if service.fault_s[0] > service.fault_s[1]:
         yield ["fault_s"], "`fault_s` must be [shortest, longest]"
 
-    if service.model not in WORKLOADS:
-        yield ["model"], f"unknown model {service.model!r}; expected one of {', '.join(WORKLOADS)}"
+    if not names_file(service.model):
+        yield from _request_mistakes(service)
+
+
+def _request_mistakes(service: Description) -> Iterator[tuple[Location, str]]:
+    if service.model == "bank":
+        yield ["model"], f'the model bank has no workload. To test transfers, write model = "{BANK_TOTAL}"'
+    elif service.model not in WORKLOADS:
+        expected = f"one of {', '.join(WORKLOADS)}, or a Python file with a workload"
+        yield ["model"], f"unknown model {service.model!r}; expected {expected}"
     elif missing := service.missing_requests(service.model):
         needed = f"{', '.join(missing)} in [http]" if set(missing) <= set(HTTP_OPERATIONS) else "a `client` program"
         yield ["http"], f"the model {service.model} needs {needed}"
 
     for name, operation in service.http.items():
-        request = operation.template
-        if not request.is_valid() or set(request.get_identifiers()) != set(REQUEST_VARIABLES[name]):
-            variables = " and ".join(f"${variable}" for variable in REQUEST_VARIABLES[name])
+        names = request_variables(service.model, name)
+        if not operation.template.uses_exactly(names):
+            variables = " and ".join(f"${variable}" for variable in names)
             rule = f"must use {variables}, and no other variable" if variables else "has no variables"
-            advice = f"Write {DOLLAR} for a dollar sign. A request with a body needs a `client` program"
+            advice = f"Write {DOLLAR} for a dollar sign. The path, `body` and `headers` count together"
             yield ("http", name), f"the request for `{name}` {rule}. {advice}"
+        for key, mistake in operation.template.mistakes(name):
+            yield ("http", name, key), f"`http.{name}.{key}`: {mistake}"
         if REQUEST_VARIABLES[name] == ("key",):
             if operation.false or operation.equals is not None:
                 yield ("http", name), f"`{name}` returns a value, so it takes neither `false` nor `equals`"
@@ -212,6 +249,13 @@ def _suspicions(service: Description, content: dict[str, Any]) -> Iterator[tuple
     for key in ("volumes", "scratch_files", "files"):
         if unknown := [variable for path in getattr(service, key) for variable in unknown_variables(path)]:
             yield [key], f"a path in `{key}` has {_some(unknown)}, which is not replaced. The variables are {LISTED}"
+
+
+def _request_suspicions(service: Description) -> Iterator[tuple[Location, str]]:
+    for name, operation in service.http.items():
+        if unknown := operation.template.unreplaced_in_headers():
+            message = f"a header of `{name}` has {_some(unknown)}, which is not replaced"
+            yield ("http", name, "headers"), f"{message}. Write {DOLLAR} for a dollar sign"
 
 
 def _some(words: list[str]) -> str:

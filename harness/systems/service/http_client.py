@@ -8,12 +8,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any
-from urllib.parse import quote
 
 import httpx2
 
 from harness.systems.http_pool import HttpPool, Response
 from harness.systems.service.description import HEALTHY, LEADER, HttpOperation
+from harness.systems.service.http_request import request_values
 from harness.systems.service.replies import READS, UnknownOutcome, parsed
 from harness.systems.system import NotConnected, NotDone
 
@@ -53,13 +53,10 @@ class HttpClient:
 
     async def ask(self, f: str, key: str | None, value: Any) -> Any:
         operation = self._operations[f]
-        old, new = value if f == "cas" else (None, value)
-        variables = {name: quote(str(part), safe="") for name, part in (("key", key), ("old", old), ("value", new))}
-        method, path = operation.template.substitute(variables).split()
-        body = None if method == "GET" else b""
+        method, path, headers, body = operation.template.fill(request_values(f, key, value))
 
         try:
-            response = await self._pool.request(method, self._url, path, {}, body, deadline=math.inf)
+            response = await self._pool.request(method, self._url, path, headers, body, deadline=math.inf)
         except httpx2.ConnectError as error:
             raise NotConnected(str(error)) from error
         except httpx2.TransportError as error:

@@ -7,6 +7,7 @@ from typing import Any
 
 from harness.run.adapter_error import AdapterError
 from harness.systems.service.description import HEALTHY, LEADER
+from harness.systems.service.workload_file import names_file
 
 READS = ("read", "get", "dequeue")
 
@@ -25,6 +26,8 @@ def parsed(value: Any) -> Any:
 
 def typed_reply(model: str, f: str, reply: Any) -> Any:
     """Raise ``AdapterError`` for a reply whose meaning would have to be guessed."""
+    if names_file(model) and f not in (HEALTHY, LEADER):
+        return reply  # only the user's model knows what it means
     if f in ("cas", HEALTHY, LEADER):
         if not isinstance(reply, bool):
             advice = "In [http], use `false`, `reply` or `equals` to tell them apart"
@@ -32,9 +35,11 @@ def typed_reply(model: str, f: str, reply: Any) -> Any:
         return reply
     if f == "get":
         return "" if reply is None else reply
+    if f == "transfer" and reply is False:
+        return False
     if f not in READS:
         return reply if f == "txn" else None
 
     if reply is None or reply == "":
-        return {"set": [], "eventual-set": [], "eventual-counter": 0}.get(model)
+        return {"set": [], "eventual-set": [], "counter": 0, "eventual-counter": 0}.get(model)
     return list(map(parsed, reply)) if isinstance(reply, list) else parsed(reply)

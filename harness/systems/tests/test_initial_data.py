@@ -14,6 +14,8 @@ from harness.systems.service.replies import typed_reply
 from harness.systems.service.tests.line_store import Store
 from harness.systems.tests.scripted_system import SITES, Scripted
 
+KEYED = [model for model in WORKLOADS if model != "bank-total"]
+
 
 class Stores(Scripted):
     """Each node has a store of its own."""
@@ -35,13 +37,13 @@ async def examined(system, *, may_have_data=False, **shape):
     return await examine(KeyReader(system, SITES, Shape(**shape), 1), may_have_data=may_have_data)
 
 
-@pytest.mark.parametrize("model", WORKLOADS)
+@pytest.mark.parametrize("model", KEYED)
 async def test_empty_service_keeps_the_usual_keys(model):
     assert await examined(Stores(model)) == InitialData()
 
 
 @pytest.mark.parametrize("key", ["0-3", "progress"])
-@pytest.mark.parametrize("model", WORKLOADS)
+@pytest.mark.parametrize("model", KEYED)
 async def test_value_on_any_node_moves_the_workload_to_other_keys(model, key, autojump_clock):
     system = Stores(model, refuses={1})
     await system.write(3, key)

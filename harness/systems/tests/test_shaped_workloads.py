@@ -32,6 +32,7 @@ class Store(Table):
     def __init__(self, model, loss=0.0):
         super().__init__(model.removeprefix("eventual-"))
         self.rows = {}
+        self.balances = {"a": 10**6, "b": 0}
         self.loss = loss
         self.delay_s = 0.01
         self.rng = random.Random(1)
@@ -45,12 +46,20 @@ class Store(Table):
         await self._travel()
         if f == "txn":
             reply = [self._step(*step) for step in value]
+        elif self.model == "bank-total":
+            reply = dict(self.balances) if f == "read" else self._transfer(*value.values())
         elif (self.model, f) == ("counter", "read"):
             reply = sum(self.rows.get(key, ()))
         else:
             reply = await super().ask(connection, f, key, value)
         await self._travel()
         return reply
+
+    def _transfer(self, source, target, amount):
+        if self.balances[source] < amount:
+            raise Aborted
+        self.balances[source] -= amount
+        self.balances[target] += amount
 
     def _step(self, f, key, element):
         if f == "r":

@@ -195,6 +195,8 @@ async def test_writes_stay_pending_at_a_node_that_does_not_answer(model, tmp_pat
         pending, most_late = 0, 0
 
         async def ask(self, connection, f, key, value):
+            if (model, f) == ("bank-total", "read") and connection != 3:
+                return {"a": 5, "b": 5}
             if connection != 3:
                 raise NotDone
             is_write = f not in ("read", "get", "dequeue") and (f != "txn" or any(s[0] == "append" for s in value))

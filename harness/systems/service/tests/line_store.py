@@ -1,4 +1,4 @@
-"""A store for every built-in workload, which speaks the protocol of a client program.
+"""A store for every built-in workload with keys, which speaks the protocol of a client program.
 
 As a script, it serves at port 8000. Its arguments are those of ``Store``.
 """
@@ -54,7 +54,7 @@ class Store:
                 if is_equal:
                     data[key] = value[1]
                 return is_equal
-            case "add" if self._model == "eventual-counter":
+            case "add" if self._model.endswith("counter"):
                 data[key] = data.get(key, 0) + value
             case "add" | "enqueue":
                 data.setdefault(key, []).append(value)

@@ -54,6 +54,8 @@ def http_response(status, body=""):
 
 def example_request(f):
     values = {"write": 7, "add": 7, "enqueue": 7, "put": "1-7", "cas": [7, 8], "txn": [["r", "k", None]]}
+    if f == "transfer":
+        return Request(f, value={"from": "a", "to": "b", "amount": 7})
     return Request(f, None if f in ("txn", "healthy", "leader") else "k", values.get(f))
 
 

@@ -30,7 +30,7 @@ FAILED, UNKNOWN, REFUSED = Ending
 READS = ("read", "get", "dequeue")
 QUESTIONS = ("cas", "healthy", "leader")
 
-EMPTY = {"kv": "", "set": [], "eventual-set": [], "eventual-counter": 0}
+EMPTY = {"kv": "", "set": [], "eventual-set": [], "counter": 0, "eventual-counter": 0}
 """What a read that finds nothing means to a model. For all others, it is None."""
 
 NUMBERS = [0, 1, -1, 7, 2**63 + 1]
@@ -223,7 +223,7 @@ async def test_every_status(tmp_path, model):
 
 @pytest.mark.parametrize("model", HTTP_MODELS)
 async def test_every_value_of_a_read_in_the_body_or_in_a_field(tmp_path, model):
-    f = WORKLOADS[model].read
+    f = WORKLOADS[model].operations[0]
     async with local_service(tmp_path, model, http_table()) as service:
         for (value, meaning), ending in product(meanings(model, f), ["", "\r\n"]):
             await service.expect(f, http_response(200, as_body(value) + ending), meaning)

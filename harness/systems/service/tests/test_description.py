@@ -48,7 +48,7 @@ def second_of_two():
     [
         ("port = 80", "port = 80\ncolour = 1", "line 5: unknown key 'colour'; expected any of"),
         ("port = 80", '"prot" = 80', "line 4: unknown key 'prot'; did you mean `port`"),
-        ("null =", "body =", "line 8: unknown key 'body'"),
+        ("null =", "cookie =", "line 8: unknown key 'cookie'"),
         ("write =", "wirte =", "line 9: unknown key 'wirte'; did you mean `write`"),
         ("[http]", "[https]", "line 6: unknown key 'https'"),
         ("[http]", "[environment]\nuser = 'x'\n[http]", "line 7: `user` must come before"),
@@ -128,7 +128,7 @@ def test_dollar_signs_keep_their_meaning_and_one_spelling_is_an_escape(adapter, 
 
 def test_request_has_two_spellings_of_a_dollar_sign(adapter):
     read = adapter(GOOD.replace("GET /$key", "GET /$key?${}id&$$name&$${}&${}$key")).description.http["read"]
-    assert read.template.substitute(key="k") == "GET /k?$id&$name&${}&$k"
+    assert read.template.fill({"key": "k"}).path == "/k?$id&$name&${}&$k"
 
 
 def test_folder_of_the_file_is_plain_text(tmp_path):

@@ -50,7 +50,7 @@ async def verdict_of(service, store, history):
     return check_history(history, PATIENCE_S, workload.model, workload.partition_by, workload.check_options).verdict
 
 
-@pytest.mark.parametrize("model", WORKLOADS)
+@pytest.mark.parametrize("model", [model for model in WORKLOADS if model != "bank-total"])  # which allows lost updates
 async def test_only_a_store_that_answers_untruthfully_is_invalid(tmp_path, model):
     operations = WORKLOADS[model].operations
     updates = [f for f in operations if f not in ("read", "get")]

@@ -1,0 +1,90 @@
+"""Waits until a system has created the accounts for ``bank-total``, and rejects those that cannot be tested.
+
+A read that preceded the last account would have another total than the rest, so these reads stay out of the history.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import aclosing
+from typing import Any
+
+import trio
+
+from harness.run.bank_workload import BANK_TOTAL, READ
+from harness.run.recorded_calls import PROGRESS_TIMEOUT_S, SetUpFailed
+from harness.systems.adapter_calls import SystemCaller
+from harness.systems.system import Site, System
+from linearizability.models.balances import Money, parse_balances
+from linearizability.values import literal, shorten
+
+QUIET_S = 0.5
+"""The balances must stay the same for this long."""
+
+SUMMARY_FIELDS = ("total", "sum", "count", "version", "revision", "timestamp", "status")
+"""Numbers that a response may have beside its balances. A transfer to one of them could destroy money."""
+
+FORM = 'It must return only the balances, as in {"ann": 60, "bob": 40}. In [http], select them with `reply`'
+
+CREATE = "The system must create at least two accounts, one with a balance of 1 or more, before the workload begins"
+
+
+class _NotReady(Exception):
+    """The system may still be creating its accounts."""
+
+
+async def wait_for_accounts(system: System, sites: Mapping[int, Site], timeout_s: float) -> None:
+    """Return once all nodes show the same usable balances twice. Raises ``SetUpFailed``."""
+    deadline_s = trio.current_time() + min(PROGRESS_TIMEOUT_S, system.patience_s)
+    async with aclosing(SystemCaller(system, sites, lane=0)) as caller:
+        while True:
+            try:
+                await _require_constant_balances(caller, sorted(sites), timeout_s)
+            except _NotReady as obstacle:
+                if trio.current_time() >= deadline_s:
+                    raise _failure(str(obstacle)) from None
+            else:
+                return
+            await trio.sleep(QUIET_S)
+
+
+async def _require_constant_balances(caller: SystemCaller, nodes: list[int], timeout_s: float) -> None:
+    first = await _read(caller, nodes[0], timeout_s)
+    await trio.sleep(QUIET_S)
+
+    for node in nodes:
+        later = await _read(caller, node, timeout_s)
+        if later != first:
+            raise _NotReady(
+                f"`read` returned {_quoted(first)} at node {nodes[0]}, and then {_quoted(later)} at node {node}. "
+                "All nodes must show the same accounts, and only transfers may change them"
+            )
+
+
+async def _read(caller: SystemCaller, node: int, timeout_s: float) -> dict[Any, Money | None]:
+    done = await caller.call(READ.f, READ.recorded, node=node, timeout_s=timeout_s)
+    if done.outcome != "ok":
+        raise _NotReady(f"`read` failed at node {node}: {done.value['detail']}")
+
+    returned = f"`read` returned {_quoted(done.reply)}"
+    try:
+        balances = parse_balances(done.reply)
+    except ValueError as error:
+        raise _failure(f"{returned}: {error}. {FORM}") from None
+
+    for account, balance in balances.items():
+        if account in SUMMARY_FIELDS:
+            raise _failure(f"{returned}, in which {account!r} does not seem to be an account. {FORM}")
+        if balance is None or balance < 0:
+            raise _NotReady(f"{returned}. Every account must begin with a balance of 0 or more")
+    if len(balances) < 2 or max(balance or 0 for balance in balances.values()) < 1:
+        raise _NotReady(f"{returned}. {CREATE}")
+    return balances
+
+
+def _failure(problem: str) -> SetUpFailed:
+    return SetUpFailed(f"{BANK_TOTAL} cannot begin its transfers: {problem}")
+
+
+def _quoted(reply: Any) -> str:
+    return shorten(literal(reply))

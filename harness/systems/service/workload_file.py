@@ -1,0 +1,78 @@
+"""Loads the ``Workload`` that ``model`` names as ``FILE.py`` or ``FILE.py:CLASS``.
+
+The run keeps that text as the name of its model. It is relative to the TOML file, so it holds in any checkout.
+"""
+
+from __future__ import annotations
+
+import inspect
+import re
+import sys
+from pathlib import Path
+from types import ModuleType
+
+from harness.run.adapter_error import is_interruption, locate, summarize
+from harness.run.workload import Workload
+from harness.systems import attributes, python_file
+from harness.systems.service.variables import substitute
+
+REFERENCE = re.compile(r"(?P<file>[^\0]+\.py)(?::(?P<name>\w+))?")
+
+BASE = "telegraft.harness.systems.Workload"
+
+
+class WorkloadUnusable(Exception):
+    """The file is missing or broken, or does not define the workload."""
+
+
+def names_file(model: str) -> bool:
+    return REFERENCE.fullmatch(model) is not None
+
+
+def load_workload(model: str, folder: Path, reserved: tuple[str, ...]) -> type[Workload]:
+    """Return the class, which must have no operation with a ``reserved`` name. Raises ``WorkloadUnusable``."""
+    reference = REFERENCE.fullmatch(model)
+    assert reference is not None
+    path = (folder / substitute(reference["file"], {"here": str(folder)})).resolve()
+    if not path.is_file():
+        raise WorkloadUnusable(f"{path} does not exist. The path is relative to the TOML file")
+    if str(path.parent) not in sys.path:  # last, so that the files beside it hide no installed module
+        sys.path.append(str(path.parent))
+
+    try:
+        found = _select(python_file.execute(path), path.name, reference["name"])
+        _check(found(), reserved)
+    except BaseException as error:
+        if isinstance(error, WorkloadUnusable) or is_interruption(error):
+            raise
+        raise WorkloadUnusable(f"{path.name} cannot be loaded: {summarize(error)}{locate(error)}") from error
+    return found
+
+
+def _select(module: ModuleType, file: str, name: str | None) -> type[Workload]:
+    defined: list[type[Workload]] = python_file.subclasses_in(module, Workload)
+    candidates = [cls for cls in defined if not inspect.isabstract(cls)] or defined
+    listed = ", ".join(cls.__name__ for cls in candidates) or "none"
+    if name:
+        named = getattr(module, name, None)
+        if not (isinstance(named, type) and issubclass(named, Workload)):
+            raise WorkloadUnusable(f"{name} is not a subclass of {BASE} in {file}, which has {listed}")
+        return named
+
+    if not candidates:
+        raise WorkloadUnusable(f"{file} defines no subclass of {BASE}")
+    if len(candidates) > 1:
+        raise WorkloadUnusable(f"{file} has the workloads {listed}. Select one, as in {file}:{candidates[-1].__name__}")
+    return candidates[0]
+
+
+def _check(workload: Workload, reserved: tuple[str, ...]) -> None:
+    for name in ("operations", "model"):
+        if not hasattr(workload, name):
+            raise WorkloadUnusable(f"{type(workload).__name__} lacks `{name}`")
+    if problem := attributes.describe_wrong_attribute(workload, attributes.OF_WORKLOAD, "workload"):
+        raise WorkloadUnusable(problem)
+
+    for name in reserved:
+        if name in workload.operations:
+            raise WorkloadUnusable(f"the harness itself asks the client `{name}`. Rename that operation")
