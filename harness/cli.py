@@ -329,7 +329,9 @@ def run_command(
     ] = ALL_FAULTS,
     targets: Annotated[
         str | None,
-        typer.Option("--targets", metavar="NAME,...", help=f"The nodes that faults hit: any of {', '.join(TARGETS)}."),
+        typer.Option(
+            "--targets", metavar="NAME,...", help=f"The nodes that faults hit: any of {', '.join(TARGETS)}, or a tier."
+        ),
     ] = None,
     fault_duration: Annotated[
         str, typer.Option("--fault-duration", metavar="A..B", help="The shortest and longest fault, in seconds.")

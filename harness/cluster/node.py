@@ -2,7 +2,8 @@
 
 A node is ``down``, ``up`` or ``paused``. If it exits by itself, or fails to shut down cleanly after SIGTERM, that is a
 *failure*, and the verdict cannot be ``valid``. The crash watcher, a fault or the end of the run may notice it first,
-so the node keeps each failure until ``take_failures`` collects it.
+so the node keeps each failure until ``take_failures`` collects it. A node with a ``RestartPolicy`` may exit, and the
+crash watcher starts it again.
 
 A node may have several commands. All are killed together, but only the first, the server, is paused. Either reaches
 every process that the command has started. Output goes to one log file, so a busy harness never blocks the writer.
@@ -31,6 +32,7 @@ from harness.cluster.log_reading import LineSearch, last_lines
 from harness.cluster.network.links import Links
 from harness.cluster.network.ports import is_free
 from harness.cluster.process_tree import ProcessTree
+from harness.cluster.restart_policy import RestartPolicy
 from harness.cluster.tracer.traced_disk import TracedDisk
 from impl.runtime.supervisor import (
     POLL_S,
@@ -102,16 +104,20 @@ class SupervisedNode:
         data_patterns: Sequence[str] = ("**/*",),
     ) -> None:
         self.node_id = node_id
+        self.label = f"node {node_id}"  # in messages
         self.log_path = log_path
         self.trace_path: Path | None = None
         self.commands = commands
         self._state: NodeState = "down"
         self.on_state_change: Callable[[NodeState], None] = lambda state: None
         self.start_advice = ""  # ends the message about a command that cannot be started
+        self.exit_advice = ""  # ends the message about an exit that nothing else explains
         self.starts = 0
         self.first_commands: Sequence[Sequence[str]] = ()  # the command lines of the first start
         self.crashed = ""  # why it exited by itself since the last start, or failed to start
-        self.awaits_restart = False  # a tracer that only aimed kills has withdrawn, and taken the node with it
+        self.awaits_restart = False  # by its policy, or since a tracer that only aimed kills has withdrawn with it
+        self.restart_policy: RestartPolicy | None = None
+        self.on_restart: Callable[[str], None] = lambda exit_summary: None  # called for an exit that the policy covers
         self.failures: list[Failure] = []
         self.may_exit = False  # set by a fault after which it is no failure if the node exits or refuses to start
         self.move_on_after: TimeLimit = trio.move_on_after
@@ -137,6 +143,7 @@ class SupervisedNode:
         new.starts = 0
         new.failures = []
         new.clock = None
+        new.restart_policy = None
         new.machine = self.machine and replace(self.machine)  # which sets up its files again
         new.traced_disk = None
         new.on_state_change = lambda state: None
@@ -174,6 +181,8 @@ class SupervisedNode:
     @state.setter
     def state(self, state: NodeState) -> None:
         self._state = state
+        if self.restart_policy is not None:
+            self.restart_policy.note_state(is_up=state == "up")
         self.on_state_change(state)
 
     @property
@@ -225,9 +234,7 @@ class SupervisedNode:
                 raise NodeFailed(self.crashed)
             return
         await self.kill()
-        raise NodeFailed(
-            f"node {self.node_id} was not ready after {READY_TIMEOUT_S:g} s; its log ends:\n{self.log_tail()}"
-        )
+        raise NodeFailed(f"{self.label} was not ready after {READY_TIMEOUT_S:g} s; its log ends:\n{self.log_tail()}")
 
     async def _spawn(self) -> None:
         self.log_path.touch()
@@ -245,7 +252,7 @@ class SupervisedNode:
             try:
                 await trio.to_thread.run_sync(self.traced_disk.begin, self.harness_files())
             except FaultUnsupported as error:
-                raise NodeFailed(f"node {self.node_id}: {error}") from error
+                raise NodeFailed(f"{self.label}: {error}") from error
         if self.clock is not None:
             environment = merge_environments(environment, self.clock.environment)
         if self.machine is not None:
@@ -262,7 +269,7 @@ class SupervisedNode:
             except (OSError, FaultUnsupported) as error:
                 self._signal(signal.SIGKILL)
                 advice = self.start_advice if isinstance(error, OSError) else ""
-                raise NodeFailed(f"node {self.node_id}: {command[0]} cannot be started: {error}{advice}") from error
+                raise NodeFailed(f"{self.label}: {command[0]} cannot be started: {error}{advice}") from error
             self._trees.append(tree)
 
         self.starts += 1
@@ -295,7 +302,6 @@ class SupervisedNode:
                 if loses_data and self.machine is not None:
                     self.machine.network.cut_power()
                 await self._kill()
-                self.awaits_restart = False
                 await trio.to_thread.run_sync(disk.power_off if loses_data else disk.end)
                 if loses_data and self.machine is not None:
                     self.machine.root.clear_memory()
@@ -303,14 +309,34 @@ class SupervisedNode:
 
     async def _kill(self) -> None:
         self.note_crash()
+        self.awaits_restart = False
         if self.state == "down":
             return
         self.state = "down"  # before the signal, so that ``on_state_change`` can examine the processes
         self._signal(signal.SIGKILL)
         await self._reap()
         has_exited_before = self._returncode not in (None, -signal.SIGKILL)
-        if has_exited_before and not self.has_failed_sync():
+        if has_exited_before and not self.has_failed_sync() and self.restart_policy is None:
             self._note("exited unexpectedly")
+
+    async def shut_down(self, grace_s: float) -> bool:
+        """Send SIGTERM, and SIGKILL after ``grace_s``. Return whether the node has exited in time, with any code."""
+        async with self._files:
+            self.note_crash()
+            if self.state != "up":
+                return True
+
+            self.state = "down"
+            try:
+                for tree in self._trees:
+                    tree.terminate()
+                with self.move_on_after(grace_s) as grace:
+                    await wait_for_exit(self.processes)
+            finally:
+                self._signal(signal.SIGKILL)
+                with trio.CancelScope(shield=True):
+                    await self._reap()
+            return not grace.cancelled_caught
 
     async def stop(self) -> bool:
         """Stop the node at the end of a run. Return False if it crashed or did not shut down cleanly."""
@@ -356,14 +382,26 @@ class SupervisedNode:
         """Return whether a process has newly exited by itself. If so, record it and kill the node's other processes."""
         if self.state == "down" or self._returncode is None:
             return False
-        self.state = "down"
         disk = self.traced_disk
-        if disk is not None and disk.has_workload_begun and disk.has_killed_node():
+        was_killed_by_tracer = disk is not None and disk.has_killed_node()
+        if was_killed_by_tracer and disk is not None and disk.has_workload_begun:
             self.awaits_restart = True
-        elif not self.has_failed_sync():  # exiting is a correct response to that, and the fault restarts the node
+        elif self.has_failed_sync():
+            pass  # exiting is a correct response to that, and the fault restarts the node
+        elif self.restart_policy is None or self.may_exit or was_killed_by_tracer:
             self.crashed = self._note("exited unexpectedly")
+        else:
+            ending = self._describe("exited")
+            self.restart_policy.note_exit(ending)
+            self.awaits_restart = True
+            self.on_restart(ending.summary)
+        self.state = "down"
         self._signal(signal.SIGKILL)
         return True
+
+    @property
+    def is_restart_due(self) -> bool:
+        return self.awaits_restart and (self.restart_policy is None or self.restart_policy.is_due)
 
     @property
     def has_exited(self) -> bool:
@@ -376,16 +414,22 @@ class SupervisedNode:
         return next((code for process in self.processes if (code := process.poll()) is not None), None)
 
     def _note(self, failure: str) -> str:
+        described = self._describe(failure)
+        if not self.may_exit:
+            self.failures.append(described)
+        return str(described)
+
+    def _describe(self, failure: str) -> Failure:
         how = "" if self._returncode is None else f" ({describe_exit(self._returncode)})"
-        summary = f"node {self.node_id} {failure}{how}"
+        summary = f"{self.label} {failure}{how}"
         message = f"{summary}; its log ends:\n{self.log_tail()}"
         if self.machine is not None and (advice := self.machine.advice(self.log_tail())):
             message += f"\n{advice}"
         elif self.machine is not None and self._returncode == 0:
             message += "\nThe command must stay in the foreground."
-        if not self.may_exit:
-            self.failures.append(Failure.of(self.node_id, summary, message))
-        return message
+        elif self.exit_advice:
+            message += f"\n{self.exit_advice}"
+        return Failure.of(self.node_id, summary, message)
 
     def log_tail(self, max_lines: int = LOG_TAIL_LINES) -> str:
         """Return the last lines that were logged since the last start, for an error message."""
@@ -477,14 +521,12 @@ class SupervisedCluster(Generic[N]):
 
     async def check_fault_support(self) -> None:
         """Raise ``FaultUnsupported`` if power loss, disk faults or clock steps cannot be applied to some node."""
-        for number, node in self.nodes.items():
+        for node in self.nodes.values():
             disk = node.traced_disk
             if disk is not None and not disk.settings.only_aims and (await trio.to_thread.run_sync(disk.query)).problem:
-                raise FaultUnsupported(f"node {number}: {disk.describe_problem()}")
+                raise FaultUnsupported(f"{node.label}: {disk.describe_problem()}")
             if node.clock and (reason := await trio.to_thread.run_sync(_clock_problem, node, node.all_pids())):
-                raise FaultUnsupported(
-                    f"--faults clock-step is not supported for this program: node {number}: {reason}"
-                )
+                raise FaultUnsupported(f"--faults clock-step is not supported for this program: {node.label}: {reason}")
 
     def kill_now(self) -> None:
         """Send SIGKILL to all nodes. Use only as a last resort."""
@@ -496,7 +538,7 @@ class SupervisedCluster(Generic[N]):
         while True:
             for node in self.nodes.values():
                 node.note_crash()
-                if node.awaits_restart:
+                if node.is_restart_due:
                     await self.start([node.node_id])
             for failure in self.take_failures():
                 note(failure)

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
+from pathlib import Path
 
 from harness.cluster.reaper import fork_below_reaper
 from impl.runtime.supervisor import Process, children_of
+
+SHELLS = ("sh", "ash", "bash", "dash", "ksh", "zsh", "busybox")
 
 
 class _ReapedCommand(subprocess.Popen[bytes]):
@@ -93,3 +97,26 @@ class ProcessTree:
         for pid in members:
             with suppress(ProcessLookupError):
                 os.kill(pid, number)
+
+    def terminate(self) -> None:
+        """Send SIGTERM to the command, which is to stop its own children.
+
+        A shell without a trap would exit at once, and its server would be killed with it. So its children get the
+        signal in its place.
+        """
+        receivers = [self.process.pid] if self.process.poll() is None else []
+        for pid in receivers:  # the list grows during the loop
+            if _is_shell_without_trap(pid) and (children := children_of(pid)):
+                receivers += children
+                continue
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGTERM)
+
+
+def _is_shell_without_trap(pid: int) -> bool:
+    try:
+        program = Path(f"/proc/{pid}/exe").readlink().name
+        caught = re.findall(rb"SigCgt:\s*(\w+)", Path(f"/proc/{pid}/status").read_bytes())
+    except OSError:
+        return False
+    return program in SHELLS and not any(int(mask, 16) & 1 << (signal.SIGTERM - 1) for mask in caught)

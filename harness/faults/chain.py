@@ -126,9 +126,10 @@ class ChainRun:
 
     async def _strike(self, starts: trio.Nursery) -> str:
         victim = self._victim
+        label = self._node.label
         if self._spare:
             self._excuse_exits()
-            await self._start(self._step(self._chain.source, self._spare), f", so that a majority needs node {victim}")
+            await self._start(self._step(self._chain.source, self._spare), f", so that a majority needs {label}")
         peers = set(self._peers).difference(self._spare)
 
         links = self._target.cluster.links
@@ -146,13 +147,14 @@ class ChainRun:
         [(source, size)] = copied().most_common(1)
         earlier = list(self._active)
         self._excuse_exits()
-        fault = await self._start(self._step(self._chain.source, (source,)), f", after node {victim} copied from it")
+        fault = await self._start(self._step(self._chain.source, (source,)), f", after {label} copied from it")
         for step in earlier:
             starts.start_soon(self._heal, step)
         with self._node.move_on_after(RETURN_S):
             while not self._healed.issuperset(earlier):  # noqa: ASYNC110
                 await trio.sleep(POLL_S)
-        return f"then killed again after {size:,} bytes from node {source}; then {fault.description}"
+        source_label = self._target.cluster.nodes[source].label
+        return f"then killed again after {size:,} bytes from {source_label}; then {fault.description}"
 
     def _beyond_majority(self) -> tuple[int, ...]:
         """Return the peers that a majority with the victim and the leader can do without."""

@@ -1,7 +1,7 @@
 """Kills a node, flips a bit in one of its files or truncates one, and restarts it.
 
-Damage may be permanent, so a whole run confines it to a minority of the nodes. A damaged node may refuse to start
-or exit later (``may_exit``); it must not serve wrong data.
+Damage may be permanent, so a whole run confines it to a minority of the nodes, or of each tier. A damaged node may
+refuse to start or exit later (``may_exit``); it must not serve wrong data.
 
 The seed selects the file and the byte, and long runs of zeros are skipped. Replays and shrunk schedules make the same
 draws, which hit the same byte if the files are the same.
@@ -45,7 +45,7 @@ class DamageFamily(NodeFamily):
         nodes = target.cluster.nodes
         damaged = [number for number in plan.order if nodes[number].may_exit]
         planned = super().choose(plan, target)
-        allowed = [*dict.fromkeys((*damaged, *planned))][: (len(nodes) - 1) // 2]
+        allowed = [*dict.fromkeys((*damaged, *planned))][: (len(plan.order) - 1) // 2]
         return tuple(sorted(allowed, key=lambda number: number not in planned)[: plan.count])
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
@@ -58,10 +58,10 @@ class DamageFamily(NodeFamily):
             try:
                 damage = await self.damage(plan, node)
             except OSError as error:
-                raise FaultMissed(f"a file of node {number} could not be changed: {error}") from error
+                raise FaultMissed(f"a file of {node.label} could not be changed: {error}") from error
             if damage:
                 node.may_exit = True
-                done.append(f"node {number}: {damage}")
+                done.append(f"{node.label}: {damage}")
         if not done:
             raise FaultMissed("no file has any data; check `data_files` of the adapter")
 

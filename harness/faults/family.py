@@ -4,6 +4,7 @@ Plans are generated before the run, so a plan holds every random choice: kind, s
 order of the nodes. The leader is not yet known then, so a plan aims at a role: ``leader`` moves the current leader to
 the front of the order, ``follower`` moves it to the end, and ``anyone`` keeps the order. When the plan is due,
 ``Family.prepare`` takes the first ``count`` nodes and returns a ``Fault`` that can be started and healed.
+In a system with tiers, most plans order only the nodes of one tier.
 
 To add a family, subclass ``NodeFamily`` or ``LinkFamily`` in a new module and list it in ``harness.faults.registry``.
 """
@@ -20,6 +21,7 @@ from typing import Any, ClassVar, Literal, TypeAlias, get_args
 import msgspec
 
 from harness.cluster.fault_interface import FaultableCluster
+from harness.cluster.topology import ALL_TIERS, NO_TIERS, Topology, list_nodes
 from harness.cluster.tracer.crash_points import Count, CrashPoint
 from harness.randomness import substream
 
@@ -28,9 +30,12 @@ Aim: TypeAlias = Literal["leader", "follower", "anyone"]
 TargetName: TypeAlias = Literal["leader", "follower", "minority", "majority", "all"]
 
 TARGETS: tuple[str, ...] = get_args(TargetName)
-"""The choices of ``--targets``."""
+"""The choices of ``--targets`` that every system has."""
 
 ChainFault: TypeAlias = Literal["kill", "pause", "partition"]
+
+Callers: TypeAlias = Literal["one", "all"] | tuple[int, ...]
+"""The nodes whose calls to another tier a fault affects, or how many of a tier's nodes the run is to choose."""
 
 PLAIN_KILL = "kill -9"
 POWER_LOSS = "power loss"
@@ -59,12 +64,14 @@ class FaultPlan(msgspec.Struct, frozen=True, omit_defaults=True):
     kind: str  # one of the family's kinds
     aim: Aim
     count: int  # how many nodes it hits
-    order: tuple[int, ...]  # all node ids, in order of preference as victims
+    order: tuple[int, ...]  # all node ids of ``tier``, in order of preference as victims
     reset: bool  # whether connections it held are reset when it heals, instead of resuming
     seed: int | None = None  # of the choices that can be made only during the run; None in schedules before 0.6
     strength_offset: int = 0  # see ``select``
     crashes: tuple[CrashPoint, ...] = ()  # see ``harness.faults.kill``
     chain: Chain | None = None
+    tier: str = ALL_TIERS
+    callers: Callers = ()  # see ``harness.faults.tier_links``
 
     @property
     def is_aimed(self) -> bool:
@@ -74,6 +81,10 @@ class FaultPlan(msgspec.Struct, frozen=True, omit_defaults=True):
     @property
     def end_ms(self) -> int:
         return self.start_ms + self.duration_ms
+
+    def fits(self, topology: Topology) -> bool:
+        """Return whether the plan was made for these nodes."""
+        return tuple(sorted(self.order)) == topology.nodes_of(self.tier)
 
     def select(self, strengths: Sequence[int]) -> int:
         """Return this fault's intensity, such as a delay, from ``strengths``, which successive faults use in turn."""
@@ -99,6 +110,7 @@ class Target:
     ports: tuple[str, ...] = ()  # those that link faults affect; empty for all
     call_adapter: Callable[[str, int, bool], Awaitable[Any]] = _no_adapter
     """Calls the named method of the adapter for a node; with True, until it returns true. Raises ``FaultMissed``."""
+    topology: Topology = NO_TIERS
 
 
 @dataclass(frozen=True)
@@ -119,12 +131,19 @@ class Draw:
     aim: Aim
     count: int
     reset: bool = False
+    tier: str = ALL_TIERS
+    callers: Callers = ()
+
+
+def target_names(topology: Topology) -> tuple[str, ...]:
+    """Return the choices of ``--targets`` for a system."""
+    return (*TARGETS, *topology.members) if topology.tiers else TARGETS
 
 
 def victims(plan: FaultPlan, target: Target) -> tuple[int, ...]:
     """Return the nodes to disrupt: the first ``plan.count`` of ``plan.order``, moving the leader per ``plan.aim``."""
     leader = None if plan.aim == "anyone" else target.leader()
-    if leader is None:
+    if leader is None or leader not in plan.order:
         return plan.order[: plan.count]
     others = tuple(node for node in plan.order if node != leader)
     return ((leader, *others) if plan.aim == "leader" else (*others, leader))[: plan.count]
@@ -132,11 +151,7 @@ def victims(plan: FaultPlan, target: Target) -> tuple[int, ...]:
 
 def format_nodes(nodes: tuple[int, ...], target: Target) -> str:
     """Format nodes as ``node 2 (leader)`` or ``nodes 1 and 3``."""
-    leader = target.leader()
-    names = [f"{node} (leader)" if node == leader else str(node) for node in nodes]
-    if len(names) == 1:
-        return f"node {names[0]}"
-    return f"nodes {', '.join(names[:-1])} and {names[-1]}"
+    return list_nodes(nodes, target.topology.names, target.leader())
 
 
 def describe_kill(target: Target) -> str:
@@ -181,6 +196,11 @@ class Family(ABC):
         """Whether faults of this type keep nodes from taking part in a quorum. At most two such faults overlap."""
         return self.track is None
 
+    @property
+    def default_kind(self) -> str:
+        """The kind of a fault for which a schedule file gives none."""
+        return next(iter(self.variants), "some")
+
     def has_kind(self, kind: str) -> bool:
         """Return whether a plan of this family may have this ``kind``."""
         return not self.variants or kind in self.variants
@@ -219,6 +239,10 @@ class Family(ABC):
     @abstractmethod
     async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         """Undo all effects of ``start``, even if it was interrupted. May raise ``NodeFailed``."""
+
+    def longest_start_s(self, plan: FaultPlan) -> float:
+        """Return the time limit of ``start`` if the nodes set its pace, or else 0. The schedule stops meanwhile."""
+        return 0.0
 
     async def wait_for_moment(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
         """Wait for the first of the plan's ``crashes``, and describe it. ``start`` must follow."""
@@ -259,6 +283,11 @@ class NodeFamily(Family):
 
 class LinkFamily(Family):
     """Base class of faults that cut links. On healing, blocked connections resume or are reset, as planned."""
+
+    async def confirm(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
+        # The members of a cluster talk all the time, but many nodes of an application never call each other.
+        if target.topology.tiers and not target.cluster.links.has_blocked(self.holder(plan)):
+            raise FaultMissed("its links had no traffic while it lasted")
 
     async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         target.cluster.links.heal(self.holder(plan), reset=plan.reset)

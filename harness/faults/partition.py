@@ -3,6 +3,8 @@
 *isolate-one* isolates one node, and *halves* separates the first ``count`` nodes from the rest. *one-way-out* blocks a
 node's outgoing messages, which produces a stale leader. *one-way-in* blocks its incoming messages, which produces a
 follower that keeps starting elections. A partition of all nodes cuts every link.
+
+If a tier is a cluster, *halves* splits only that tier. The other tiers are its clients, and still reach both sides.
 """
 
 from __future__ import annotations
@@ -37,7 +39,7 @@ class Partition(LinkFamily):
         return Draw("isolate-one", "leader", 1)
 
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
-        rest = others(hit, target)
+        rest = others(plan, hit, target)
         if not rest and len(hit) > 1:
             return "all nodes cut off from each other"
         who = format_nodes(hit, target)
@@ -51,13 +53,18 @@ class Partition(LinkFamily):
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         require_traffic(target)
-        far_side = others(hit, target) or hit  # if all nodes are hit, each is cut off from the rest
+        far_side = others(plan, hit, target) or hit  # if all nodes are hit, each is cut off from the rest
         outward = [(near, far) for near in hit for far in far_side if near != far]
         inward = [(far, near) for near, far in outward]
         pairs = {"one-way-out": outward, "one-way-in": inward}.get(plan.kind, outward + inward)
         target.cluster.links.cut(self.holder(plan), pairs, target.ports)
 
 
-def others(hit: tuple[int, ...], target: Target) -> tuple[int, ...]:
-    """Return the cluster's nodes that are not in ``hit``, which form the other side of the partition."""
+def others(plan: FaultPlan, hit: tuple[int, ...], target: Target) -> tuple[int, ...]:
+    """Return the nodes on the other side of the partition."""
+    if plan.tier and plan.kind == "halves":
+        peers = tuple(node for node in sorted(plan.order) if node not in hit)
+        within_tier = (link for pair, link in target.cluster.links.between_nodes() if set(pair) <= set(plan.order))
+        if peers and any(link.counts.forward_bytes for link in within_tier):
+            return peers
     return tuple(node for node in sorted(target.cluster.nodes) if node not in hit)

@@ -1,6 +1,11 @@
-"""Kills and restarts each node in turn, like a rolling upgrade that does not wait for nodes to catch up.
+"""Restarts each node in turn.
 
-Each node gets an equal share of the fault's duration and is down for the first third of it.
+*kill* is like a rolling upgrade that does not wait for nodes to catch up. Each node gets an equal share of the fault's
+duration and is down for the first third of it.
+
+*graceful* is like a deployment. Each node gets SIGTERM, and SIGKILL after a grace period. The next follows once it is
+at work again, so the nodes set the duration. A team deploys its application and its workers, but not its database. So a
+plan with ``callers`` spares the nodes behind the front that call no other tier.
 """
 
 from __future__ import annotations
@@ -9,14 +14,33 @@ import random
 
 import trio
 
-from harness.faults.family import Draw, Family, FaultPlan, Target, describe_kill, format_nodes
+from harness.faults.activity import ACTIVITY_S, have_resumed, wait_until
+from harness.faults.family import POWER_LOSS, Draw, Family, FaultPlan, Target, describe_kill, format_nodes, group_sizes
+from harness.faults.tier_links import calling_nodes
 
 DOWN_SHARE = 1 / 3
+
+GRACEFUL = "graceful"
+
+GRACE_S = 10.0
+"""As for ``docker stop``."""
 
 
 class RollingRestart(Family):
     name = "rolling-restart"
     kills = True
+    variants = ("kill", GRACEFUL)
+
+    @property
+    def default_kind(self) -> str:
+        """Like a drawn plan, one without a kind names the size of its group, and kills."""
+        return "some"
+
+    def has_kind(self, kind: str) -> bool:
+        return kind in (*self.variants, *group_sizes(1), self.default_kind)
+
+    def longest_start_s(self, plan: FaultPlan) -> float:
+        return plan.count * (GRACE_S + ACTIVITY_S) if plan.kind == GRACEFUL else 0.0
 
     def draw(self, rng: random.Random, nodes: int) -> Draw:
         return Draw("all", rng.choice(("leader", "follower")), nodes)  # the leader first, or last
@@ -24,10 +48,42 @@ class RollingRestart(Family):
     def aimed(self, kind: str, target: str, nodes: int) -> Draw:
         return Draw("all", super().aimed(kind, target, nodes).aim, nodes)
 
-    def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
-        return f"{describe_kill(target)} and restart of {format_nodes(hit, target)}, one after the other"
+    def choose(self, plan: FaultPlan, target: Target) -> tuple[int, ...]:
+        hit = super().choose(plan, target)
+        if not plan.callers:
+            return hit
+        spared = target.topology.names.keys() - calling_nodes(target.cluster.links, target.topology)
+        return tuple(number for number in hit if number not in spared) or hit
 
-    async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
+    def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
+        stop = describe_kill(target)
+        if plan.kind == GRACEFUL:
+            stop = f"SIGTERM, {POWER_LOSS}" if stop == POWER_LOSS else "SIGTERM"
+        return f"{stop} and restart of {format_nodes(hit, target)}{', one after the other' if len(hit) > 1 else ''}"
+
+    async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str | None:
+        if plan.kind == GRACEFUL:
+            return await self._deploy(hit, target)
+        await self._kill_in_turn(plan, hit, target)
+        return None
+
+    async def _deploy(self, hit: tuple[int, ...], target: Target) -> str | None:
+        overdue = []
+        for number in hit:
+            node = target.cluster.nodes[number]
+            if node.state != "up":
+                continue
+            try:
+                if not await node.shut_down(GRACE_S):
+                    overdue.append(number)
+                await node.kill()  # with --lose-unsynced, what a node has not synced by its exit is lost
+            finally:
+                with trio.CancelScope(shield=True):
+                    await target.cluster.start([number])
+            await wait_until(have_resumed([number], target), target)
+        return f"kill -9 of {format_nodes(tuple(overdue), target)} after {GRACE_S:g} s" if overdue else None
+
+    async def _kill_in_turn(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         turn_s = plan.duration_ms / 1000 / len(hit)
         for number in hit:
             node = target.cluster.nodes[number]

@@ -11,28 +11,25 @@ minimum. The verdict names the families that did not fit.
 With ``--system``, one slot kills all nodes, which exposes writes that were acknowledged before they were durable.
 If the run has the family ``power-loss``, that slot is one of its faults. Some kills of one node begin a chain
 (``harness.faults.chain``), and may then hit a follower instead of the leader.
+
+A system with tiers needs other faults, which ``harness.faults.tier_schedule`` places.
 """
 
 from __future__ import annotations
 
 import itertools
 import random
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import asdict, dataclass, replace
-from typing import Protocol
+from collections.abc import Iterable
+from dataclasses import asdict, replace
 
 import msgspec
 
 from harness.faults.chain import draw_chain
-from harness.faults.family import Draw, Family, FaultPlan, Track
+from harness.faults.family import Draw, FaultPlan, Track
 from harness.faults.kill import Kill, draw_crashes
+from harness.faults.tier_schedule import place_tier_faults
+from harness.faults.timeline import Placed, ScheduleParams, Slot, fault_interval, track_slots, tracks_of
 from harness.randomness import substream
-
-LEAD_IN_S = 2.0
-"""Fault-free time at the start, as a baseline; at most a tenth of the run."""
-
-LEAD_OUT_S = 1.0
-"""Fault-free time at the end; at most a twentieth of the run."""
 
 GAP_S = (0.7, 1.8)
 
@@ -59,40 +56,6 @@ LEADER_FAMILIES: tuple[str, ...] = ("kill", "partition", "pause")
 """Families that must hit the leader once; if there are few slots, the kill takes precedence."""
 
 
-class ScheduleParams(Protocol):
-    """The parameters of a run that determine its schedule; see ``harness.run.params.Params``."""
-
-    seed: int
-    duration_s: float
-    nodes: int
-    faults: tuple[str, ...]
-    lose_unsynced: bool
-    targets: tuple[str, ...]
-    fault_duration_s: tuple[float, float] | None
-    schedule: tuple[FaultPlan, ...] | None
-
-    @property
-    def families(self) -> Mapping[str, Family]: ...
-
-    @property
-    def quorum_fault_s(self) -> tuple[float, float]: ...
-
-    @property
-    def isolates_follower(self) -> bool: ...
-
-    @property
-    def kills_all_nodes(self) -> bool: ...
-
-    @property
-    def aims_kills(self) -> bool: ...
-
-    @property
-    def chains_faults(self) -> bool: ...
-
-    @property
-    def loses_power(self) -> bool: ...
-
-
 class Schedule(msgspec.Struct, frozen=True):
     """All faults of a run, in the order in which they start."""
 
@@ -103,21 +66,6 @@ class Schedule(msgspec.Struct, frozen=True):
     def encode(self) -> bytes:
         """Return the content of schedule.json."""
         return msgspec.json.format(msgspec.json.encode(self), indent=2) + b"\n"
-
-
-@dataclass(frozen=True)
-class Slot:
-    start_s: float
-    duration_s: float
-
-
-@dataclass(frozen=True)
-class Placed:
-    """A fault together with the time slot in which it will be active."""
-
-    slot: Slot
-    family: str
-    draw: Draw
 
 
 def _total_kill_family(params: ScheduleParams) -> str:
@@ -147,22 +95,25 @@ def _place_quorum_faults(params: ScheduleParams) -> list[Placed]:
     return placed + fill_slots(rng, slots, removing, params)
 
 
+def _place_cluster_faults(params: ScheduleParams) -> list[Placed]:
+    placed = _place_quorum_faults(params)
+    for track, names in tracks_of(params).items():
+        placed += fill_track(track, names, params)
+    placed.sort(key=lambda fault: (fault.slot.start_s, fault.family))
+    return aim_at_targets(placed, params) if params.targets else placed
+
+
+def _shuffled(rng: random.Random, nodes: tuple[int, ...]) -> tuple[int, ...]:
+    return tuple(rng.sample(nodes, len(nodes)))
+
+
 def draw_schedule(params: ScheduleParams) -> Schedule:
     """Generate the fault schedule from the seed. The same parameters always give the same schedule."""
     if params.schedule is not None:
         return Schedule(params.seed, params.duration_s, params.schedule)
 
-    placed = _place_quorum_faults(params)
-    tracks: dict[Track, list[str]] = {}
-    for name, family in params.families.items():
-        if family.track is not None and name in params.faults:
-            tracks.setdefault(family.track, []).append(name)
-    for track, names in tracks.items():
-        placed += fill_track(track, names, params)
-    placed.sort(key=lambda fault: (fault.slot.start_s, fault.family))
-    if params.targets:
-        placed = aim_at_targets(placed, params)
-
+    topology = params.topology
+    placed = place_tier_faults(params) if topology.tiers else _place_cluster_faults(params)
     order_rng = substream(params.seed, "schedule", "order")
     strength_offset = substream(params.seed, "schedule", "strength").getrandbits(16)
     faults = tuple(
@@ -171,7 +122,7 @@ def draw_schedule(params: ScheduleParams) -> Schedule:
             start_ms=round(fault.slot.start_s * 1000),
             duration_ms=round(fault.slot.duration_s * 1000),
             family=fault.family,
-            order=tuple(order_rng.sample(range(1, params.nodes + 1), params.nodes)),
+            order=_shuffled(order_rng, topology.nodes_of(fault.draw.tier)),
             seed=params.seed,
             strength_offset=strength_offset,
             **asdict(fault.draw),
@@ -221,23 +172,10 @@ def _with_crashes(plan: FaultPlan, params: ScheduleParams) -> FaultPlan:
 
     rng = substream(params.seed, "schedule", "crashes", plan.index)
     cuts_power = params.lose_unsynced or family.requires == "power"
-    return msgspec.structs.replace(plan, crashes=draw_crashes(rng, cuts_power=cuts_power))
-
-
-def fault_length_s(family: Family, params: ScheduleParams) -> tuple[float, float]:
-    """Return the minimum and maximum duration of the family's faults."""
-    return params.fault_duration_s or (params.quorum_fault_s if family.track is None else family.track.fault_s)
-
-
-def fault_interval(duration_s: float) -> tuple[float, float]:
-    """Return the start and the end of the interval in which faults may be active, in seconds."""
-    return min(LEAD_IN_S, duration_s / 10), duration_s - min(LEAD_OUT_S, duration_s / 20)
-
-
-def fault_room_s(duration_s: float) -> float:
-    """Return the length of ``fault_interval``."""
-    begin_s, end_s = fault_interval(duration_s)
-    return end_s - begin_s
+    crashes = draw_crashes(rng, cuts_power=cuts_power)
+    if params.topology.tiers and not cuts_power:  # further crashes test a database's recovery, not its application
+        crashes = crashes[:1]
+    return msgspec.structs.replace(plan, crashes=crashes)
 
 
 def draw_slots(rng: random.Random, duration_s: float, fault_s: tuple[float, float], wanted: int) -> list[Slot]:
@@ -337,10 +275,7 @@ def fill_track(track: Track, names: list[str], params: ScheduleParams) -> list[P
     """Return one fault for each time window of the timeline ``track``. The fault types in ``names`` take turns."""
     rng = substream(params.seed, "schedule", track.name)
     rng.shuffle(names)
-    fault_s = params.fault_duration_s or track.fault_s
-    shortest_s, longest_s = params.fault_duration_s or (0.0, 0.0)
-    window_s = max(track.window_s, 2 * longest_s)
-    slots = one_per_window(rng, params.duration_s, window_s, fault_s, len(names), shortest_s)
+    slots = track_slots(rng, track, len(names), params)
     turns = zip(slots, itertools.cycle(names), strict=False)
     return [Placed(slot, name, params.families[name].draw(rng, params.nodes)) for slot, name in turns]
 
@@ -352,20 +287,3 @@ def aim_at_targets(placed: list[Placed], params: ScheduleParams) -> list[Placed]
     turns = {name: itertools.cycle(rng.sample(params.targets, len(params.targets))) for name in params.faults}
     draws = (families[p.family].aimed(p.draw.kind, next(turns[p.family]), params.nodes) for p in placed)
     return [replace(p, draw=replace(draw, reset=p.draw.reset)) for p, draw in zip(placed, draws, strict=True)]
-
-
-def one_per_window(
-    rng: random.Random, duration_s: float, window_s: float, length_s: tuple[float, float], wanted: int, floor_s: float
-) -> Iterator[Slot]:
-    """Split the time available for faults into windows of about ``window_s``, and yield a random time slot in each.
-
-    Use at least ``wanted`` windows if each is then still twice as long as the shortest fault. A slot takes at most
-    half of its window, unless that is less than ``floor_s``.
-    """
-    begin_s, end_s = fault_interval(duration_s)
-    room_s = end_s - begin_s
-    windows = max(1, int(room_s // window_s), min(wanted, int(room_s // (2 * length_s[0]))))
-    width_s = room_s / windows
-    for window in range(windows):
-        slot_s = min(rng.uniform(*length_s), max(width_s / 2, floor_s))
-        yield Slot(begin_s + window * width_s + rng.uniform(0, width_s - slot_s), slot_s)

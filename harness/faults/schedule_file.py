@@ -4,15 +4,20 @@ from __future__ import annotations
 
 import codecs
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Any
 
 import msgspec
 
+from harness.cluster.topology import ALL_TIERS, FRONT, Topology
 from harness.cluster.tracer.crash_points import CrashPoint
-from harness.faults.family import TARGETS, Chain, Draw, Family, FaultPlan, group_sizes
+from harness.faults.client_link import ClientLink
+from harness.faults.family import Chain, Draw, Family, FaultPlan, group_sizes, target_names
 from harness.faults.kill import Kill
-from harness.faults.schedule import GAP_S, LEAD_IN_S, ScheduleParams, fault_length_s
+from harness.faults.rolling_restart import RollingRestart
+from harness.faults.schedule import GAP_S
+from harness.faults.timeline import LEAD_IN_S, ScheduleParams, fault_length_s
 from harness.randomness import substream
 
 MAX_FILE_BYTES = 4 * 2**20
@@ -33,8 +38,8 @@ class Entry(msgspec.Struct):
     family: str
     start_s: Seconds | None = None  # default: shortly after the end of the previous entry
     duration_s: Seconds | None = None  # default: the middle of the family's range
-    target: str = ""  # one of ``TARGETS``; default: the leader
-    nodes: tuple[int, ...] = ()  # instead of ``target``
+    target: str = ""  # one of ``TARGETS``, or a tier; default: the leader
+    nodes: tuple[int | str, ...] = ()  # instead of ``target``: numbers or host names
     kind: str = ""  # one of ``Family.variants``; default: the first
     reset: bool = False
     crashes: tuple[CrashPoint, ...] = ()
@@ -89,15 +94,33 @@ def _family(name: str, families: Mapping[str, Family]) -> Family:
 
 
 def _check_entry(entry: Entry, family: Family, params: ScheduleParams) -> None:
-    if entry.target not in ("", *TARGETS):
-        raise ValueError(f"invalid target {entry.target!r}; expected one of {', '.join(TARGETS)}")
+    targets = target_names(params.topology)
+    if entry.target not in ("", *targets):
+        raise ValueError(f"invalid target {entry.target!r}; expected one of {', '.join(targets)}")
     if entry.target and entry.nodes:
         raise ValueError("it has both `target` and `nodes`; keep one")
     if entry.kind and not family.variants:
         raise ValueError(f"{family.name} has no kinds; remove `kind`")
-    ids = range(1, params.nodes + 1)
-    if len(set(entry.nodes).intersection(ids)) != len(entry.nodes):
-        raise ValueError(f"invalid nodes {list(entry.nodes)}; expected distinct numbers from 1 to {params.nodes}")
+
+
+def _numbers(nodes: tuple[int | str, ...], topology: Topology) -> list[int]:
+    known: dict[int | str, int] = {}
+    for number in topology.nodes_of(ALL_TIERS):
+        known[number] = known[topology.host_name(number)] = number
+
+    numbers = [known[node] for node in nodes if node in known]
+    if len(set(numbers)) != len(nodes):
+        expected = " or ".join([f"distinct numbers from 1 to {topology.front_nodes}", *topology.names.values()])
+        raise ValueError(f"invalid nodes {list(nodes)}; expected {expected}")
+    return numbers
+
+
+def _tier(target: str, nodes: list[int], topology: Topology) -> str:
+    """Return the tier from which an entry's victims come."""
+    tiers = set(map(topology.tier_of, nodes))
+    if not topology.tiers or target == "all" or len(tiers) > 1:
+        return ALL_TIERS
+    return target if target in topology.tiers else next(iter(tiers), FRONT)
 
 
 def _plan(entry: Entry, index: int, after_s: float, params: ScheduleParams) -> FaultPlan:
@@ -105,12 +128,17 @@ def _plan(entry: Entry, index: int, after_s: float, params: ScheduleParams) -> F
     family = _family(entry.family, params.families)
     _check_entry(entry, family, params)
 
-    kind = entry.kind or next(iter(family.variants), "some")
-    if entry.nodes:
-        draw = Draw(kind, "anyone", len(entry.nodes))
+    nodes = _numbers(entry.nodes, params.topology)
+    tier = _tier(entry.target, nodes, params.topology)
+    members = params.topology.nodes_of(tier)
+    kind = entry.kind or family.default_kind
+    if nodes:
+        draw = Draw(kind, "anyone", len(nodes))
+    elif entry.target in params.topology.members:
+        draw = replace(family.aimed(kind, "all", len(members)), aim="anyone")
     else:
-        draw = family.aimed(kind, entry.target or "leader", params.nodes)
-    rest = [node for node in range(1, params.nodes + 1) if node not in entry.nodes]
+        draw = family.aimed(kind, entry.target or "leader", len(members))
+    rest = [node for node in members if node not in nodes]
     substream(params.seed, "schedule", "order", index).shuffle(rest)
 
     start_s = after_s if entry.start_s is None else entry.start_s
@@ -123,11 +151,12 @@ def _plan(entry: Entry, index: int, after_s: float, params: ScheduleParams) -> F
         kind=entry.kind or draw.kind,
         aim=draw.aim,
         count=draw.count,
-        order=(*entry.nodes, *rest),
+        order=(*nodes, *rest),
         reset=entry.reset or kind == "lose-replies",
         seed=params.seed,
         crashes=entry.crashes,
         chain=entry.chain,
+        tier=tier,
     )
 
 
@@ -140,15 +169,33 @@ def _check(plan: FaultPlan, params: ScheduleParams) -> None:
         raise ValueError(f"{plan.family} cannot be aimed at a sync or a rename; remove `crashes`")
     if plan.crashes and plan.crashes[-1].keeps_power:
         raise ValueError("the last of its `crashes` has `keeps_power`; for a plain kill, use the family kill")
-    if plan.chain and (not isinstance(family, Kill) or plan.count != 1 or params.nodes == 1):
+    if plan.chain and (not isinstance(family, Kill) or plan.count != 1 or len(plan.order) == 1):
         raise ValueError("a chain must begin with the kill of one node that has peers; remove `chain`")
-    if len(plan.order) != params.nodes:
-        raise ValueError(f"it is for {len(plan.order)} nodes, not {params.nodes}; pass --nodes {len(plan.order)}")
-    if sorted(plan.order) != list(range(1, params.nodes + 1)) or not 1 <= plan.count <= params.nodes:
-        raise ValueError(f"`order` must list each node once, and `count` must be from 1 to {params.nodes}")
-    if family.exclusive and plan.count > (minority := group_sizes(params.nodes)["minority"]):
-        raise ValueError(f"{plan.family} may hit only a minority; name at most {minority} of the {params.nodes} nodes")
+    if params.topology.tiers or plan.tier or plan.callers:
+        _check_tiers(plan, family, params.topology)
+    _check_victims(plan, family, params.topology.nodes_of(plan.tier))
     if plan.start_ms < 0 or plan.duration_ms <= 0:
         raise ValueError("its start must not be negative, and its duration must be positive")
     if plan.end_ms > params.duration_s * 1000:
         raise ValueError(f"it ends after the run of {params.duration_s:g} s; pass --duration {plan.end_ms // 1000 + 2}")
+
+
+def _check_victims(plan: FaultPlan, family: Family, members: tuple[int, ...]) -> None:
+    size = len(members)
+    if len(plan.order) != size:
+        raise ValueError(f"it is for {len(plan.order)} nodes, not {size}; pass --nodes {len(plan.order)}")
+    if tuple(sorted(plan.order)) != members or not 1 <= plan.count <= size:
+        raise ValueError(f"`order` must list each node once, and `count` must be from 1 to {size}")
+    if family.exclusive and plan.count > (minority := group_sizes(size)["minority"]):
+        raise ValueError(f"{plan.family} may hit only a minority; name at most {minority} of the {size} nodes")
+
+
+def _check_tiers(plan: FaultPlan, family: Family, topology: Topology) -> None:
+    callers = () if isinstance(plan.callers, str) else plan.callers
+    has_callers = set(callers).issubset(topology.nodes_of(ALL_TIERS))
+    if not topology.tiers or not has_callers or not plan.fits(topology):
+        raise ValueError("it is for other nodes; use the tiers and the --nodes of the run that saved it")
+    if plan.callers and not isinstance(family, ClientLink | RollingRestart):
+        raise ValueError(f"{plan.family} has no callers; remove `callers`")
+    if family.exclusive and len(topology.members.get(plan.tier, ())) < family.min_nodes:
+        raise ValueError(f"{plan.family} may hit only a minority of one tier with at least {family.min_nodes} nodes")

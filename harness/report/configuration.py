@@ -21,7 +21,12 @@ def configuration(run: RecordedRun) -> str:
 
 
 def _commands(run: RecordedRun) -> str:
-    rows = [[f"node {node}", shlex.join(line)] for node, lines in run.verdict.command_lines.items() for line in lines]
+    names = {str(number): name for number, name in run.verdict.node_names.items()}
+    rows = [
+        [names.get(node, f"node {node}"), shlex.join(line)]
+        for node, lines in run.verdict.command_lines.items()
+        for line in lines
+    ]
     return table([Column("", "nowrap"), Column("command line at its first start", "words mono")], rows) if rows else ""
 
 

@@ -38,3 +38,9 @@ def totals_sentence(result: Result) -> str:
     faults = result.fault_totals
     started = with_outcomes(plural(faults["all"], "fault"), faults)
     return f"{plural(operations['all'], 'operation')} ({operation_outcomes(operations)}) and {started}."
+
+
+def restart_counts(result: Result) -> str:
+    """Return how often nodes with ``restart`` exited by themselves, as in ``3 (node1: 1, worker: 2)``."""
+    each = ", ".join(f"{name}: {times:,}" for name, times in result.restarts.items() if times)
+    return f"{sum(result.restarts.values()):,} ({each})" if each else "0"

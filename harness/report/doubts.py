@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from pydantic import Field
+
+from harness.cluster.topology import list_nodes, node_label
 from harness.report.remarks import Advice, Command, Doubt, Hint
 
 
@@ -32,6 +35,27 @@ class NodeCrashed(Doubt, code="node-crashed"):
 
     node: int | None = None
     detail: str
+
+
+class CrashLoop(Doubt, code="crash-loop"):
+    """The node ``name``, which has ``restart``, does not stay up. ``detail`` describes the last of its ``exits``."""
+
+    template = "{name} does not stay up, and has exited {exits:,} times. The last time, {detail}"
+    name: str
+    exits: int
+    detail: str
+
+
+class TiersUnused(Doubt, code="tiers-unused"):
+    """These ``tiers`` exchanged no data with any other, and no tier that did was a target of the faults."""
+
+    tiers: list[str]
+
+    def sentence(self, command: Command) -> str:
+        return (
+            f"no other tier exchanged data with {' or '.join(self.tiers)}, so faults there test nothing. "
+            "Check that the tiers reach each other by their host names"
+        )
 
 
 class NodeUnusable(Doubt, code="node-unusable"):
@@ -95,11 +119,11 @@ class DataFileShared(Doubt, code="data-file-shared"):
 
     paths: list[str]
     nodes: list[int]
+    node_names: dict[int, str] = Field(default_factory=dict)
 
     @property
     def finding(self) -> str:
-        *others, last = map(str, self.nodes)
-        return f"nodes {', '.join(others)} and {last} write the same data file: {', '.join(self.paths)}"
+        return f"{list_nodes(self.nodes, self.node_names)} write the same data file: {', '.join(self.paths)}"
 
     def sentence(self, command: Command) -> str:
         return (
@@ -123,14 +147,18 @@ class DataFileOfOtherRun(Doubt, code="data-file-of-other-run"):
 class SocketShared(Doubt, code="socket-shared"):
     """The node ``client`` is connected to the node ``server`` through the Unix socket ``path``."""
 
-    template = (
-        "node {client} reaches node {server} through the Unix socket {path}, so faults between them have tested "
-        "nothing. Give each node its own socket, with a relative path or in `volumes`. List one that carries no "
-        "data in `scratch_files`"
-    )
     path: str
     client: int
     server: int
+    node_names: dict[int, str] = Field(default_factory=dict)
+
+    def sentence(self, command: Command) -> str:
+        client, server = (node_label(node, self.node_names) for node in (self.client, self.server))
+        return (
+            f"{client} reaches {server} through the Unix socket {self.path}, so faults between them have tested "
+            "nothing. Give each node its own socket, with a relative path or in `volumes`. List one that carries no "
+            "data in `scratch_files`"
+        )
 
 
 class NewKeyHasValue(Doubt, code="new-key-has-value"):

@@ -31,6 +31,15 @@ class FaultsNotTried(Hint, code="faults-not-tried"):
         return text
 
 
+class TierFaultsLeftOut(Hint, code="tier-faults-left-out"):
+    """These kills of a tier, or losses of replies between two tiers, did not fit into the run or tested nothing."""
+
+    faults: list[str]
+
+    def sentence(self, command: Command) -> str:
+        return f"left out: {', '.join(self.faults)} (use a longer --duration{command.redirect('--duration')})"
+
+
 class CoverMore(Hint, code="cover-more"):
     """One valid run of a system covers few faults."""
 

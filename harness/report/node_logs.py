@@ -16,6 +16,7 @@ from pathlib import Path
 
 from harness.cluster import log_timestamps
 from harness.cluster.log_timestamps import Growth
+from harness.cluster.topology import node_label, short_name
 from harness.report.recorded_run import RecordedRun, ReportError, as_text
 from linearizability.history import Operation
 from linearizability.report.formatting import NS_PER_S, count, escaped, plural, shortened
@@ -58,9 +59,10 @@ def node_logs(run: RecordedRun) -> str:
     except ValueError as error:
         raise ReportError(f"{error}. Remove the file; it is optional.") from error
     spans = intervals(run)
+    names = run.verdict.node_names
     lines_by_node: dict[int, list[Line]] = {}
     for node, growth in sorted(logs.items()):
-        path = run.folder / "nodes" / f"{node}.log"
+        path = run.folder / "nodes" / f"{short_name(node, names)}.log"
         lines_by_node[node] = [line for span in spans for line in read_lines(path, growth, span)]
     if not any(lines_by_node.values()):
         return ""
@@ -73,7 +75,7 @@ def node_logs(run: RecordedRun) -> str:
     )
     if hidden:
         text += f" {plural(hidden, 'frequent line is', 'frequent lines are')} omitted."
-    return section("node-logs", "Node logs", note(text) + _table(kept, events_in(run, spans)))
+    return section("node-logs", "Node logs", note(text) + _table(kept, events_in(run, spans), names))
 
 
 def intervals(run: RecordedRun) -> list[tuple[int, int]]:
@@ -171,9 +173,10 @@ def _times(op: Operation, run: RecordedRun) -> tuple[int, int]:
     return op.call, op.call if until is None else until
 
 
-def _table(kept: Mapping[int, Sequence[Line]], events: Sequence[tuple[int, str]]) -> str:
+def _table(kept: Mapping[int, Sequence[Line]], events: Sequence[tuple[int, str]], names: Mapping[int, str]) -> str:
     """Render one column of log lines per node, with events as full-width rows."""
-    heads = "".join(f'<th scope="col">node {node}</th>' for node in kept)
+    labels = {node: escaped(node_label(node, names)) for node in kept}
+    heads = "".join(f'<th scope="col">{labels[node]}</th>' for node in kept)
     # A line was written before it was seen, so it precedes an event with the same time.
     entries = [(line.at, False, node, line) for node, lines in kept.items() for line in lines]
     entries += [(at, True, 0, Line(at, 0, text)) for at, text in events]
@@ -185,7 +188,7 @@ def _table(kept: Mapping[int, Sequence[Line]], events: Sequence[tuple[int, str]]
         if is_event:
             rows += f'<tr class="event"><td colspan="{len(kept)}">{column[0]}</td></tr>'
         else:
-            cells = "".join(f'<td data-name="node {node}">{column[node]}</td>' for node in kept)
+            cells = "".join(f'<td data-name="{labels[node]}">{column[node]}</td>' for node in kept)
             rows += f"<tr>{cells}</tr>"
     table = f"<table><thead><tr>{heads}</tr></thead><tbody>{rows}</tbody></table>"
     return f'<div class="scroll logs" tabindex="0">{table}</div>'

@@ -6,9 +6,10 @@ from collections import Counter, defaultdict
 from collections.abc import Mapping
 from typing import Any
 
+from harness.cluster.topology import short_name
 from harness.report import violation_headline
 from harness.report.configuration import configuration
-from harness.report.counts import OPERATION_LABELS, operation_totals, with_outcomes
+from harness.report.counts import OPERATION_LABELS, operation_totals, restart_counts, with_outcomes
 from harness.report.hints import FaultsNotTried, MachineBusy, RateLimited
 from harness.report.next_steps import next_steps
 from harness.report.node_logs import node_logs
@@ -107,6 +108,8 @@ def banner(run: RecordedRun) -> str:
     changes = verdict.leader_changes if verdict.leader_changes is not None else max(len(run.leaders) - 1, 0)
     if verdict.has_leader:
         facts.append(("leader changes", count(changes)))
+    if verdict.restarts:
+        facts.append(("restarts", restart_counts(verdict)))
     duration_ns = run.end if verdict.duration_s is None else verdict.duration_s * 1e9
     facts.append(("duration", duration(duration_ns)))
     if verdict.check_s is not None:
@@ -187,7 +190,11 @@ def unjudged_files(run: RecordedRun) -> str:
     if not (files := run.verdict.unjudged_files):
         return ""
     columns = [Column("file", "words mono"), Column("node", "n"), Column("could hide a loss"), Column("why", "words")]
-    rows = [[file.path, str(file.node), "yes" if file.could_hide_loss else "no", file.reason] for file in files]
+    names = run.verdict.node_names
+    rows = [
+        [file.path, short_name(file.node, names), "yes" if file.could_hide_loss else "no", file.reason]
+        for file in files
+    ]
     return section("unjudged-files", "Files that were not rolled back", table(columns, rows))
 
 

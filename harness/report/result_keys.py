@@ -262,6 +262,10 @@ class SystemKeys(Keys):
     """Whether it has a leader."""
     pinned_writers: int = Field(default=0, ge=0)
     """The number of extra writers on each node, which stay there. A run with ``--state-machine`` has this key too."""
+    node_names: dict[int, str] = {}
+    """With tiers, the name of each of their nodes, by the number that it has in other keys."""
+    restarts: dict[str, int] = {}
+    """How often each node with ``restart`` exited by itself, by host name."""
     adapter: SmokeTest | None = None
     """The outcome of a smoke test, which is a single run without faults."""
     lost: str = ""

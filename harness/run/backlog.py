@@ -32,6 +32,7 @@ class Shortfall(NamedTuple):
 
     waited_s: float
     was_gaining: bool
+    is_total: bool = False  # no add has arrived at all
 
 
 @dataclass
@@ -116,6 +117,10 @@ class Backlog:
         for (key, _), reading in self._readings.items():
             by_key[key] = max(by_key[key], reading.missing)
         return sum(by_key.values())
+
+    @property
+    def has_arrivals(self) -> bool:
+        return any(reading.level for reading in self._readings.values())
 
     def describe(self) -> str:
         """Return what the run is waiting for."""

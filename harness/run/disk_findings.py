@@ -6,6 +6,7 @@ import os
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from harness.cluster.topology import NO_TIERS, node_label
 from harness.cluster.tracer.lost_files import DATA_DROPPED, DATA_LOST
 from harness.cluster.tracer.messages import LostFile
 from harness.cluster.tracer.traced_disk import TracedDisk
@@ -19,12 +20,18 @@ LOST_FILES_NAMED = 5
 LOSSES_NOTED = 100
 
 
-def problems(disks: Mapping[int, TracedDisk], *, has_operations: bool) -> list[str]:
+def problems(
+    disks: Mapping[int, TracedDisk], names: Mapping[int, str] = NO_TIERS.names, *, has_operations: bool
+) -> list[str]:
     """Describe why syncs could not be tracked on some node, or why a power loss could have missed a lost write."""
     disks = {number: disk for number, disk in disks.items() if not disk.settings.only_aims}
-    found = [f"node {number}: {disk.describe_problem()}" for number, disk in disks.items() if disk.status.problem]
+    found = [
+        f"{node_label(number, names)}: {disk.describe_problem()}"
+        for number, disk in disks.items()
+        if disk.status.problem
+    ]
     if hiding := [file for file in _unjudged_files(disks) if file.could_hide_loss]:
-        named = [f"{file.path} of node {file.node} ({file.reason})" for file in hiding[:FILES_NAMED]]
+        named = [f"{file.path} of {node_label(file.node, names)} ({file.reason})" for file in hiding[:FILES_NAMED]]
         more = f" and {len(hiding) - FILES_NAMED} more files" if len(hiding) > FILES_NAMED else ""
         found.append(
             f"a power loss could not roll back {', '.join(named)}{more}, which could hide a lost write. Keep the "
@@ -86,12 +93,15 @@ def _size(size: int | None) -> str:
     return "absent" if size is None else plural(size, "byte")
 
 
-def loss_notes(disks: Mapping[int, TracedDisk], started_ns: int) -> list[str]:
+def loss_notes(
+    disks: Mapping[int, TracedDisk], started_ns: int, names: Mapping[int, str] = NO_TIERS.names
+) -> list[str]:
     """Describe the last power losses that discarded something, with times since ``started_ns``."""
     losses = [(number, loss) for number, disk in disks.items() for loss in disk.status.losses if loss.files]
     losses.sort(key=lambda pair: pair[1].at_ns)
     notes = [
-        f"power loss of node {number} at {(loss.at_ns - started_ns) / 1e9:.1f} s: {describe_files(loss.files)}"
+        f"power loss of {node_label(number, names)} at {(loss.at_ns - started_ns) / 1e9:.1f} s: "
+        f"{describe_files(loss.files)}"
         for number, loss in losses[-LOSSES_NOTED:]
     ]
     if earlier := len(losses) - len(notes):
@@ -99,11 +109,13 @@ def loss_notes(disks: Mapping[int, TracedDisk], started_ns: int) -> list[str]:
     return notes
 
 
-def with_lost_files(doubt: str, disks: Mapping[int, TracedDisk]) -> str:
+def with_lost_files(doubt: str, disks: Mapping[int, TracedDisk], names: Mapping[int, str] = NO_TIERS.names) -> str:
     """Add to a doubt, if there is one, the files that each node has lost."""
     lost = {number: lost_files(disk) for number, disk in disks.items()}
     sentences = [
-        f"In a power loss of node {number}, {describe_files(files)}" for number, files in lost.items() if files
+        f"In a power loss of {node_label(number, names)}, {describe_files(files)}"
+        for number, files in lost.items()
+        if files
     ]
     return ". ".join([doubt, *sentences]) if doubt else ""
 

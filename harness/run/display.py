@@ -16,6 +16,7 @@ from rich.table import Table
 from rich.text import Text
 
 from harness.cluster.node import SupervisedCluster
+from harness.cluster.topology import short_name
 from harness.faults.nemesis import Nemesis
 from harness.run.node_status import StatusObserver
 from harness.run.params import Params
@@ -200,13 +201,14 @@ class LiveDisplay(Display):
             table.add_column(column, justify="right" if column in counters else "left")
         faults = () if view.nemesis is None else view.nemesis.active.values()
         for number, node in sorted(view.cluster.nodes.items()) if view.cluster is not None else ():
+            name = short_name(number, view.params.topology.names)
             hit = Text(", ".join(fault.description for fault in faults if number in fault.nodes), FAULT_COLOR)
             seen = view.observer and view.observer.views[number]
             if node.state == "up" and seen and seen.responsive:
                 style = "bold green" if seen.role == "leader" else ""
                 values = (str(seen.term), str(seen.applied_index)) if counters else ()
-                table.add_row(str(number), "up", seen.role, *values, hit, style=style)
+                table.add_row(name, "up", seen.role, *values, hit, style=style)
             else:
                 state = "no response" if node.state == "up" else node.state
-                table.add_row(str(number), state, "", *[""] * len(counters), hit, style="red")
+                table.add_row(name, state, "", *[""] * len(counters), hit, style="red")
         return table

@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -27,6 +27,7 @@ import trio
 
 from harness.cluster.fault_interface import NodeFailed
 from harness.cluster.node import CRASH_POLL_S, SupervisedCluster, SupervisedNode
+from harness.cluster.topology import NO_TIERS, short_name
 from harness.cluster.tracer.lost_files import DATA_DROPPED
 from harness.cluster.tracer.messages import LostFile
 from harness.cluster.tracer.traced_disk import TracedDisk
@@ -109,7 +110,7 @@ class RestartCheck:
             if has_other_damage or number in self._crashed_in_service:
                 continue
 
-            self._enter(f"checking whether a {'power loss' if lost else 'kill'} keeps node {number} from starting")
+            self._enter(f"checking whether a {'power loss' if lost else 'kill'} keeps {node.label} from starting")
             error = await _start(node, self._watch_s.get(number, 0.0))
             has_failed_tracer = disk is not None and disk.status.problem and not disk.settings.only_aims
             if error is None or has_failed_tracer:
@@ -117,23 +118,24 @@ class RestartCheck:
             if not cluster.has_taken_port(number):
                 self._failures.append(_Failure(node, lost, error))
             else:
-                self.notes.append(f"node {number} cannot restart while another program has one of its ports")
+                self.notes.append(f"{node.label} cannot restart while another program has one of its ports")
 
-    async def conclude(self, *, control_in: Path | None) -> None:
+    async def conclude(self, *, control_in: Path | None, names: Mapping[int, str] = NO_TIERS.names) -> None:
         """Set ``found``. The cluster must have stopped, so that the control cannot affect it.
 
         ``control_in`` is the folder with the nodes' directories, or None to run no control.
         """
         for failure in self._failures:
-            number = failure.node.node_id
-            if control_in and (excuse := await self._excuse(failure, control_in / str(number))):
-                self.notes.append(f"node {number} {excuse}, so the cause may be its command or the adapter")
+            label = failure.node.label
+            folder = short_name(failure.node.node_id, names)
+            if control_in and (excuse := await self._excuse(failure, control_in / folder)):
+                self.notes.append(f"{label} {excuse}, so the cause may be its command or the adapter")
                 continue
             if not failure.lost:
-                self.found.append(f"node {number} cannot restart after kill -9. Its error: {failure.error}")
+                self.found.append(f"{label} cannot restart after kill -9. Its error: {failure.error}")
                 continue
             files = describe_files(failure.lost, failure.node.log_tail(LINES_SEARCHED))
-            self.found.append(f"node {number} cannot restart after a power loss: {files}. Its error: {failure.error}")
+            self.found.append(f"{label} cannot restart after a power loss: {files}. Its error: {failure.error}")
 
     async def _excuse(self, failure: _Failure, directory: Path) -> str:
         """Run the control, and return why the failure is no violation, or ""."""

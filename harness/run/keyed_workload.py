@@ -241,7 +241,7 @@ class KeyedWorkload:
         problem = await self._read_keys(reads)
         if wait and wait.backlog.missing():
             is_gaining = wait.backlog.is_gaining(began_s - self._workload.settle_s, ended_s)
-            self.shortfall = Shortfall(ended_s - began_s, is_gaining)
+            self.shortfall = Shortfall(ended_s - began_s, is_gaining, is_total=not wait.backlog.has_arrivals)
         return problem
 
     async def _read_keys(self, reads: Mapping[Any, Request]) -> str:

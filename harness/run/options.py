@@ -14,6 +14,7 @@ import typer
 from harness.faults.corrupt_file import DamageFamily
 from harness.faults.family import TARGETS, group_sizes
 from harness.faults.registry import FAMILIES
+from harness.faults.tier_schedule import possible_victims
 from harness.run.params import ALL_FAULTS, DEFAULT_FAULTS, KINDS, RUNS, Params
 from harness.shape import Shape, part_name
 from impl.cli.arguments import given_arguments
@@ -102,7 +103,12 @@ def check_faults(params: Params, source: str) -> None:
     """Check that the faults suit the other options. ``source`` is the option that chose them."""
     for name in params.faults:
         family = params.families.get(name)
-        if isinstance(family, DamageFamily) and params.nodes < family.min_nodes:
+        if not isinstance(family, DamageFamily):
+            continue
+        if params.topology.tiers and not possible_victims(family, params):
+            needed = f"a tier of at least {family.min_nodes} nodes as its target"
+            raise typer.BadParameter(f"{name} damages only a minority, so it needs {needed}", param_hint=source)
+        if params.topology.size < family.min_nodes:
             needed = f"at least {family.min_nodes} nodes, not {params.nodes}"
             raise typer.BadParameter(f"{name} damages only a minority, so it needs {needed}", param_hint="--nodes")
 

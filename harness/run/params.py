@@ -18,10 +18,12 @@ import msgspec
 from pydantic import BaseModel, ConfigDict, Field, PlainSerializer, PlainValidator, model_validator
 
 from harness.cluster.network.wire import Distance
+from harness.cluster.topology import Topology
 from harness.faults.adapter_fault import AdapterFamily, AdapterFault
-from harness.faults.family import TARGETS, Family, FaultPlan
+from harness.faults.family import Family, FaultPlan, target_names
 from harness.faults.registry import FAMILIES
-from harness.faults.schedule import FAULT_S, fault_room_s
+from harness.faults.schedule import FAULT_S
+from harness.faults.timeline import fault_room_s
 from harness.shape import Shape, format_parts
 from impl.cli.portable_paths import portable, working_directory
 
@@ -108,6 +110,7 @@ class Subject:
     user_file: str = ""  # the path of the user's adapter or plug-in
     options: Mapping[str, str] = field(default_factory=dict)  # of the adapter
     own_faults: tuple[AdapterFault, ...] = ()
+    tiers: Mapping[str, int] = field(default_factory=dict)  # the size of each, behind the nodes that clients reach
     bug: str = ""  # the injected bug
     node_options: Sequence[str] = ()  # of ``harness run``, for the nodes' settings
     loads: Sequence[tuple[int, float]] = ()  # the clients and rates that a campaign draws, if not the usual ones
@@ -136,7 +139,7 @@ class Params(BaseModel):
     lose_unsynced: bool = False  # a killed node loses the writes that it has not synced
     unsynced_loss: Literal["all", "random"] = "all"  # which of those writes it loses
     file_system: Literal["posix", "ext4"] = "posix"  # whose guarantees a power loss respects
-    targets: tuple[str, ...] = ()  # of ``TARGETS``; empty lets each family choose
+    targets: tuple[str, ...] = ()  # of ``target_names``; empty lets each family choose
     fault_duration_s: tuple[float, float] | None = None  # the shortest and the longest fault of every family
     fault_ports: tuple[str, ...] = ()  # the adapter's ports that link faults affect; empty for all
     schedule: tuple[StoredPlan, ...] | None = None  # replaces the generated schedule; see ``with_schedule``
@@ -156,8 +159,8 @@ class Params(BaseModel):
     @model_validator(mode="after")
     def _consistent(self) -> Self:
         self._check_families([*self.faults, *self.named_faults, *(plan.family for plan in self.schedule or ())])
-        if unknown := [target for target in self.targets if target not in TARGETS]:
-            raise ValueError(f"invalid target {unknown[0]!r}; expected any of {', '.join(TARGETS)}")
+        if not self.user_file.endswith(".toml"):  # its tiers are targets too, and may not have been read yet
+            self.check_targets()
         shortest_s, longest_s = self.fault_duration_s or FAULT_S
         if not MIN_FAULT_S <= shortest_s <= longest_s <= MAX_DURATION_S:
             expected = f"A..B with {MIN_FAULT_S} <= A <= B <= {MAX_DURATION_S:g}"
@@ -167,6 +170,12 @@ class Params(BaseModel):
                 f"this run has room for a --fault-duration of at most {room_s:g} s; use a longer --duration"
             )
         return self
+
+    def check_targets(self) -> None:
+        """Raise ``ValueError`` for a target that the system does not have."""
+        known = target_names(self.topology)
+        if unknown := [target for target in self.targets if target not in known]:
+            raise ValueError(f"invalid target {unknown[0]!r}; expected any of {', '.join(known)}")
 
     def _check_families(self, names: Iterable[str]) -> None:
         families = self.families
@@ -200,6 +209,10 @@ class Params(BaseModel):
     @property
     def user_file(self) -> str:
         return self.subject.user_file
+
+    @property
+    def topology(self) -> Topology:
+        return Topology(self.nodes, self.subject.tiers)
 
     @property
     def kinds(self) -> tuple[str, ...]:
@@ -264,7 +277,7 @@ class Params(BaseModel):
         """Whether some kills of a drawn schedule begin a chain of faults."""
         # A chain chooses its own victims and durations, and leaves all disks intact.
         is_constrained = bool(self.targets or self.fault_duration_s or self.lose_unsynced)
-        return self.subject.has_targeted_faults and self.nodes > 2 and not is_constrained
+        return self.subject.has_targeted_faults and self.nodes > 2 and not is_constrained and not self.subject.tiers
 
     @property
     def isolates_follower(self) -> bool:

@@ -10,7 +10,7 @@
           code.json       with a user's adapter or plug-in: how to find it
           adapter.txt     a copy of the user's adapter or TOML file
           client.log      what the adapter and its client library have logged, if anything
-          schedule.json   the fault schedule drawn from the seed
+          schedule.json   the fault schedule drawn from the seed; with tiers, also the links that the run chose
           history.jsonl   operations, faults and leader changes
           requests.jsonl  of a chat run: every HTTP request and its response
           committed-log.jsonl  of a chat run: the order that its nodes propose for the writes
@@ -85,19 +85,6 @@ def create(out: Path, params: Params, schedule: Schedule, now: datetime | None =
     folder = new_folder(out, params.name, params.seed, now)
     path = folder.path
     (path / "nodes").mkdir()
-    replay = replay_command(folder, params, schedule)
-    partition = f" --partition {shlex.quote(params.partition_by)}" if params.partition_by else ""
-    options = "".join(f" --{name} {shlex.quote(value)}" for name, value in params.check_options.items())
-    if params.duration_s > params.check_deadline_s:
-        options += f" --deadline {params.duration_s:g}"
-    history = portable(folder.history, params.workdir)
-    model = portable(params.model_name, params.workdir)
-    (path / "replay.txt").write_text(
-        f"{replay}\n\n"
-        f"This command repeats the run with the same fault schedule and client choices; process\n"
-        f"timing differs. To check the recorded history again: telegraft check {shlex.quote(history)} "
-        f"--model {shlex.quote(model)}{partition}{options}\n"
-    )
     environment = {
         "telegraft": metadata.version("telegraft"),
         "python": platform.python_version(),
@@ -108,9 +95,27 @@ def create(out: Path, params: Params, schedule: Schedule, now: datetime | None =
     save_code(path, params.user_file, params.workdir, params.subject.options.values())
     if params.subject.has_adapter and os.path.isfile(params.user_file):
         shutil.copyfile(params.user_file, path / ADAPTER_COPY)
-    folder.schedule.write_bytes(schedule.encode())
+    save_schedule(folder, params, schedule)
     mark_latest(folder)
     return folder
+
+
+def save_schedule(folder: RunFolder, params: Params, schedule: Schedule) -> None:
+    """Write the schedule, and the command that replays it."""
+    folder.schedule.write_bytes(schedule.encode())
+    replay = replay_command(folder, params, schedule)
+    partition = f" --partition {shlex.quote(params.partition_by)}" if params.partition_by else ""
+    options = "".join(f" --{name} {shlex.quote(value)}" for name, value in params.check_options.items())
+    if params.duration_s > params.check_deadline_s:
+        options += f" --deadline {params.duration_s:g}"
+    history = portable(folder.history, params.workdir)
+    model = portable(params.model_name, params.workdir)
+    (folder.path / "replay.txt").write_text(
+        f"{replay}\n\n"
+        f"This command repeats the run with the same fault schedule and client choices; process\n"
+        f"timing differs. To check the recorded history again: telegraft check {shlex.quote(history)} "
+        f"--model {shlex.quote(model)}{partition}{options}\n"
+    )
 
 
 def new_folder(out: Path, name: str, seed: int, now: datetime | None = None) -> RunFolder:
@@ -201,8 +206,8 @@ def load_schedule(path: Path, params: Params) -> Schedule:
         return draw_schedule(params)
     except (OSError, ValueError) as error:
         raise NotARunFolder(f"{file} cannot be read: {error}") from None
-    nodes = list(range(1, params.nodes + 1))
+    topology = params.topology
     fits = (recorded.seed, recorded.duration_s) == (params.seed, params.duration_s) and all(
-        fault.family in params.faults and sorted(fault.order) == nodes for fault in recorded.faults
+        fault.family in params.faults and fault.fits(topology) for fault in recorded.faults
     )
     return recorded if fits else draw_schedule(params)

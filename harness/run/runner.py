@@ -38,13 +38,14 @@ from harness import report as reports
 from harness.cluster import log_timestamps
 from harness.cluster.fault_interface import FaultUnsupported, NodeFailed
 from harness.cluster.node import CRASH_POLL_S, Failure, NodeState, SupervisedCluster, SupervisedNode
+from harness.cluster.topology import node_label
 from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.faults.adapter_fault import AdapterFamily
-from harness.faults.chain import longest_chain_s
 from harness.faults.family import Family, FaultPlan, Target
-from harness.faults.kill import PowerCut, longest_aiming_s
+from harness.faults.kill import PowerCut
 from harness.faults.nemesis import POLL_S, Nemesis
 from harness.faults.schedule import Schedule, draw_schedule
+from harness.faults.tier_links import calling_nodes
 from harness.report import doubts
 from harness.report.remarks import HARNESS_RUN, Command, Doubt, DoubtText
 from harness.report.result import Result
@@ -59,7 +60,7 @@ from harness.run.params import Params
 from harness.run.rate_monitor import RateMonitor
 from harness.run.recorded_calls import SetUpFailed
 from harness.run.recorder import Recorder
-from harness.run.run_folder import RunFolder, create, replay_command
+from harness.run.run_folder import RunFolder, create, replay_command, save_schedule
 from harness.run.summary import headline
 from harness.run.verdict import MIN_SUCCEEDED, MIN_UPDATES, Findings, result_of
 from impl.runtime import event_loop
@@ -241,28 +242,35 @@ class Run(ABC, Generic[C]):
 
     def fault_target(self, cluster: C, observer: StatusObserver) -> Target:
         """Return what the faults act on."""
-        return Target(cluster, observer.leader, self.params.fault_ports)
+        return Target(cluster, observer.leader, self.params.fault_ports, topology=self.params.topology)
 
     async def inject_faults(self, cluster: C, observer: StatusObserver) -> None:
         """Execute the fault schedule. The workload stops when this returns."""
         if self.schedule.faults:
             await self._wait_for_updates()
-        aiming_s = sum(longest_aiming_s(plan) + longest_chain_s(plan) for plan in self.schedule.faults)
-        with self.machine.move_on_after(self.params.duration_s * (self.time_scale + MAX_WAITING) + aiming_s):
-            target = self.fault_target(cluster, observer)
-            limit = partial(self.machine.move_on_after, max(MAX_WAITING * self.params.duration_s, WARM_UP_S))
-            nemesis = Nemesis(
-                self.schedule, target, self.recorder, self._announce, self.time_scale, self.params.families, limit
-            )
-            self.nemesis = self.view.nemesis = nemesis
-            await nemesis.run()
+        target = self.fault_target(cluster, observer)
+        limit = partial(self.machine.move_on_after, max(MAX_WAITING * self.params.duration_s, WARM_UP_S))
+        nemesis = Nemesis(
+            self.schedule, target, self.recorder, self._announce, self.time_scale, self.params.families, limit
+        )
+        self.nemesis = self.view.nemesis = nemesis
+        longest_s = self.params.duration_s * (self.time_scale + MAX_WAITING) + nemesis.longest_stops_s
+        with self.machine.move_on_after(longest_s):
+            try:
+                await nemesis.run()
+            finally:
+                if nemesis.schedule != self.schedule:
+                    self.schedule = nemesis.schedule
+                    save_schedule(self.folder, self.params, self.schedule)
             if self.params.in_campaign:  # with some shapes, few operations succeed
                 while 0 < self.recorder.operations_succeeded < MIN_SUCCEEDED:  # noqa: ASYNC110
                     await trio.sleep(CRASH_POLL_S)
 
     def supports(self, family: Family) -> bool:
         """Return whether faults of this family could be requested for this cluster."""
-        return self.params.nodes >= family.min_nodes
+        topology = self.params.topology
+        nodes = max(map(len, topology.members.values())) if family.exclusive else topology.size
+        return nodes >= family.min_nodes
 
     def verdict_extras(self) -> dict[str, Any]:
         """Return additional keys for verdict.json."""
@@ -272,6 +280,9 @@ class Run(ABC, Generic[C]):
     def _traced_disks(self) -> dict[int, TracedDisk]:
         nodes = self.cluster.nodes if self.cluster else {}
         return {number: node.traced_disk for number, node in nodes.items() if node.traced_disk is not None}
+
+    def _label(self, node: int) -> str:
+        return node_label(node, self.params.topology.names)
 
     @property
     def check_deadline_s(self) -> float:
@@ -383,7 +394,7 @@ class Run(ABC, Generic[C]):
         """Return why a tracer that only aims kills has ended its node before the workload began, or ""."""
         for number, disk in self._traced_disks.items():
             if not disk.has_workload_begun and disk.has_killed_node():
-                return f"node {number}: {disk.status.problem}"
+                return f"{self._label(number)}: {disk.status.problem}"
         return ""
 
     def _is_port_conflict(self, error: Exception, cluster: C) -> bool:
@@ -411,6 +422,8 @@ class Run(ABC, Generic[C]):
         # An adapter's own fault may have changed the files or the membership of a node that it restarts.
         own = {name for name, family in self.params.families.items() if isinstance(family, AdapterFamily)}
         excused = {node for entry in self.recorder.ledger.entries if entry.family in own for node in entry.kills}
+        if self.params.topology.tiers:  # what keeps a node from starting may be in a tier that it calls
+            excused |= calling_nodes(cluster.links, self.params.topology)
         try:
             for failure in cluster.take_failures():
                 self._note_crash(failure)
@@ -418,7 +431,8 @@ class Run(ABC, Generic[C]):
         finally:
             await cluster.stop()
         has_adapter = self.params.subject.has_adapter
-        await self.restarts.conclude(control_in=self.folder.path / "nodes" if has_adapter else None)
+        control_in = self.folder.path / "nodes" if has_adapter else None
+        await self.restarts.conclude(control_in=control_in, names=self.params.topology.names)
 
     async def _with_nodes(self, cluster: C) -> None:
         self.observer = self.view.observer = self.create_observer(cluster)
@@ -443,10 +457,16 @@ class Run(ABC, Generic[C]):
         self._note(f"only {ledger.updates} of {MIN_UPDATES} updates succeeded in time; starting the faults anyway")
 
     async def _end_when_all_exited(self, cluster: C) -> None:
-        """Whenever all nodes have exited, cancel the fault injection if it is running, or else raise ``NodeFailed``."""
+        """Whenever all nodes have exited, cancel the fault injection if it is running, or else raise ``NodeFailed``.
+
+        The faults also end once one tier has no node left.
+        """
+        topology = self.params.topology
+        tiers = topology.members.values() if topology.tiers else ()
         while True:
             await trio.sleep(CRASH_POLL_S)
-            if cluster.all_exited and self._faults_scope is not None:
+            has_lost_tier = any(all(cluster.nodes[number].crashed for number in tier) for tier in tiers)
+            if (cluster.all_exited or has_lost_tier) and self._faults_scope is not None:
                 self._faults_scope.cancel()
             elif cluster.all_exited:
                 first = cluster.nodes[min(cluster.members)].crashed
@@ -466,7 +486,8 @@ class Run(ABC, Generic[C]):
         for number, disk in self._traced_disks.items():
             await trio.to_thread.run_sync(disk.begin_workload)
             if disk.has_withdrawn():
-                self._note(f"node {number} cannot be traced, so any kills are not aimed: {disk.status.problem}")
+                label = self._label(number)
+                self._note(f"{label} cannot be traced, so any kills are not aimed: {disk.status.problem}")
 
         began = self.view.workload_began = trio.current_time()
         self.enter(f"{self.activity} under faults" if self.schedule.faults else self.activity)
@@ -502,9 +523,10 @@ class Run(ABC, Generic[C]):
         outcomes = ledger.outcomes()
         fired = dict.fromkeys(self.params.faults, 0) | {name: sum(row.values()) for name, row in outcomes.items()}
         nemesis_problems = self.nemesis.problems if self.nemesis is not None else []
-        disk_problems = disk_findings.problems(self._traced_disks, has_operations=bool(self.recorder.tallies))
+        names = self.params.topology.names
+        disk_problems = disk_findings.problems(self._traced_disks, names, has_operations=bool(self.recorder.tallies))
         nemesis_notes = self.nemesis.notes if self.nemesis is not None else []
-        loss_notes = disk_findings.loss_notes(self._traced_disks, self.recorder.started_ns)
+        loss_notes = disk_findings.loss_notes(self._traced_disks, self.recorder.started_ns, names)
         findings = Findings(
             history_check=history_check,
             operations=self.recorder.tallies,
@@ -522,7 +544,7 @@ class Run(ABC, Generic[C]):
             all_exited=self.all_exited,
             crashes=self.crashes,
             problems=list(self.problems),
-            liveness=disk_findings.with_lost_files(self.liveness, self._traced_disks),
+            liveness=disk_findings.with_lost_files(self.liveness, self._traced_disks, names),
             interrupted=self.interrupted,
             obstacle=self.obstacle,
             machine=self.machine.record(),

@@ -15,10 +15,11 @@ from harness.cluster.ld_preload import SteppedClock
 from harness.cluster.network.links import Links, dedicated_routes
 from harness.cluster.network.ports import free_ports, own_hosts
 from harness.cluster.node import HOST, SupervisedCluster, SupervisedNode
+from harness.cluster.topology import Topology, node_label, short_name
 from harness.cluster.tracer.messages import TracerSettings
 from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.run.adapter_error import call_method, describe_method, wrong_result
-from harness.systems.service.adapter import scratch_patterns
+from harness.systems.service.adapter import scratch_patterns, tier_sizes
 from harness.systems.shared_proxies import SharedProxies
 from harness.systems.system import Site, System
 
@@ -26,9 +27,14 @@ from harness.systems.system import Site, System
 class SystemCluster(SupervisedCluster[SupervisedNode]):
     """The supervised nodes of a system under test, with the directory and the ports (``Site``) of each."""
 
-    def __init__(self, nodes: dict[int, SupervisedNode], links: Links, sites: dict[int, Site]) -> None:
+    def __init__(
+        self, nodes: dict[int, SupervisedNode], links: Links, sites: dict[int, Site], all_sites: dict[int, Site]
+    ) -> None:
         super().__init__(nodes, links)
         self.sites = sites
+        """Those of the nodes that clients reach."""
+        self.all_sites = all_sites
+        """Also those of the tiers."""
 
 
 async def prepare(
@@ -65,7 +71,8 @@ async def prepare(
     home = (directory / "nodes").resolve()
     home.mkdir(parents=True, exist_ok=True)
     for_clocks = await trio.to_thread.run_sync(SteppedClock.compile_library, home) if step_clocks else None
-    sites = _create_sites(system, home, nodes, traces)
+    topology = Topology(nodes, tier_sizes(type(system)))
+    sites = _create_sites(system, home, topology, traces)
     made: dict[int, SupervisedNode] = {}
     network = None
     links: Links
@@ -73,7 +80,7 @@ async def prepare(
         from harness.systems.own_network import OwnNetwork  # only Linux has what it imports
 
         network = OwnNetwork(system, home, resources or ExitStack())
-        links = await network.open(sites)
+        links = await network.open(sites, topology)
     elif dedicated_proxies:
         links = await _open_dedicated_proxies(sites, *system.ports)
     else:
@@ -86,6 +93,7 @@ async def prepare(
     for number, site in sites.items():
         made[number] = node = _supervised_node(system, site)
         node.trace_path = site.trace
+        node.label = node_label(number, topology.names)
         if isinstance(links, SharedProxies):
             node.on_spawn = partial(links.listen, number)
             node.on_kill = partial(links.stop_listening, number)
@@ -108,18 +116,21 @@ async def prepare(
         node.clock = None if for_clocks is None else SteppedClock(clock_file, for_clocks, node.all_pids)
         if network is not None:
             node.machine = network.machine(site, node.clock.files if node.clock else ())
-    return SystemCluster(made, links, sites if network is None else network.direct_sites)
+    return SystemCluster(made, links, sites if network is None else network.direct_sites, sites)
 
 
-def _create_sites(system: System, home: Path, nodes: int, traces: Path | None) -> dict[int, Site]:
+def _create_sites(system: System, home: Path, topology: Topology, traces: Path | None) -> dict[int, Site]:
     """Choose the addresses and ports of each node."""
-    reserved = free_ports(len(system.ports) * (1 if system.own_addresses else 2 * nodes))
+    reserved = free_ports(len(system.ports) * (1 if system.own_addresses else 2 * topology.size))
     ports = cycle(reserved)  # with own addresses, all nodes and proxies get the same ports
     sites: dict[int, Site] = {}
-    for number in range(1, nodes + 1):
+    by_tier: dict[str, dict[int, Site]] = {tier: {} for tier in topology.members}
+    for number in range(1, topology.size + 1):
         bind, advertise = ({name: next(ports) for name in system.ports} for _ in range(2))
         trace = traces and (traces / f"node-{number}.jsonl").resolve()
-        sites[number] = site = Site(number, home / str(number), bind, advertise, sites, trace=trace)
+        peers = by_tier[topology.tier_of(number)]
+        site = Site(number, home / short_name(number, topology.names), bind, advertise, peers, trace=trace)
+        sites[number] = peers[number] = site
         if system.own_addresses:
             site.bind_host, site.advertise_host = own_hosts(reserved[0], number)
     return sites

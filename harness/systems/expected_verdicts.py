@@ -22,7 +22,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from harness.faults.schedule import GAP_S, LEAD_IN_S, LEAD_OUT_S
+from harness.faults.schedule import GAP_S
+from harness.faults.timeline import LEAD_IN_S, LEAD_OUT_S
 from harness.report.result import Result
 from harness.run.params import RUNS
 from harness.systems import registry

@@ -21,6 +21,7 @@ from harness.cluster.machines.private_network import create_interface, publish_h
 from harness.cluster.network.forwarder import Forwarder
 from harness.cluster.network.links import CLIENTS
 from harness.cluster.network.packets import MAX_PACKET_BYTES, NETMASK, address_of
+from harness.cluster.topology import FRONT, Topology
 from harness.systems.service.adapter import DescribedService
 from harness.systems.system import Site, System
 
@@ -37,31 +38,34 @@ class OwnNetwork:
         self._resources = resources
         self._scratch = home / "machines"
         self._networks: dict[int, NodeNetwork] = {}
-        self._image: Image | None = None
+        self._images: dict[Path, Image] = {}
 
         self.direct_sites: dict[int, Site] = {}
-        """The sites as the harness sees them. As with proxies, ``bind_host`` leads past all link faults."""
+        """The front's sites as the harness sees them. As with proxies, ``bind_host`` leads past all link faults."""
 
         self._ports = dict(zip(system.ports, count(FIRST_PORT)))
         if isinstance(system, DescribedService):
             self._ports = dict.fromkeys(system.ports, system.description.port)
             resources.callback(system.stop_clients)
 
-    async def open(self, sites: Mapping[int, Site]) -> Forwarder:
+    async def open(self, sites: Mapping[int, Site], topology: Topology) -> Forwarder:
         """Give the sites their addresses, and connect them. Raises ``NodeFailed``."""
         for number, site in sites.items():
-            site.host_name = f"node{number}"
+            site.host_name = topology.host_name(number)
             site.bind_host = site.advertise_host = address_of(number)
             site.bind = site.advertise = self._ports
+        for number in topology.members[FRONT]:
             direct_host = address_of(number, direct=True)
-            self.direct_sites[number] = replace(site, bind_host=direct_host, sites=self.direct_sites)
+            self.direct_sites[number] = replace(sites[number], bind_host=direct_host, sites=self.direct_sites)
         publish_host_names({site.host_name: site.advertise_host for site in sites.values()}, self._home / "hosts")
 
         self._scratch.mkdir()
         self._resources.callback(remove_tree, self._scratch)
-        if isinstance(self._system, DescribedService) and self._system.image:
+        programs = self._system.programs.values() if isinstance(self._system, DescribedService) else ()
+        for image in dict.fromkeys(program.image for program in programs if program.image):
+            folder = self._scratch / f"image-{len(self._images) + 1}"
             try:
-                self._image = await trio.to_thread.run_sync(unpack, self._system.image, self._scratch / "image")
+                self._images[image] = await trio.to_thread.run_sync(unpack, image, folder)
             except ImageError as error:
                 raise NodeFailed(str(error)) from error
 
@@ -82,9 +86,10 @@ class OwnNetwork:
         system = self._system
         machine = Machine(site.host_name, self._networks[site.node], lambda: self._install(site, shared))
         if isinstance(system, DescribedService):
-            variables = system.description.environment
-            machine.variables = {name: system.expand(value, site) for name, value in variables.items()}
-            machine.explain = system.advice
+            program = system.program_of(site)
+            variables = program.keys.environment
+            machine.variables = {name: program.expand(value, site) for name, value in variables.items()}
+            machine.explain = program.advice
         return machine
 
     def _install(self, site: Site, shared: Sequence[Path]) -> NodeRoot:
@@ -93,10 +98,11 @@ class OwnNetwork:
         if not isinstance(system, DescribedService):
             return NodeRoot(site.directory, scratch, image=None, volumes=(), user="", shared=shared)
 
-        service = system.description
-        volumes = [system.expand(volume, site) for volume in service.volumes]
-        volumes += self._image.config.volumes if self._image else ()
-        root = NodeRoot(site.directory, scratch, image=self._image, volumes=volumes, user=service.user, shared=shared)
-        for path, text in service.files.items():
-            root.write_file(system.expand(path, site), system.expand(text, site))
+        program = system.program_of(site)
+        image = self._images[program.image] if program.image else None
+        volumes = [program.expand(volume, site) for volume in program.keys.volumes]
+        volumes += image.config.volumes if image else ()
+        root = NodeRoot(site.directory, scratch, image=image, volumes=volumes, user=program.keys.user, shared=shared)
+        for path, text in program.keys.files.items():
+            root.write_file(program.expand(path, site), program.expand(text, site))
         return root

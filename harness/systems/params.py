@@ -12,6 +12,7 @@ import pydantic
 
 from harness.faults.adapter_fault import AdapterFault
 from harness.faults.registry import FAMILIES
+from harness.faults.rolling_restart import RollingRestart
 from harness.faults.schedule import FAULT_S
 from harness.randomness import substream
 from harness.run.adapter_error import AdapterError, call_method
@@ -21,7 +22,9 @@ from harness.run.options import describe_invalid_part
 from harness.run.params import (
     ALL_FAULTS,
     DEFAULT_CHATS,
+    DEFAULT_CLIENTS,
     DEFAULT_FAULTS,
+    DEFAULT_RATE,
     OPTIONAL_FAULTS,
     SYSTEM_FILES,
     Checker,
@@ -51,6 +54,12 @@ from linearizability.history import CheckError
 SYSTEM_FAULTS = tuple(name for name in DEFAULT_FAULTS if not FAMILIES[name].requires)
 """The default fault families with ``--system``: those that work with any program."""
 
+TIER_FAULTS = (*SYSTEM_FAULTS, RollingRestart.name)
+"""The default fault families of a system with tiers."""
+
+TIER_LOADS = ((DEFAULT_CLIENTS, DEFAULT_RATE), (DEFAULT_CLIENTS, DEFAULT_RATE), (12, DEFAULT_RATE))
+"""What a campaign draws for it. A request passes through several programs, and workers must keep up."""
+
 
 class SystemParams(Params):
     """The parameters of a run with ``--system``."""
@@ -66,6 +75,7 @@ class SystemParams(Params):
     operations: tuple[str, ...]  # the operation types that clients use
     fault_s: tuple[float, float] = FAULT_S
     has_leader: bool = True
+    tiers: dict[str, int] = pydantic.Field(default_factory=dict)  # the size of each
     faults: tuple[str, ...] = SYSTEM_FAULTS
 
     # These have no effect. They are released arguments, and keys of params.json.
@@ -76,11 +86,12 @@ class SystemParams(Params):
 
     @property
     def subject(self) -> Subject:
+        built_in = TIER_FAULTS if self.tiers else SYSTEM_FAULTS
         return Subject(
             system=self.adapter,
             checker=self.checker or Checker(model=self.model, partition_by="" if self.model == "kv" else "key"),
             operations=self.operations,
-            default_faults=(*SYSTEM_FAULTS, *(fault.name for fault in self.adapter_faults if fault.by_default)),
+            default_faults=(*built_in, *(fault.name for fault in self.adapter_faults if fault.by_default)),
             fault_s=self.fault_s,
             has_leader=self.has_leader,
             has_adapter=True,
@@ -88,6 +99,8 @@ class SystemParams(Params):
             user_file=self.adapter if self.adapter.endswith(SYSTEM_FILES) else "",
             options=self.all_options,
             own_faults=self.adapter_faults,
+            tiers=self.tiers,
+            loads=TIER_LOADS if self.tiers else (),
         )
 
     @property
@@ -167,6 +180,8 @@ class SystemParams(Params):
         """Also find the files that the options and the model name. Raises ``SystemUnusable``."""
         options = {name: finder.option(name, value) for name, value in self.options.items()}
         params = self.model_copy(update={"adapter": file or self.adapter, "options": options})
+        if list(_tiers(params.adapter).items()) != list(self.tiers.items()):
+            raise SystemUnusable(f"the tiers of {params.adapter} have changed, so the run's faults do not fit them")
         if self.checker is None or ".py:" not in self.checker.model:
             return params
 
@@ -222,12 +237,19 @@ def params_for(
     chosen = _parse_options(adapter, options)
     _check_features(adapter, display_name(system), params)
     faults = _supported_faults(adapter, params, chose_faults=chose_faults)
+    tiers = _tiers(system)
+    if tiers and ALL_FAULTS in adapter_faults:
+        faults = tuple(name for name in FAMILIES if name in (*faults, *TIER_FAULTS))
 
     fields = params.model_dump() | {"adapter": system, "model": model, "options": chosen, "operations": ()}
-    fields |= {"faults": faults, "fault_s": adapter.fault_s, "has_leader": adapter.has_leader}
+    fields |= {"faults": faults, "fault_s": adapter.fault_s, "has_leader": adapter.has_leader, "tiers": tiers}
     if "operation_timeout_s" not in params.model_fields_set:
         fields["operation_timeout_s"] = adapter.operation_timeout_s
     described = SystemParams(**fields)
+    try:
+        described.check_targets()
+    except ValueError as error:
+        raise SystemUnusable(str(error), "--targets") from None
 
     # The first round checks the adapter's declarations alone, so that an error names the option at fault.
     for named, at_fault in (((), "--system"), (adapter_faults, "--faults")):
@@ -236,6 +258,12 @@ def params_for(
         except ValueError as error:
             raise SystemUnusable(str(error), at_fault) from error
     return complete.with_seed(params.seed)
+
+
+def _tiers(system: str) -> dict[str, int]:
+    from harness.systems.service.adapter import tier_sizes
+
+    return tier_sizes(load(system)) if system.endswith(".toml") else {}
 
 
 def _check_model(adapter: type[System], model: str) -> None:

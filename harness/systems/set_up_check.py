@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 import trio
 
+from harness.cluster.topology import node_label
 from harness.faults.ledger import Unreached
 from harness.report import doubts
 from harness.report.remarks import Doubt
@@ -72,13 +73,15 @@ class SetUpCheck:
         self._system = system
         self._service = system if isinstance(system, DescribedService) else None
         self._params = params
+        self._names = params.topology.names
         self._cluster = cluster
         self._recorder = recorder
         self._reader = initial_data.KeyReader(system, cluster.sites, params.shape, timeout_s)
         self._deleted_from: int | None = None  # the first record of the history after the health check deleted data
 
         self._other_runs = OtherRuns(params.user_file)
-        self._scratch = [pattern for site in cluster.sites.values() for pattern in scratch_patterns(system, site)]
+        sites = cluster.all_sites.values()
+        self._scratch = [pattern for site in sites for pattern in scratch_patterns(system, site)]
         self._files = SharedFiles(cluster, self._scratch, self._other_runs)
         self._contacted: set[int] = set()  # the nodes to which client programs connected before the workload
         self._socket: shared_sockets.SharedSocket | None = None
@@ -99,7 +102,7 @@ class SetUpCheck:
         """Look for what the nodes share while the workload runs, until canceled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._files.watch)
-            while self._system.own_network and self._params.nodes > 1 and not self._socket:
+            while self._system.own_network and len(self._cluster.nodes) > 1 and not self._socket:
                 self._socket = await trio.to_thread.run_sync(shared_sockets.find, self._cluster.nodes, self._scratch)
                 await trio.sleep(SOCKET_POLL_S)
 
@@ -167,7 +170,7 @@ class SetUpCheck:
         """The nodes to which a client program has sent nothing, although operations have succeeded."""
         if not (self._service and self._service.description.client and self._recorder.operations_succeeded):
             return []
-        return sorted(self._cluster.nodes.keys() - self._cluster.links.nodes_with_clients())
+        return sorted(self._cluster.sites.keys() - self._cluster.links.nodes_with_clients())
 
     def _data_mistakes(self, history_check: HistoryCheck) -> Iterator[Mistake]:
         if self._deleted_from is not None:
@@ -188,7 +191,9 @@ class SetUpCheck:
             yield Mistake(self._shared, self._cluster.links.peer_bytes >= needed_bytes)
         elif families and (socket := self._socket):
             ledger.bypassed(families, Unreached("the nodes are connected through a Unix socket"))
-            doubt = doubts.SocketShared(path=printable(socket.path), client=socket.client, server=socket.server)
+            doubt = doubts.SocketShared(
+                path=printable(socket.path), client=socket.client, server=socket.server, node_names=self._names
+            )
             yield Mistake(doubt, explains_violation=False)
 
     @cached_property
@@ -201,7 +206,9 @@ class SetUpCheck:
         if not files:
             return None
         nodes = sorted(set().union(*files.values()))
-        return doubts.DataFileShared(paths=[printable(path) for path in files][:FILES_NAMED], nodes=nodes)
+        return doubts.DataFileShared(
+            paths=[printable(path) for path in files][:FILES_NAMED], nodes=nodes, node_names=self._names
+        )
 
     # --- suspicions ---
 
@@ -220,7 +227,7 @@ class SetUpCheck:
         """Describe what could have caused a violation, as far as the run shows nothing against it."""
         if self._shared:
             yield f"{self._shared.finding}. If each should have its own, that may be the cause"
-        elif self._params.nodes > 1 and self._service and not self._cluster.links.peer_bytes:
+        elif self._params.nodes > 1 and self._service and not self._names and not self._cluster.links.peer_bytes:
             yield "the nodes sent each other nothing. Check that they form a cluster; for one server, use --nodes 1"
         if self._files.outside and not self.initial.first_generation:
             yield f"data of an earlier run may be the cause. {self._outside_files()}"
@@ -236,7 +243,9 @@ class SetUpCheck:
 
     def _outside_files(self) -> str:
         advice = "Keep each node's data in its own folder, with a relative path or in `volumes`"
-        files = [f"{printable(path)} (node {node})" for path, node in sorted(self._files.outside.items())]
+        files = [
+            f"{printable(path)} ({node_label(node, self._names)})" for path, node in sorted(self._files.outside.items())
+        ]
         return f"{advice}. These files are outside: {', '.join(files[:FILES_NAMED])}" if files else advice
 
 

@@ -114,7 +114,7 @@ class SharedFiles:
             return
 
         self._add_writer(path, number)
-        is_outside = not path.startswith((f"{self._cluster.sites[number].directory}/", "/dev/"))
+        is_outside = not path.startswith((f"{self._cluster.all_sites[number].directory}/", "/dev/"))
         if is_outside and len(self._claimed) < MAX_WATCHED:
             self._claimed.add(path)
 

@@ -19,8 +19,12 @@ import msgspec
 import trio
 
 from harness.cluster.node import NodeState, SupervisedNode
+from harness.cluster.restart_policy import LOOP_EXITS, MAX_STEADY_S
+from harness.cluster.topology import NO_TIERS
+from harness.faults.activity import wait_until
 from harness.faults.family import Family, FaultMissed, Target
-from harness.report.doubts import ProxiesBypassed, StillCatchingUp
+from harness.report.doubts import ProxiesBypassed, StillCatchingUp, TiersUnused
+from harness.report.hints import TierFaultsLeftOut
 from harness.report.remarks import DoubtText
 from harness.report.result_keys import Example, SystemDescription, SystemKeys
 from harness.run.adapter_error import call_method, describe_method, wrong_result
@@ -36,7 +40,7 @@ from harness.run.recorded_calls import PINNED_WRITERS, Caller, SetUpFailed
 from harness.run.runner import Run
 from harness.run.verdict import Findings
 from harness.run.workload import Workload
-from harness.systems import registry
+from harness.systems import registry, tier_findings
 from harness.systems.adapter_calls import (
     FAILOVER_SHARE,
     TIMEOUT_ADVICE,
@@ -53,6 +57,7 @@ from harness.systems.adapter_check import (
 )
 from harness.systems.bypass_detection import udp_socket
 from harness.systems.cluster import SystemCluster, prepare
+from harness.systems.crash_loops import CrashLoopCheck
 from harness.systems.damaged_leader import needs_promotion, promote_damaged_node
 from harness.systems.late_updates import UNSETTLED, without_late_updates
 from harness.systems.params import SystemParams
@@ -135,7 +140,7 @@ def _describe_end(answer: Any, error: Exception | None) -> str:
 
 
 def _log_tails(cluster: SystemCluster) -> str:
-    tails = "\n".join(f"node {number}:\n{node.log_tail()}" for number, node in cluster.nodes.items())
+    tails = "\n".join(f"{node.label}:\n{node.log_tail()}" for node in cluster.nodes.values())
     return f"the nodes' logs end:\n{tails}"
 
 
@@ -163,6 +168,7 @@ class SystemRun(Run[SystemCluster]):
     _quiet_until_s = 0.0  # no obstacle is shown before then
     _reach: Mapping[int, ReachCheck] = {}
     _set_up_check: SetUpCheck | None = None  # once the cluster is ready for the workload
+    _crash_loops = CrashLoopCheck({}, NO_TIERS)
     _promotion_note = ""
     _scheduled_leader_changes = 0  # those before the promotion
 
@@ -189,7 +195,8 @@ class SystemRun(Run[SystemCluster]):
     @property
     def cluster_options(self) -> dict[str, Any]:
         families = (self.params.families[plan.family] for plan in self.schedule.faults)
-        has_faults_between_nodes = self.params.nodes > 1 and any(family.is_between_nodes for family in families)
+        has_peers = self.params.topology.size > 1
+        has_faults_between_nodes = has_peers and any(family.is_between_nodes for family in families)
         may_meet_other_run = self.params.in_campaign and bool(self.params.user_file)
         return super().cluster_options | {"watch_files": has_faults_between_nodes or may_meet_other_run}
 
@@ -204,9 +211,13 @@ class SystemRun(Run[SystemCluster]):
             for site in self.cluster.sites.values():
                 if site.trace is not None:
                     site.trace.unlink(missing_ok=True)
-        return await prepare(
+        cluster = await prepare(
             self.system, self.folder.path, self.params.nodes, resources=self._cluster_resources, **self.cluster_options
         )
+        self._crash_loops = CrashLoopCheck(cluster.nodes, self.params.topology)
+        for node in cluster.nodes.values():
+            node.on_restart = lambda exit_summary: self._note(f"{exit_summary}; restarting it")
+        return cluster
 
     def create_observer(self, cluster: SystemCluster) -> StatusObserver:
         return SystemObserver(cluster, self.system, self)
@@ -221,7 +232,7 @@ class SystemRun(Run[SystemCluster]):
             with_udp=bool(self.system.udp_ports),
             own_network=self.system.own_network,
         )
-        check.note_healthy(cluster.sites[number].directory)
+        check.note_healthy(cluster.all_sites[number].directory)
         return check
 
     def _node_changed(self, node: SupervisedNode, state: NodeState) -> None:
@@ -233,6 +244,13 @@ class SystemRun(Run[SystemCluster]):
 
     def fault_target(self, cluster: SystemCluster, observer: StatusObserver) -> Target:
         return replace(super().fault_target(cluster, observer), call_adapter=partial(self._call_fault_method, cluster))
+
+    async def inject_faults(self, cluster: SystemCluster, observer: StatusObserver) -> None:
+        topology = self.params.topology
+        if topology.tiers and self.schedule.faults:  # the front may be healthy while a tier is still installing itself
+            target = self.fault_target(cluster, observer)
+            await wait_until(lambda: not tier_findings.unused_tiers(cluster.links, topology), target)
+        await super().inject_faults(cluster, observer)
 
     async def _call_fault_method(self, cluster: SystemCluster, method: str, node: int, poll: bool) -> Any:
         """Call a method of an ``AdapterFault``; with ``poll``, until it returns true. Raises ``FaultMissed``."""
@@ -253,6 +271,7 @@ class SystemRun(Run[SystemCluster]):
         if self.system.set_up_first:
             await self._set_up(cluster, retry=True)
         if why := await self._wait_until_healthy(cluster, at_start=True):
+            self._crash_loops.note_loops()
             raise SetUpFailed(f"the cluster did not become healthy{why}; {_log_tails(cluster)}")
         if not self.system.set_up_first:
             await self._set_up(cluster)
@@ -287,6 +306,7 @@ class SystemRun(Run[SystemCluster]):
         )
         try:
             await self.work(workload, cluster)
+            self._crash_loops.after_workload()
             if self.params.is_smoke_test and never_succeeded(self.recorder.tallies):
                 return  # the smoke test has already failed
 
@@ -297,6 +317,8 @@ class SystemRun(Run[SystemCluster]):
             health_check_index = self.recorder.records
             await self._check_recovery(workload, cluster)
             await self._read_under_damaged_leader(workload, cluster)
+            with self.machine.move_on_after((LOOP_EXITS + 1) * MAX_STEADY_S):
+                await self._crash_loops.wait_until_steady()
         finally:
             with trio.CancelScope(shield=True):
                 await _close(callers)
@@ -357,7 +379,7 @@ class SystemRun(Run[SystemCluster]):
         self.enter(f"{'healed; ' if self.params.faults else ''}waiting for a healthy cluster")
         if why := await self._wait_until_healthy(cluster):
             self.liveness = f"the cluster did not recover{why}"
-        workload.nodes = sorted(cluster.serving)
+        workload.nodes = sorted(cluster.serving & cluster.sites.keys())
         self.liveness = self.liveness or await workload.wait_for_progress()
         self.enter("reading every key through each node")
         if not self.liveness:
@@ -430,8 +452,9 @@ class SystemRun(Run[SystemCluster]):
                     message = timed_out
                 if at_start and isinstance(error, NotImplementedError):
                     return f": {message}"
-                if ended := [str(number) for number in sorted(cluster.serving) if cluster.nodes[number].crashed]:
-                    return f": node {' and node '.join(ended)} exited unexpectedly"
+                serving = (cluster.nodes[number] for number in sorted(cluster.serving))
+                if ended := [node.label for node in serving if node.crashed]:
+                    return f": {' and '.join(ended)} exited unexpectedly"
                 self._note_obstacle(message, f"after {trio.current_time() - began_s:.0f} s: ")
                 await trio.sleep(POLL_S)
         advice = f"; {PATIENCE_ADVICE}" if message == timed_out else ""
@@ -463,7 +486,9 @@ class SystemRun(Run[SystemCluster]):
             self.recorder.ledger.pauses_reached(node)
 
         findings = super().findings(history_check)
-        findings.problems[:0] = map(DoubtText.of, set_up.doubts)  # they may be the cause of the others
+        causes = [*self._crash_loops.doubts(), *set_up.doubts]  # they may explain the other doubts
+        findings.problems[:0] = map(DoubtText.of, causes)
+        tier_warnings = self._add_tier_findings(findings)
         if self._promotion_note:
             findings.fault_notes.append(self._promotion_note)
             findings.leader_changes = self._scheduled_leader_changes  # later ones do not show that a fault worked
@@ -478,7 +503,8 @@ class SystemRun(Run[SystemCluster]):
         keys = self._keys
         if self.params.is_smoke_test and not findings.interrupted:
             keys.adapter = evaluate_smoke_test(self.params, self.system, findings, self.folder.root)
-        if shortfall and history_check.verdict == "unknown":  # after the smoke test: it is no fault of the adapter
+        # After the smoke test, since it is no fault of the adapter.
+        if shortfall and shortfall.was_gaining and history_check.verdict == "unknown":
             findings.add_doubts([StillCatchingUp(waited_s=round(shortfall.waited_s, 1))])
 
         if history_check.verdict == "invalid":
@@ -500,15 +526,48 @@ class SystemRun(Run[SystemCluster]):
             keys.cases = history_check.cases
             keys.labels = history_check.labels
             keys.examples = [Example.model_validate(example) for example in history_check.examples]
-        if warnings := set_up.warnings + history_check.warnings:
+        if warnings := tier_warnings + set_up.warnings + history_check.warnings:
             keys.warnings = warnings
         return findings
+
+    def _add_tier_findings(self, findings: Findings) -> list[str]:
+        """Add what the faults have not tested in a system with tiers, and return any warnings."""
+        params = self.params
+        if not params.tiers or self.cluster is None or not self.recorder.operations_succeeded:
+            return []
+        links = self.cluster.links
+        if self.nemesis is not None and params.schedule is None:
+            outcome = self.recorder.ledger.outcome
+            tested = [plan for plan, entry in self.nemesis.started.items() if outcome(entry) == "tested"]
+            if faults := list(tier_findings.left_out(params, links, tested)):
+                findings.hints.append(TierFaultsLeftOut(faults=faults))
+
+        unused = TiersUnused(tiers=tier_findings.unused_tiers(links, params.topology))
+        is_all_in_vain = set(unused.tiers).issuperset(params.targets or params.tiers)
+        if params.faults and is_all_in_vain and findings.history_check.verdict != "invalid":
+            findings.add_doubts([unused])
+            return []
+        return [DoubtText.of(unused)] if unused.tiers else []
 
     def _why_unsettled(self) -> str:
         """Return why the writes that an eventually consistent system lacks at the end may only be late, or ""."""
         if not self._has_read_everything:
             return "the final reads did not finish" if self.system.workload().settle_s else ""
+        if self.system.workload().settle_s and (absent := self._absent_workers()):
+            return f"{' and '.join(absent)} did not work"
         return "the reads were still gaining" if self._shortfall and self._shortfall.was_gaining else ""
+
+    def _absent_workers(self) -> list[str]:
+        """Name the nodes and tiers for which jobs may still be waiting in a queue."""
+        if not self.params.tiers or self.cluster is None:
+            return []
+        topology = self.params.topology
+        nodes = self.cluster.nodes
+        down = [name for number, name in topology.names.items() if nodes[number].crashed and not nodes[number].may_exit]
+        looping = [doubt.name for doubt in self._crash_loops.doubts()]
+        has_no_results = self._shortfall is not None and self._shortfall.is_total
+        unused = tier_findings.unused_tiers(self.cluster.links, topology) if has_no_results else []
+        return list(dict.fromkeys([*down, *looping, *unused]))
 
     def _leader_problem(self) -> str:
         """Return why the adapter never named a leader, or "" if it did or need not."""
@@ -532,6 +591,7 @@ class SystemRun(Run[SystemCluster]):
         links = cluster.links
         advice = "Configure each node with its peers' `advertise` ports, and never publish the `bind` ports"
         named = [] if self.system.own_network else self._bypasses(cluster, cast("SharedProxies", links))
+        is_one_cluster = self.params.nodes > 1 and not self.params.tiers  # with tiers, each fault checks its own links
         if named:
             more = f" and {len(named) - BYPASSES_SHOWN} more" if len(named) > BYPASSES_SHOWN else ""
             yield (
@@ -539,7 +599,7 @@ class SystemRun(Run[SystemCluster]):
                 f"{', '.join(named[:BYPASSES_SHOWN])}{more}. Only TCP to the ports in `ports` and UDP to those in "
                 f"`udp_ports` can be cut. {advice}. List a port that carries no data in `ports` and in `uncut`"
             )
-        elif findings.faults.get("partition") and self.params.nodes > 1 and not links.has_blocked_peer_traffic:
+        elif findings.faults.get("partition") and is_one_cluster and not links.has_blocked_peer_traffic:
             if self.system.own_network:
                 yield "no partition blocked any traffic. Check that the nodes form a cluster, and share no files"
             else:
@@ -560,6 +620,10 @@ class SystemRun(Run[SystemCluster]):
             options=self.params.all_options,
             uncut=list(self.system.uncut),
         )
+        if names := self.params.topology.names:
+            keys.node_names = names
+        if restarts := self._crash_loops.restarts:
+            keys.restarts = restarts
         if warnings := file_warnings(type(self.system)):
             keys.warnings = warnings + keys.warnings
         extras = super().verdict_extras()

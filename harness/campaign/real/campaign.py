@@ -35,11 +35,11 @@ from harness.campaign.real.suspects import read_timeline, suspects
 from harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, run_seeds
 from harness.faults.ledger import OUTCOMES
 from harness.report.counts import operation_totals, with_outcomes
-from harness.report.hints import FaultsNotTried, FilesLost, StartupNamesLost
+from harness.report.hints import FaultsNotTried, FilesLost, StartupNamesLost, TierFaultsLeftOut
 from harness.report.remarks import NO_COMMAND, Command
 from harness.run.options import schedule_command
 from harness.run.params import Params
-from harness.run.run_folder import COUNTEREXAMPLE, NotARunFolder, RunFolder, load_params, update_symlink
+from harness.run.run_folder import COUNTEREXAMPLE, NotARunFolder, RunFolder, load_params, load_schedule, update_symlink
 from harness.run.summary import headline
 from impl.cli.portable_paths import portable
 from linearizability.report.formatting import plural
@@ -131,6 +131,7 @@ class CampaignRun:
     _kinds: Counter[str] = field(default_factory=Counter)
     _last_seed: int = 0
     _first: tuple[RunPlan, RunOutcome] | None = None
+    _left_out: list[str] | None = None  # the faults of tiers that every run so far has left out
 
     def run(self) -> Summary:
         campaign = self.campaign
@@ -148,6 +149,8 @@ class CampaignRun:
         recorded = campaign.recorded
         results = ((plan, recorded) for plan in self._plans()) if recorded else self._run(self._plans())
         run_seeds(summary, results, self._add, self.folder, keep_going=campaign.keep_going)
+        if summary.verdict is Verdict.VALID and self._left_out:
+            summary.reason += f"; {TierFaultsLeftOut(faults=self._left_out).sentence(Command(None))}"
         if summary.verdict is Verdict.VALID and summary.faults_not_tried:
             command = Command(None, has_schedule=params.schedule is not None)
             summary.reason += f". {FaultsNotTried(families=summary.faults_not_tried).sentence(command)}"
@@ -202,6 +205,8 @@ class CampaignRun:
         summary.faults_not_tried = [name for name in result.faults_not_tried if name not in summary.faults_by_kind]
         for name in OUTCOMES:
             summary.fault_outcomes[name] += result.fault_totals[name]
+        left_out = [name for hint in result.coded_hints if isinstance(hint, TierFaultsLeftOut) for name in hint.faults]
+        self._left_out = [name for name in left_out if self._left_out is None or name in self._left_out]
 
         self._kinds[kind] += 1
         is_kept = self._kinds[kind] <= RUNS_KEPT
@@ -227,6 +232,9 @@ class CampaignRun:
         left_s = self._deadline - self.clock() if self._deadline < math.inf else self.campaign.shrink_s
         deadline = self.clock() + left_s
         plan = replace(plan, out=self.folder.path / "shrink", report=False, deadline=time.time() + left_s)
+        if plan.params.topology.tiers:  # only the saved schedule has the links that the run chose
+            saved = load_schedule(outcome.folder, plan.params)
+            plan = replace(plan, params=plan.params.with_schedule(saved.faults))
 
         def fits(candidate: RunPlan, best: RunPlan) -> bool:
             fresh_s = math.ceil(FRESH_RUNS / self.pace.jobs()) * self.pace.typical_s(best)

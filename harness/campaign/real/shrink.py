@@ -23,7 +23,8 @@ from harness.campaign.real.processes import RunOutcome, RunPlan
 from harness.campaign.real.suspects import MAX_SUSPECTS
 from harness.campaign.shrink import BaseShrinker, without_chunks
 from harness.faults.family import FaultPlan
-from harness.faults.schedule import LEAD_IN_S, draw_schedule
+from harness.faults.schedule import draw_schedule
+from harness.faults.timeline import LEAD_IN_S
 
 CONFIRMING_HITS = 3
 CONFIRMING_ATTEMPTS = 6

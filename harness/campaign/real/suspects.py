@@ -50,7 +50,7 @@ def read_timeline(params: Params, outcome: RunOutcome) -> Timeline:
             elif process == NEMESIS and value.get("phase") == "start":
                 if fault := next((fault for fault in planned if fault.family == event["f"]), None):
                     planned.remove(fault)
-                    if fault.aim == "anyone" and leader is not None:
+                    if fault.aim == "anyone" and leader in fault.order:
                         fault = replace(fault, aim="leader" if leader in value["nodes"] else "follower")
                     timeline.faults.append(fault)
                     timeline.descriptions.append(value["description"])
@@ -71,7 +71,7 @@ def read_timeline(params: Params, outcome: RunOutcome) -> Timeline:
 def suspects(params: Params, timeline: Timeline) -> Iterator[Sequence[FaultPlan]]:
     """Yield groups of consecutive faults that may have caused the violation, the most likely first.
 
-    Faults that take nodes out of the quorum are more likely than the others, which run alongside them.
+    Faults on the quorum or between tiers are more likely than the others, which run alongside them.
     """
     total = len(timeline.faults)
     first = min(timeline.started_before, default=total)
@@ -80,7 +80,7 @@ def suspects(params: Params, timeline: Timeline) -> Iterator[Sequence[FaultPlan]
     near_write = [(first, 0), (first, -1), (first, 1)]
     anchors = [(last, 0), *near_write] if last < total else [*near_write, (last, 0)]  # a final read points at no fault
 
-    removing = [fault for fault in timeline.faults if params.families[fault.family].removes_nodes]
+    removing = [fault for fault in timeline.faults if params.families[fault.family].removes_nodes or fault.callers]
     for size in range(1, MAX_SUSPECTS + 1):
         for started, more in anchors:
             end = sum(fault in removing for fault in timeline.faults[:started]) + more

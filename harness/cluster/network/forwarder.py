@@ -36,7 +36,7 @@ import trio
 from harness.cluster.network import packets
 from harness.cluster.network.links import CLIENTS, Links, Route
 from harness.cluster.network.packets import ACK, ENDPOINTS, FIN, RST, SYN, TCP_FLAGS, address_of
-from harness.cluster.network.proxy import Direction, Link
+from harness.cluster.network.proxy import Direction, Link, Valve
 from impl.runtime.event_loop import Readable
 
 OTHER_PORTS = "other"
@@ -89,6 +89,10 @@ class _Lane:
     receiver: int
     reverse: _Lane = field(init=False)
     waiting: deque[_Waiting] = field(default_factory=deque)
+
+    @property
+    def valve(self) -> Valve:
+        return self.link.valves[self.direction]
 
     @property
     def is_open(self) -> bool:
@@ -214,6 +218,8 @@ class Forwarder(Links):
         if packet[packets.PROTOCOL] != TCP:
             if lane.link.admit_datagram(lane.direction, len(packet) - packets.IP_BYTES):
                 self._send(lane, packet, None)
+            else:
+                lane.valve.has_blocked = True
             return
 
         flow = _Flow(lane)
@@ -243,6 +249,10 @@ class Forwarder(Links):
             if lane.reverse.is_open and segment[TCP_FLAGS] == ACK and not packets.payload_bytes(segment):
                 os.write(self._boots[lane.receiver].device, segment)
                 return
+            if lane.valve.exempts(flow, packets.payload_bytes(segment) > 0):
+                self._deliver(lane, segment, flow)
+                return
+            lane.valve.has_blocked = True
             lane.link.counts.chunks_held += 1
         self._send(lane, segment, flow)
 
@@ -262,7 +272,7 @@ class Forwarder(Links):
             arrival_s, packet, flow, sender = lane.waiting[0]
             if arrival_s > trio.current_time():
                 await trio.sleep_until(arrival_s)
-            await lane.link.valves[lane.direction].wait_open()
+            await lane.valve.wait_open()
 
             lane.waiting.popleft()
             has_power = sender.has_power and self.has_power(lane.receiver)

@@ -9,6 +9,7 @@ A fault affects all ports, or only those named in its ``ports``.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Hashable, Iterable, Mapping
 from typing import TypeAlias
 
@@ -74,6 +75,27 @@ class Links:
         """Whether a partition has blocked any traffic between nodes."""
         counts = (link.statistics() for _, link in self.between_nodes())
         return any(count.chunks_held or count.connections_held or count.datagrams_dropped for count in counts)
+
+    def has_blocked(self, holder: Hashable) -> bool:
+        """Return whether a valve that is closed under this key has stopped any traffic. Only a forwarder can tell."""
+        valves = (valve for link in self.routes.values() for valve in link.valves.values())
+        return any(holder in valve.holders and valve.has_blocked for valve in valves)
+
+    def sent_bytes(self) -> Counter[int]:
+        """Return how much each node has sent, to clients and to other nodes."""
+        sent: Counter[int] = Counter()
+        for (source, target, _), link in self.routes.items():
+            sent[source] += link.counts.forward_bytes
+            sent[target] += link.counts.backward_bytes
+        return sent
+
+    def reply_bytes(self) -> Counter[tuple[int, int]]:
+        """Return, for each node and each other node that has answered its TCP connections, the size of the answers."""
+        replies: Counter[tuple[int, int]] = Counter()
+        for pair, link in self.between_nodes():
+            if link.counts.connections_accepted and link.counts.backward_bytes:
+                replies[pair] += link.counts.backward_bytes
+        return replies
 
     @property
     def peer_bytes(self) -> int:

@@ -83,11 +83,17 @@ class Direction(enum.Enum):
 BOTH = (Direction.FORWARD, Direction.BACKWARD)
 
 
+Exemption: TypeAlias = Callable[[Hashable, bool], bool]
+"""Gets a connection, and whether its next segment has data. Returns whether that segment passes a closed valve."""
+
+
 class Valve:
     """A gate for one direction of traffic. It stays closed until every fault that closed it has released it."""
 
     def __init__(self) -> None:
         self.holders: set[Hashable] = set()
+        self.exemptions: dict[Hashable, Exemption] = {}  # by holder; only a forwarder applies them
+        self.has_blocked = False  # whether a forwarder has held or dropped anything since the valve closed
         self._opened = trio.Event()
 
     @property
@@ -97,12 +103,18 @@ class Valve:
     def close(self, holder: Hashable) -> None:
         if self.is_open:
             self._opened = trio.Event()
+            self.has_blocked = False
         self.holders.add(holder)
 
     def release(self, holder: Hashable) -> None:
         self.holders.discard(holder)
         if self.is_open:
             self._opened.set()
+
+    def exempts(self, connection: Hashable, has_data: bool) -> bool:
+        if self.holders != self.exemptions.keys():
+            return False
+        return all(passes(connection, has_data) for passes in self.exemptions.values())
 
     async def wait_open(self) -> None:
         while self.holders:

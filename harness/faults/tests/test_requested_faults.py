@@ -17,9 +17,10 @@ from harness.cluster.tracer.messages import TracerSettings
 from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.faults.nemesis import Nemesis
 from harness.faults.registry import FAMILIES
-from harness.faults.schedule import GAP_S, Schedule, draw_schedule, fault_interval
+from harness.faults.schedule import GAP_S, Schedule, draw_schedule
 from harness.faults.tests.support import params as system_params
 from harness.faults.tests.support import plan, target
+from harness.faults.timeline import fault_interval
 from harness.run.display import Display
 from harness.run.params import DEFAULT_FAULTS
 from harness.run.recorder import Recorder

@@ -10,7 +10,8 @@ import pytest
 
 from harness.chat.params import ChatParams
 from harness.faults.registry import FAMILIES
-from harness.faults.schedule import draw_schedule, fault_interval
+from harness.faults.schedule import draw_schedule
+from harness.faults.timeline import fault_interval
 from harness.run.params import DEFAULT_FAULTS
 
 SEEDS = range(150)

@@ -20,6 +20,8 @@ def values_of(annotation):
         return [None, TryAgain()]
     if annotation == list[int]:
         return [[1, 2]]
+    if annotation == dict[int, str]:
+        return [{}, {2: "db"}]
     by_type = {bool: [True, False], str: ["{text}"], list: [["power-loss"], []], dict: [{"kill": "why"}]}
     return by_type.get(get_origin(annotation) or annotation, [2])
 

@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-import glob
 import math
 import os
-import shutil
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from functools import cache
+from functools import cached_property
 from pathlib import Path
 from typing import Any, ClassVar, TypeAlias
 
 import trio
 
-from harness.cluster.machines.image import ImageConfig, ImageError, read_config
 from harness.cluster.network.direct_stream import connect
+from harness.cluster.node import SupervisedNode
+from harness.cluster.restart_policy import RestartPolicy
+from harness.cluster.topology import FRONT, host_names
 from harness.run.adapter_error import AdapterError
 from harness.run.built_in_workloads import WORKLOADS
 from harness.run.params import DEFAULT_CLIENTS
@@ -25,9 +25,8 @@ from harness.systems.adapter_calls import FAILOVER_SHARE
 from harness.systems.service.client_program import ClientProgram, ProgramSettings
 from harness.systems.service.description import HEALTHY, LEADER, Description, own_workload, read_description
 from harness.systems.service.http_client import HttpClient, SeenStatuses
+from harness.systems.service.node_program import NodeProgram
 from harness.systems.service.replies import UnknownOutcome, typed_reply
-from harness.systems.service.shell_syntax import sets_variable
-from harness.systems.service.variables import LISTED, node_variables, substitute, unknown_variables
 from harness.systems.system import NotDone, Site, System
 
 Client: TypeAlias = ClientProgram | HttpClient
@@ -38,14 +37,14 @@ ATTRIBUTES = {"keeps_startup_names", "scratch_files", "fault_s", "operation_time
 LATE_ANSWER_TIMEOUTS = 2
 """The operation timeouts after which a silent client program is replaced."""
 
-_cached_config = cache(read_config)  # a run creates several adapters, and a compressed archive must be read whole
-
 
 def adapter_for(file: Path) -> type[DescribedService]:
     """Return the adapter class for a TOML file. Raises ``ConfigError``."""
     description, warnings = read_description(file)
     models = [model for model in (description.model, *WORKLOADS) if not description.missing_requests(model)]
-    can_name_leader = bool(description.client) or LEADER in description.http
+    # The instances of an application rarely elect a leader, so its client is asked only if the file says so.
+    asks_client = bool(description.client) and (bool(description.has_leader) or not description.tier)
+    can_name_leader = asks_client or LEADER in description.http
     attributes = description.model_dump(include=ATTRIBUTES) | {
         "description": description,
         "workload_class": own_workload(file, description),
@@ -81,104 +80,40 @@ class DescribedService(System):
 
     # --- nodes ---
 
-    @property
-    def image(self) -> Path | None:
-        name = self.description.image
-        return self.folder / os.path.expanduser(self._expand_here(name)) if name else None
+    @cached_property
+    def programs(self) -> dict[str, NodeProgram]:
+        """What the nodes of each tier run, beginning with the front."""
+        top = self.description
+        programs = {FRONT: NodeProgram(top, self.folder)}
+        for name, tier in top.tier.items():
+            inherited = {
+                "environment": top.environment | tier.environment,
+                "scratch_files": top.scratch_files + tier.scratch_files,
+            }
+            programs[name] = NodeProgram(tier.model_copy(update=inherited), self.folder)
+        return programs
 
-    @property
-    def _written_command(self) -> list[str]:
-        """The words of a node's command that come from the file, with their variables."""
-        return [*(self.description.entrypoint or ()), *self.description.command]
-
-    def _image_command(self) -> list[str]:
-        """Return the words that the image puts before those of the file, as in ``docker run``."""
-        config = ImageConfig() if self.image is None else _cached_config(self.image)
-        if self.description.entrypoint is not None:
-            return []
-        return [*config.entrypoint, *(() if self.description.command else config.command)]
-
-    def _local(self, program: str) -> str:
-        """Resolve a program with a relative path from the file's folder."""
-        program = os.path.expanduser(program)
-        return str(self.folder / program) if "/" in program else program
+    def program_of(self, site: Site) -> NodeProgram:
+        tiers = (name for name, tier in self.description.tier.items() if site.host_name in host_names(name, tier.nodes))
+        return self.programs[next(tiers, FRONT)]
 
     def missing(self) -> str:
-        if self.image is not None and not os.path.exists(self.image):
-            if variables := node_variables(self.description.image):
-                return f"`image` cannot use {variables[0]}, because all nodes run one image. Only $here works there"
-            return f"{self.image} does not exist. `image` is a file or a folder, such as one from `docker save -o`"
-        try:
-            if not self._image_command() and not self._written_command:
-                return "the image has no command; give a `command`"
-        except ImageError as error:
-            return str(error)
-
-        programs = [(program, "") for program in self.description.client[:1]]
-        if self.image is None:
-            programs.append((self._written_command[0], self.description.environment.get("PATH", "")))
-        for written, path in programs:
-            if node_variables(written) or node_variables(path):  # only a start can tell
-                continue
-            program = self._local(self._expand_here(written))
-            if not shutil.which(program, path=self._expand_here(path) or None):
-                return f"{program} is not an executable file" if "/" in program else f"{program} is not on PATH"
-        return ""
+        for name, program in self.programs.items():
+            if problem := program.missing():
+                return problem if name == FRONT else f"tier {name}: {problem}"
+        client = self.description.client
+        return self.programs[FRONT].missing_executable(client[0]) if client else ""
 
     def commands(self, site: Site) -> Sequence[Sequence[str]]:
-        values = self._variables(site)
-        line = []
-        for word in self._image_command():
-            line += self._arguments(word, self._without_image_variables(values, word))
-        for word in self._written_command:
-            line += self._arguments(word, values)
-        if self.image is None:
-            line[0] = self._local(line[0])
-        return [line]
+        return [self.program_of(site).command(site)]
 
-    def _arguments(self, word: str, values: Mapping[str, str]) -> list[str]:
-        is_list = word in ("$peers", "${peers}") and self.description.peer_separator.isspace()
-        return substitute(word, values).split() if is_list else [substitute(word, values)]
-
-    def _without_image_variables(self, values: Mapping[str, str], word: str) -> dict[str, str]:
-        """Leave out the names to which the image gives a value, in its environment or in the script ``word``."""
-        assert self.image is not None
-        own = _cached_config(self.image).environment
-        return {name: value for name, value in values.items() if name not in own and not sets_variable(word, name)}
-
-    def expand(self, text: str, site: Site) -> str:
-        """Replace the variables of a node."""
-        return substitute(text, self._variables(site))
-
-    def expand_pattern(self, pattern: str, site: Site) -> str:
-        """Replace the variables of a node in a pattern for paths. Their values match only themselves."""
-        return substitute(pattern, {name: glob.escape(value) for name, value in self._variables(site).items()})
-
-    def _expand_here(self, text: str) -> str:
-        return substitute(text, {"here": str(self.folder)})
-
-    def _variables(self, site: Site) -> dict[str, str]:
-        peers = [substitute(self.description.peer, self._peer_variables(peer)) for peer in site.sites.values()]
-        return self._peer_variables(site) | {"peers": self.description.peer_separator.join(peers)}
-
-    def _peer_variables(self, site: Site) -> dict[str, str]:
-        return {
-            "name": site.host_name,
-            "id": str(site.node),
-            "address": site.advertise_host,
-            "nodes": str(len(site.sites)),
-            "here": str(self.folder),
-        }
-
-    def advice(self, log_tail: str) -> str:
-        """Explain a node's error by a variable that was not replaced or a file beside the description, or return ""."""
-        for variable in unknown_variables(" ".join([*self._written_command, *self.description.files.values()])):
-            if variable in log_tail:
-                return f"{variable} was not replaced. The variables are {LISTED}"
-        for word in [] if self.image else self.description.command[1:]:
-            if not os.path.isabs(word) and os.path.isfile(self.folder / word) and os.path.basename(word) in log_tail:
-                return f"Each node runs in a folder of its own. For the file beside the TOML file, write $here/{word}"
-        return ""
+    def supervised_node(self, site: Site) -> SupervisedNode:
+        node = super().supervised_node(site)
+        if self.program_of(site).keys.restart:
+            node.restart_policy = RestartPolicy()
+        elif self.description.tier:
+            node.exit_advice = "If it exits whenever another tier is unavailable, give it restart = true."
+        return node
 
     # --- clients ---
 
@@ -231,9 +166,10 @@ class DescribedService(System):
         client: Client
         if description.client:
             variables = {"HOST": host, "PORT": str(description.port), "NODE_NAME": site.host_name}
-            program, *arguments = (self.expand(word, site) for word in description.client)
+            front = self.programs[FRONT]
+            program, *arguments = (front.expand(word, site) for word in description.client)
             settings = ProgramSettings(
-                [self._local(program), *arguments],
+                [front.local(program), *arguments],
                 self.folder,
                 os.environ | variables | {"PYTHONUNBUFFERED": "1"},
                 site.directory.parents[1] / "client.log",
@@ -323,8 +259,15 @@ class DescribedService(System):
 def scratch_patterns(system: System, site: Site) -> tuple[str, ...]:
     """Return the ``scratch_files`` of any system, for one node."""
     if isinstance(system, DescribedService):
-        return tuple(system.expand_pattern(pattern, site) for pattern in system.scratch_files)
+        program = system.program_of(site)
+        return tuple(program.expand_pattern(pattern, site) for pattern in program.keys.scratch_files)
     return tuple(system.scratch_files)
+
+
+def tier_sizes(adapter: type[System]) -> dict[str, int]:
+    """Return the number of nodes in each tier of any system. Only a TOML file has tiers."""
+    tiers = adapter.description.tier if issubclass(adapter, DescribedService) else {}
+    return {name: tier.nodes for name, tier in tiers.items()}
 
 
 def file_warnings(adapter: type[System]) -> list[str]:

@@ -15,9 +15,11 @@ from typing import Annotated, Any
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, ValidationError
 
+from harness.cluster.topology import FRONT, host_names
+from harness.faults.family import TARGETS
 from harness.run.bank_workload import BANK_TOTAL
 from harness.run.built_in_workloads import WORKLOADS
-from harness.run.params import MAX_OPERATION_TIMEOUT_S
+from harness.run.params import MAX_NODES, MAX_OPERATION_TIMEOUT_S
 from harness.run.workload import Workload
 from harness.systems.service.http_request import RequestTemplate, body_text
 from harness.systems.service.shell_syntax import ASSIGNMENT, shell_words
@@ -39,6 +41,20 @@ REQUEST_VARIABLES = {
 """By operation. A request that left one out would make a correct service look wrong."""
 
 HTTP_OPERATIONS = sorted(REQUEST_VARIABLES)
+
+TIER_NAME = re.compile(r"[a-z][a-z0-9_-]{0,31}")
+
+RESERVED_NAMES = (FRONT, *TARGETS, "localhost", "hosts", "machines")
+"""A tier's name is also a target, a host name, and the name of a folder beside the harness's own files."""
+
+MAX_TIER_NODES = 24
+"""In all tiers together."""
+
+ADVICE_FOR_KEYS = {
+    "nodes": "the option --nodes sets the number of top-level nodes",
+    "depends_on": "all nodes start at once. If one exits without its database, give it restart = true",
+    "port": "only the top level has one, before the first table. Nodes reach all ports of each other",
+}
 
 MAX_OCCURRENCES = 50
 """How many places with a key's name are examined to find its line."""
@@ -96,8 +112,8 @@ class HttpOperation(_Table):
         return RequestTemplate(self.request, self.headers, self.body)
 
 
-class Description(_Table):
-    """The content of the file. The manual explains each key."""
+class NodeKeys(_Table):
+    """The keys that say what a node runs. The top level and each tier have their own."""
 
     command: Words = []
     environment: dict[Annotated[str, _matching(r"[^=\0]+", "the name of a variable")], Text] = {}
@@ -108,6 +124,18 @@ class Description(_Table):
     entrypoint: Words | None = None
     peer: Text = "$name"
     peer_separator: Text = ","
+    scratch_files: tuple[str, ...] = System.scratch_files
+    restart: bool = False
+
+
+class Tier(NodeKeys):
+    nodes: int = Field(default=1, ge=1, le=MAX_NODES)
+
+
+class Description(NodeKeys):
+    """The content of the file. The manual explains each key."""
+
+    tier: dict[str, Tier] = {}
 
     port: int = Field(ge=1, le=65_535)
     model: str = System.models[0]
@@ -117,7 +145,6 @@ class Description(_Table):
     # Attributes of ``System``.
     has_leader: bool | None = None
     keeps_startup_names: bool = System.keeps_startup_names
-    scratch_files: tuple[str, ...] = System.scratch_files
     fault_s: tuple[Seconds, Seconds] = System.fault_s
     operation_timeout_s: Seconds = Field(System.operation_timeout_s, le=MAX_OPERATION_TIMEOUT_S)
     patience_s: Seconds = System.patience_s
@@ -168,26 +195,32 @@ def _unknown_keys(content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
     if content.get("http") and names_file(str(content.get("model"))):
         yield ["http"], "[http] serves only the built-in models. A workload of your own needs a `client` program"
 
-    for table in ("http", "environment", "files"):
-        for key in _keys(content, [table]):
-            if key in Description.model_fields and key not in content:
-                yield (table, key), f"`{key}` must come before [{table}], or it belongs to that table"
+    tiers = [("tier", name) for name in _keys(content, ["tier"])]
+    for table in (("http",), ("environment",), ("files",), *tiers):
+        for key in _keys(content, table):
+            is_of_tier = table in tiers and key in Tier.model_fields
+            is_variable = table in (("environment",), ("files",)) and key in ("tier", "restart")  # as before tiers
+            if key in Description.model_fields and key not in content and not is_of_tier and not is_variable:
+                yield (*table, key), f"`{key}` must come before [{'.'.join(table)}], or it belongs to that table"
 
-    expected = {(): list(Description.model_fields), ("http",): HTTP_OPERATIONS}
+    expected: dict[tuple[str, ...], list[str]] = {(): list(Description.model_fields), ("http",): HTTP_OPERATIONS}
+    expected |= {table: list(Tier.model_fields) for table in tiers}
     expected |= {("http", name): list(HttpOperation.model_fields) for name in HTTP_OPERATIONS}
     for location, known in expected.items():
         for key in _keys(content, location):
             if key not in known:
                 similar = get_close_matches(key, known, 1, 0.75)
                 advice = f"did you mean `{similar[0]}`?" if similar else f"expected any of {', '.join(known)}"
-                yield (*location, key), f"unknown key {key!r}; {advice}"
+                yield (*location, key), f"unknown key {key!r}; {ADVICE_FOR_KEYS.get(key, advice)}"
 
 
 def _wrong_value(invalid: ValidationError) -> tuple[Location, str]:
     error = invalid.errors()[0]
     name = ".".join(part for part in error["loc"] if isinstance(part, str))
     reason = error["msg"].removeprefix("Value error, ").replace("tuple", "list")
-    if error["type"] == "model_type":
+    if error["loc"][0] == "tier" and len(error["loc"]) <= 2:
+        reason = "expected a table with the tier's name, as in [tier.db]"
+    elif error["type"] == "model_type":
         reason = 'expected a table, as in { request = "GET /keys/$key" }'
     elif error["type"] == "missing":
         reason = "a value is required"
@@ -196,7 +229,8 @@ def _wrong_value(invalid: ValidationError) -> tuple[Location, str]:
 
 def _contradictions(service: Description) -> Iterator[tuple[Location, str]]:
     if not service.command and not service.image:
-        yield ["command"], "give a `command` or an `image`"
+        yield ["command"], "give a `command` or an `image`" + (" before the first table" if service.tier else "")
+    yield from _tier_mistakes(service.tier)
     if bool(service.client) == bool(service.http):
         yield ["client"], "give either a `client` program or an [http] table"
     if service.fault_s[0] > service.fault_s[1]:
@@ -232,15 +266,41 @@ def _request_mistakes(service: Description) -> Iterator[tuple[Location, str]]:
             yield ("http", name), f"`null` is only for reads, not for `{name}`"
 
 
+def _tier_mistakes(tiers: dict[str, Tier]) -> Iterator[tuple[Location, str]]:
+    if sum(tier.nodes for tier in tiers.values()) > MAX_TIER_NODES:
+        yield ["tier"], f"the tiers may have {MAX_TIER_NODES} nodes in all"
+
+    taken = {*RESERVED_NAMES, *host_names(FRONT, MAX_NODES)}
+    for name, tier in tiers.items():
+        if not TIER_NAME.fullmatch(name):
+            rule = "use up to 32 lower-case letters, digits, dashes and underscores, and begin with a letter"
+            yield ["tier", name], f"{name!r} cannot be the name of a tier; {rule}"
+        names = {name, *host_names(name, tier.nodes)}
+        if clashes := names & taken:
+            yield ["tier", name], f"the name {min(clashes)} is already in use; rename the tier {name}"
+        taken |= names
+        if not tier.command and not tier.image:
+            yield ["tier", name], f"give the tier {name} a `command` or an `image`"
+
+
 def _suspicions(service: Description, content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
     """Yield what is probably a mistake, but may be meant. ``content`` still has the quotes of the commands."""
+    yield from _command_suspicions(service, service.client, content)
+    for name, tier in service.tier.items():
+        for location, message in _command_suspicions(tier, [], content["tier"][name]):
+            yield ["tier", name, *location], message
+
+
+def _command_suspicions(
+    service: NodeKeys, client: list[str], content: dict[str, Any]
+) -> Iterator[tuple[Location, str]]:
     for key in ("entrypoint", "command", "client"):
         if words := shell_words(content.get(key, ())):
             message = f"no shell runs `{key}`, so the program gets {_some(words)} as plain text"
             yield [key], f"{message}. Use sh -c '...' for shell syntax, or quote what is meant as an argument"
 
     node_key = "entrypoint" if service.entrypoint else "command"
-    for key, words in ((node_key, service.entrypoint or service.command), ("client", service.client)):
+    for key, words in ((node_key, service.entrypoint or service.command), ("client", client)):
         assignment = ASSIGNMENT.match(words[0]) if words else None
         may_be_argument = key == "command" and service.image and service.entrypoint is None  # of the image's program
         if assignment and (assignment[0].isupper() or not may_be_argument):

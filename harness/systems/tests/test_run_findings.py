@@ -89,7 +89,10 @@ async def recover(run, *, is_healthy=True, final_reads="", states=("up", "up"), 
 
         return take
 
-    nodes = {n: SimpleNamespace(state=state, crashed="" if is_healthy else "exit") for n, state in enumerate(states, 1)}
+    nodes = {
+        n: SimpleNamespace(label=f"node {n}", state=state, crashed="" if is_healthy else "exit")
+        for n, state in enumerate(states, 1)
+    }
     cluster = SimpleNamespace(nodes=nodes, serving=set(nodes), sites={n: Site(n, Path(), {}, {}) for n in nodes})
     workload = SimpleNamespace(
         wait_for_progress=step("progress"),

@@ -330,7 +330,7 @@ async def test_the_wait_ends_early_if_the_cluster_cannot_become_healthy(make_run
         path = tmp_path / f"adapter{len(more)}.py"
         path.write_text(f"{SMALL.read_text()}\n\n{more}")
         run = make_run(path)
-        node = SimpleNamespace(crashed=crashed)
+        node = SimpleNamespace(label="node 1", crashed=crashed)
         return run._wait_until_healthy(SimpleNamespace(sites={}, nodes={1: node}, serving={1}), at_start=True)
 
     replaced = "async def is_healthy(self, sites):\n    {}\nSmallStore.is_healthy = is_healthy\n"

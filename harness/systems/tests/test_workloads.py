@@ -161,7 +161,7 @@ async def test_an_early_set_up_that_never_succeeds_names_its_error(retry, output
             raise OSError(self.set_ups)
 
     run = system_run(Refusing(), tmp_path, io.BytesIO())
-    cluster = SimpleNamespace(sites=SITES, nodes={1: SimpleNamespace(crashed="", log_tail=str)})
+    cluster = SimpleNamespace(sites=SITES, nodes={1: SimpleNamespace(label="node 1", crashed="", log_tail=str)})
     with pytest.raises(SetUpFailed, match=output):
         await run._set_up(cluster, retry=retry)
 

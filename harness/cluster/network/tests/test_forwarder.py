@@ -4,6 +4,7 @@ import socket
 from contextlib import ExitStack
 from functools import partial
 from itertools import product
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -11,7 +12,9 @@ import trio
 from harness.cluster.network import forwarder
 from harness.cluster.network.links import CLIENTS
 from harness.cluster.network.packets import ACK, FIN, RST, SOURCE, SYN, TCP_FLAGS, address_of
+from harness.cluster.network.proxy import Direction
 from harness.cluster.network.tests.virtual_networks import PORTS, PSH, Devices, ip_packet, segment
+from harness.faults.client_link import first_replies
 
 TO_PEER_PORT = 40_000, PORTS["peer"]
 
@@ -158,3 +161,19 @@ async def test_only_unanswered_segments_of_clients_are_repeated_after_a_power_lo
 
     repeated = [segment(CLIENTS, 2, waiting, ACK, b"request"), segment(CLIENTS, 2, connecting, SYN)]
     assert await hosts.after() == [(2, packet) for packet in repeated]
+
+
+@pytest.mark.parametrize("has_partition", [False, True])
+async def test_first_replies_pass_a_valve_unless_another_fault_holds_it_too(autojump_clock, hosts, has_partition):
+    await hosts.after(segment(1, 2, TO_PEER_PORT, SYN))
+    valve = hosts.links.routes[1, 2, "peer"].valves[Direction.BACKWARD]
+    valve.close("fault")
+    valve.exemptions["fault"] = first_replies(SimpleNamespace(randint=lambda low, high: 2))
+    if has_partition:
+        hosts.links.cut("partition", [(2, 1)])
+    assert not hosts.links.has_blocked("fault")
+
+    replies = [segment(2, 1, TO_PEER_PORT[::-1], SYN | ACK)]
+    replies += [segment(2, 1, TO_PEER_PORT[::-1], ACK, data) for data in (b"a", b"b", b"c", b"d")]
+    assert [packet for _, packet in await hosts.after(*replies)] == ([] if has_partition else replies[:3])
+    assert hosts.links.has_blocked("fault")

@@ -96,9 +96,9 @@ def test_examples_are_well_formed_and_the_tutorial_quotes_one():
 def test_advice_explains_what_the_log_names(adapter, tmp_path):
     (tmp_path / "server.py").touch()
     service = adapter('command = "python server.py $adress"\nport = 1\nclient = "cat"')()
-    assert "$adress was not replaced" in service.advice("cannot bind $adress")
-    assert "$here/server.py" in service.advice("cannot open nodes/1/server.py")
-    assert service.advice("out of memory") == ""
+    assert "$adress was not replaced" in service.programs["node"].advice("cannot bind $adress")
+    assert "$here/server.py" in service.programs["node"].advice("cannot open nodes/1/server.py")
+    assert service.programs["node"].advice("out of memory") == ""
 
 
 def test_path_of_the_nodes_does_not_apply_to_the_client(adapter):

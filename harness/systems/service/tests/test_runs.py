@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster.machines import namespaces, private_network
+from harness.cluster.machines import namespaces
 from harness.cluster.machines.tests.local_images import programs, save_image
 from harness.systems.harness_process import run_harness
 from harness.systems.service.tests.local_service import PROGRAM
@@ -32,18 +32,6 @@ healthy.request = "GET /health/"
 read.request = "GET /$key/"
 write.request = "GET /$key/$value"
 """
-
-
-@pytest.fixture
-def flags(tmp_path):
-    if obstacle := private_network.describe_obstacle():
-        pytest.skip(obstacle)
-
-    def flags(text, *more):
-        (tmp_path / "store.toml").write_text(text)
-        return [f"--system={tmp_path}/store.toml", f"--out={tmp_path}", "--seed=1", "--nodes=2", "--no-report", *more]
-
-    return flags
 
 
 def test_partitions_cut_an_undeclared_port_and_a_volume_survives_kills(flags, tmp_path):

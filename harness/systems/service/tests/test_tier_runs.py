@@ -1,0 +1,117 @@
+"""Whole runs of an application with tiers."""
+
+import json
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from harness.cluster.machines.tests.local_images import programs, save_image
+from harness.systems.harness_process import run_harness
+
+pytestmark = pytest.mark.long
+
+RUN = shlex.join([sys.executable, "-I", "-S", str(Path(__file__).with_name("tiered_app.py"))])
+
+WORKERS = f'[tier.worker]\ncommand = "{RUN} worker"\nnodes = 2\nrestart = true'
+
+
+def application(app="", db="", more=""):
+    return f"""
+command = "{RUN} app {app}"
+port = 8000
+model = "eventual-set"
+patience_s = 8
+keeps_startup_names = true
+http.add.request = "POST /$key/$value"
+http.read.request = "GET /$key"
+http.healthy.request = "GET /any"
+
+[tier.db]
+command = "{RUN} db {db}"
+{more}
+"""
+
+
+def codes(record):
+    return [doubt["code"] for doubt in record["coded_doubts"]]
+
+
+def saved_faults(record):
+    return json.loads(Path(record["run_dir"], "schedule.json").read_text())["faults"]
+
+
+def test_default_faults_find_a_retry_of_the_last_round_trip_and_save_their_links(flags):
+    arguments = flags(application("retries"), "--duration=4")
+    record = run_harness([flag for flag in arguments if flag != "--no-report"])
+    assert record["anomaly"] == "duplicate-element", record["reason"]
+    assert record["node_names"] == {"3": "db"}
+    assert Path(record["run_dir"], "nodes/db/rows").exists()
+    assert "kill -9 of db" in Path(record["report"]).read_text()
+
+    links = [fault for fault in saved_faults(record) if "callers" in fault]
+    assert links
+    assert all(fault["tier"] == "db" and set(fault["callers"]) <= {1, 2} for fault in links)
+    assert record["replay"].startswith("telegraft harness replay")
+
+
+@pytest.mark.nightly
+def test_correct_application_is_valid_and_only_its_callers_are_deployed(flags, tmp_path):
+    record = run_harness(flags(application(more=WORKERS), "--duration=16"))
+    assert record["verdict"] == "valid", record["reason"]
+    assert "left out" not in record["reason"]
+    assert record["restarts"]["worker1"] > 0
+    logs = (tmp_path / "latest/nodes").glob("*.log")
+    assert {log.stem for log in logs if "by SIGTERM" in log.read_text()} == {"1", "2", "worker1", "worker2"}
+
+
+@pytest.mark.nightly
+def test_short_run_names_what_it_left_out_and_a_replay_hits_the_same_links(flags, tmp_path):
+    record = run_harness(flags(application(more=WORKERS), "--duration=3", "--rate=50"))
+    assert record["verdict"] == "valid", record["reason"]
+    assert "left out: kill of the top-level nodes, lost replies from db to " in record["headline"][1]
+
+    command = [sys.executable, "-P", "-m", "impl", *shlex.split(record["replay"])[1:], "--json", "--no-report"]
+    replayed = json.loads(subprocess.run(command, capture_output=True, check=False).stdout)
+    assert saved_faults(replayed) == saved_faults(record)
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize(("db", "verdict"), [("syncs", "valid"), ("", "invalid")])
+def test_power_loss_and_clock_steps_reach_a_tier(flags, db, verdict):
+    options = ["--faults=power-loss,clock-step", "--targets=db", "--duration=4"]
+    record = run_harness(flags(application(db=db), *options))
+    assert record["verdict"] == verdict, record["reason"]
+    assert verdict == "valid" or any(note.startswith("power loss of db at") for note in record["fault_notes"])
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("app", ["", "queues"])
+@pytest.mark.parametrize(("restart", "code"), [("true", "crash-loop"), ("false", "node-crashed")])
+def test_worker_that_never_stays_up_gives_neither_valid_nor_lost_jobs(flags, app, restart, code):
+    worker = f"[tier.worker]\ncommand = \"sh -c 'echo no module; exit 1'\"\nrestart = {restart}"
+    record = run_harness(flags(application(app, more=worker), "--faults=none", "--duration=2"))
+    assert codes(record)[:1] == [code], record["reason"]
+    assert "no module" in record["reason"]
+
+
+@pytest.mark.nightly
+def test_faults_on_a_tier_that_nothing_uses_are_not_valid(flags):
+    text = application(more='[tier.cache]\ncommand = "sleep 600"')
+    assert codes(run_harness(flags(text, "--faults=kill", "--targets=cache", "--duration=2"))) == ["tiers-unused"]
+
+
+@pytest.mark.nightly
+def test_each_tier_has_its_own_image_volumes_and_files(flags, tmp_path):
+    more = ""
+    for name in ("a", "b"):
+        entry = f'#!/bin/sh\nread own < /own; echo "{name} $HOSTNAME $own" > /data/seen; exec sleep 600'
+        save_image(tmp_path / f"{name}.tar", [{**programs("sh", "sleep"), "entry": entry}], Entrypoint=["/entry"])
+        more += f'[tier.{name}]\nimage = "{name}.tar"\nnodes = 2\nvolumes = ["/data"]\nfiles."/own" = "$id $peers"\n'
+
+    record = run_harness(flags(application(more=more), "--faults=none", "--duration=2"))
+    assert (tmp_path / "latest/nodes/a1/data/seen").read_text() == "a a1 1 a1,a2\n"
+    assert (tmp_path / "latest/nodes/b2/data/seen").read_text() == "b b2 2 b1,b2\n"
+    assert "no other tier exchanged data with a or b" in record["warnings"][0]
