@@ -29,8 +29,14 @@ def versions(program: str) -> dict[str, str]:
     """Return the versions of everything that determines a run besides its plan, including the file ``program``."""
     if not program:
         return _loaded_versions()
-    file = Path(program)
-    return _loaded_versions() | {f"{FILE}{file.name}": _digest([file]) if file.is_file() else "missing"}
+
+    files = [Path(program)]
+    if program.endswith(".toml"):
+        from harness.systems.service.workload_file import workload_files  # simulations do not need the adapters
+
+        files += workload_files(Path(program))
+    digests = {f"{FILE}{file.name}": _digest([file]) if file.is_file() else "missing" for file in files}
+    return _loaded_versions() | digests
 
 
 @cache  # a worker keeps running the code that it has loaded, even if the files change

@@ -199,6 +199,12 @@ class KeyIgnored(Doubt, code="key-ignored"):
     template = "most reads return the value of another key. The client and the service must use the key of each request"
 
 
+class AmountIgnored(Doubt, code="amount-ignored"):
+    """Most reads of a counter return the number of its adds."""
+
+    template = "reads return the number of adds instead of their sum. The service must add the value of each request"
+
+
 class ErrorTakenForNull(Doubt, code="error-taken-for-null"):
     """``null`` lists the server error ``status``, which a read had, although a missing key has another status."""
 

@@ -155,7 +155,8 @@ class RecordedRun(HistoryView):
         return {"utc": [[at_ns, start_us / 1000] for at_ns, start_us in self.wall_clock.steps]}
 
     def request_text(self, op: Operation) -> str:
-        return short_text(f"{op.input[0]} {_json(op.input[1])}")
+        f, value = op.input
+        return short_text(f if value is None else f"{f} {_json(value)}")
 
     def response_text(self, op: Operation) -> str:
         if op.outcome is Outcome.OK:

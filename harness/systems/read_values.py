@@ -14,7 +14,7 @@ from typing import Any, Literal, NamedTuple, TypeAlias
 
 import msgspec
 
-from harness.run.built_in_workloads import Mix
+from harness.run.built_in_workloads import COUNTER_DIGITS, DigitCounter, Mix
 from harness.run.keyed_workload import PROGRESS_KEY
 from harness.run.workload import FINAL_READ, Request
 
@@ -24,9 +24,12 @@ MIN_CALLS = 10
 MOSTLY = 0.6
 """A client that ignores the keys returns another key's value in three of four reads."""
 
+MAX_REPEATS = 4
+"""Retries do not make most sums more than this many times too large."""
+
 WORD = re.compile(r"[\w-]+")
 
-Kind: TypeAlias = Literal["written", "wrapped", "of another key", "foreign", "nothing"]
+Kind: TypeAlias = Literal["written", "wrapped", "of another key", "number of adds", "foreign", "nothing"]
 
 
 class ReadValues(NamedTuple):
@@ -51,26 +54,38 @@ class ReadValues(NamedTuple):
 
 
 def classify(history: Path, workload: Mix) -> ReadValues:
-    """Classify the reads of a workload whose values are unique."""
+    """Classify the reads of a workload whose values are unique, or of ``counter``."""
     found = ReadValues(Counter(), {}, Counter())
     written: defaultdict[str, set[str]] = defaultdict(set)  # the keys, by value in JSON
+    requested: Counter[str] = Counter()  # the sum of the adds, by key
+    is_counter = isinstance(workload, DigitCounter)
     updated: set[str] = set()
 
     for kind, request, reply in _calls(history):
         if request.f not in (workload.read, FINAL_READ):
             value = request.value[1] if request.f == "cas" else request.value
             written[json.dumps(value)].add(request.key)
-            if kind == "ok" and request.f == "cas":
+            if kind == "invoke" and is_counter:
+                requested[request.key] += value
+            elif kind == "ok" and request.f == "cas":
                 found.compares[bool(reply)] += 1
             elif kind == "ok":
                 updated.add(request.key)
         elif kind == "ok" and request.key in updated:
             is_collection = workload.accumulates and not workload.read_removes and isinstance(reply, list)
             value = next(iter(reply), None) if is_collection else reply
-            read = _kind(value, request.key, written)
+            read = _kind_of_sum(value, requested[request.key]) if is_counter else _kind(value, request.key, written)
             found.kinds[read] += 1
             found.examples.setdefault(read, value)
     return found
+
+
+def _kind_of_sum(value: Any, requested: int) -> Kind:
+    if not value or not isinstance(value, int | float):
+        return "nothing"
+    if 1 < value <= COUNTER_DIGITS < requested:
+        return "number of adds"
+    return "of another key" if value > MAX_REPEATS * requested else "written"
 
 
 def _kind(value: Any, key: str, written: dict[str, set[str]]) -> Kind:

@@ -19,7 +19,7 @@ from harness.faults.ledger import Unreached
 from harness.report import doubts
 from harness.report.remarks import Doubt
 from harness.run.bank_workload import Transfers
-from harness.run.built_in_workloads import Mix
+from harness.run.built_in_workloads import DigitCounter, Mix
 from harness.run.checker_process import HistoryCheck
 from harness.run.disk_findings import printable
 from harness.run.recorder import Recorder
@@ -34,6 +34,7 @@ from harness.systems.shared_files import OTHER_RUN, SharedFiles
 from harness.systems.system import System
 from harness.systems.violation_text import NEVER_LOSSES
 from impl.runtime.supervisor import TimeLimit
+from linearizability.models.bank_total import UNEXPECTED_ACCOUNT
 from linearizability.report.formatting import shortened
 
 FILES_NAMED = 3
@@ -131,7 +132,9 @@ class SetUpCheck:
         workload = self._system.workload()
         is_invalid = history_check.verdict == "invalid"
         reads = None
-        if is_invalid and type(workload) is Mix and not workload.increments:  # a counter's values are not unique
+        has_unique_values = type(workload) is DigitCounter or (type(workload) is Mix and not workload.increments)
+        if is_invalid and has_unique_values:
+            assert isinstance(workload, Mix)
             reads = read_values.classify(history, workload)
 
         mistakes = [*self._client_mistakes(history_check, reads), *self._data_mistakes(history_check)]
@@ -140,7 +143,7 @@ class SetUpCheck:
             reason = f"the history has a violation, which the set-up may have caused: {history_check.reason}"
             history_check = HistoryCheck("unknown", reason, history_check.check_s, history_check.operations)
         elif is_invalid:
-            warnings += self._possible_causes(reads)
+            warnings += self._possible_causes(history_check, reads)
         elif self._shared and not mistakes:
             warnings.append(f"{self._shared.finding}. On separate machines, they could not")
         return Conclusion(history_check, [mistake.doubt for mistake in mistakes], warnings)
@@ -157,6 +160,8 @@ class SetUpCheck:
             yield Mistake(doubts.ValueWrapped(value=_quoted(reads.examples["wrapped"])))
         if reads and reads.are_mostly("of another key"):
             yield Mistake(doubts.KeyIgnored())
+        if reads and reads.are_mostly("number of adds"):
+            yield Mistake(doubts.AmountIgnored())
         if default := self.initial.default:
             doubt = doubts.NewKeyHasValue(key=default.key, value=_quoted(default.value))
             yield Mistake(doubt, not self.check_options or bool(reads and reads.miss_all_writes))
@@ -223,7 +228,7 @@ class SetUpCheck:
         if self._service and self._service.do_all_nodes_lead:
             yield "every node always claimed to lead, so faults on the leader may have missed it. Check `leader`"
 
-    def _possible_causes(self, reads: read_values.ReadValues | None) -> Iterator[str]:
+    def _possible_causes(self, check: HistoryCheck, reads: read_values.ReadValues | None) -> Iterator[str]:
         """Describe what could have caused a violation, as far as the run shows nothing against it."""
         if self._shared:
             yield f"{self._shared.finding}. If each should have its own, that may be the cause"
@@ -238,6 +243,8 @@ class SetUpCheck:
             yield f"no read ever returned a written value. Check that reads and writes reach the same data{workers}"
         elif reads and reads.have_no_swap:
             yield "no `cas` ever succeeded. Check its request, and the order of the old and the new value"
+        if UNEXPECTED_ACCOUNT in check.violations:
+            yield "new accounts appeared. Check that all exist from the start, and that `read` returns all, not a page"
         if self._service and (status := self._service.statuses.error_as_refusal):
             yield f"`false` takes status {status} for an update that had no effect. If that is not certain, remove it"
 

@@ -30,7 +30,7 @@ from harness.report.result_keys import Example, SystemDescription, SystemKeys
 from harness.run.adapter_error import call_method, describe_method, wrong_result
 from harness.run.backlog import Backlog, Shortfall
 from harness.run.bank_workload import Transfers
-from harness.run.built_in_workloads import ListAppend, Mix
+from harness.run.built_in_workloads import DigitCounter, ListAppend, Mix
 from harness.run.checker_process import HistoryCheck
 from harness.run.client_log import logging_to
 from harness.run.keyed_workload import BacklogWait, KeyedWorkload
@@ -57,6 +57,7 @@ from harness.systems.adapter_check import (
 )
 from harness.systems.bypass_detection import udp_socket
 from harness.systems.cluster import SystemCluster, prepare
+from harness.systems.counter_digits import describe_miscount
 from harness.systems.crash_loops import CrashLoopCheck
 from harness.systems.damaged_leader import needs_promotion, promote_damaged_node
 from harness.systems.late_updates import UNSETTLED, without_late_updates
@@ -468,7 +469,7 @@ class SystemRun(Run[SystemCluster]):
         set_up = Conclusion(history_check, [], [])
         if self._set_up_check:
             set_up = self._set_up_check.conclude(history_check, self.folder.history)
-        history_check = set_up.history_check
+        history_check = self._with_miscount(set_up.history_check)
 
         shortfall = self._shortfall if history_check.verdict == "invalid" and self._has_read_everything else None
         unsettled = self._why_unsettled() if history_check.verdict == "invalid" else ""
@@ -548,6 +549,13 @@ class SystemRun(Run[SystemCluster]):
             findings.add_doubts([unused])
             return []
         return [DoubtText.of(unused)] if unused.tiers else []
+
+    def _with_miscount(self, check: HistoryCheck) -> HistoryCheck:
+        """Begin the reason for a violation of the built-in counter with the add that was missed or repeated."""
+        if check.verdict != "invalid" or type(self.system.workload()) is not DigitCounter:
+            return check
+        miscount = describe_miscount(self.folder.history, check.core)
+        return msgspec.structs.replace(check, reason=f"{miscount}, so {check.reason}") if miscount else check
 
     def _why_unsettled(self) -> str:
         """Return why the writes that an eventually consistent system lacks at the end may only be late, or ""."""

@@ -29,6 +29,8 @@ BALANCE = "balance"
 ACCOUNT_FIELDS = ("id", "account", "account_id", "name")
 """In a row with several other fields, exactly one of these names the account."""
 
+FLOAT_DECIMALS_SHOWN = 8
+
 DECIMAL = re.compile(r"[-+]?[0-9]{1,100}(\.[0-9]{1,100})?([eE][-+]?[0-9]{1,2})?")
 
 
@@ -66,7 +68,8 @@ def parse_money(value: Any) -> Money:
 def format_money(amount: Money | None) -> str:
     if amount is None or isinstance(amount, int):
         return literal(amount)
-    return literal(as_integer(float(f"{float(amount):.{sys.float_info.dig}g}")))
+    shown = round(amount, FLOAT_DECIMALS_SHOWN) if isinstance(amount, float) else float(amount)
+    return literal(as_integer(shown or float(amount)))
 
 
 def _rows(reply: Any) -> Iterator[tuple[Any, Any]]:

@@ -15,7 +15,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from linearizability.history import OK, UNKNOWN, HistoryError, Operation, Order, by_call, by_end
+from linearizability.history import OK, UNKNOWN, HistoryError, Operation, Order, by_call, by_end, rewrite
 from linearizability.limits import ticking
 from linearizability.model import INITIAL, Model, outcome_suffix
 from linearizability.models.balances import Money, format_money, parse_balances, parse_money
@@ -139,6 +139,10 @@ class BankTotal(Model[None]):
         warnings = () if audit.is_opening(audit.reference) else (warning,)
         return Decision(Verdict.VALID, f"{reason}. Reads: {len(reads):,}", warnings=warnings)
 
+    def excerpt(self, core: Sequence[Operation], operations: Sequence[Operation]) -> Sequence[Operation]:
+        """Name the accounts with strings. Jepsen uses numbers, which cannot be the keys of a JSON object."""
+        return [_with_text_keys(op) if isinstance(op.output, dict) else op for op in core]
+
     def describe_operation(self, operation: Operation) -> str:
         if operation.input[0] == TRANSFER:
             _, source, target, amount = _transfer(operation)
@@ -158,13 +162,14 @@ class _Audit:
     def __init__(self, snapshots: Sequence[_Snapshot], transfers: Sequence[_Transfer]) -> None:
         self._first_transfer = transfers[0].operation if transfers else None
         self.reference = self._choose_reference(snapshots)
+        self._last_right = self.reference
         self._accounts = {account for transfer in transfers for account in (transfer.source, transfer.target)}
         self._accounts.update(self.reference.balances)
 
         self._tolerance = 0.0
         if any(isinstance(snapshot.total, float) for snapshot in snapshots):
-            total = abs(self.reference.total)
-            smallest = min((abs(transfer.amount) for transfer in transfers if transfer.amount), default=math.inf)
+            total = math.fabs(self.reference.total)
+            smallest = min((math.fabs(one.amount) for one in transfers if one.amount), default=math.inf)
             self._tolerance = max(DOUBLE_ERROR * total, min(SINGLE_ERROR * total, SHARE_OF_TRANSFER * smallest))
 
     def is_opening(self, snapshot: _Snapshot) -> bool:
@@ -184,15 +189,17 @@ class _Audit:
         return complete[0]
 
     def anomalies(self, read: _Snapshot) -> Iterator[AnomalyExample]:
+        """Take the next read. A wrong total is shown beside the last right one, which tells when the money changed."""
         reference = self.reference
         alone = (read.operation,)
-        both = tuple(sorted((reference.operation, read.operation), key=by_call))
         funded = read.funded
 
         if nulls := [account for account, balance in read.balances.items() if balance is None]:
             yield AnomalyExample(NULL_BALANCE, f"{read.name} shows null as the balance of {_named(nulls)}", alone)
         elif self._has_wrong_total(read):
-            yield AnomalyExample(WRONG_TOTAL, self._describe_difference(read), both)
+            yield AnomalyExample(WRONG_TOTAL, self._describe_difference(read), _pair(self._last_right, read))
+        else:
+            self._last_right = read
 
         if overdrawn := [account for account, balance in funded.items() if balance < -self._tolerance]:
             sentence = f"{read.name} shows a balance of {format_money(funded[overdrawn[0]])} in {_named(overdrawn[:1])}"
@@ -200,15 +207,16 @@ class _Audit:
 
         if reference.balances and (unexpected := [account for account in funded if account not in self._accounts]):
             origin = f"which neither {reference.name} nor any transfer names"
-            yield AnomalyExample(UNEXPECTED_ACCOUNT, f"{read.name} shows money in {_named(unexpected)}, {origin}", both)
+            sentence = f"{read.name} shows money in {_named(unexpected)}, {origin}"
+            yield AnomalyExample(UNEXPECTED_ACCOUNT, sentence, _pair(reference, read))
 
     def _has_wrong_total(self, read: _Snapshot) -> bool:
-        return abs(read.total - self.reference.total) > self._tolerance
+        return not -self._tolerance <= read.total - self.reference.total <= self._tolerance
 
     def _describe_difference(self, read: _Snapshot) -> str:
-        reference = self.reference
+        reference = self._last_right
         excess = read.total - reference.total
-        difference = f"{format_money(abs(excess))} {'more' if excess > 0 else 'less'}"
+        difference = f"{format_money(excess)} more" if excess > 0 else f"{format_money(-excess)} less"
         sentence = (
             f"{read.name} shows a total of {format_money(read.total)}, which is {difference} than the "
             f"{format_money(reference.total)} in {reference.name}"
@@ -239,6 +247,14 @@ def _vacuity(snapshots: Sequence[_Snapshot], transfers: Sequence[_Transfer]) -> 
     return None
 
 
+def _with_text_keys(read: Operation) -> Operation:
+    return rewrite(read, read.input, {field_name(account): balance for account, balance in read.output.items()})
+
+
+def _pair(one: _Snapshot, other: _Snapshot) -> tuple[Operation, ...]:
+    return tuple(sorted((one.operation, other.operation), key=by_call))
+
+
 def _named(accounts: Sequence[str]) -> str:
     return f"{'account' if len(accounts) == 1 else 'accounts'} {shorten(', '.join(accounts))}"
 
@@ -260,5 +276,5 @@ def _snapshot(op: Operation) -> _Snapshot:
     except ValueError as error:
         fault = f"operation {op.index} read {shorten(literal(op.output))}: {error}"
         raise HistoryError(fault, advice="Give an object with the balance of each account") from None
-    total = sum(filter(None, balances.values()))
+    total = sum(balance or 0 for balance in balances.values())
     return _Snapshot(op, {field_name(account): balance for account, balance in balances.items()}, total)

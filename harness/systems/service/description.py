@@ -259,6 +259,8 @@ def _request_mistakes(service: Description) -> Iterator[tuple[Location, str]]:
             yield ("http", name), f"the request for `{name}` {rule}. {advice}"
         for key, mistake in operation.template.mistakes(name):
             yield ("http", name, key), f"`http.{name}.{key}`: {mistake}"
+        if (service.model, name) == (BANK_TOTAL, "read") and operation.null:
+            yield ("http", name), "a bank always has accounts, so its `read` takes no `null`"
         if REQUEST_VARIABLES[name] == ("key",):
             if operation.false or operation.equals is not None:
                 yield ("http", name), f"`{name}` returns a value, so it takes neither `false` nor `equals`"

@@ -15,6 +15,7 @@ from harness.run.adapter_error import is_interruption, locate, summarize
 from harness.run.workload import Workload
 from harness.systems import attributes, python_file
 from harness.systems.service.variables import substitute
+from impl.runtime.config import ConfigError, read_toml_text
 
 REFERENCE = re.compile(r"(?P<file>[^\0]+\.py)(?::(?P<name>\w+))?")
 
@@ -29,11 +30,25 @@ def names_file(model: str) -> bool:
     return REFERENCE.fullmatch(model) is not None
 
 
+def workload_files(description: Path) -> list[Path]:
+    """Return the Python file that a TOML file names, if it names one and can be read."""
+    try:
+        _, content = read_toml_text(description, "--system")
+    except ConfigError:
+        return []
+    reference = REFERENCE.fullmatch(str(content.get("model")))
+    return [_path(reference, description.resolve().parent)] if reference else []
+
+
+def _path(reference: re.Match[str], folder: Path) -> Path:
+    return (folder / substitute(reference["file"], {"here": str(folder)})).resolve()
+
+
 def load_workload(model: str, folder: Path, reserved: tuple[str, ...]) -> type[Workload]:
     """Return the class, which must have no operation with a ``reserved`` name. Raises ``WorkloadUnusable``."""
     reference = REFERENCE.fullmatch(model)
     assert reference is not None
-    path = (folder / substitute(reference["file"], {"here": str(folder)})).resolve()
+    path = _path(reference, folder)
     if not path.is_file():
         raise WorkloadUnusable(f"{path} does not exist. The path is relative to the TOML file")
     if str(path.parent) not in sys.path:  # last, so that the files beside it hide no installed module
