@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection
 
 import trio
 
@@ -21,14 +21,19 @@ async def wait_until(condition: Callable[[], object], target: Target, limit_s: f
             await trio.sleep(POLL_S)
 
 
-def have_resumed(restarted: Iterable[int], target: Target) -> Callable[[], bool]:
-    """Return a test of whether these nodes have sent anything since this call. Those that never have are left out."""
-    links = target.cluster.links
-    before = links.sent_bytes()
-    expected = [number for number in restarted if before[number]]
+def have_resumed(restarted: Collection[int], target: Target) -> Callable[[], bool]:
+    """Return a test of whether these nodes, and any that have just exited by themselves, send data after this call."""
+    cluster = target.cluster
+    before = cluster.links.sent_bytes()
+
+    def is_expected(number: int) -> bool:
+        node = cluster.nodes[number]
+        has_just_exited = node.restart_policy is not None and not node.restart_policy.is_steady
+        has_ever_sent = before[number] > 0
+        return (number in restarted or has_just_exited) and has_ever_sent and not node.crashed
 
     def test() -> bool:
-        new = links.sent_bytes() - before
-        return all(new[number] or target.cluster.nodes[number].crashed for number in expected)
+        new = cluster.links.sent_bytes() - before
+        return all(new[number] and cluster.nodes[number].state == "up" for number in filter(is_expected, cluster.nodes))
 
     return test

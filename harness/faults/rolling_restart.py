@@ -67,21 +67,24 @@ class RollingRestart(Family):
         await self._kill_in_turn(plan, hit, target)
         return None
 
-    async def _deploy(self, hit: tuple[int, ...], target: Target) -> str | None:
-        overdue = []
+    async def _deploy(self, hit: tuple[int, ...], target: Target) -> str:
+        notes = []
         for number in hit:
             node = target.cluster.nodes[number]
+            if node.awaits_restart:
+                await wait_until(have_resumed([number], target), target)
             if node.state != "up":
+                notes.append(f"{node.label} was not running")
                 continue
             try:
                 if not await node.shut_down(GRACE_S):
-                    overdue.append(number)
+                    notes.append(f"kill -9 of {node.label} after {GRACE_S:g} s")
                 await node.kill()  # with --lose-unsynced, what a node has not synced by its exit is lost
             finally:
                 with trio.CancelScope(shield=True):
                     await target.cluster.start([number])
             await wait_until(have_resumed([number], target), target)
-        return f"kill -9 of {format_nodes(tuple(overdue), target)} after {GRACE_S:g} s" if overdue else None
+        return "; ".join(notes)
 
     async def _kill_in_turn(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         turn_s = plan.duration_ms / 1000 / len(hit)

@@ -23,7 +23,7 @@ class SharedSocket(NamedTuple):
 
 def find(nodes: Mapping[int, SupervisedNode], scratch: Sequence[str]) -> SharedSocket | None:
     """Look at the connections that are open now, except to ``scratch`` paths. Each node must have its own network."""
-    members = {number: node.pids[0] for number, node in nodes.items() if node.state != "down" and node.pids}
+    members = {number: pid for number, node in nodes.items() if node.state != "down" for pid in node.pids[:1]}
     accepted = {number: socket_owners.unix_connections(pid) for number, pid in members.items()}
     if not any(accepted.values()):
         return None

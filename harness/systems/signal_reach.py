@@ -72,6 +72,8 @@ class ReachCheck:
 
     def _listeners(self) -> dict[int, int]:
         """Map the inode of each socket that listens on an address of the node to its port."""
+        if not self._node.pids:  # it is being restarted
+            return {}
         member = self._node.pids[0] if self._own_network else None
         return {
             end.inode: port
