@@ -33,12 +33,10 @@ class RestartPolicy:
         self._steady_s = MIN_STEADY_S
         self._short_runs = 0
         self._due_s = -math.inf
-        self._longest_s = 0.0
 
     def note_state(self, *, is_up: bool) -> None:
         if self.is_steady:
             self._short_runs = 0
-        self._longest_s = self.longest_uptime_s
         self._up_since_s = self._clock() if is_up else None
 
     def note_exit(self, description: str) -> None:
@@ -54,10 +52,6 @@ class RestartPolicy:
     @property
     def _uptime_s(self) -> float:
         return 0.0 if self._up_since_s is None else self._clock() - self._up_since_s
-
-    @property
-    def longest_uptime_s(self) -> float:
-        return max(self._longest_s, self._uptime_s)
 
     @property
     def is_due(self) -> bool:

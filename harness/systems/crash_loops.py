@@ -1,4 +1,4 @@
-"""Checks that the nodes with ``restart`` stay up: for a while during the workload, and for good once it has ended."""
+"""Checks that the nodes with ``restart`` stay up once no fault explains their exits."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Mapping
 import trio
 
 from harness.cluster.node import CRASH_POLL_S, SupervisedNode
-from harness.cluster.restart_policy import LOOP_EXITS, MIN_STEADY_S
+from harness.cluster.restart_policy import LOOP_EXITS, MAX_STEADY_S
 from harness.cluster.topology import Topology
 from harness.report.doubts import CrashLoop
 
@@ -26,21 +26,16 @@ class CrashLoopCheck:
         """Note the nodes that are in a crash loop now, when no fault explains one."""
         self._looping.update(name for name, policy in self._policies.items() if policy.is_looping)
 
-    def after_workload(self) -> None:
-        """A node that exits under any load may well stay up from now on."""
-        for name, policy in self._policies.items():
-            if policy.exits >= LOOP_EXITS and policy.longest_uptime_s < MIN_STEADY_S:
-                self._looping.add(name)
-
     async def wait_until_steady(self) -> None:
         """Wait until each node has stayed up, or has exited a few more times."""
         limits = {name: policy.exits + LOOP_EXITS for name, policy in self._policies.items()}
         for name, policy in self._policies.items():
             node = self._nodes[name]
-            while not policy.is_steady and not node.crashed and name not in self._looping:
-                if policy.exits >= limits[name]:
-                    self._looping.add(name)
-                await trio.sleep(CRASH_POLL_S)
+            with node.move_on_after((LOOP_EXITS + 1) * MAX_STEADY_S):
+                while not policy.is_steady and not node.crashed and name not in self._looping:
+                    if policy.exits >= limits[name]:
+                        self._looping.add(name)
+                    await trio.sleep(CRASH_POLL_S)
 
     def doubts(self) -> list[CrashLoop]:
         looping = ((name, policy) for name, policy in self._policies.items() if name in self._looping)

@@ -19,7 +19,6 @@ import msgspec
 import trio
 
 from harness.cluster.node import NodeState, SupervisedNode
-from harness.cluster.restart_policy import LOOP_EXITS, MAX_STEADY_S
 from harness.cluster.topology import NO_TIERS
 from harness.faults.activity import wait_until
 from harness.faults.family import Family, FaultMissed, Target
@@ -252,6 +251,7 @@ class SystemRun(Run[SystemCluster]):
             target = self.fault_target(cluster, observer)
             await wait_until(lambda: not tier_findings.unused_tiers(cluster.links, topology), target)
         await super().inject_faults(cluster, observer)
+        await self._crash_loops.wait_until_steady()  # the clients go on, because a node may exit only under load
 
     async def _call_fault_method(self, cluster: SystemCluster, method: str, node: int, poll: bool) -> Any:
         """Call a method of an ``AdapterFault``; with ``poll``, until it returns true. Raises ``FaultMissed``."""
@@ -307,7 +307,6 @@ class SystemRun(Run[SystemCluster]):
         )
         try:
             await self.work(workload, cluster)
-            self._crash_loops.after_workload()
             if self.params.is_smoke_test and never_succeeded(self.recorder.tallies):
                 return  # the smoke test has already failed
 
@@ -318,8 +317,7 @@ class SystemRun(Run[SystemCluster]):
             health_check_index = self.recorder.records
             await self._check_recovery(workload, cluster)
             await self._read_under_damaged_leader(workload, cluster)
-            with self.machine.move_on_after((LOOP_EXITS + 1) * MAX_STEADY_S):
-                await self._crash_loops.wait_until_steady()
+            await self._crash_loops.wait_until_steady()
         finally:
             with trio.CancelScope(shield=True):
                 await _close(callers)

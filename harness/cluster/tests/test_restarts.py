@@ -26,13 +26,15 @@ def shell_node(folder, script, **options):
         ([20, 0.2, 0.2, 0.2, 5], 26, False),  # in two faults
         ([0.2] * 500, 30, True),
         ([8] * 20, 30, True),
-        ([1] * 29, 30, True),  # under load
+        ([1] * 29, 30, False),  # in one fault after the other
         ([20] + [0.5] * 200, 30, True),
     ],
 )
 async def test_only_a_node_that_does_not_stay_up_is_a_doubt(autojump_clock, nursery, uptimes_s, workload_s, loops):
     policy = RestartPolicy(trio.current_time)
-    check = CrashLoopCheck({1: SimpleNamespace(restart_policy=policy, crashed="")}, NO_TIERS)
+    check = CrashLoopCheck(
+        {1: SimpleNamespace(restart_policy=policy, crashed="", move_on_after=trio.move_on_after)}, NO_TIERS
+    )
 
     async def run():
         for uptime_s in uptimes_s:
@@ -43,7 +45,6 @@ async def test_only_a_node_that_does_not_stay_up_is_a_doubt(autojump_clock, nurs
 
     nursery.start_soon(run)
     await trio.sleep(workload_s)
-    check.after_workload()
     await check.wait_until_steady()
     assert bool(check.doubts()) == loops
     assert loops or check.restarts == {"node1": len(uptimes_s)}
