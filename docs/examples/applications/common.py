@@ -1,0 +1,23 @@
+"""What the example applications share: the switch for their bugs, and their connections to PostgreSQL."""
+
+import os
+import threading
+
+import psycopg
+
+_thread = threading.local()
+
+
+def selected_bug(*known: str) -> str:
+    """Return the environment variable BUG, which is empty for the correct application."""
+    bug = os.environ.get("BUG", "")
+    if bug and bug not in known:
+        raise SystemExit(f"Unknown BUG {bug!r}; expected one of {', '.join(known)}")
+    return bug
+
+
+def database() -> psycopg.Connection:
+    """Return this thread's connection, or a new one if that has failed. Statements commit at once by default."""
+    if not hasattr(_thread, "connection") or _thread.connection.closed:
+        _thread.connection = psycopg.connect(os.environ["DATABASE_URL"], autocommit=True, connect_timeout=2)
+    return _thread.connection
