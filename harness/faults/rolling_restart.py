@@ -3,9 +3,11 @@
 *kill* is like a rolling upgrade that does not wait for nodes to catch up. Each node gets an equal share of the fault's
 duration and is down for the first third of it.
 
-*graceful* is like a deployment. Each node gets SIGTERM, and SIGKILL after a grace period. The next follows once it is
-at work again, so the nodes set the duration. A team deploys its application and its workers, but not its database. So a
-plan with ``callers`` spares the nodes behind the front that call no other tier.
+*graceful* is like a deployment. Each node gets SIGTERM, and SIGKILL after a grace period. The next of its tier follows
+once it is at work again, so the nodes set the duration.
+
+A team deploys its application and its workers, but not its database. So a plan with ``callers`` spares the nodes
+behind the front that call no other tier.
 """
 
 from __future__ import annotations
@@ -59,7 +61,9 @@ class RollingRestart(Family):
         stop = describe_kill(target)
         if plan.kind == GRACEFUL:
             stop = f"SIGTERM, {POWER_LOSS}" if stop == POWER_LOSS else "SIGTERM"
-        return f"{stop} and restart of {format_nodes(hit, target)}{', one after the other' if len(hit) > 1 else ''}"
+        tiers = set(map(target.topology.tier_of, hit))
+        order = "one at a time in each tier" if len(tiers) > 1 else "one after the other"
+        return f"{stop} and restart of {format_nodes(hit, target)}, {order}"
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str | None:
         if plan.kind == GRACEFUL:
@@ -68,7 +72,14 @@ class RollingRestart(Family):
         return None
 
     async def _deploy(self, hit: tuple[int, ...], target: Target) -> str:
-        notes = []
+        notes: list[str] = []
+        tier_of = target.topology.tier_of
+        async with trio.open_nursery() as nursery:
+            for tier in dict.fromkeys(map(tier_of, hit)):
+                nursery.start_soon(self._deploy_tier, [node for node in hit if tier_of(node) == tier], target, notes)
+        return "; ".join(sorted(notes))
+
+    async def _deploy_tier(self, hit: list[int], target: Target, notes: list[str]) -> None:
         for number in hit:
             node = target.cluster.nodes[number]
             if node.awaits_restart:
@@ -84,7 +95,6 @@ class RollingRestart(Family):
                 with trio.CancelScope(shield=True):
                     await target.cluster.start([number])
             await wait_until(have_resumed([number], target), target)
-        return "; ".join(notes)
 
     async def _kill_in_turn(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         turn_s = plan.duration_ms / 1000 / len(hit)

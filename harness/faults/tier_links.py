@@ -28,9 +28,9 @@ class TierLink(NamedTuple):
 
 
 def used_links(links: Links, topology: Topology) -> dict[TierLink, list[tuple[int, int]]]:
-    """Return the links on which one tier has answered another, each with its pairs of nodes."""
+    """Return the links on which one tier has answered another during the workload, each with its pairs of nodes."""
     used: dict[TierLink, list[tuple[int, int]]] = {}
-    for pair in sorted(links.reply_bytes()):
+    for pair in sorted(links.reply_bytes() - links.replies_before_workload):
         link = TierLink(*map(topology.tier_of, pair))
         if link.caller != link.callee:
             used.setdefault(link, []).append(pair)
@@ -39,7 +39,9 @@ def used_links(links: Links, topology: Topology) -> dict[TierLink, list[tuple[in
 
 def calling_nodes(links: Links, topology: Topology) -> set[int]:
     """Return the nodes of the tiers that have called another."""
-    return {node for link in used_links(links, topology) for node in topology.members[link.caller]}
+    tier_of = topology.tier_of
+    tiers = {tier_of(caller) for caller, callee in links.reply_bytes() if tier_of(caller) != tier_of(callee)}
+    return {node for tier in tiers for node in topology.members[tier]}
 
 
 def link_of(plan: FaultPlan, topology: Topology) -> TierLink | None:

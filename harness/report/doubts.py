@@ -205,6 +205,13 @@ class AmountIgnored(Doubt, code="amount-ignored"):
     template = "reads return the number of adds instead of their sum. The service must add the value of each request"
 
 
+class ReadsPaged(Doubt, code="reads-paged"):
+    """No read of a set or a bank returns more than ``size`` items, although there are more."""
+
+    template = "reads return at most {size:,} items, as if they were one page. `read` must return all; raise its limit"
+    size: int
+
+
 class ErrorTakenForNull(Doubt, code="error-taken-for-null"):
     """``null`` lists the server error ``status``, which a read had, although a missing key has another status."""
 

@@ -20,6 +20,7 @@ may bring its own (``Capabilities.runs``).
 
 from __future__ import annotations
 
+import math
 import os
 import shlex
 import signal
@@ -126,10 +127,12 @@ async def run(
     report: bool = True,
     schedule: Schedule | None = None,
     command: Command = HARNESS_RUN,
+    deadline: float = math.inf,
 ) -> RunResult:
     """Execute a run in a new folder under ``out``. Raise ``OSError`` if the folder cannot be created.
 
     A replay passes ``schedule``; by default it is drawn from the seed. The verdict's advice is for ``command``.
+    ``deadline`` is the Unix time at which the caller will interrupt the run.
     """
     event_loop.install()  # for the proxies and the clients
     schedule = schedule or draw_schedule(params)
@@ -137,6 +140,7 @@ async def run(
     with folder.history.open("wb") as stream:
         recorder = Recorder(stream, lanes=params.clients)
         running = kind(params, schedule, folder, recorder, display)
+        running.deadline = deadline
         with running.resources:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(running.refresh_display)
@@ -208,6 +212,7 @@ class Run(ABC, Generic[C]):
         self.obstacle = ""  # why the run is waiting, if it is
         self.resources = ExitStack()  # closed after the report
         self.duration_s = 0.0
+        self.deadline = math.inf  # see ``run``
         self.machine = LoadMonitor(self.processes)
         self.rate = RateMonitor(params.clients * params.rate_per_client * params.shape.mean_rate_factor)
         self.time_scale = min(self.machine.slowdown, MAX_TIME_SCALE)

@@ -61,7 +61,7 @@ def classify(history: Path, workload: Mix) -> ReadValues:
     is_counter = isinstance(workload, DigitCounter)
     updated: set[str] = set()
 
-    for kind, request, reply in _calls(history):
+    for kind, request, reply in recorded_calls(history):
         if request.f not in (workload.read, FINAL_READ):
             value = request.value[1] if request.f == "cas" else request.value
             written[json.dumps(value)].add(request.key)
@@ -99,7 +99,7 @@ def _kind(value: Any, key: str, written: dict[str, set[str]]) -> Kind:
     return "wrapped" if any(key in written.get(spelling, ()) for spelling in spellings) else "foreign"
 
 
-def _calls(history: Path) -> Iterator[tuple[str, Request, Any]]:
+def recorded_calls(history: Path) -> Iterator[tuple[str, Request, Any]]:
     """Yield the type, the request and any reply of each invocation and success.
 
     The small values of the progress key are left out, since they could be taken for a version number.
@@ -111,5 +111,5 @@ def _calls(history: Path) -> Iterator[tuple[str, Request, Any]]:
                 continue
             call = record["value"] if record["type"] == "ok" else {"request": record["value"]}
             request = Request.from_record(record["f"], call["request"])
-            if not request.key.startswith(PROGRESS_KEY):
+            if not str(request.key).startswith(PROGRESS_KEY):
                 yield record["type"], request, call.get("reply")

@@ -23,7 +23,7 @@ from harness.run.built_in_workloads import DigitCounter, Mix
 from harness.run.checker_process import HistoryCheck
 from harness.run.disk_findings import printable
 from harness.run.recorder import Recorder
-from harness.systems import initial_data, read_values, shared_sockets
+from harness.systems import initial_data, paged_reads, read_values, shared_sockets
 from harness.systems.adapter_check import data_survives
 from harness.systems.cluster import SystemCluster
 from harness.systems.opening_balances import wait_for_accounts
@@ -34,13 +34,16 @@ from harness.systems.shared_files import OTHER_RUN, SharedFiles
 from harness.systems.system import System
 from harness.systems.violation_text import NEVER_LOSSES
 from impl.runtime.supervisor import TimeLimit
-from linearizability.models.bank_total import UNEXPECTED_ACCOUNT
+from linearizability.models.bank_total import NEGATIVE_BALANCE, UNEXPECTED_ACCOUNT
 from linearizability.report.formatting import shortened
 
 FILES_NAMED = 3
 VALUE_CHARS = 60
 
 REGISTERS = ("register", "cas-register")
+SETS = ("set", "eventual-set")
+
+NEVER_PAGING = (*NEVER_LOSSES, NEGATIVE_BALANCE)
 
 MIN_REPLICATION_BYTES = 10
 """The least that a peer must be sent to learn the key and the value of an update."""
@@ -138,6 +141,8 @@ class SetUpCheck:
             reads = read_values.classify(history, workload)
 
         mistakes = [*self._client_mistakes(history_check, reads), *self._data_mistakes(history_check)]
+        if is_invalid and (size := self._page_size(history_check, history)):
+            mistakes.append(Mistake(doubts.ReadsPaged(size=size), history_check.anomaly not in NEVER_PAGING))
         warnings = list(self._warnings())
         if is_invalid and any(mistake.explains_violation for mistake in mistakes):
             reason = f"the history has a violation, which the set-up may have caused: {history_check.reason}"
@@ -169,6 +174,13 @@ class SetUpCheck:
         # The program of a node is asked whether that node is healthy, so even one that seeks the leader must reach it.
         if ignored := [node for node in self._unused_nodes if node not in self._contacted]:
             yield Mistake(doubts.HostIgnored(nodes=ignored), len(self._unused_nodes) == self._params.nodes)
+
+    def _page_size(self, check: HistoryCheck, history: Path) -> int | None:
+        if self._service and self._params.model in SETS:
+            return paged_reads.page_size_of_sets(history)
+        if self._service and UNEXPECTED_ACCOUNT in check.violations:
+            return paged_reads.page_size_of_bank(history)
+        return None
 
     @cached_property
     def _unused_nodes(self) -> list[int]:
@@ -244,7 +256,7 @@ class SetUpCheck:
         elif reads and reads.have_no_swap:
             yield "no `cas` ever succeeded. Check its request, and the order of the old and the new value"
         if UNEXPECTED_ACCOUNT in check.violations:
-            yield "new accounts appeared. Check that all exist from the start, and that `read` returns all, not a page"
+            yield "new accounts appeared. Check that all exist from the start"
         if self._service and (status := self._service.statuses.error_as_refusal):
             yield f"`false` takes status {status} for an update that had no effect. If that is not certain, remove it"
 

@@ -7,7 +7,9 @@ read what they can, because a lost write is a violation with or without progress
 from __future__ import annotations
 
 import json
+import math
 import shutil
+import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
@@ -22,6 +24,7 @@ from harness.cluster.node import NodeState, SupervisedNode
 from harness.cluster.topology import NO_TIERS
 from harness.faults.activity import wait_until
 from harness.faults.family import Family, FaultMissed, Target
+from harness.faults.tier_links import TierLink, used_links
 from harness.report.doubts import ProxiesBypassed, StillCatchingUp, TiersUnused
 from harness.report.hints import TierFaultsLeftOut
 from harness.report.remarks import DoubtText
@@ -84,6 +87,9 @@ STATUS_INTERVAL_S = 5.0
 
 LEADER_POLL_S = 0.3
 LEADER_TIMED_OUT = f"`leader` of the adapter timed out; {TIMEOUT_ADVICE}"
+
+CLOSING_S = 20.0
+"""The time that a run needs after its faults: for the recovery, the final reads and the check."""
 
 BYPASSES_SHOWN = 6
 
@@ -169,6 +175,7 @@ class SystemRun(Run[SystemCluster]):
     _reach: Mapping[int, ReachCheck] = {}
     _set_up_check: SetUpCheck | None = None  # once the cluster is ready for the workload
     _crash_loops = CrashLoopCheck({}, NO_TIERS)
+    _used_links: tuple[TierLink, ...] = ()
     _promotion_note = ""
     _scheduled_leader_changes = 0  # those before the promotion
 
@@ -247,11 +254,23 @@ class SystemRun(Run[SystemCluster]):
 
     async def inject_faults(self, cluster: SystemCluster, observer: StatusObserver) -> None:
         topology = self.params.topology
+        cluster.links.replies_before_workload = cluster.links.reply_bytes()
         if topology.tiers and self.schedule.faults:  # the front may be healthy while a tier is still installing itself
             target = self.fault_target(cluster, observer)
             await wait_until(lambda: not tier_findings.unused_tiers(cluster.links, topology), target)
-        await super().inject_faults(cluster, observer)
+        with trio.move_on_after(self._time_for_faults_s()):
+            await super().inject_faults(cluster, observer)
+        self._used_links = tuple(used_links(cluster.links, topology))  # before the next health check
         await self._crash_loops.wait_until_steady()  # the clients go on, because a node may exit only under load
+
+    def _time_for_faults_s(self) -> float:
+        """A schedule for tiers waits for their restarts, so a campaign cannot foresee its length.
+
+        A run that is canceled has no final reads, and so shows no lost write. It had better leave out its last faults.
+        """
+        if not self.params.tiers or self.params.schedule is not None:
+            return math.inf
+        return max(self.deadline - time.time() - CLOSING_S, 0)
 
     async def _call_fault_method(self, cluster: SystemCluster, method: str, node: int, poll: bool) -> Any:
         """Call a method of an ``AdapterFault``; with ``poll``, until it returns true. Raises ``FaultMissed``."""
@@ -538,7 +557,7 @@ class SystemRun(Run[SystemCluster]):
         if self.nemesis is not None and params.schedule is None:
             outcome = self.recorder.ledger.outcome
             tested = [plan for plan, entry in self.nemesis.started.items() if outcome(entry) == "tested"]
-            if faults := list(tier_findings.left_out(params, links, tested)):
+            if faults := list(tier_findings.left_out(params, self._used_links, tested)):
                 findings.hints.append(TierFaultsLeftOut(faults=faults))
 
         unused = TiersUnused(tiers=tier_findings.unused_tiers(links, params.topology))

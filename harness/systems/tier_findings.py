@@ -9,7 +9,7 @@ from harness.cluster.topology import ALL_TIERS, FRONT, Topology
 from harness.faults.client_link import ClientLink
 from harness.faults.family import FaultPlan
 from harness.faults.kill import Kill
-from harness.faults.tier_links import link_of, used_links
+from harness.faults.tier_links import TierLink, link_of
 from harness.run.params import Params
 
 
@@ -23,7 +23,7 @@ def unused_tiers(links: Links, topology: Topology) -> list[str]:
     return [tier for tier in topology.tiers if tier not in used]
 
 
-def left_out(params: Params, links: Links, tested: Collection[FaultPlan]) -> Iterator[str]:
+def left_out(params: Params, used: Collection[TierLink], tested: Collection[FaultPlan]) -> Iterator[str]:
     """Name each kill of a tier and each loss of replies that a drawn schedule promises, but that was not tested."""
     topology = params.topology
     tiers = [tier for tier in params.targets or topology.members if tier in topology.members]
@@ -34,7 +34,7 @@ def left_out(params: Params, links: Links, tested: Collection[FaultPlan]) -> Ite
 
     if ClientLink.name in params.faults:
         dropped = {link_of(plan, topology) for plan in tested if plan.reset}
-        for link in used_links(links, topology):
+        for link in used:
             if link not in dropped and not set(link).isdisjoint(tiers):
                 yield f"lost replies from {_label(link.callee)} to {_label(link.caller)}"
 

@@ -102,7 +102,8 @@ def _supervise(plan: RunPlan, caller: Connection) -> RunOutcome | NoResult:
 def _execute(plan: RunPlan, display: Display) -> RunOutcome | NoResult:
     started = time.monotonic()
     enter_network(plan.params)
-    done = trio.run(partial(run, plan.params, plan.out, display, run_class(plan.params), report=plan.report))
+    kind = run_class(plan.params)
+    done = trio.run(partial(run, plan.params, plan.out, display, kind, report=plan.report, deadline=plan.deadline))
     if done.interrupted and done.result.verdict != "invalid":
         return NoResult(f"after {time.monotonic() - started:.0f} s, {done.result.reason}")
     folder = done.folder.path

@@ -40,6 +40,8 @@ class Links:
         """The listening address of each link that has one of its own, after ``open``."""
         self.wires: dict[tuple[int, int], Wire] = {}
         """The wire from one node to another, after ``set_distance``."""
+        self.replies_before_workload: Counter[tuple[int, int]] = Counter()
+        """The ``reply_bytes`` of the nodes' start and of their health checks."""
         self.client: dict[int, Link] = {}
         """The link from clients to the first port of each node."""
         for (source, target, _), link in self.routes.items():

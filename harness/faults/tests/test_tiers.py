@@ -13,7 +13,7 @@ from harness.faults.registry import FAMILIES
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.faults.schedule_file import InvalidSchedule, read_schedule
 from harness.faults.tests.support import cut_pairs, plan, state, system, target
-from harness.faults.tier_links import link_of, with_link
+from harness.faults.tier_links import link_of, used_links, with_link
 from harness.run.recorder import Recorder
 from harness.systems.params import TIER_FAULTS
 from harness.systems.tier_findings import left_out, unused_tiers
@@ -104,9 +104,10 @@ async def test_each_used_link_gets_its_turn_and_is_saved(autojump_clock):
     assert not nemesis.effective  # no reply came while they lasted
 
     params = tiered(faults=("client-link",))
-    assert not list(left_out(params, here.cluster.links, saved))
+    used = used_links(here.cluster.links, TOPOLOGY)
+    assert not list(left_out(params, used, saved))
     others = [fault for fault in saved if fault.callers != (7, 8)]
-    assert list(left_out(params, here.cluster.links, others)) == ["lost replies from db to worker"]
+    assert list(left_out(params, used, others)) == ["lost replies from db to worker"]
 
 
 async def test_fault_for_one_caller_spares_its_peers_and_the_replication_within_the_tier(autojump_clock):
@@ -134,3 +135,9 @@ def test_deployment_spares_the_tiers_that_call_no_other():
 
 def test_tier_that_talks_only_to_itself_is_unused():
     assert unused_tiers(running([(3, 4), (7, 6)]).cluster.links, TOPOLOGY) == ["db"]
+
+
+def test_link_that_only_the_health_check_has_used_gets_no_fault():
+    links = running([(1, 3), (1, 6)]).cluster.links
+    links.replies_before_workload = running([(1, 6)]).cluster.links.reply_bytes()
+    assert list(used_links(links, TOPOLOGY)) == [("node", "db")]

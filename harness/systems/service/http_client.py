@@ -80,7 +80,7 @@ def interpret(f: str, operation: HttpOperation, response: Response) -> Any:
 
     text = response.body.decode(errors="replace").strip()
     if not 200 <= response.status < 300:
-        raise UnknownOutcome(f"status {response.status} {text[:QUOTED_CHARS]}")
+        raise UnknownOutcome(f"status {response.status} {' '.join(text[:QUOTED_CHARS].split())}")
     needs_body = f in READS or f == "cas" or operation.equals is not None
     if needs_body and not text and not response.has_length:
         raise UnknownOutcome("the response has no body and no Content-Length, so a crash may have cut it off")

@@ -115,3 +115,8 @@ def test_each_tier_has_its_own_image_volumes_and_files(flags, tmp_path):
     assert (tmp_path / "latest/nodes/a1/data/seen").read_text() == "a a1 1 a1,a2\n"
     assert (tmp_path / "latest/nodes/b2/data/seen").read_text() == "b b2 2 b1,b2\n"
     assert "no other tier exchanged data with a or b" in record["warnings"][0]
+
+
+@pytest.mark.nightly
+def test_reads_that_return_one_page_are_not_lost_writes(flags):
+    assert codes(run_harness(flags(application(db="pages"), "--faults=none", "--duration=2")))[0] == "reads-paged"

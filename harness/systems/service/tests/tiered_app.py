@@ -27,7 +27,7 @@ class Database(StreamRequestHandler):
                     os.fsync(log)
                 rows.append(words)
             found = [int(value) for key, value in rows if key == words[0]] if verb == "read" else []
-            self.wfile.write(json.dumps(found).encode() + b"\n")
+            self.wfile.write(json.dumps(found[:10] if "pages" in FLAWS else found).encode() + b"\n")
 
 
 def call(*lines):
