@@ -35,10 +35,3 @@ def place_order(shop: str) -> Response:
 def list_shipments(shop: str) -> list[int]:
     rows = database().execute("SELECT id FROM shipments WHERE shop = %s", [shop]).fetchall()
     return [order for (order,) in rows]
-
-
-@app.get("/health")
-def health() -> str:
-    database().execute("SELECT 1")
-    queue.xinfo_groups(STREAM)  # fails until a worker has created the stream
-    return "ok"
