@@ -378,13 +378,13 @@ def run_command(
     """Run a fault-injection test.
 
     Starts real processes, runs clients while it injects faults, and checks their history. Without --system, it tests
-    Telegraft's chat.
+    Telegraft's chat. To test your own application, see `telegraft manual faults/applications`.
 
     Exit code: 0 valid, 1 invalid, 2 usage error, 3 unknown.
 
     Examples:
         telegraft harness run --faults kill,partition --duration 60
-        telegraft harness run --system my_service.toml
+        telegraft harness run --system app.toml
         telegraft harness run --system etcd --seeds 1..20
         telegraft harness run --system my_service.py --faults none --duration 5
     """
@@ -583,29 +583,37 @@ def _absolute_service(service: str) -> str:
 
 @harness_app.command("new-system")
 def new_system_command(
-    path: Annotated[Path, typer.Argument(help="The file to write, for example my_service.py.", dir_okay=False)],
+    path: Annotated[Path, typer.Argument(help="The file to write, such as app.toml or adapter.py.", dir_okay=False)],
 ) -> None:
-    """Create an adapter template for testing your own service.
+    """Create a commented file for testing your own application or service.
+
+    A TOML file describes an application in any language, with its database and workers. Begin with that, and see
+    `telegraft manual faults/applications`. A name that ends in .py gives a Python adapter, for faults of your own.
 
     Examples:
+        telegraft harness new-system app.toml
         telegraft harness new-system my_service.py
     """
     from importlib.resources import files
 
-    if path.suffix != ".py":
-        raise typer.BadParameter(f"{path} must end in .py", param_hint="PATH")
+    if path.suffix == ".toml":
+        template = "template.toml"
+        task = f"Enter your commands and requests in {path}, then test the file"
+    elif path.suffix == ".py":
+        template = "template.txt"
+        task = f"Implement the five methods in {path}, then test the adapter"
+    else:
+        raise typer.BadParameter(f"{path} must end in .toml or .py", param_hint="PATH")
+
     try:
         with path.open("x", encoding="utf-8") as file:
-            file.write((files("harness.systems") / "template.txt").read_text(encoding="utf-8"))
+            file.write((files("harness.systems") / template).read_text(encoding="utf-8"))
     except FileExistsError:
         raise typer.BadParameter(f"{path} already exists; choose another path", param_hint="PATH") from None
     except OSError as error:
         raise typer.BadParameter(f"{path} cannot be written: {error.strerror}", param_hint="PATH") from None
     run = f"telegraft harness run --system {shlex.quote(str(path))}"
-    typer.echo(
-        f"Implement the five methods in {path}, then test the adapter: {run} --duration 5 --faults none\n"
-        f"Then run with the default faults: {run}"
-    )
+    typer.echo(f"{task}: {run} --duration 5 --faults none\nThen run with the default faults: {run}")
 
 
 @harness_app.command("replay")

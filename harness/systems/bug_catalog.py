@@ -1,4 +1,4 @@
-"""Reads a TOML file that lists published bugs, and installs the versions that it names.
+"""Reads a TOML file that lists known bugs, and installs the versions that it names.
 
 ``docs/examples/published_bugs.toml`` is an example. The harness's runs know nothing of this file.
 """
@@ -23,6 +23,8 @@ T = TypeVar("T")
 
 Name = Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9][A-Za-z0-9._-]*\Z")]
 """Names are also those of folders."""
+
+Variable = Annotated[str, msgspec.Meta(pattern=r"^\w+\Z")]
 
 CONDA_PROGRAMS = ("micromamba", "mamba", "conda")
 
@@ -81,21 +83,28 @@ class Control(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     software: str = ""  # a fixed version
     flags: str = ""  # a safe mode; they follow the bug's flags
+    environment: dict[Variable, str] = {}  # overrides the bug's variables
+    seeds: Annotated[int, msgspec.Meta(ge=1)] | None = None  # by default, as many as the bug's campaigns needed
 
 
 class Bug(msgspec.Struct, forbid_unknown_fields=True):
     title: str
-    report: str  # the address of the public report
     system: str  # as for ``--system``; a path starts at the file's folder
     software: str  # the affected version
     anomalies: Annotated[list[str], msgspec.Meta(min_length=1)]  # a campaign finds the bug if it reports one of these
+    report: str = ""  # the address of the public report
     flags: str = ""  # of ``telegraft harness run``
+    environment: dict[Variable, str] = {}  # of the harness, whose nodes inherit it
     control: Control | None = None
 
 
 class Catalog(msgspec.Struct, forbid_unknown_fields=True):
     software: dict[Name, Software]
     bugs: Annotated[dict[Name, Bug], msgspec.Meta(min_length=1)]
+
+    def select(self, word: str) -> list[str]:
+        """Return the bug with this name, or else those whose names begin with the word: etcd selects etcd-locks."""
+        return [word] if word in self.bugs else [name for name in self.bugs if name.startswith(f"{word}-")]
 
 
 def _convert(table: object, kind: type[T], where: str) -> T:
@@ -122,8 +131,8 @@ def load_catalog(path: Path) -> Catalog:
         control = bug.control or Control()
         if undefined := {bug.software, control.software or bug.software} - catalog.software.keys():
             raise ConfigError(f'{path}: {name} needs a table [software."{min(undefined)}"]')
-        if bug.control == Control():
-            raise ConfigError(f"{path}: the control of {name} needs `software` or `flags`")
+        if bug.control and not (control.software or control.flags or control.environment):
+            raise ConfigError(f"{path}: the control of {name} needs `software`, `flags` or `environment`")
         try:
             shlex.split(bug.flags)
             shlex.split(control.flags)

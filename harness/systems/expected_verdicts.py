@@ -10,7 +10,8 @@ A key of ``System.expected`` lists options, separated by spaces; ``model=NAME`` 
 ``invalid``, ``invalid: ANOMALY`` or ``invalid: only ANOMALY``, or empty for either verdict. Options without a key run
 too, unless they need a value, which a description that starts with "=" indicates.
 
-With ``--bugs FILE``, the rows are the published bugs in that file, and each round is a campaign with fresh seeds.
+With ``--bugs FILE``, the rows are the known bugs in that file, and each round is a campaign with fresh seeds.
+The first word of a name, such as etcd, selects all bugs that have it.
 Exit codes: 0 most campaigns found each bug, and every control is valid; 1 a control is invalid; 3 otherwise.
 """
 
@@ -79,13 +80,14 @@ def _test_bugs(parser: argparse.ArgumentParser, options: argparse.Namespace) -> 
         catalog = load_catalog(options.bugs)
     except ConfigError as error:
         parser.error(str(error))
-    if unknown := set(options.systems) - catalog.bugs.keys():
+    if unknown := [word for word in options.systems if not catalog.select(word)]:
         parser.error(f"unknown bug {min(unknown)}; expected one of {', '.join(catalog.bugs)}")
 
     minutes = CAMPAIGN_MINUTES if options.minutes is None else options.minutes
     software = options.prefix or options.out / "software"
     track_record = TrackRecord(catalog, options.rounds, minutes, options.out, software, options.install)
-    return track_record.print_table(options.systems or list(catalog.bugs))
+    names = [name for word in options.systems for name in catalog.select(word)]
+    return track_record.print_table(names or list(catalog.bugs))
 
 
 def _test_systems(parser: argparse.ArgumentParser, options: argparse.Namespace) -> set[ExitCode]:

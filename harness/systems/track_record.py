@@ -1,7 +1,8 @@
-"""Measures how often and how fast campaigns find published bugs, and checks that their controls are valid.
+"""Measures how often and how fast campaigns find known bugs, and checks that their controls are valid.
 
 Campaigns use fresh seeds, so that no result depends on a lucky choice. A control runs as many seeds as the successful
-campaigns needed in all: if it had the bug, it would show it about once for each of them.
+campaigns needed in all: if it had the bug, it would show it about once for each of them. A control may set
+that number instead. One that is the same for several bugs runs only once.
 """
 
 from __future__ import annotations
@@ -14,12 +15,12 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from statistics import median
-from typing import Any
+from typing import Any, NamedTuple
 
 from harness.report.result import Result as RunResult
 from harness.run.run_folder import RunFolder
 from harness.systems import registry
-from harness.systems.bug_catalog import Bug, Catalog
+from harness.systems.bug_catalog import Bug, Catalog, Control
 from harness.systems.harness_process import NO_VERDICT, run_harness
 from linearizability.report.formatting import plural
 from linearizability.verdict import ExitCode
@@ -29,6 +30,20 @@ HEADER = "| bug | version | found | median time | misses | control | its verdict
 
 class NotRun(Exception):
     """A bug's software is not installed, or the harness refuses its flags."""
+
+
+class Setup(NamedTuple):
+    """What a campaign tests."""
+
+    software: str
+    flags: tuple[str, ...]
+    environment: frozenset[tuple[str, str]]
+
+    @classmethod
+    def of(cls, bug: Bug, changes: Control) -> Setup:
+        flags = ("--system", bug.system, *shlex.split(bug.flags), *shlex.split(changes.flags))
+        environment = bug.environment | changes.environment
+        return cls(changes.software or bug.software, flags, frozenset(environment.items()))
 
 
 @dataclass
@@ -58,7 +73,7 @@ class Result:
         if self.problem:
             misses.append(f"not run: {self.problem}")
         cells = [
-            f"[{self.bug.title}]({self.bug.report})",
+            f"[{self.bug.title}]({self.bug.report})" if self.bug.report else self.bug.title,
             self.version,
             f"{len(self.hits)} of {campaigns}" if campaigns else "",
             f"{median(record['duration_s'] for record in self.hits):.0f} s" if self.hits else "",
@@ -73,7 +88,9 @@ class Result:
         if control is None:
             return "none"
         version = self.control_version if control.software else ""
-        return f"{version} `{control.flags}`" if control.flags else version
+        variables = [f"{name}={shlex.quote(value)}" for name, value in control.environment.items()]
+        changes = " ".join([*variables, control.flags]).strip()
+        return f"{version} `{changes}`" if changes else version
 
 
 def _describe_miss(record: dict[str, Any]) -> str:
@@ -101,6 +118,7 @@ class TrackRecord:
     out: Path
     software: Path
     installs: bool = False
+    _controls: dict[tuple[Setup, int], dict[str, Any]] = field(default_factory=dict, init=False)
 
     def print_table(self, names: Sequence[str]) -> set[ExitCode]:
         """Measure these bugs, print a row for each, and return their exit codes."""
@@ -122,21 +140,27 @@ class TrackRecord:
         result.version = self._require(bug.software, bug.system)
         result.control_version = self._require(fixed, bug.system)
 
-        flags = ["--system", bug.system, *shlex.split(bug.flags)]
         for _ in range(self.rounds):
-            record = self._campaign(name, bug.software, [*flags, "--minutes", f"{self.minutes:g}"])
+            record = self._campaign(name, Setup.of(bug, Control()), ["--minutes", f"{self.minutes:g}"])
             records = result.hits if _anomalies(record) & set(bug.anomalies) else result.misses
             records.append(record)
 
         if bug.control:
-            first = (result.hits or result.misses)[0]["first_seed"]
-            count = max(self.rounds, sum(record["seeds"] for record in result.hits))
-            flags += [*shlex.split(bug.control.flags), "--seeds", f"{first}..{first + count - 1}"]
-            result.control = self._campaign(f"{name}/control", fixed, flags)
+            result.control = self._control(name, bug.control, result)
 
-    def _campaign(self, name: str, software: str, flags: Sequence[str]) -> dict[str, Any]:
-        with self._selected(software):
-            record = run_harness([*flags, "--no-shrink", "--out", str(self.out / name)])
+    def _control(self, name: str, control: Control, result: Result) -> dict[str, Any]:
+        setup = Setup.of(result.bug, control)
+        first = (result.hits or result.misses)[0]["first_seed"]
+        count = control.seeds or max(self.rounds, sum(record["seeds"] for record in result.hits))
+        if (setup, count) not in self._controls:
+            seeds = ["--seeds", f"{first}..{first + count - 1}"]
+            self._controls[setup, count] = self._campaign(f"{name}/control", setup, seeds)
+        return self._controls[setup, count]
+
+    def _campaign(self, name: str, setup: Setup, limit: Sequence[str]) -> dict[str, Any]:
+        flags = [*setup.flags, *limit, "--no-shrink", "--out", str(self.out / name)]
+        with self._selected(setup.software):
+            record = run_harness(flags, dict(setup.environment))
         if record["verdict"] == NO_VERDICT or "seeds" not in record:
             raise NotRun(record["reason"])
 

@@ -56,7 +56,8 @@ def telegraft(
 
     Examples:
         telegraft demo
-        telegraft harness run --system my_service.toml
+        telegraft harness new-system app.toml
+        telegraft harness run --system app.toml
         telegraft check history.jsonl --model register
         telegraft verify
         telegraft cluster up

@@ -175,8 +175,9 @@ def test_unusable_adapter_is_rejected_with_the_cause(text, output, tmp_path):
         load(str(path))
 
 
-def test_a_new_adapter_is_complete_except_for_its_methods(tmp_path):
-    path = tmp_path / "mine.py"
+@pytest.mark.parametrize("name", ["mine.py", "app.toml"])
+def test_a_new_system_loads_and_is_never_overwritten(tmp_path, name):
+    path = tmp_path / name
     runner = CliRunner()
     written = runner.invoke(harness_app, ["new-system", str(path)])
     assert f"telegraft harness run --system {path}" in written.output

@@ -70,9 +70,10 @@ def script(tmp_path, monkeypatch):
     def replace(*outcomes):
         calls = []
 
-        def run_harness(flags):
+        def run_harness(flags, variables):
             outcome = outcomes[len(calls)]
-            calls.append((Path(os.environ["PATH"].split(os.pathsep)[0]).parent.name, shlex.join(flags)))
+            words = [*map("=".join, variables.items()), *flags]
+            calls.append((Path(os.environ["PATH"].split(os.pathsep)[0]).parent.name, shlex.join(words)))
             record = {"verdict": outcome, "reason": "why", "first_seed": 70, "seeds": 4, "duration_s": len(calls) ** 2}
             record |= {"failures": [], "without_result": [{}] if outcome == "unknown" else []}
             if isinstance(outcome, list):
@@ -110,6 +111,26 @@ def test_control_runs_its_version_for_as_many_seeds_as_the_hits_needed(measure, 
     assert "bug=memory --minutes 5 " in calls[0][1]
     assert "bug=memory --option bug=none --seeds 70..77 " in calls[-1][1]
     assert os.environ["PATH"] == before
+
+
+SWITCHED = """
+[bugs.app-NAME]
+title = "NAME"
+system = "store.py"
+software = "old"
+environment = { BUG = "NAME" }
+anomalies = ["lost-write"]
+control = { environment = { BUG = "" }, seeds = 10 }
+"""
+
+
+def test_bugs_selected_by_their_first_word_get_their_variables_and_share_a_control(measure, script):
+    calls = script(LOST, "valid", LOST)
+    catalog = CATALOG + SWITCHED.replace("NAME", "one") + SWITCHED.replace("NAME", "two")
+    status, row = measure("app", "--rounds", "1", catalog=catalog)
+    assert [line.split()[0] for _, line in calls] == ["BUG=one", "BUG=", "BUG=two"]
+    assert "--seeds 70..79 " in calls[1][1]
+    assert (status, row) == (0, "| two | 1.1.5 | 1 of 1 | 9 s |  | `BUG=''` | valid, 4 seeds |")
 
 
 @pytest.mark.parametrize(
@@ -160,7 +181,7 @@ def test_install_adds_only_the_missing_version(measure, script, tmp_path, monkey
     [
         ("control =", "contrl =", "bugs.forgets: Object contains unknown field `contrl`"),
         ('software = "new"', 'software = "newer"', '[software."newer"]'),
-        ('software = "new", flags = "--option bug=none"', "", "needs `software` or `flags`"),
+        ('software = "new", flags = "--option bug=none"', "", "needs `software`, `flags` or `environment`"),
         ("store.py", "stor.py", "stor.py does not exist"),
         ("bug=none", "bug='none", "cannot be split"),
         ("bugs.forgets", 'bugs."../up"', "matching regex"),
@@ -185,5 +206,5 @@ def test_real_campaign_finds_a_store_without_a_disk_and_passes_its_control(measu
 def test_findings_page_has_a_row_for_each_published_bug():
     page = (PUBLISHED.parents[1] / "faults/findings.md").read_text()
     for bug in load_catalog(PUBLISHED).bugs.values():
-        assert f"| [{bug.title}]({bug.report}) |" in page
+        assert (f"| [{bug.title}]({bug.report}) |" if bug.report else f"| {bug.title} |") in page
         assert bug.system in registry.BUILT_IN or Path(bug.system).is_file()

@@ -93,6 +93,12 @@ def test_examples_are_well_formed_and_the_tutorial_quotes_one():
     assert files[0].read_text().partition("\n")[2] in (DOCS / "faults/services.md").read_text()
 
 
+def test_example_applications_are_well_formed_and_their_tutorial_quotes_one():
+    folder = DOCS / "examples/applications"
+    assert [load(str(file)).warnings for file in folder.glob("*.toml")] == [()] * 5
+    assert (folder / "comments.toml").read_text() in (DOCS / "faults/applications.md").read_text()
+
+
 def test_advice_explains_what_the_log_names(adapter, tmp_path):
     (tmp_path / "server.py").touch()
     service = adapter('command = "python server.py $adress"\nport = 1\nclient = "cat"')()
