@@ -328,10 +328,10 @@ class SupervisedNode:
 
             self.state = "down"
             try:
-                for tree in self._trees:
-                    tree.terminate()
+                tests = [tree.terminate() for tree in self._trees]
                 with self.move_on_after(grace_s) as grace:
-                    await wait_for_exit(self.processes)
+                    while not all(has_finished() for has_finished in tests):  # noqa: ASYNC110
+                        await trio.sleep(POLL_S)
             finally:
                 self._signal(signal.SIGKILL)
                 with trio.CancelScope(shield=True):
@@ -380,7 +380,7 @@ class SupervisedNode:
 
     def note_crash(self) -> bool:
         """Return whether a process has newly exited by itself. If so, record it and kill the node's other processes."""
-        if self.state == "down" or self._returncode is None:
+        if self.state == "down" or (returncode := self._returncode) is None:
             return False
         disk = self.traced_disk
         was_killed_by_tracer = disk is not None and disk.has_killed_node()
@@ -390,18 +390,21 @@ class SupervisedNode:
             pass  # exiting is a correct response to that, and the fault restarts the node
         elif self.restart_policy is None or self.may_exit or was_killed_by_tracer:
             self.crashed = self._note("exited unexpectedly")
+        elif self.restart_policy.is_exhausted:
+            self.crashed = self._note(f"does not stay up: it exited again after {self.restart_policy.exits} restarts")
         else:
-            ending = self._describe("exited")
-            self.restart_policy.note_exit(ending)
+            self.restart_policy.note_exit()
             self.awaits_restart = True
-            self.on_restart(ending.summary)
+            self.on_restart(f"{self.label} exited ({describe_exit(returncode)})")
         self.state = "down"
         self._signal(signal.SIGKILL)
         return True
 
     @property
     def is_restart_due(self) -> bool:
-        return self.awaits_restart and (self.restart_policy is None or self.restart_policy.is_due)
+        is_being_killed = self._files.locked()  # a start would wait for the kill, and then undo it
+        has_waited = self.restart_policy is None or self.restart_policy.is_due
+        return self.awaits_restart and has_waited and not is_being_killed
 
     @property
     def has_exited(self) -> bool:
@@ -414,12 +417,6 @@ class SupervisedNode:
         return next((code for process in self.processes if (code := process.poll()) is not None), None)
 
     def _note(self, failure: str) -> str:
-        described = self._describe(failure)
-        if not self.may_exit:
-            self.failures.append(described)
-        return str(described)
-
-    def _describe(self, failure: str) -> Failure:
         how = "" if self._returncode is None else f" ({describe_exit(self._returncode)})"
         summary = f"{self.label} {failure}{how}"
         message = f"{summary}; its log ends:\n{self.log_tail()}"
@@ -429,7 +426,9 @@ class SupervisedNode:
             message += "\nThe command must stay in the foreground."
         elif self.exit_advice:
             message += f"\n{self.exit_advice}"
-        return Failure.of(self.node_id, summary, message)
+        if not self.may_exit:
+            self.failures.append(Failure.of(self.node_id, summary, message))
+        return message
 
     def log_tail(self, max_lines: int = LOG_TAIL_LINES) -> str:
         """Return the last lines that were logged since the last start, for an error message."""

@@ -11,8 +11,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from harness.cluster.reaper import fork_below_reaper
+from harness.cluster.reaper import STANDARD_OUTPUT, fork_below_reaper
 from impl.runtime.supervisor import Process, children_of
+
+STANDARD_INPUT = 0
 
 SHELLS = ("sh", "ash", "bash", "dash", "ksh", "zsh", "busybox")
 
@@ -95,22 +97,51 @@ class ProcessTree:
         elif number == signal.SIGCONT:
             members = reversed(list(members))  # su and shells with job control react if they see a stopped child
         for pid in members:
-            with suppress(ProcessLookupError):
-                os.kill(pid, number)
+            _signal(pid, number)
 
-    def terminate(self) -> None:
-        """Send SIGTERM to the command, which is to stop its own children.
+    def terminate(self) -> Callable[[], bool]:
+        """Send SIGTERM to the command, which is to stop its own children. Return a test of whether it has finished.
 
-        A shell without a trap would exit at once, and its server would be killed with it. So its children get the
-        signal in its place.
+        A shell without a trap would exit at once, and its servers would be killed with it. So it is paused, and its
+        children get the signal in its place. In a pipeline, as in ``server | tee log``, only the first command does.
         """
-        receivers = [self.process.pid] if self.process.poll() is None else []
-        for pid in receivers:  # the list grows during the loop
-            if _is_shell_without_trap(pid) and (children := children_of(pid)):
-                receivers += children
-                continue
-            with suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGTERM)
+        pids = [self.process.pid] if self.process.poll() is None else []
+        programs = []
+        for pid in pids:  # the list grows during the loop
+            if _is_shell_without_trap(pid) and children_of(pid):
+                _signal(pid, signal.SIGSTOP)
+                pids += children_of(pid)
+            else:
+                programs.append(pid)
+
+        outputs = {_pipe(pid, STANDARD_OUTPUT) for pid in programs} - {""}
+        for pid in programs:
+            if _pipe(pid, STANDARD_INPUT) not in outputs:
+                _signal(pid, signal.SIGTERM)
+
+        has_shell = programs != pids
+        return lambda: self.process.poll() is not None or (has_shell and all(map(_has_exited, programs)))
+
+
+def _signal(pid: int, number: signal.Signals) -> None:
+    with suppress(ProcessLookupError):
+        os.kill(pid, number)
+
+
+def _pipe(pid: int, descriptor: int) -> str:
+    """Return the name of the pipe behind a descriptor of a process, or ""."""
+    try:
+        name = os.readlink(f"/proc/{pid}/fd/{descriptor}")
+    except OSError:
+        return ""
+    return name if name.startswith("pipe:") else ""
+
+
+def _has_exited(pid: int) -> bool:
+    try:
+        return b"\nState:\tZ" in Path(f"/proc/{pid}/status").read_bytes()
+    except OSError:
+        return True
 
 
 def _is_shell_without_trap(pid: int) -> bool:

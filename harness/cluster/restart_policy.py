@@ -1,7 +1,7 @@
-"""Decides when a node that has exited by itself starts again, and whether it stays up.
+"""Decides when a node that has exited by itself starts again.
 
-Many programs exit when they lose their database, and rely on a supervisor. That is no failure. But a program that exits
-after every start has hardly been tested, and no count of restarts tells the two apart: only the time between them does.
+Many programs exit when they lose their database, and rely on a supervisor. While faults last, that may happen any
+number of times. Afterward, ``harness.systems.crash_loops`` sets a limit, beyond which an exit is an ordinary crash.
 """
 
 from __future__ import annotations
@@ -13,12 +13,8 @@ from collections.abc import Callable
 DELAYS_S = (0.1, 0.2, 0.5, 1.0)
 """Before the restarts that follow consecutive short runs. The last delay repeats."""
 
-MIN_STEADY_S = 3.0
-MAX_STEADY_S = 10.0
-"""A node has stayed up after twice the time until its last exit, within these limits. A slow program fails slowly."""
-
-LOOP_EXITS = 3
-"""The consecutive exits, without staying up in between, that make a crash loop."""
+STEADY_S = 10.0
+"""A start has succeeded after this time. A large program takes seconds even to fail."""
 
 
 class RestartPolicy:
@@ -26,32 +22,26 @@ class RestartPolicy:
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self.exits = 0
-        self.last_exit = ""
-        """Describes the last exit, with the end of the log."""
+        self.max_exits = math.inf
         self._clock = clock
-        self._up_since_s: float | None = None
-        self._steady_s = MIN_STEADY_S
+        self._up_since_s = math.inf
         self._short_runs = 0
         self._due_s = -math.inf
 
     def note_state(self, *, is_up: bool) -> None:
         if self.is_steady:
             self._short_runs = 0
-        self._up_since_s = self._clock() if is_up else None
+        self._up_since_s = self._clock() if is_up else math.inf
 
-    def note_exit(self, description: str) -> None:
-        uptime_s = self._uptime_s
+    def note_exit(self) -> None:
         self.note_state(is_up=False)
         self.exits += 1
-        self.last_exit = description
-
-        self._steady_s = min(max(2 * uptime_s, MIN_STEADY_S), MAX_STEADY_S)
         self._due_s = self._clock() + DELAYS_S[min(self._short_runs, len(DELAYS_S) - 1)]
         self._short_runs += 1
 
     @property
-    def _uptime_s(self) -> float:
-        return 0.0 if self._up_since_s is None else self._clock() - self._up_since_s
+    def is_exhausted(self) -> bool:
+        return self.exits >= self.max_exits
 
     @property
     def is_due(self) -> bool:
@@ -60,9 +50,5 @@ class RestartPolicy:
 
     @property
     def is_steady(self) -> bool:
-        """Whether the node has stayed up since its last exit, if it has had one."""
-        return not self._short_runs or self._uptime_s >= self._steady_s
-
-    @property
-    def is_looping(self) -> bool:
-        return self._short_runs >= LOOP_EXITS and not self.is_steady
+        """Whether a start has succeeded since the node's last exit, if it has had one."""
+        return not self._short_runs or self._clock() - self._up_since_s >= STEADY_S

@@ -37,23 +37,14 @@ class NodeCrashed(Doubt, code="node-crashed"):
     detail: str
 
 
-class CrashLoop(Doubt, code="crash-loop"):
-    """The node ``name``, which has ``restart``, does not stay up. ``detail`` describes the last of its ``exits``."""
-
-    template = "{name} does not stay up, and has exited {exits:,} times. The last time, {detail}"
-    name: str
-    exits: int
-    detail: str
-
-
 class TiersUnused(Doubt, code="tiers-unused"):
-    """These ``tiers`` exchanged no data with any other, and no tier that did was a target of the faults."""
+    """These ``tiers`` exchanged no data with the top level, even through others. They are all tiers, or all targets."""
 
     tiers: list[str]
 
     def sentence(self, command: Command) -> str:
         return (
-            f"no other tier exchanged data with {' or '.join(self.tiers)}, so faults there test nothing. "
+            f"no traffic connects {' or '.join(self.tiers)} with the top level, so faults there test nothing. "
             "Check that the tiers reach each other by their host names"
         )
 

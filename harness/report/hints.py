@@ -37,7 +37,8 @@ class TierFaultsLeftOut(Hint, code="tier-faults-left-out"):
     faults: list[str]
 
     def sentence(self, command: Command) -> str:
-        return f"left out: {', '.join(self.faults)} (use a longer --duration{command.redirect('--duration')})"
+        advice = f"unless a fault note says why, use a longer --duration{command.redirect('--duration')}"
+        return f"left out: {', '.join(self.faults)} ({advice})"
 
 
 class CoverMore(Hint, code="cover-more"):

@@ -1,42 +1,47 @@
-"""Checks that the nodes with ``restart`` stay up once no fault explains their exits."""
+"""Checks that the nodes with ``restart`` stay up once no fault explains their exits.
+
+A node stays up if one start lasts long, or keeps sending data for a while. So a worker may exit after every few hundred
+jobs, but not before its first.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import math
 
 import trio
 
-from harness.cluster.node import CRASH_POLL_S, SupervisedNode
-from harness.cluster.restart_policy import LOOP_EXITS, MAX_STEADY_S
-from harness.cluster.topology import Topology
-from harness.report.doubts import CrashLoop
+from harness.cluster.network.links import Links
+from harness.cluster.node import CRASH_POLL_S, SupervisedCluster, SupervisedNode
+from harness.cluster.restart_policy import STEADY_S, RestartPolicy
+
+WORKING_S = 2.0
+
+LAST_RESTARTS = 3
+"""How often a node may exit during the check. Its database may still be starting."""
 
 
 class CrashLoopCheck:
-    def __init__(self, nodes: Mapping[int, SupervisedNode], topology: Topology) -> None:
-        self._nodes = {topology.host_name(number): node for number, node in nodes.items()}
-        self._policies = {name: node.restart_policy for name, node in self._nodes.items() if node.restart_policy}
-        self._looping: set[str] = set()
+    def __init__(self) -> None:
+        self._working: set[int] = set()  # without clients, these nodes could not show that again
 
-    @property
-    def restarts(self) -> dict[str, int]:
-        return {name: policy.exits for name, policy in self._policies.items()}
+    async def run(self, cluster: SupervisedCluster[SupervisedNode]) -> None:
+        """Wait until each node that has exited stays up, or counts as crashed."""
+        async with trio.open_nursery() as nursery:
+            for number, node in cluster.nodes.items():
+                if node.restart_policy is not None and number not in self._working:
+                    nursery.start_soon(self._watch, node, node.restart_policy, cluster.links)
 
-    def note_loops(self) -> None:
-        """Note the nodes that are in a crash loop now, when no fault explains one."""
-        self._looping.update(name for name, policy in self._policies.items() if policy.is_looping)
-
-    async def wait_until_steady(self) -> None:
-        """Wait until each node has stayed up, or has exited a few more times."""
-        limits = {name: policy.exits + LOOP_EXITS for name, policy in self._policies.items()}
-        for name, policy in self._policies.items():
-            node = self._nodes[name]
-            with node.move_on_after((LOOP_EXITS + 1) * MAX_STEADY_S):
-                while not policy.is_steady and not node.crashed and name not in self._looping:
-                    if policy.exits >= limits[name]:
-                        self._looping.add(name)
-                    await trio.sleep(CRASH_POLL_S)
-
-    def doubts(self) -> list[CrashLoop]:
-        looping = ((name, policy) for name, policy in self._policies.items() if name in self._looping)
-        return [CrashLoop(name=name, exits=policy.exits, detail=str(policy.last_exit)) for name, policy in looping]
+    async def _watch(self, node: SupervisedNode, policy: RestartPolicy, links: Links) -> None:
+        number = node.node_id
+        first_sent_s: dict[int, float] = {}  # by start
+        policy.max_exits = min(policy.max_exits, policy.exits + LAST_RESTARTS)
+        with node.move_on_after((LAST_RESTARTS + 2) * STEADY_S):
+            while not policy.is_steady and not node.crashed and number not in self._working:
+                before = links.sent_bytes()[number]
+                await trio.sleep(CRASH_POLL_S)
+                now_s = trio.current_time()
+                has_sent = links.sent_bytes()[number] > before
+                if has_sent and now_s - first_sent_s.setdefault(node.starts, now_s) >= WORKING_S:
+                    self._working.add(number)
+        if not node.crashed:
+            policy.max_exits = math.inf

@@ -66,12 +66,15 @@ async def _read(caller: SystemCaller, node: int, timeout_s: float) -> dict[Any, 
     if done.outcome != "ok":
         raise _NotReady(f"`read` failed at node {node}: {done.value['detail']}")
 
-    returned = f"`read` returned {_quoted(done.reply)}"
+    reply = done.value["reply"]
+    returned = f"`read` returned {_quoted(reply)}"
     try:
-        balances = parse_balances(done.reply)
+        balances = parse_balances(reply)
     except ValueError as error:
         raise _failure(f"{returned}: {error}. {FORM}") from None
 
+    if isinstance(reply, list) and not all(isinstance(row, list | tuple | dict) for row in reply):
+        raise _failure(f"{returned}, which does not name the accounts. {FORM}")
     for account, balance in balances.items():
         if account in SUMMARY_FIELDS:
             raise _failure(f"{returned}, in which {account!r} does not seem to be an account. {FORM}")

@@ -238,6 +238,8 @@ def params_for(
     _check_features(adapter, display_name(system), params)
     faults = _supported_faults(adapter, params, chose_faults=chose_faults)
     tiers = _tiers(system)
+    if tiers and params.fault_ports:
+        raise SystemUnusable("the ports of tiers have no names; choose a tier with --targets", "--fault-ports")
     if tiers and ALL_FAULTS in adapter_faults:
         faults = tuple(name for name in FAMILIES if name in (*faults, *TIER_FAULTS))
 

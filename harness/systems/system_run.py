@@ -21,7 +21,7 @@ import msgspec
 import trio
 
 from harness.cluster.node import NodeState, SupervisedNode
-from harness.cluster.topology import NO_TIERS
+from harness.cluster.restart_policy import RestartPolicy
 from harness.faults.activity import wait_until
 from harness.faults.family import Family, FaultMissed, Target
 from harness.faults.tier_links import TierLink, used_links
@@ -174,7 +174,6 @@ class SystemRun(Run[SystemCluster]):
     _quiet_until_s = 0.0  # no obstacle is shown before then
     _reach: Mapping[int, ReachCheck] = {}
     _set_up_check: SetUpCheck | None = None  # once the cluster is ready for the workload
-    _crash_loops = CrashLoopCheck({}, NO_TIERS)
     _used_links: tuple[TierLink, ...] = ()
     _promotion_note = ""
     _scheduled_leader_changes = 0  # those before the promotion
@@ -199,6 +198,17 @@ class SystemRun(Run[SystemCluster]):
     def _paused_calls(self) -> PausedCalls:
         return PausedCalls()
 
+    @cached_property
+    def _crash_loops(self) -> CrashLoopCheck:
+        return CrashLoopCheck()
+
+    @property
+    def _restart_policies(self) -> dict[str, RestartPolicy]:
+        """Those of the nodes with ``restart``, by host name."""
+        nodes = self.cluster.nodes if self.cluster else {}
+        host_name = self.params.topology.host_name
+        return {host_name(number): node.restart_policy for number, node in nodes.items() if node.restart_policy}
+
     @property
     def cluster_options(self) -> dict[str, Any]:
         families = (self.params.families[plan.family] for plan in self.schedule.faults)
@@ -221,7 +231,6 @@ class SystemRun(Run[SystemCluster]):
         cluster = await prepare(
             self.system, self.folder.path, self.params.nodes, resources=self._cluster_resources, **self.cluster_options
         )
-        self._crash_loops = CrashLoopCheck(cluster.nodes, self.params.topology)
         for node in cluster.nodes.values():
             node.on_restart = lambda exit_summary: self._note(f"{exit_summary}; restarting it")
         return cluster
@@ -261,7 +270,7 @@ class SystemRun(Run[SystemCluster]):
         with trio.move_on_after(self._time_for_faults_s()):
             await super().inject_faults(cluster, observer)
         self._used_links = tuple(used_links(cluster.links, topology))  # before the next health check
-        await self._crash_loops.wait_until_steady()  # the clients go on, because a node may exit only under load
+        await self._crash_loops.run(cluster)  # the clients go on, because a node may exit only under load
 
     def _time_for_faults_s(self) -> float:
         """A schedule for tiers waits for their restarts, so a campaign cannot foresee its length.
@@ -291,7 +300,7 @@ class SystemRun(Run[SystemCluster]):
         if self.system.set_up_first:
             await self._set_up(cluster, retry=True)
         if why := await self._wait_until_healthy(cluster, at_start=True):
-            self._crash_loops.note_loops()
+            await self._crash_loops.run(cluster)
             raise SetUpFailed(f"the cluster did not become healthy{why}; {_log_tails(cluster)}")
         if not self.system.set_up_first:
             await self._set_up(cluster)
@@ -336,7 +345,7 @@ class SystemRun(Run[SystemCluster]):
             health_check_index = self.recorder.records
             await self._check_recovery(workload, cluster)
             await self._read_under_damaged_leader(workload, cluster)
-            await self._crash_loops.wait_until_steady()
+            await self._crash_loops.run(cluster)
         finally:
             with trio.CancelScope(shield=True):
                 await _close(callers)
@@ -504,8 +513,7 @@ class SystemRun(Run[SystemCluster]):
             self.recorder.ledger.pauses_reached(node)
 
         findings = super().findings(history_check)
-        causes = [*self._crash_loops.doubts(), *set_up.doubts]  # they may explain the other doubts
-        findings.problems[:0] = map(DoubtText.of, causes)
+        findings.problems[:0] = map(DoubtText.of, set_up.doubts)  # they may be the cause of the others
         tier_warnings = self._add_tier_findings(findings)
         if self._promotion_note:
             findings.fault_notes.append(self._promotion_note)
@@ -588,11 +596,12 @@ class SystemRun(Run[SystemCluster]):
             return []
         topology = self.params.topology
         nodes = self.cluster.nodes
-        down = [name for number, name in topology.names.items() if nodes[number].crashed and not nodes[number].may_exit]
-        looping = [doubt.name for doubt in self._crash_loops.doubts()]
-        has_no_results = self._shortfall is not None and self._shortfall.is_total
-        unused = tier_findings.unused_tiers(self.cluster.links, topology) if has_no_results else []
-        return list(dict.fromkeys([*down, *looping, *unused]))
+        names = topology.names
+        absent = [name for number, name in names.items() if nodes[number].crashed and not nodes[number].may_exit]
+        if self._shortfall and self._shortfall.is_total:
+            absent += [name for name, policy in self._restart_policies.items() if not policy.is_steady]
+            absent += tier_findings.unused_tiers(self.cluster.links, topology)
+        return list(dict.fromkeys(absent))
 
     def _leader_problem(self) -> str:
         """Return why the adapter never named a leader, or "" if it did or need not."""
@@ -647,7 +656,7 @@ class SystemRun(Run[SystemCluster]):
         )
         if names := self.params.topology.names:
             keys.node_names = names
-        if restarts := self._crash_loops.restarts:
+        if restarts := {name: policy.exits for name, policy in self._restart_policies.items()}:
             keys.restarts = restarts
         if warnings := file_warnings(type(self.system)):
             keys.warnings = warnings + keys.warnings

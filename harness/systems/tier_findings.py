@@ -14,12 +14,15 @@ from harness.run.params import Params
 
 
 def unused_tiers(links: Links, topology: Topology) -> list[str]:
-    """Return the tiers behind the front that have exchanged no data with another tier or with a client."""
-    used = set()
-    for (source, target, _), link in links.routes.items():
-        ends = {topology.tier_of(source), topology.tier_of(target)}  # the clients count as the front
-        if len(ends) > 1 and (link.counts.forward_bytes or link.counts.backward_bytes):
-            used |= ends
+    """Return the tiers that have exchanged no data with the front or a client, either directly or through others."""
+    pairs = [
+        {topology.tier_of(source), topology.tier_of(target)}  # the clients count as the front
+        for (source, target, _), link in links.routes.items()
+        if link.counts.forward_bytes or link.counts.backward_bytes
+    ]
+    used = {FRONT}
+    for _ in topology.tiers:
+        used = used.union(*(pair for pair in pairs if pair & used))
     return [tier for tier in topology.tiers if tier not in used]
 
 

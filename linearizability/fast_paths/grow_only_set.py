@@ -37,6 +37,15 @@ from linearizability.values import literal, sorted_for_display
 METHOD = "grow-only-set"
 
 
+class Repeated(NamedTuple):
+    """Marks an element that a read lists twice. No state contains this marker, so the read is always illegal."""
+
+    element: Hashable
+
+    def __repr__(self) -> str:
+        return f"a second {literal(self.element)}"
+
+
 class Bound(NamedTuple):
     """An earliest or latest time at which a group of elements was added, and the operation that implies it."""
 
@@ -85,7 +94,10 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
                 return Refutation(_incomparable_reads(adds, last_read, op), reason)
             gained = op.output - content
             if phantoms := gained.difference(adds):
-                return Refutation([op], f"{literal(sorted_for_display(phantoms)[0])} was read but never added")
+                phantom = sorted_for_display(phantoms)[0]
+                if isinstance(phantom, Repeated):
+                    return Refutation([op], f"a read lists {literal(phantom.element)} more than once")
+                return Refutation([op], f"{literal(phantom)} was read but never added")
             added = [adds[element] for element in gained]
             levels.append((sorted(added, key=by_call), []))
             content = op.output

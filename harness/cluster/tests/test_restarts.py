@@ -8,10 +8,9 @@ import trio
 
 from harness.cluster.node import SupervisedCluster, SupervisedNode
 from harness.cluster.restart_policy import RestartPolicy
-from harness.cluster.topology import NO_TIERS
 from harness.systems.crash_loops import CrashLoopCheck
 
-SERVER = "trap 'echo flushed; exit 3' TERM; echo ready; sleep 60 & wait"
+SERVER = "trap 'sleep 0.1; echo flushed; exit 3' TERM; sleep 60 >&2 & echo ready; wait"
 
 
 def shell_node(folder, script, **options):
@@ -19,35 +18,35 @@ def shell_node(folder, script, **options):
 
 
 @pytest.mark.parametrize(
-    ("uptimes_s", "workload_s", "loops"),
+    ("uptimes_s", "sends", "loops"),
     [
-        ([], 2, False),
-        ([0.2, 0.2, 0.2, 0.2], 30, False),  # until its database had started
-        ([20, 0.2, 0.2, 0.2, 5], 26, False),  # in two faults
-        ([0.2] * 500, 30, True),
-        ([8] * 20, 30, True),
-        ([1] * 29, 30, False),  # in one fault after the other
-        ([20] + [0.5] * 200, 30, True),
+        ([], False, False),
+        ([0.2] * 4, False, False),  # until its database had started
+        ([1] * 31, False, False),  # in one fault after the other
+        ([4] * 50, True, False),  # after each batch of jobs
+        ([0.2] * 500, True, True),
+        ([8] * 20, False, True),
+        ([20] + [0.5] * 200, False, True),
     ],
 )
-async def test_only_a_node_that_does_not_stay_up_is_a_doubt(autojump_clock, nursery, uptimes_s, workload_s, loops):
+async def test_only_a_node_that_does_not_stay_up_is_given_up(autojump_clock, nursery, uptimes_s, sends, loops):
     policy = RestartPolicy(trio.current_time)
-    check = CrashLoopCheck(
-        {1: SimpleNamespace(restart_policy=policy, crashed="", move_on_after=trio.move_on_after)}, NO_TIERS
-    )
+    node = SimpleNamespace(node_id=1, starts=0, restart_policy=policy, crashed=False, move_on_after=trio.move_on_after)
+    links = SimpleNamespace(sent_bytes=lambda: {1: trio.current_time() if sends else 0})
 
     async def run():
-        for uptime_s in uptimes_s:
+        for uptime_s in (*uptimes_s, 1000):
+            node.starts += 1
             policy.note_state(is_up=True)
             await trio.sleep(uptime_s)
-            policy.note_exit("it exited")
-        policy.note_state(is_up=True)
+            node.crashed |= policy.is_exhausted
+            policy.note_exit()
 
     nursery.start_soon(run)
-    await trio.sleep(workload_s)
-    await check.wait_until_steady()
-    assert bool(check.doubts()) == loops
-    assert loops or check.restarts == {"node1": len(uptimes_s)}
+    await trio.sleep(30)
+    await CrashLoopCheck().run(SimpleNamespace(nodes={1: node}, links=links))
+    await trio.sleep(30)
+    assert node.crashed == loops
 
 
 @pytest.mark.long
@@ -65,7 +64,6 @@ async def test_exit_is_restarted_and_counted_but_a_killed_node_stays_down(tmp_pa
     await node.kill()
     assert not node.awaits_restart
     assert not failures
-    assert "no database" in policy.last_exit
 
 
 @pytest.mark.long
@@ -74,6 +72,8 @@ async def test_exit_is_restarted_and_counted_but_a_killed_node_stays_down(tmp_pa
     [
         (SERVER, 60, True),
         (f"sh -c {shlex.quote(SERVER)}; true", 60, True),
+        (f"sh -c {shlex.quote(SERVER)} | cat", 60, True),
+        (f"sleep 60 & first=$!; sh -c {shlex.quote(SERVER)} & wait $first", 60, True),
         ("trap '' TERM; echo ready; exec sleep 60", 0.1, False),
     ],
 )

@@ -133,8 +133,9 @@ def test_deployment_spares_the_tiers_that_call_no_other():
     assert FAMILIES["rolling-restart"].choose(deployment, running()) == (1, 2, 7, 8)
 
 
-def test_tier_that_talks_only_to_itself_is_unused():
-    assert unused_tiers(running([(3, 4), (7, 6)]).cluster.links, TOPOLOGY) == ["db"]
+def test_tiers_that_talk_only_among_themselves_are_unused():
+    assert unused_tiers(running([(3, 4), (7, 6), (1, 6)]).cluster.links, TOPOLOGY) == ["db"]
+    assert unused_tiers(running([(7, 3), (1, 6)]).cluster.links, TOPOLOGY) == ["db", "worker"]
 
 
 def test_link_that_only_the_health_check_has_used_gets_no_fault():

@@ -196,11 +196,16 @@ def _unknown_keys(content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
         yield ["http"], "[http] serves only the built-in models. A workload of your own needs a `client` program"
 
     tiers = [("tier", name) for name in _keys(content, ["tier"])]
-    for table in (("http",), ("environment",), ("files",), *tiers):
+    misplaced = Description.model_fields.keys() - content.keys()
+    outer_keys: dict[tuple[str, ...], set[str]] = {("http",): misplaced}
+    for name in ("environment", "files"):
+        outer_keys[name,] = misplaced if tiers else misplaced - {"tier", "restart"}  # older files may use these names
+        for tier in tiers:
+            outer_keys[tier] = misplaced - Tier.model_fields.keys()
+            outer_keys[*tier, name] = (misplaced | Tier.model_fields.keys()) - {*_keys(content, tier)}
+    for table, outer in outer_keys.items():
         for key in _keys(content, table):
-            is_of_tier = table in tiers and key in Tier.model_fields
-            is_variable = table in (("environment",), ("files",)) and key in ("tier", "restart")  # as before tiers
-            if key in Description.model_fields and key not in content and not is_of_tier and not is_variable:
+            if key in outer:
                 yield (*table, key), f"`{key}` must come before [{'.'.join(table)}], or it belongs to that table"
 
     expected: dict[tuple[str, ...], list[str]] = {(): list(Description.model_fields), ("http",): HTTP_OPERATIONS}
@@ -318,6 +323,20 @@ def _request_suspicions(service: Description) -> Iterator[tuple[Location, str]]:
         if unknown := operation.template.unreplaced_in_headers():
             message = f"a header of `{name}` has {_some(unknown)}, which is not replaced"
             yield ("http", name, "headers"), f"{message}. Write {DOLLAR} for a dollar sign"
+        if unknown := operation.template.unreplaced_in_body():
+            message = f"the body of `{name}` has {_some(unknown)}, which is not replaced"
+            yield ("http", name, "body"), f"{message}. Write {DOLLAR} for a dollar sign"
+        if _repeats_idempotency_key(service.model, name, operation):
+            message = f"different calls of `{name}` get the same idempotency key, so a correct service would drop some"
+            yield ("http", name, "headers"), f'{message}. Use "$key-$value", with the model counter or a set'
+
+
+def _repeats_idempotency_key(model: str, f: str, operation: HttpOperation) -> bool:
+    used = operation.template.idempotency_variables()
+    if used is None or len(REQUEST_VARIABLES[f]) < 2:  # only an update has more variables than its key
+        return False
+    needed = {"key", "value"} if model == "counter" else {"value"}
+    return model == "eventual-counter" or not used >= needed
 
 
 def _some(words: list[str]) -> str:

@@ -75,7 +75,7 @@ async def open_bank(reply_of):
 
 
 async def test_transfers_wait_for_the_last_account(autojump_clock):
-    await open_bank(lambda node: [5] * min(int(4 * trio.current_time()), 12))
+    await open_bank(lambda node: dict.fromkeys(range(min(int(4 * trio.current_time()), 12)), 5))
     assert trio.current_time() > 3
 
 
@@ -83,10 +83,11 @@ async def test_transfers_wait_for_the_last_account(autojump_clock):
     ("reply_of", "message"),
     [
         (lambda node: {}, "at least two accounts"),
-        (lambda node: [9], "at least two accounts"),
-        (lambda node: [0, 0], "1 or more"),
-        (lambda node: [9, -1], "0 or more"),
-        (lambda node: [9, node], "All nodes must show the same"),
+        (lambda node: {"a": 9}, "at least two accounts"),
+        (lambda node: {"a": 0, "b": 0}, "1 or more"),
+        (lambda node: {"a": 9, "b": -1}, "0 or more"),
+        (lambda node: [9, 1], "does not name the accounts"),
+        (lambda node: {"a": 9, "b": node}, "All nodes must show the same"),
         (lambda node: {"accounts": [4, 5]}, "select them with `reply`"),
         (lambda node: {"a": 4, "b": 5, "total": 9}, "'total' does not seem to be an account"),
         (lambda node: 1 / 0, "failed at node 1: ZeroDivisionError"),

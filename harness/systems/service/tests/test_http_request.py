@@ -97,6 +97,17 @@ def test_an_unknown_variable_in_a_header_gives_a_warning(tmp_path):
     assert "line 7: a header of `write` has `$TOKEN`" in warning
 
 
+def test_an_unknown_variable_in_a_body_gives_a_warning_unless_it_is_a_key(tmp_path):
+    _, [warning] = described(tmp_path, FILE + """write.body = '{"$set": $value, "id": "$uuid"}'""")
+    assert "the body of `write` has `$uuid`, which" in warning
+
+
+@pytest.mark.parametrize(("key", "repeats"), [("$key", True), ("$key-$value", False)])
+def test_an_idempotency_key_that_repeats_gives_a_warning(tmp_path, key, repeats):
+    _, warnings = described(tmp_path, FILE + f"write.headers = {{ a = '$value', Idempotency-Key = '{key}' }}")
+    assert bool(warnings) == repeats
+
+
 def test_the_read_of_a_bank_serves_no_other_model(tmp_path):
     service, _ = described(tmp_path, f'model = "bank-total"\n{BANK}add.request = "PUT /$key/$value"')
     assert service.missing_requests("counter") == ["read"]

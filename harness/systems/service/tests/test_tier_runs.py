@@ -89,11 +89,12 @@ def test_power_loss_and_clock_steps_reach_a_tier(flags, db, verdict):
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("app", ["", "queues"])
-@pytest.mark.parametrize(("restart", "code"), [("true", "crash-loop"), ("false", "node-crashed")])
-def test_worker_that_never_stays_up_gives_neither_valid_nor_lost_jobs(flags, app, restart, code):
+@pytest.mark.parametrize(("restart", "words"), [("true", "does not stay up"), ("false", "restart = true")])
+def test_worker_that_never_stays_up_gives_neither_valid_nor_lost_jobs(flags, app, restart, words):
     worker = f"[tier.worker]\ncommand = \"sh -c 'echo no module; exit 1'\"\nrestart = {restart}"
     record = run_harness(flags(application(app, more=worker), "--faults=none", "--duration=2"))
-    assert codes(record)[:1] == [code], record["reason"]
+    assert codes(record)[:1] == ["node-crashed"], record["reason"]
+    assert words in record["reason"]
     assert "no module" in record["reason"]
 
 
@@ -114,9 +115,15 @@ def test_each_tier_has_its_own_image_volumes_and_files(flags, tmp_path):
     record = run_harness(flags(application(more=more), "--faults=none", "--duration=2"))
     assert (tmp_path / "latest/nodes/a1/data/seen").read_text() == "a a1 1 a1,a2\n"
     assert (tmp_path / "latest/nodes/b2/data/seen").read_text() == "b b2 2 b1,b2\n"
-    assert "no other tier exchanged data with a or b" in record["warnings"][0]
+    assert "no traffic connects a or b" in record["warnings"][0]
 
 
 @pytest.mark.nightly
 def test_reads_that_return_one_page_are_not_lost_writes(flags):
     assert codes(run_harness(flags(application(db="pages"), "--faults=none", "--duration=2")))[0] == "reads-paged"
+
+
+@pytest.mark.nightly
+def test_restart_does_not_hide_a_database_that_a_kill_destroys(flags):
+    text = application(db="fragile", more="restart = true")
+    assert run_harness(flags(text, "--faults=kill", "--targets=db", "--duration=2"))["anomaly"] == "failed-restart"

@@ -72,6 +72,8 @@ if __name__ == "__main__":
     if ROLE == "db":
         log = os.open("rows", os.O_RDWR | os.O_CREAT | os.O_APPEND)
         rows += [line.split()[1:] for line in os.read(log, 2**24).decode().splitlines()]
+        if rows and "fragile" in FLAWS:
+            sys.exit("the rows are corrupt")
         Server(("0.0.0.0", 7000), Database).serve_forever()
     if ROLE == "app":
         Server(("0.0.0.0", 8000), Application).serve_forever()
