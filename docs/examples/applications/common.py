@@ -5,6 +5,9 @@ import threading
 
 import psycopg
 
+# A server that loses power closes no connections. Without keepalives, a query would wait two hours for its reply.
+TIMEOUTS = {"connect_timeout": 2, "keepalives_idle": 2, "keepalives_interval": 1}
+
 _thread = threading.local()
 
 
@@ -19,5 +22,5 @@ def selected_bug(*known: str) -> str:
 def database() -> psycopg.Connection:
     """Return this thread's connection, or a new one if that has failed. Statements commit at once by default."""
     if not hasattr(_thread, "connection") or _thread.connection.closed:
-        _thread.connection = psycopg.connect(os.environ["DATABASE_URL"], autocommit=True, connect_timeout=2)
+        _thread.connection = psycopg.connect(os.environ["DATABASE_URL"], autocommit=True, **TIMEOUTS)
     return _thread.connection
