@@ -3,7 +3,8 @@
 An application's bugs show when one particular tier or link fails while the others work. Uniformly drawn victims
 would often miss it. So the schedule begins as a list of wanted faults, the most important first: a kill of each tier,
 dropped replies on each link, one fault of every other family, and replies that come late. It takes those that fit, adds
-random ones if there is time left, and runs them one at a time, in a random order.
+random ones if there is time left, and runs them one at a time. A campaign may end a run early, so the *early* faults,
+which differ the most, precede the others. Otherwise the order is random.
 
 The gaps are short, because the schedule stops after each fault until the tiers are at work again.
 Disk faults, clock steps and slow links keep their own timelines, and go through the tiers in turn.
@@ -11,7 +12,7 @@ Disk faults, clock steps and slow links keep their own timelines, and go through
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from itertools import cycle
 from typing import NamedTuple
@@ -48,6 +49,7 @@ class Wanted(NamedTuple):
     family: str
     draw: Draw
     length_s: tuple[float, float]
+    is_early: bool = False
 
 
 def place_tier_faults(params: ScheduleParams) -> list[Placed]:
@@ -83,6 +85,10 @@ def possible_victims(family: Family, params: ScheduleParams) -> list[Victims]:
     if isinstance(family, PartialPartition) and not params.targets:
         return [Victims(ALL_TIERS), *(each for each in clusters if each.tier != FRONT)]
     return found
+
+
+def _early(faults: Iterable[Wanted]) -> list[Wanted]:
+    return [fault._replace(is_early=True) for fault in faults]
 
 
 class _Planner:
@@ -176,17 +182,19 @@ class _Planner:
             del waiting[family][:count]
             return [self._first_fault(family, victims) for victims in taken]
 
-        yield from map(self._lost_replies, ends[:1])
+        yield from _early(map(self._lost_replies, ends[:1]))
         for family in named:
-            yield from take(family, 1)
+            yield from _early(take(family, 1))
         for family in self._families:
             if isinstance(family, Kill):
-                yield from take(family)
-        yield from map(self._lost_replies, ends[1:] + ends)
+                yield from _early(take(family))
+        yield from _early(map(self._lost_replies, ends[1:]))
+        yield from map(self._lost_replies, ends)
 
         for family in self._families:
             if family not in named:
-                yield from take(family, 1)
+                faults = take(family, 1)
+                yield from _early(faults) if isinstance(family, RollingRestart) else faults
         yield from map(self._late_replies, ends)
         for family in named:
             yield from take(family)
@@ -217,6 +225,7 @@ class _Planner:
             pass
 
         self._rng.shuffle(chosen)
+        chosen.sort(key=lambda pair: not pair[0].is_early)
         granted_share = min(1.0, spare_s / extra_s) if extra_s else 0.0
         start_s = begin_s
         for fault, more_s in chosen:

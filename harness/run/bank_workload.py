@@ -18,6 +18,9 @@ BANK_TOTAL = "bank-total"
 ACCOUNTS = 8
 """Transfers use only this many accounts, the richest at the start, so that they conflict even in a large bank."""
 
+MIN_ACCOUNTS = 3
+"""Between two accounts, each transfer overwrites both balances, so a lost update can keep the total."""
+
 READ_PERCENT = 30
 
 SMALL_AMOUNT = 5
@@ -39,7 +42,7 @@ class Transfers(Workload):
     max_clients = MAX_CLIENTS
 
     def shape_ranges(self) -> ShapeRanges:
-        return {"keys": (2, 4, 8, 16), "read_percent": (15, 30, 60)}
+        return {"keys": (MIN_ACCOUNTS, 4, 8, 16), "read_percent": (15, 30, 60)}
 
     def generate(self, client: Client) -> Request:
         balances = client.pool.seen
@@ -95,7 +98,7 @@ def _remember(client: Client, reply: Any) -> None:
     accounts = list(client.pool.seen)
     if not accounts and len(found) > 1:
         by_wealth = sorted(found, key=lambda account: (-found[account], str(account)))
-        accounts = by_wealth[: max(client.shape.keys or ACCOUNTS, 2)]
+        accounts = by_wealth[: max(client.shape.keys or ACCOUNTS, MIN_ACCOUNTS)]
 
     for account in accounts:
         client.pool.seen[account] = min(max(found.get(account, 0), 0), MAX_AMOUNT)

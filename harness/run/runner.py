@@ -216,11 +216,17 @@ class Run(ABC, Generic[C]):
         self.machine = LoadMonitor(self.processes)
         self.rate = RateMonitor(params.clients * params.rate_per_client * params.shape.mean_rate_factor)
         self.time_scale = min(self.machine.slowdown, MAX_TIME_SCALE)
-        planned_s = None if params.planned_s is None else params.planned_s * self.time_scale
+        planned_s = None if params.planned_s is None else params.planned_s * self._schedule_scale
         self.view = View(params, recorder, planned_s)
         self._avoids_tracer = False
         self._scope = trio.CancelScope()  # the phase that a signal cancels
         self._faults_scope: trio.CancelScope | None = None  # set from the first fault until the nodes are restarted
+
+    @property
+    def _schedule_scale(self) -> float:
+        """On a busy machine, faults must still outlast an election. A schedule for tiers waits for its nodes anyway."""
+        subject = self.params.subject
+        return 1.0 if subject.tiers and not subject.has_leader else self.time_scale
 
     def enter(self, phase: str) -> None:
         """Set the name of the run's current phase and show it on the display."""
@@ -256,7 +262,7 @@ class Run(ABC, Generic[C]):
         target = self.fault_target(cluster, observer)
         limit = partial(self.machine.move_on_after, max(MAX_WAITING * self.params.duration_s, WARM_UP_S))
         nemesis = Nemesis(
-            self.schedule, target, self.recorder, self._announce, self.time_scale, self.params.families, limit
+            self.schedule, target, self.recorder, self._announce, self._schedule_scale, self.params.families, limit
         )
         self.nemesis = self.view.nemesis = nemesis
         longest_s = self.params.duration_s * (self.time_scale + MAX_WAITING) + nemesis.longest_stops_s
@@ -359,7 +365,7 @@ class Run(ABC, Generic[C]):
         return HistoryCheck("unknown", "the check was interrupted")
 
     async def _with_cluster(self) -> None:
-        if self.time_scale >= BUSY_SLOWDOWN:
+        if self._schedule_scale >= BUSY_SLOWDOWN:
             self._note(f"the machine is busy: the run and its faults take {self.time_scale:.1f} times as long")
 
         self.enter("starting the nodes")

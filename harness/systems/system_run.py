@@ -91,6 +91,9 @@ LEADER_TIMED_OUT = f"`leader` of the adapter timed out; {TIMEOUT_ADVICE}"
 CLOSING_S = 20.0
 """The time that a run needs after its faults: for the recovery, the final reads and the check."""
 
+BACKLOG_SHARE = 0.2
+"""The most of its remaining time that a run sets aside to wait for missing adds."""
+
 BYPASSES_SHOWN = 6
 
 
@@ -267,8 +270,10 @@ class SystemRun(Run[SystemCluster]):
         if topology.tiers and self.schedule.faults:  # the front may be healthy while a tier is still installing itself
             target = self.fault_target(cluster, observer)
             await wait_until(lambda: not tier_findings.unused_tiers(cluster.links, topology), target)
-        with trio.move_on_after(self._time_for_faults_s()):
+        with trio.move_on_after(self._time_for_faults_s()) as limit:
             await super().inject_faults(cluster, observer)
+        if limit.cancelled_caught:
+            self.display.expect_delay(CLOSING_S)  # a busy machine may need longer, and only the verdict is missing
         self._used_links = tuple(used_links(cluster.links, topology))  # before the next health check
         await self._crash_loops.run(cluster)  # the clients go on, because a node may exit only under load
 
@@ -279,7 +284,9 @@ class SystemRun(Run[SystemCluster]):
         """
         if not self.params.tiers or self.params.schedule is not None:
             return math.inf
-        return max(self.deadline - time.time() - CLOSING_S, 0)
+        left_s = max(self.deadline - time.time() - CLOSING_S, 0)
+        backlog_s = min(self.system.patience_s, BACKLOG_SHARE * left_s) if self.system.workload().settle_s else 0
+        return left_s - backlog_s
 
     async def _call_fault_method(self, cluster: SystemCluster, method: str, node: int, poll: bool) -> Any:
         """Call a method of an ``AdapterFault``; with ``poll``, until it returns true. Raises ``FaultMissed``."""
