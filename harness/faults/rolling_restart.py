@@ -24,6 +24,9 @@ DOWN_SHARE = 1 / 3
 
 GRACEFUL = "graceful"
 
+REFILL_S = 1.0
+"""Before the first SIGTERM. The last fault may have emptied queues and buffers, and an idle node loses nothing."""
+
 GRACE_S = 10.0
 """As for ``docker stop``."""
 
@@ -42,7 +45,7 @@ class RollingRestart(Family):
         return kind in (*self.variants, *group_sizes(1), self.default_kind)
 
     def longest_start_s(self, plan: FaultPlan) -> float:
-        return plan.count * (GRACE_S + ACTIVITY_S) if plan.kind == GRACEFUL else 0.0
+        return REFILL_S + plan.count * (GRACE_S + ACTIVITY_S) if plan.kind == GRACEFUL else 0.0
 
     def draw(self, rng: random.Random, nodes: int) -> Draw:
         return Draw("all", rng.choice(("leader", "follower")), nodes)  # the leader first, or last
@@ -72,6 +75,7 @@ class RollingRestart(Family):
         return None
 
     async def _deploy(self, hit: tuple[int, ...], target: Target) -> str:
+        await trio.sleep(REFILL_S)
         notes: list[str] = []
         tier_of = target.topology.tier_of
         async with trio.open_nursery() as nursery:

@@ -46,6 +46,9 @@ TOTAL_KILL_SHARE = 0.75
 UNAIMED_EVERY = 5
 """Seeds that are multiples of this do not trace nodes only to aim kills, and so keep the timing of untraced nodes."""
 
+TIER_AIMING_MS = 500
+"""How long the plain kill of a tier waits for its sync or rename."""
+
 CHAIN_SHARE = 0.5
 """The share of the kills of one node that begin a chain, instead of further crashes during the node's recovery."""
 
@@ -173,8 +176,8 @@ def _with_crashes(plan: FaultPlan, params: ScheduleParams) -> FaultPlan:
     rng = substream(params.seed, "schedule", "crashes", plan.index)
     cuts_power = params.lose_unsynced or family.requires == "power"
     crashes = draw_crashes(rng, cuts_power=cuts_power)
-    if params.topology.tiers and not cuts_power:  # further crashes test a database's recovery, not its application
-        crashes = crashes[:1]
+    if params.topology.tiers and not cuts_power:  # rare calls and further crashes test only the database itself
+        crashes = (msgspec.structs.replace(crashes[0], wait_ms=TIER_AIMING_MS),)
     return msgspec.structs.replace(plan, crashes=crashes)
 
 

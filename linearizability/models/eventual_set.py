@@ -19,6 +19,7 @@ from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
+from linearizability.fast_paths.grow_only_set import Repeated
 from linearizability.history import FAIL, OK, Operation, by_call, by_end
 from linearizability.limits import ITEMS_PER_TICK, ticking
 from linearizability.model import INITIAL, WHOLE
@@ -33,7 +34,7 @@ from linearizability.models.final_reads import (
     as_plain_read,
     returned_at,
 )
-from linearizability.models.set import BROADCAST, Elements, Repeated, Set, normalize
+from linearizability.models.set import BROADCAST, Elements, Set, normalize
 from linearizability.vacuity import require
 from linearizability.values import literal, shorten, sorted_for_display
 from linearizability.verdict import AnomalyExample, Decision, Verdict
