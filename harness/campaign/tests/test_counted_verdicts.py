@@ -22,7 +22,7 @@ def supervised(monkeypatch, tmp_path):
     monkeypatch.setattr(processes, "call_in_child", lambda function, *arguments: (function(), 0, 0.0))
 
     def supervise(keys, *, interrupted=False, deadline=math.inf):
-        async def run(params, out, display, kind, *, report):
+        async def run(params, out, display, kind, *, report, deadline):
             display.expect_delay(WAIT_S)
             result = Result.model_validate({"reason": "why", **keys})
             return SimpleNamespace(folder=SimpleNamespace(path=tmp_path), result=result, interrupted=interrupted)
