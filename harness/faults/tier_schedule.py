@@ -3,8 +3,7 @@
 An application's bugs show when one particular tier or link fails while the others work. Uniformly drawn victims
 would often miss it. So the schedule begins as a list of wanted faults, the most important first: a kill of each tier,
 dropped replies on each link, one fault of every other family, and replies that come late. It takes those that fit, adds
-random ones if there is time left, and runs them one at a time. A campaign may end a run early, so the *early* faults,
-which differ the most, precede the others. Otherwise the order is random.
+random ones if there is time left, and runs them one at a time. Within each ``Stage``, their order is random.
 
 The gaps are short, because the schedule stops after each fault until the tiers are at work again.
 Disk faults, clock steps and slow links keep their own timelines, and go through the tiers in turn.
@@ -14,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from enum import IntEnum
 from itertools import cycle
 from typing import NamedTuple
 
@@ -32,7 +32,7 @@ GAP_S = 0.3
 BRIEF_S = (0.5, 1.2)
 """The duration of faults that need not outlast a failover, such as the kill of a whole tier."""
 
-ONE_CALLER_SHARE = 1 / 3
+ONE_CALLER_SHARE = 0.5
 
 LINK_SHARE = 0.5
 """The share of the random faults that drop replies. Each is one more chance to lose the reply that matters."""
@@ -45,11 +45,17 @@ class Victims(NamedTuple):
     role: str = ""  # one of ``TARGETS``, or "" to let the family draw among the tier's nodes
 
 
+class Stage(IntEnum):
+    FIRST = 0  # kills leave updates of unknown outcome, which can hide a repeated one in a counter
+    EARLY = 1  # a campaign may end the run before its last faults
+    LATE = 2
+
+
 class Wanted(NamedTuple):
     family: str
     draw: Draw
     length_s: tuple[float, float]
-    is_early: bool = False
+    stage: Stage = Stage.LATE
 
 
 def place_tier_faults(params: ScheduleParams) -> list[Placed]:
@@ -87,8 +93,8 @@ def possible_victims(family: Family, params: ScheduleParams) -> list[Victims]:
     return found
 
 
-def _early(faults: Iterable[Wanted]) -> list[Wanted]:
-    return [fault._replace(is_early=True) for fault in faults]
+def _in(stage: Stage, faults: Iterable[Wanted]) -> list[Wanted]:
+    return [fault._replace(stage=stage) for fault in faults]
 
 
 class _Planner:
@@ -151,8 +157,8 @@ class _Planner:
             return fault._replace(draw=draw)
         return fault
 
-    def _lost_replies(self, end: str) -> Wanted:
-        callers: Callers = "one" if self._rng.random() < ONE_CALLER_SHARE else "all"
+    def _lost_replies(self, end: str, one_caller_share: float = ONE_CALLER_SHARE) -> Wanted:
+        callers: Callers = "one" if self._rng.random() < one_caller_share else "all"
         draw = Draw(LOSE_REPLIES, "anyone", 1, reset=True, tier=end, callers=callers)
         return Wanted(ClientLink.name, draw, self._brief_s)
 
@@ -164,7 +170,8 @@ class _Planner:
     def _random_fault(self) -> Wanted:
         rng = self._rng
         if self._link_ends and rng.random() < LINK_SHARE:
-            return rng.choice((self._lost_replies, self._late_replies))(rng.choice(self._link_ends))
+            end = rng.choice(self._link_ends)
+            return self._lost_replies(end) if rng.getrandbits(1) else self._late_replies(end)
         quick = [family for family in self._families if not isinstance(family, RollingRestart)]
         family = rng.choice(quick or self._families)
         return self._fault(family, rng.choice(self._victims[family.name]))
@@ -182,19 +189,20 @@ class _Planner:
             del waiting[family][:count]
             return [self._first_fault(family, victims) for victims in taken]
 
-        yield from _early(map(self._lost_replies, ends[:1]))
+        first = _in(Stage.FIRST, (self._lost_replies(end, one_caller_share=0) for end in ends))
+        yield from first[:1]
         for family in named:
-            yield from _early(take(family, 1))
+            yield from _in(Stage.EARLY, take(family, 1))
         for family in self._families:
             if isinstance(family, Kill):
-                yield from _early(take(family))
-        yield from _early(map(self._lost_replies, ends[1:]))
+                yield from _in(Stage.EARLY, take(family))
+        yield from first[1:]
         yield from map(self._lost_replies, ends)
 
         for family in self._families:
             if family not in named:
                 faults = take(family, 1)
-                yield from _early(faults) if isinstance(family, RollingRestart) else faults
+                yield from _in(Stage.EARLY, faults) if isinstance(family, RollingRestart) else faults
         yield from map(self._late_replies, ends)
         for family in named:
             yield from take(family)
@@ -225,7 +233,7 @@ class _Planner:
             pass
 
         self._rng.shuffle(chosen)
-        chosen.sort(key=lambda pair: not pair[0].is_early)
+        chosen.sort(key=lambda pair: pair[0].stage)
         granted_share = min(1.0, spare_s / extra_s) if extra_s else 0.0
         start_s = begin_s
         for fault, more_s in chosen:

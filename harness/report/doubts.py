@@ -44,8 +44,8 @@ class TiersUnused(Doubt, code="tiers-unused"):
 
     def sentence(self, command: Command) -> str:
         return (
-            f"no traffic connects {' or '.join(self.tiers)} with the top level, so faults there test nothing. "
-            "Check that the tiers reach each other by their host names"
+            f"no traffic connects {' or '.join(self.tiers)} with the nodes that clients reach, so faults there "
+            "test nothing. Check that the tiers reach each other by their host names"
         )
 
 

@@ -16,6 +16,7 @@ import trio
 
 from harness.cluster.topology import node_label
 from harness.faults.ledger import Unreached
+from harness.faults.tier_links import calling_nodes
 from harness.report import doubts
 from harness.report.remarks import Doubt
 from harness.run.bank_workload import Transfers
@@ -141,6 +142,9 @@ class SetUpCheck:
             reads = read_values.classify(history, workload)
 
         mistakes = [*self._client_mistakes(history_check, reads), *self._data_mistakes(history_check)]
+        if reads and reads.miss_all_writes:  # a worker may never have run
+            crashes = {number: self._cluster.nodes[number].crashed for number in self._names}
+            mistakes += [Mistake(doubts.NodeCrashed(node=node, detail=text)) for node, text in crashes.items() if text]
         if is_invalid and (size := self._page_size(history_check, history)):
             mistakes.append(Mistake(doubts.ReadsPaged(size=size), history_check.anomaly not in NEVER_PAGING))
         warnings = list(self._warnings())
@@ -255,10 +259,16 @@ class SetUpCheck:
             yield f"no read ever returned a written value. Check that reads and writes reach the same data{workers}"
         elif reads and reads.have_no_swap:
             yield "no `cas` ever succeeded. Check its request, and the order of the old and the new value"
+        model = self._params.model
+        if self._names and model in ("set", "counter") and self._has_workers():
+            yield f'if a worker applies the adds after the response, write model = "eventual-{model}"'
         if UNEXPECTED_ACCOUNT in check.violations:
             yield "new accounts appeared. Check that all exist from the start"
         if self._service and (status := self._service.statuses.error_as_refusal):
             yield f"`false` takes status {status} for an update that had no effect. If that is not certain, remove it"
+
+    def _has_workers(self) -> bool:
+        return not calling_nodes(self._cluster.links, self._params.topology).isdisjoint(self._names)
 
     def _outside_files(self) -> str:
         advice = "Keep each node's data in its own folder, with a relative path or in `volumes`"

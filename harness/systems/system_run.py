@@ -35,6 +35,7 @@ from harness.run.bank_workload import Transfers
 from harness.run.built_in_workloads import DigitCounter, ListAppend, Mix
 from harness.run.checker_process import HistoryCheck
 from harness.run.client_log import logging_to
+from harness.run.failed_restarts import LINES_SEARCHED, error_line
 from harness.run.keyed_workload import BacklogWait, KeyedWorkload
 from harness.run.node_status import StatusObserver
 from harness.run.params import DEFAULT_CLIENTS, Params
@@ -235,8 +236,18 @@ class SystemRun(Run[SystemCluster]):
             self.system, self.folder.path, self.params.nodes, resources=self._cluster_resources, **self.cluster_options
         )
         for node in cluster.nodes.values():
-            node.on_restart = lambda exit_summary: self._note(f"{exit_summary}; restarting it")
+            node.on_restart = partial(self._note_restart, node)
         return cluster
+
+    def _note_restart(self, node: SupervisedNode, exit_summary: str) -> None:
+        """Show the first, second, fourth restart and so on, so that a crash loop hides no other message."""
+        assert node.restart_policy is not None
+        exits = node.restart_policy.exits
+        if exits.bit_count() == 1:
+            log = node.log_tail(LINES_SEARCHED)
+            advice = node.machine.advice(log) if node.machine else ""
+            cause = ". ".join(filter(None, [error_line(log), advice]))
+            self._note(f"{exit_summary}; restart {exits}. Its log: {cause}")
 
     def create_observer(self, cluster: SystemCluster) -> StatusObserver:
         return SystemObserver(cluster, self.system, self)

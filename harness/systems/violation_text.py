@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from harness.faults.client_link import LOSE_REPLIES
 from harness.faults.registry import FAMILIES
 from harness.run.checker_process import HistoryCheck
 from harness.run.params import Params
@@ -113,18 +114,27 @@ def lost_writes(history: Path, params: Params | None = None, when: str = "") -> 
 
 
 def _with_faults(message: str, write: Operation, recording: HistoryView, params: Params | None) -> LostWrites:
-    """Name the faults during a lost write, and the next kill if that may have erased it."""
+    """Name the faults during a lost write, and the next kill if that may have erased it.
+
+    With tiers, an acknowledged job is still on its way, so the replies that are dropped next may have carried it.
+    """
     active = faults_at(recording.faults, [write], recording.origin).active
     message += f", during: {'; '.join(active)}" if active else ""
     kills = {name: family for name, family in (params.families if params else FAMILIES).items() if family.kills}
-    for fault in recording.faults:
-        if fault.start <= recording.ticks(write.ret or 0) or fault.family not in kills:
+    later = [fault for fault in recording.faults if fault.start > recording.ticks(write.ret or 0)]
+    suspects = []
+    if params and params.subject.tiers and not active and later and later[0].kind == LOSE_REPLIES:
+        suspects.append(later[0])
+    for fault in later:
+        if fault.family not in kills:
             continue
         loses_writes = (params is not None and params.lose_unsynced) or kills[fault.family].requires == "power"
         if loses_writes or not active:
-            message += f", before: {fault.description} at {fault.start / 1e9:.1f} s"
-            return LostWrites(message, (*active, fault.description))
-    return LostWrites(message, tuple(active))
+            suspects.append(fault)
+            break
+    if suspects:
+        message += ", before: " + "; ".join(f"{fault.description} at {fault.start / 1e9:.1f} s" for fault in suspects)
+    return LostWrites(message, (*active, *(fault.description for fault in suspects)))
 
 
 def _name(node: int | None) -> str:

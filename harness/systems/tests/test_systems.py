@@ -326,6 +326,20 @@ def test_a_run_names_its_adapters_restart_as_a_possible_cause_of_lost_writes(mak
     assert ", before: reinstall on node 1" in run.findings(HistoryCheck("invalid", "a lost write")).lost
 
 
+@pytest.mark.parametrize(("tiers", "named"), [({}, ("kill",)), ({"db": 1}, ("lose-replies", "kill"))])
+def test_with_tiers_dropped_replies_are_a_possible_cause_of_lost_writes(make_run, tiers, named):
+    run = make_run()
+    with run.folder.history.open("wb") as stream:
+        recorder = Recorder(stream, lanes=1, clock_ns=iter(range(0, 10**12, 10**9)).__next__)
+        recorder.invoke(0, "add", request := {"key": "a", "value": 1})
+        recorder.complete(0, "ok", {"request": request, "reply": None, "node": 1})
+        for family, kind in (("client-link", "lose-replies"), ("kill", "kill")):
+            recorder.nemesis(family, {"phase": "start", "kind": kind, "description": kind})
+        recorder.invoke(0, "read", {"key": "a"})
+        recorder.complete(0, "ok", {"request": {"key": "a"}, "reply": [], "node": 1})
+    assert lost_writes(run.folder.history, run.params.model_copy(update={"tiers": tiers})).faults == named
+
+
 async def test_the_wait_ends_early_if_the_cluster_cannot_become_healthy(make_run, tmp_path, autojump_clock):
     def missing(more, crashed=""):
         path = tmp_path / f"adapter{len(more)}.py"

@@ -88,11 +88,11 @@ def test_power_loss_and_clock_steps_reach_a_tier(flags, db, verdict):
 
 
 @pytest.mark.nightly
-@pytest.mark.parametrize("app", ["", "queues"])
+@pytest.mark.parametrize(("app", "model"), [("", "set"), ("queues", "set"), ("queues", "eventual-set")])
 @pytest.mark.parametrize(("restart", "words"), [("true", "does not stay up"), ("false", "restart = true")])
-def test_worker_that_never_stays_up_gives_neither_valid_nor_lost_jobs(flags, app, restart, words):
+def test_worker_that_never_stays_up_gives_neither_valid_nor_lost_jobs(flags, app, model, restart, words):
     worker = f"[tier.worker]\ncommand = \"sh -c 'echo no module; exit 1'\"\nrestart = {restart}"
-    record = run_harness(flags(application(app, more=worker), "--faults=none", "--duration=2"))
+    record = run_harness(flags(application(app, more=worker), f"--model={model}", "--faults=none", "--duration=2"))
     assert codes(record)[:1] == ["node-crashed"], record["reason"]
     assert words in record["reason"]
     assert "no module" in record["reason"]
