@@ -142,7 +142,7 @@ class SetUpCheck:
             reads = read_values.classify(history, workload)
 
         mistakes = [*self._client_mistakes(history_check, reads), *self._data_mistakes(history_check)]
-        if reads and reads.miss_all_writes:  # a worker may never have run
+        if reads and not reads.kinds["written"]:  # a worker may never have run
             crashes = {number: self._cluster.nodes[number].crashed for number in self._names}
             mistakes += [Mistake(doubts.NodeCrashed(node=node, detail=text)) for node, text in crashes.items() if text]
         if is_invalid and (size := self._page_size(history_check, history)):

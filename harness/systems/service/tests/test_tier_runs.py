@@ -132,7 +132,7 @@ def test_restart_does_not_hide_a_database_that_a_kill_destroys(flags):
 @pytest.mark.nightly
 def test_campaign_ends_the_faults_of_a_slow_run_in_time_for_a_verdict(flags):
     slow = f"[tier.worker]\ncommand = \"sh -c 'sleep 4; exec {RUN} worker'\"\nrestart = true"
-    arguments = flags(application(more=slow), "--minutes=0.9", "--seeds=1", "--fixed-shape")
+    arguments = flags(application(more=slow), "--minutes=0.9", "--jobs=1", "--fixed-shape")
     record = run_harness([flag for flag in arguments if flag != "--seed=1"])
     assert record["verdict"] == "valid", record["reason"]
     assert "left out: " in record["reason"]
