@@ -3,7 +3,7 @@
 *kill* is like a rolling upgrade that does not wait for nodes to catch up. Each node gets an equal share of the fault's
 duration and is down for the first third of it.
 
-*graceful* is like a deployment. Each node gets SIGTERM, and SIGKILL after a grace period. The next of its tier follows
+*graceful* is like a deployment. Each node gets SIGTERM, and SIGKILL after a grace period. The next follows
 once it is at work again, so the nodes set the duration.
 
 A team deploys its application and its workers, but not its database. So a plan with ``callers`` spares the nodes
@@ -13,6 +13,7 @@ behind the front that call no other tier.
 from __future__ import annotations
 
 import random
+from collections.abc import Sequence
 
 import trio
 
@@ -25,7 +26,7 @@ DOWN_SHARE = 1 / 3
 GRACEFUL = "graceful"
 
 REFILL_S = 1.0
-"""Before the first SIGTERM. The last fault may have emptied queues and buffers, and an idle node loses nothing."""
+"""Before a SIGTERM. The last fault or restart may have emptied queues and buffers, and then nothing is lost."""
 
 GRACE_S = 10.0
 """As for ``docker stop``."""
@@ -45,7 +46,7 @@ class RollingRestart(Family):
         return kind in (*self.variants, *group_sizes(1), self.default_kind)
 
     def longest_start_s(self, plan: FaultPlan) -> float:
-        return REFILL_S + plan.count * (GRACE_S + ACTIVITY_S) if plan.kind == GRACEFUL else 0.0
+        return plan.count * (REFILL_S + GRACE_S + ACTIVITY_S) if plan.kind == GRACEFUL else 0.0
 
     def draw(self, rng: random.Random, nodes: int) -> Draw:
         return Draw("all", rng.choice(("leader", "follower")), nodes)  # the leader first, or last
@@ -75,16 +76,19 @@ class RollingRestart(Family):
         return None
 
     async def _deploy(self, hit: tuple[int, ...], target: Target) -> str:
-        await trio.sleep(REFILL_S)
+        # A worker has no jobs while the tier that feeds it is down. But a front of several nodes keeps serving.
+        front = [number for number in hit if number not in target.topology.names]
+        behind = [number for number in hit if number in target.topology.names]
         notes: list[str] = []
-        tier_of = target.topology.tier_of
         async with trio.open_nursery() as nursery:
-            for tier in dict.fromkeys(map(tier_of, hit)):
-                nursery.start_soon(self._deploy_tier, [node for node in hit if tier_of(node) == tier], target, notes)
+            for sequence in (front, behind) if len(front) > 1 else (hit,):
+                nursery.start_soon(self._deploy_in_turn, sequence, target, notes)
         return "; ".join(sorted(notes))
 
-    async def _deploy_tier(self, hit: list[int], target: Target, notes: list[str]) -> None:
+    async def _deploy_in_turn(self, hit: Sequence[int], target: Target, notes: list[str]) -> None:
         for number in hit:
+            if number == hit[0] or number in target.topology.names:
+                await trio.sleep(REFILL_S)
             node = target.cluster.nodes[number]
             if node.awaits_restart:
                 await wait_until(have_resumed([number], target), target)

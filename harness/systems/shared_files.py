@@ -43,7 +43,7 @@ MAX_WATCHED = 256
 HEAD_BYTES = 64 * 1024
 """How much of a mapped file is compared, since a write to memory need not change the file's time."""
 
-NO_DATA = (*CACHES, "/proc/*", "/sys/*", "/var/log/*", "*.pid")
+NO_DATA = (*CACHES, "*.pyc", "*.pyc.*", "/proc/*", "/sys/*", "/var/log/*", "*.pid")
 
 LOG_NAME = re.compile(r"(?i)(log|\.out|\.err|\.txt)([.-][^/]*)?$|/logs?/[^/]*$")
 
