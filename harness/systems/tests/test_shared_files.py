@@ -59,6 +59,7 @@ NO_DATA = {
     "only read": (SQLITE, "db.execute('SELECT * FROM t').fetchall()"),
     "one for each node": ("", "write('a', f'{path}{os.getpid()}'); read(f'{path}{os.getpid()}')"),
     "a relative path": ("", "write('a', 'own'); read('own')"),
+    "a compiled module": ("", "write('a', path + '.pyc'); read(path + '.pyc')"),
     "a scratch file": ("", "write('a', path + '.cache'); read(path + '.cache')"),
 }
 
