@@ -113,7 +113,7 @@ def test_libraries_of_several_faults_are_all_loaded():
 async def test_a_run_refuses_to_step_clocks_that_its_system_does_not_read(tmp_path):
     clock = SteppedClock(tmp_path / "1.clock", tmp_path / "none.so")
     without_library = SimpleNamespace(pid=os.getpid())
-    node = SimpleNamespace(traced_disk=None, clock=clock, all_pids=lambda: [without_library.pid])
+    node = SimpleNamespace(label="node 1", traced_disk=None, clock=clock, all_pids=lambda: [without_library.pid])
     with pytest.raises(
         FaultUnsupported, match=r"--faults clock-step is not supported .* node 1: \S+ did not load the preloaded"
     ):

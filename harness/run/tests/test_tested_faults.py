@@ -104,7 +104,7 @@ class OneNode(Table):
 async def killed_at_once(tmp_path, model, *, down_ms=300, **settings):
     """The verdict of a run of 2 s whose schedule begins with its only fault."""
     cluster = target(1).cluster
-    cluster.sites = {1: SITES[1]}
+    cluster.sites = cluster.all_sites = {1: SITES[1]}
     system = OneNode(model)
     vars(system).update(settings, node=cluster.nodes[1])
     schedule = (plan("kill", "one", aim="anyone", order=(1,), start_ms=0, duration_ms=down_ms),)

@@ -47,7 +47,7 @@ async def test_leaders_restart_until_the_damaged_node_leads(
     damaged, successors, elections, verdict, tmp_path, autojump_clock
 ):
     cluster = target().cluster
-    cluster.sites = {number: Site(number, tmp_path, {}, {}) for number in cluster.nodes}
+    cluster.sites = cluster.all_sites = {number: Site(number, tmp_path, {}, {}) for number in cluster.nodes}
     for number in damaged:
         cluster.nodes[number].may_exit = True
     system = Replicated(cluster.nodes, successors)

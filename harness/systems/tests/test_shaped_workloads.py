@@ -197,7 +197,7 @@ async def test_store_that_limits_its_connections_is_read_to_the_end(clients, lim
     history = io.BytesIO()
     run = system_run(store, tmp_path, history, clients=clients, shape=Shape(key_updates=1))
     run.work = work_briefly
-    cluster = SimpleNamespace(sites=SITES, serving=set(SITES), nodes={}, links=Links({}))
+    cluster = SimpleNamespace(sites=SITES, all_sites=SITES, serving=set(SITES), nodes={}, links=Links({}))
     run._read_under_damaged_leader = AsyncMock()
     await run.run_clients(cluster, run.params)
 
