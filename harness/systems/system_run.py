@@ -587,7 +587,7 @@ class SystemRun(Run[SystemCluster]):
                 findings.hints.append(TierFaultsLeftOut(faults=faults))
 
         unused = TiersUnused(tiers=tier_findings.unused_tiers(links, params.topology))
-        is_all_in_vain = set(unused.tiers).issuperset(params.targets or params.tiers)
+        is_all_in_vain = any(set(unused.tiers).issuperset(names) for names in (params.tiers, params.targets) if names)
         if params.faults and is_all_in_vain and findings.history_check.verdict != "invalid":
             findings.add_doubts([unused])
             return []

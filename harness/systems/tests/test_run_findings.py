@@ -189,3 +189,13 @@ def test_a_violation_is_stored_with_what_qualifies_it(was_set_up_again, tmp_path
     _, record = concluded(run, HistoryCheck("invalid", "why", guarantee="serializable", warnings=["few reads"]))
     assert (record["verdict"], record["guarantee"], record["warnings"]) == ("invalid", "serializable", ["few reads"])
     assert ("`set_up` was run again" in record["reason"]) == was_set_up_again
+
+
+@pytest.mark.parametrize("targets", [(), ("db",), ("all",), ("node",)])
+def test_tiers_that_are_all_unused_are_a_doubt_with_any_targets(targets, tmp_path):
+    run = table_run(tmp_path, tiers={"db": 1}, faults=("kill",), targets=targets)
+    links = SimpleNamespace(routes={}, bypasses=[], has_client_traffic=True)
+    run.cluster = SimpleNamespace(nodes={}, sites={}, links=links)
+
+    _, record = concluded(run)
+    assert "tiers-unused" in [doubt["code"] for doubt in record["coded_doubts"]]
