@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import lru_cache
 from pathlib import Path
 from typing import Any
@@ -30,24 +30,39 @@ def find_logs(paths: Sequence[Path]) -> list[Path]:
     return list(dict.fromkeys(logs))
 
 
-def read_steps(path: Path, vocabulary: Vocabulary) -> Generator[LoggedStep, None, None]:
-    """Yield the steps of a log. Raises ``HistoryError``, which names the line."""
-    source = str(path)
-    parse_action = lru_cache(CACHED_ACTIONS)(vocabulary.call)
-    try:
-        with open_history(path) as file:
-            for number, line in numbered_lines(file, source):
-                text = line.removeprefix("\ufeff").strip()  # joined files have several byte-order marks
-                if not text:
-                    continue
-                try:
-                    yield _step(number, _record(text), parse_action)
-                except NotationError as error:
-                    raise HistoryError(str(error), source=source, line=number, advice=FORMAT) from None
-    except IsADirectoryError:
-        raise HistoryError("the folder has no *.jsonl or *.ndjson file", source=source) from None
-    except OSError as error:
-        raise HistoryError(f"cannot be read: {error.strerror or error}", source=source) from None
+class LogReader:
+    """Reads a log up to its first unusable line. The steps before that line can still make the log invalid."""
+
+    def __init__(self, path: Path, vocabulary: Vocabulary) -> None:
+        self._path = path
+        self._parse_action = lru_cache(CACHED_ACTIONS)(vocabulary.call)
+        self.error: HistoryError | None = None  # why the reading ended early
+
+    def steps(self) -> Iterator[LoggedStep]:
+        return (step for _, step in self.lines())
+
+    def lines(self) -> Iterator[tuple[str, LoggedStep]]:
+        """Yield the text and the step of each line, from the start of the file."""
+        source = str(self._path)
+        try:
+            with open_history(self._path) as file:
+                for number, line in numbered_lines(file, source):
+                    text = line.removeprefix("\ufeff").strip()  # joined files have several byte-order marks
+                    if text:
+                        yield text, self.step(number, text)
+        except HistoryError as error:
+            self.error = error
+        except IsADirectoryError:
+            self.error = HistoryError("the folder has no *.jsonl or *.ndjson file", source=source)
+        except OSError as error:
+            self.error = HistoryError(f"cannot be read: {error.strerror or error}", source=source)
+
+    def step(self, number: int, text: str) -> LoggedStep:
+        """Parse one line. Raises ``HistoryError``."""
+        try:
+            return _step(number, _record(text), self._parse_action)
+        except NotationError as error:
+            raise HistoryError(str(error), source=str(self._path), line=number, advice=FORMAT) from None
 
 
 def _record(text: str) -> dict[str, Any]:

@@ -88,7 +88,7 @@ def trace_of(model: LogModel, result: LogResult) -> Trace:
     trace = build_trace(model.instance.specification, model.instance.constants, path, model.instance.profile)
 
     steps = tuple(
-        replace(step, words=f"{step.words}, {'silent' if move.line is None else f'line {move.line}'}", reached=())
+        replace(step, words=f"{step.words}, {move.origin()}", reached=())
         for step, move in zip(trace.steps, moves, strict=True)
     )
     statuses = tuple(status for status in trace.statuses if not isinstance(status.checked, NOT_CHECKED))

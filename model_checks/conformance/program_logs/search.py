@@ -15,6 +15,7 @@ from collections.abc import Hashable, Iterator
 from typing import Any, NamedTuple
 
 from model_checks.conformance.program_logs.logged_step import LoggedStep
+from model_checks.conformance.program_logs.lost_lines import Losses, LostLines, either
 from model_checks.conformance.program_logs.model import LogModel
 from model_checks.conformance.program_logs.values import matches, resolve, state_key
 from model_checks.counterexamples.notation import action_name
@@ -33,7 +34,13 @@ class Move(NamedTuple):
 
     action: Any
     state: Any
-    line: int | None  # None if the step is silent
+    line: int | None  # None if the step is silent or lost
+    lost_by: str | None = None  # the label of a kill
+
+    def origin(self) -> str:
+        if self.lost_by is not None:
+            return f"perhaps lost when {self.lost_by} was killed"
+        return "silent" if self.line is None else f"line {self.line}"
 
 
 class Candidate(NamedTuple):
@@ -42,16 +49,19 @@ class Candidate(NamedTuple):
     state: Any
     violated: Property | None
     trail: tuple[Move, ...]
+    losses: Losses = Losses()
 
 
 Candidates = dict[Hashable, Candidate]
 
 
 class Search:
-    """Follows one log. Its methods raise ``TooManyStates``."""
+    """Follows one run. Its methods raise ``TooManyStates``, and with ``lost`` also ``TooMuchWork``."""
 
-    def __init__(self, model: LogModel) -> None:
+    def __init__(self, model: LogModel, lost: LostLines | None = None) -> None:
         self.model = model
+        self._lost = lost
+        self._previous_line = 0
         self.candidates = [
             Candidate(state, model.violated(state, None, state), (Move(None, state, None),)) for state in model.initial
         ]
@@ -60,7 +70,12 @@ class Search:
 
     def advance(self, step: LoggedStep) -> Any:
         """Take a logged step and return an action that it denotes. If none fits, stop before it and return None."""
-        self._take_silent_steps(step.line)
+        self.candidates = self._with_silent_steps(self.candidates, step.line)
+        if self._lost is not None:
+            self._lost.count_line()
+            for position in self._lost.positions(self._previous_line, step.line):
+                self._take_lost_steps(self._lost, position, step.line)
+        self._previous_line = step.line
 
         found: Candidates = {}
         taken = None
@@ -82,26 +97,48 @@ class Search:
                 if is_verbatim or (action_name(action) == name and step.denotes(action)):
                     yield candidate, action, self.model.step(candidate.state, action)
 
-    def _take_silent_steps(self, line: int) -> None:
-        if not self.model.silent:
-            return
-
-        # Breadth first, so that each state uses as little of the bound as it can.
+    def _take_lost_steps(self, lost: LostLines, position: int, line: int) -> None:
         found = {_key(candidate): candidate for candidate in self.candidates}
         level = self.candidates
+        while level:  # each round spends another kill
+            reached: Candidates = {}
+            for candidate in level:
+                for action, losses in lost.ways_to_lose(
+                    candidate.losses, self.model.actions(candidate.state), position
+                ):
+                    kill, _ = losses.example[-1]
+                    move = Move(action, self.model.step(candidate.state, action), None, kill.label)
+                    self._add(reached, self._extended(candidate._replace(losses=losses), move))
+
+            level = []
+            for candidate in self._with_silent_steps(list(reached.values()), line):
+                if candidate.violated is None and not _is_wasteful(found, candidate) and self._add(found, candidate):
+                    level.append(candidate)
+
+        merged: Candidates = {}
+        for candidate in found.values():
+            self._add(merged, candidate._replace(losses=lost.beyond(candidate.losses, position)))
+        self.candidates = sorted(merged.values(), key=assumptions)
+
+    def _with_silent_steps(self, candidates: list[Candidate], line: int) -> list[Candidate]:
+        if not self.model.silent:
+            return candidates
+
+        # Breadth first, so that each state uses as little of the bound as it can.
+        found = {_key(candidate): candidate for candidate in candidates}
+        level = candidates
         for _ in range(self.model.max_silent_steps):
             next_level = []
             for candidate in self._silent_successors(level):
-                if _key(candidate) not in found:
-                    self._add(found, candidate)
+                if self._add(found, candidate):
                     next_level.append(candidate)
             level = next_level
             if not level:
                 break
 
-        if any(_key(candidate) not in found for candidate in self._silent_successors(level)):
+        if any(not _covers(found.get(_key(each)), each) for each in self._silent_successors(level)):
             self.cut_at_line = line
-        self.candidates = list(found.values())
+        return list(found.values())
 
     def _silent_successors(self, candidates: list[Candidate]) -> Iterator[Candidate]:
         for candidate in candidates:
@@ -113,14 +150,42 @@ class Search:
         if candidate.violated is not None:
             return candidate._replace(state=move.state)
         violated = self.model.violated(candidate.state, move.action, move.state)
-        return Candidate(move.state, violated, (*candidate.trail[-SHOWN_STEPS:], move))
+        return Candidate(move.state, violated, (*candidate.trail[-SHOWN_STEPS:], move), candidate.losses)
 
-    def _add(self, found: Candidates, candidate: Candidate) -> None:
-        found.setdefault(_key(candidate), candidate)
+    def _add(self, found: Candidates, candidate: Candidate) -> bool:
+        """Return whether the candidate has a new state, or reaches a known one with other kills."""
+        if self._lost is not None:
+            self._lost.count_state()
+
+        key = _key(candidate)
+        known = found.get(key)
+        if _covers(known, candidate):
+            return False
+        if known is not None:
+            needs = either(known.losses.needs, candidate.losses.needs)
+            simpler = min(known, candidate, key=assumptions)
+            candidate = simpler._replace(losses=simpler.losses._replace(needs=needs))
+
+        found[key] = candidate
         if len(found) > self.model.max_states:
             raise TooManyStates
         self.most_states = max(self.most_states, len(found))
+        return True
+
+
+def assumptions(candidate: Candidate) -> tuple[bool, int]:
+    """Order candidates so that the safe one with the fewest lost lines comes first."""
+    return candidate.violated is not None, len(candidate.losses.example)
+
+
+def _covers(known: Candidate | None, candidate: Candidate) -> bool:
+    return known is not None and either(known.losses.needs, candidate.losses.needs) == known.losses.needs
+
+
+def _is_wasteful(found: Candidates, candidate: Candidate) -> bool:
+    """Return whether a candidate has spent kills on a state that is reached without them."""
+    return _covers(found.get(_key(candidate._replace(losses=Losses()))), candidate)
 
 
 def _key(candidate: Candidate) -> Hashable:
-    return state_key(candidate.state), candidate.violated is None
+    return state_key(candidate.state), candidate.violated is None, candidate.losses.spent

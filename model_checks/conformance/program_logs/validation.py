@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable
-from contextlib import closing
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from linearizability.history import HistoryError
 from linearizability.verdict import Verdict
 from model_checks.conformance.program_logs.diagnosis import diagnose
 from model_checks.conformance.program_logs.logged_step import LoggedStep
+from model_checks.conformance.program_logs.lost_lines import Kill, LostLines, TooMuchWork
 from model_checks.conformance.program_logs.model import LogModel
-from model_checks.conformance.program_logs.reader import read_steps
-from model_checks.conformance.program_logs.search import Candidate, Search, TooManyStates
+from model_checks.conformance.program_logs.reader import LogReader
+from model_checks.conformance.program_logs.search import Candidate, Search, TooManyStates, assumptions
+from model_checks.conformance.program_logs.writers import Writers
 from model_checks.counterexamples.notation import NotationError, action_name, action_text
 
 MAX_IGNORED_KEYS = 100
@@ -39,20 +39,44 @@ class LogResult:
     ignored_keys: set[str] = field(default_factory=set)
     most_states: int = 0
     seconds: float = 0.0
+    warnings: list[str] = field(default_factory=list)
 
 
-def validate(model: LogModel, file: Path, show_progress: Callable[[str], None]) -> LogResult:
-    """Check a log up to its first problem."""
+def validate(
+    model: LogModel, file: Path, show_progress: Callable[[str], None], kills: Sequence[Kill] = ()
+) -> LogResult:
+    """Check a log up to its first problem that no line lost in one of the ``kills`` explains."""
+    result = _check(model, file, show_progress, None)
+    if result.verdict is not Verdict.INVALID or not kills:
+        return result
+
+    lost = LostLines(kills, Writers(model, LogReader(file, model.vocabulary).steps()), ())
+    lenient = _check(model, file, show_progress, lost)
+    if lenient.verdict is Verdict.VALID:
+        kill, action = lenient.shown.losses.example[0]
+        result.verdict = Verdict.UNKNOWN
+        result.reason += (
+            f"; but {kill.label} may have been killed before it logged {action_text(action)}. "
+            "After a restart, log what the node recovered"
+        )
+        return result
+    return result if (lenient.verdict, lenient.line) == (result.verdict, result.line) else lenient
+
+
+def _check(model: LogModel, file: Path, show_progress: Callable[[str], None], lost: LostLines | None) -> LogResult:
     started_s = time.monotonic()
-    search = Search(model)
+    search = Search(model, lost)
     result = LogResult(file, search.candidates[0])
+    reader = LogReader(file, model.vocabulary)
     try:
-        with closing(read_steps(file, model.vocabulary)) as steps:
-            _follow(search, steps, result, show_progress)
-    except HistoryError as error:
-        result.is_unusable = True
-        result.line = error.line or None
-        result.reason = f"{error.fault}. {error.advice}" if error.advice else error.fault
+        _follow(search, reader.steps(), result, show_progress)
+        if (damage := reader.error) is not None:
+            result.verdict = Verdict.UNKNOWN
+            result.is_unusable = True
+            result.line = damage.line or None
+            result.reason = f"{damage.fault}. {damage.advice}" if damage.advice else damage.fault
+    except TooMuchWork:
+        result.reason = "the kills may have lost too many different lines to try them all"
     except NotationError as error:
         result.is_unusable = True
         result.reason = str(error)
@@ -83,7 +107,7 @@ def _follow(search: Search, steps: Iterable[LoggedStep], result: LogResult, show
         if len(result.ignored_keys) < MAX_IGNORED_KEYS:
             result.ignored_keys |= step.others.keys() - step.arguments_among_others(action).keys()
 
-        result.shown = min(search.candidates, key=lambda candidate: candidate.violated is not None)
+        result.shown = min(search.candidates, key=assumptions)
         if result.shown.violated is not None:
             result.verdict = Verdict.INVALID
             result.violated = result.shown.violated.name
