@@ -29,24 +29,31 @@ def check_logs(
     if page is not None and (page in files or would_overwrite_input(page)):
         raise CommandError(f"--html would overwrite {page}; give it a path of its own")
 
+    logs, skipped = find_logs(files)
     with running_model(source), status_line() as show:
         model = LogModel(load_model(source, constants))
-        results = [validate(model, file, show) for file in find_logs(files)]
+        results = [validate(model, file, show) for file in logs]
         checks = {result.file: _check_result(model, result, ci) for result in results}
-        page_problem = "" if page is None else write_file(page, render(report.overall_trace(model, results), None))
+        page_problem = ""
+        if page is not None:
+            page_problem = write_file(page, render(report.overall_trace(model, results, skipped), None))
 
     coverage = report.coverage_lines(model, results)
-    exit_code = ci.conclude_all(list(checks.values()), coverage)
+    warnings = report.warning_lines(results, skipped)
+    scope = [report.ALONE] if len(results) > 1 else []
+    exit_code = ci.conclude_all(list(checks.values()), [*warnings, *scope, *coverage])
     if as_json:
-        typer.echo(json.dumps(report.to_json(model, results)))
+        typer.echo(json.dumps(report.to_json(model, results, skipped)))
 
     first = report.worst(results)
-    lines = [f"{first.verdict}: {report.overall_reason(results)}"]
+    lines = [f"{first.verdict}: {report.overall_reason(results)}", *warnings]
     if details := checks[first.file].details:
         lines += [details, ""]
     lines += [*report.other_failures(results), *coverage]
     if not all(result.is_unusable for result in results):
         typer.echo(with_closing_lines("\n".join(lines), None if page_problem else page), err=as_json)
+    elif warnings:
+        typer.echo("\n".join(warnings), err=True)
 
     problems = [report.located_reason(result) for result in results if result.is_unusable]
     if page_problem:

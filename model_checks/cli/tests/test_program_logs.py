@@ -2,9 +2,12 @@
 
 import gzip
 import json
+import re
 import shlex
+import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 from xml.etree import ElementTree
 
 import pytest
@@ -232,3 +235,64 @@ def test_constants_replace_those_of_the_model():
 def test_page_does_not_overwrite_a_log():
     assert trace(FILL, "--html log.jsonl").exit_code == 2
     assert Path("log.jsonl").read_text() == FILL
+
+
+MANUAL = Path(__file__).parents[3] / "docs/conformance/program_logs.md"
+
+
+def documented_filter():
+    return re.search(r"jq -\w+ '[^']*'", MANUAL.read_text())[0]
+
+
+@pytest.mark.parametrize("line", ["listening", "7", '{"msg": "ready"}'])
+def test_line_that_is_no_step_gets_the_filter_of_the_manual(line):
+    assert documented_filter() in trace(FILL + line).output
+
+
+def test_filter_keeps_exactly_the_steps_even_if_they_are_torn():
+    others = 'warning: old\n7\n"action"\nnull\n[1]\n\n{main} up\n{"msg": {"action": 1}}\n{"action": null}\n'
+    steps = [FILL, '{"Action": "Fill", "tx": 9007199254740993}\n', '{"time": 1, "act\n', f"loading{FILL}", DRAW]
+    done = subprocess.run(shlex.split(documented_filter()), input=others.join(steps), capture_output=True, text=True)
+    assert (done.stdout, done.stderr) == ("".join(steps), "")
+
+
+def test_every_report_names_what_a_folder_skips_and_says_that_files_are_checked_alone():
+    Path("logs/old").mkdir(parents=True)
+    for name in ("app.jsonl", "app.jsonl.1", "named.log"):
+        Path("logs", name).write_text(FILL)
+
+    result = trace(FILL, "logs logs/named.log --json --junit out.xml --markdown out.md --html out.html")
+    assert json.loads(result.stdout)["skipped"] == ["logs/app.jsonl.1", "logs/old"]
+    for text in (result.stderr, *(Path(f"out.{suffix}").read_text() for suffix in ("xml", "md", "html"))):
+        assert "logs/app.jsonl.1, logs/old/" in text
+        assert "each file was checked alone" in text
+
+
+@pytest.mark.parametrize(
+    ("setting", "exit_codes"),
+    [
+        ("SPLIT_BY = 'txn'", [3, 3]),
+        ("SPLIT_BY = ['tx']", [3, 3]),
+        ("SPLIT_BY = 3", [0, 3]),
+        ("SPLIT_BY = 'and'\nWORDS = 'a and b'.split(SPLIT_BY)", [0, 1]),
+    ],
+)
+def test_setting_that_splits_nothing_is_reported(setting, exit_codes):
+    results = [trace(line.replace("}", ', "tx": 1}'), addition=setting) for line in (FILL, DRAW)]
+    assert [result.exit_code for result in results] == exit_codes
+    assert all("SPLIT_BY is" in result.output for result in results)
+
+
+def test_loop_of_the_manual_drives_a_program_and_finds_its_bug(monkeypatch):
+    stack = SimpleNamespace(
+        CONSTANTS=(1, 2),
+        initial=lambda values: [()],
+        actions=lambda values, state: [("append", value) for value in values] + [("pop",)] * bool(state),
+        step=lambda values, state, action: state[:-1] if action == ("pop",) else (*state, action[1]),
+    )
+    monkeypatch.setitem(sys.modules, "stack", stack)
+    loop = re.search(r"```python\n(import random.*?)```", MANUAL.read_text(), re.DOTALL)[1]
+
+    exec(loop, {})
+    with pytest.raises(AssertionError, match="append"):
+        exec(loop.replace("deque()", "deque(maxlen=8)"), {})

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Hashable, Iterator, Sequence
 from typing import Any, NamedTuple
 
+from model_checks.conformance.program_logs.values import folded
 from model_checks.conformance.program_logs.writers import Writers
 from model_checks.counterexamples.notation import action_name
 
@@ -60,7 +61,7 @@ def either(one: Needs, other: Needs) -> Needs:
 
 
 class LostLines:
-    """The kills of one log. ``shared`` names the actions of which one line is a step of all parts of the log."""
+    """The kills of one log. ``shared`` has the folded names of the actions whose lines are steps of all parts."""
 
     def __init__(self, kills: Sequence[Kill], writers: Writers, shared: Collection[str]) -> None:
         self._kills = kills
@@ -89,7 +90,11 @@ class LostLines:
             index = min(set(group) - losses.spent)
             for action in actions:
                 if self._writers.may_write(kill.identities, action):
-                    needs = losses.needs if action_name(action) in self._shared else (*losses.needs, frozenset(group))
+                    needs = (
+                        losses.needs
+                        if folded(action_name(action)) in self._shared
+                        else (*losses.needs, frozenset(group))
+                    )
                     yield action, Losses((*losses.example, (self._kills[index], action)), losses.spent | {index}, needs)
 
     def beyond(self, losses: Losses, position: int) -> Losses:
@@ -101,12 +106,16 @@ class LostLines:
 
     def count_state(self) -> None:
         if self._work_left == 0:
-            raise TooMuchWork
+            raise TooMuchWork("there are too many possibilities to try them all")
         self._work_left -= 1
 
     def reserve(self, needs: Needs) -> bool:
         """Give each lost line of a part a kill of its own, and return whether the earlier parts have left enough."""
-        return all(self._assign(kills) for kills in needs)
+        before = dict(self._assigned)
+        if all(self._assign(kills) for kills in needs):
+            return True
+        self._assigned = before
+        return False
 
     def _assign(self, need: frozenset[int]) -> bool:
         """Extend a bipartite matching by one augmenting path."""

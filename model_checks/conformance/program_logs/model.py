@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import ast
+import inspect
 from collections.abc import Collection, Iterable
 from enum import Enum
+from pathlib import Path
 from typing import Any
 
 from model_checks.conformance.program_logs.values import state_key
@@ -54,6 +57,16 @@ class LogModel:
         self.bounds_silence = hasattr(self._specification, "MAX_SILENT_STEPS")
         self.max_silent_steps = self._limit("MAX_SILENT_STEPS", MAX_SILENT_STEPS, minimum=0)
         self.max_states = self._limit("MAX_TRACE_STATES", MAX_TRACE_STATES, minimum=1)
+        self.split_by = getattr(self._specification, "SPLIT_BY", None)  # of any type, since a model may own the name
+
+    def reads(self, name: str) -> bool:
+        """Return whether the model's code uses a global name, which may then be a constant of its own."""
+        try:
+            tree = ast.parse(Path(inspect.getfile(self._specification)).read_bytes())
+        except (OSError, TypeError, SyntaxError):
+            return False
+        names = (node for node in ast.walk(tree) if isinstance(node, ast.Name))
+        return any(node.id == name and isinstance(node.ctx, ast.Load) for node in names)
 
     def learn(self, actions: Iterable[Any]) -> None:
         """Note that the model has these actions."""

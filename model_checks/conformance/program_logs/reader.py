@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Callable, Iterator, Sequence
 from functools import lru_cache
 from pathlib import Path
@@ -18,16 +19,34 @@ SUFFIXES = (".jsonl", ".ndjson", ".jsonl.gz", ".ndjson.gz")
 FORMAT = 'Write one object per line, such as {"action": "Tell", "args": [2]}'
 CACHED_ACTIONS = 4096
 
+FILTER = (
+    "jq -Rr '. as $line | select(try (fromjson | objects | with_entries(.key |= ascii_downcase).action) "
+    r"""catch ($line | test("^[{](\"|$)|\"action\""; "i")))'"""
+)
+"""Removes other messages from a log. It keeps a torn step, and copies lines as text because jq rounds long numbers."""
+
 ActionParser = Callable[[str], tuple[str, tuple[Any, ...], dict[str, Any]]]
 
 
-def find_logs(paths: Sequence[Path]) -> list[Path]:
-    """Replace each folder with the logs in it. A folder without any stays, and fails when it is read."""
+class NoStep(NotationError):
+    """A line may be another message of the program."""
+
+
+def find_logs(paths: Sequence[Path]) -> tuple[list[Path], list[Path]]:
+    """Replace each folder with the logs in it, and also return what else it holds.
+
+    A folder without any log stays, and fails when it is read.
+    """
     logs = []
+    entries = []
     for path in paths:
-        inside = [each for each in path.glob("*") if each.name.endswith(SUFFIXES)]
-        logs += sorted(inside) or [path]
-    return list(dict.fromkeys(logs))
+        inside = sorted(path.glob("*"))
+        logs += [each for each in inside if each.name.endswith(SUFFIXES)] or [path]
+        entries += inside
+
+    checked = {os.path.realpath(path) for path in (*paths, *logs)}
+    skipped = [each for each in dict.fromkeys(entries) if os.path.realpath(each) not in checked]
+    return list(dict.fromkeys(logs)), skipped
 
 
 class LogReader:
@@ -62,7 +81,8 @@ class LogReader:
         try:
             return _step(number, _record(text), self._parse_action)
         except NotationError as error:
-            raise HistoryError(str(error), source=str(self._path), line=number, advice=FORMAT) from None
+            advice = f"{FORMAT}. To remove other messages, use {FILTER}" if isinstance(error, NoStep) else FORMAT
+            raise HistoryError(str(error), source=str(self._path), line=number, advice=advice) from None
 
 
 def _record(text: str) -> dict[str, Any]:
@@ -73,11 +93,11 @@ def _record(text: str) -> dict[str, Any]:
     try:
         record = json.loads(text)
     except json.JSONDecodeError as error:
-        raise NotationError(f"the line is not JSON ({error.msg}: column {error.colno})") from None
+        raise NoStep(f"the line is not JSON ({error.msg}: column {error.colno})") from None
     except (ValueError, RecursionError):
         raise NotationError("a value is too long or too deeply nested") from None
     if not isinstance(record, dict):
-        raise NotationError("the line is not a JSON object")
+        raise NoStep("the line is not a JSON object")
     return record
 
 
@@ -86,7 +106,7 @@ def _step(number: int, record: dict[str, Any], parse_action: ActionParser) -> Lo
     arguments = _take(record, "args")
     state = _take(record, "state")
     if action is None:
-        raise NotationError('the line has no "action"')
+        raise NoStep('the line has no "action"')
     if not isinstance(action, str) or not action.strip():
         raise NotationError('"action" must be a string that names an action')
 

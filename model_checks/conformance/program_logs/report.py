@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
+from pathlib import Path as File
 from typing import Any
 
 from linearizability.report.formatting import visible
 from linearizability.verdict import Verdict
 from model_checks.conformance.program_logs.model import SURVEYED_STATES, LogModel
+from model_checks.conformance.program_logs.reader import SUFFIXES
 from model_checks.conformance.program_logs.validation import LogResult
 from model_checks.conformance.program_logs.values import resolve
 from model_checks.counterexamples.annotated_trace import Conclusion, Trace, build_trace
@@ -21,6 +23,8 @@ from spec.language import Eventually, Sometimes, SometimesStep
 MAX_LISTED = 20
 MAX_CHARACTERS = 600
 """How much of a list and of a reason is shown; ``--json`` has all."""
+
+ALONE = "each file was checked alone"
 
 NOT_CHECKED = Eventually | Sometimes | SometimesStep
 """The kinds of properties that no finite log can violate."""
@@ -43,9 +47,22 @@ def overall_reason(results: Sequence[LogResult]) -> str:
     if len(results) == 1:
         return located_reason(first)
     if first.verdict is Verdict.VALID:
-        return f"all {_taken(results).total():,} steps of {len(results):,} logs follow the model"
+        total = sum(result.parts or 0 for result in results)
+        parts = f", in {total:,} parts" if total > 1 else ""
+        return f"all {_taken(results).total():,} steps of {len(results):,} logs follow the model{parts}; {ALONE}"
     count = sum(result.verdict is first.verdict for result in results)
-    return f"{located_reason(first)} ({count:,} of {len(results):,} logs {first.verdict})"
+    return f"{located_reason(first)} ({count:,} of {len(results):,} logs {first.verdict}); {ALONE}"
+
+
+def warning_lines(results: Sequence[LogResult], skipped: Sequence[File] = ()) -> list[str]:
+    """Return what belongs beside the verdict. ``skipped`` has the entries of folders that are no logs by their name."""
+    lines = [f"warning: {visible(warning)}" for warning in _warnings(results)]
+    if skipped:
+        # A long list is cut, so rotated logs come first.
+        ordered = sorted(skipped, key=lambda path: not any(suffix in path.name for suffix in SUFFIXES))
+        names = _listed(f"{path}/" if path.is_dir() else str(path) for path in ordered)
+        lines.append(f"skipped: {names} (pass other logs by name; join the files of a rotated log, oldest first)")
+    return lines
 
 
 def detail_lines(result: LogResult, trace: Trace) -> list[str]:
@@ -96,12 +113,13 @@ def trace_of(model: LogModel, result: LogResult) -> Trace:
     return replace(trace, steps=steps, statuses=statuses, origin=origin)
 
 
-def overall_trace(model: LogModel, results: Sequence[LogResult]) -> Trace:
+def overall_trace(model: LogModel, results: Sequence[LogResult], skipped: Sequence[File] = ()) -> Trace:
     """Return the trace of the worst log, headed by the overall verdict."""
     first = worst(results)
     trace = trace_of(model, first)
     lines = (
         f"{first.verdict}: {overall_reason(results)}",
+        *warning_lines(results, skipped),
         *detail_lines(first, trace),
         *other_failures(results),
         *coverage_lines(model, results),
@@ -120,7 +138,7 @@ def other_failures(results: Sequence[LogResult]) -> list[str]:
     return lines
 
 
-def to_json(model: LogModel, results: Sequence[LogResult]) -> dict[str, Any]:
+def to_json(model: LogModel, results: Sequence[LogResult], skipped: Sequence[File] = ()) -> dict[str, Any]:
     """Return the object that ``--json`` prints."""
     record = {
         "verdict": str(worst(results).verdict),
@@ -128,6 +146,8 @@ def to_json(model: LogModel, results: Sequence[LogResult]) -> dict[str, Any]:
         "actions": dict(_taken(results)),
         "never_taken": _never_taken(model, results),
         "logs": [_log_json(result) for result in results],
+        "skipped": [str(path) for path in skipped],
+        "warnings": _warnings(results),
     }
     if unusable := [result for result in results if result.is_unusable]:
         record["error"] = located_reason(unusable[0])
@@ -146,7 +166,13 @@ def _log_json(result: LogResult) -> dict[str, Any]:
         "explained": result.taken.total(),
         "most_states": result.most_states,
         "ignored_keys": sorted(result.ignored_keys),
+        "parts": result.parts,
+        "part": result.part,
     }
+
+
+def _warnings(results: Sequence[LogResult]) -> list[str]:
+    return list(dict.fromkeys(warning for result in results for warning in result.warnings))
 
 
 def _taken(results: Sequence[LogResult]) -> Counter[str]:

@@ -11,11 +11,12 @@ The bounds of ``within`` do not apply. They keep model checking finite, and a re
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterator
+from collections.abc import Hashable, Iterator, Sequence
+from functools import reduce
 from typing import Any, NamedTuple
 
 from model_checks.conformance.program_logs.logged_step import LoggedStep
-from model_checks.conformance.program_logs.lost_lines import Losses, LostLines, either
+from model_checks.conformance.program_logs.lost_lines import Losses, LostLines, Needs, either
 from model_checks.conformance.program_logs.model import LogModel
 from model_checks.conformance.program_logs.values import matches, resolve, state_key
 from model_checks.counterexamples.notation import action_name
@@ -58,11 +59,11 @@ Candidates = dict[Hashable, Candidate]
 class Search:
     """Follows one run. Its methods raise ``TooManyStates``, and with ``lost`` also ``TooMuchWork``."""
 
-    def __init__(self, model: LogModel, lost: LostLines | None = None) -> None:
+    def __init__(self, model: LogModel, lost: LostLines | None = None, start: Sequence[Candidate] = ()) -> None:
         self.model = model
         self._lost = lost
         self._previous_line = 0
-        self.candidates = [
+        self.candidates = list(start) or [
             Candidate(state, model.violated(state, None, state), (Move(None, state, None),)) for state in model.initial
         ]
         self.most_states = len(self.candidates)
@@ -87,6 +88,16 @@ class Search:
             self.candidates = list(found.values())
         return taken
 
+    def best(self) -> Candidate:
+        return min(self.candidates, key=_assumptions)
+
+    def states(self) -> Hashable:
+        return frozenset(map(_key, self.candidates))
+
+    def needs(self) -> Needs:
+        """Return the lost lines without which no safe behavior explains the run."""
+        return reduce(either, (each.losses.needs for each in self.candidates if each.violated is None))
+
     def successors(self, step: LoggedStep) -> Iterator[tuple[Candidate, Any, Any]]:
         """Yield (candidate, action, next state) wherever the logged action is enabled."""
         for candidate in self.candidates:
@@ -103,9 +114,8 @@ class Search:
         while level:  # each round spends another kill
             reached: Candidates = {}
             for candidate in level:
-                for action, losses in lost.ways_to_lose(
-                    candidate.losses, self.model.actions(candidate.state), position
-                ):
+                enabled = self.model.actions(candidate.state)
+                for action, losses in lost.ways_to_lose(candidate.losses, enabled, position):
                     kill, _ = losses.example[-1]
                     move = Move(action, self.model.step(candidate.state, action), None, kill.label)
                     self._add(reached, self._extended(candidate._replace(losses=losses), move))
@@ -118,7 +128,7 @@ class Search:
         merged: Candidates = {}
         for candidate in found.values():
             self._add(merged, candidate._replace(losses=lost.beyond(candidate.losses, position)))
-        self.candidates = sorted(merged.values(), key=assumptions)
+        self.candidates = sorted(merged.values(), key=_assumptions)
 
     def _with_silent_steps(self, candidates: list[Candidate], line: int) -> list[Candidate]:
         if not self.model.silent:
@@ -163,17 +173,20 @@ class Search:
             return False
         if known is not None:
             needs = either(known.losses.needs, candidate.losses.needs)
-            simpler = min(known, candidate, key=assumptions)
+            simpler = min(known, candidate, key=_assumptions)
             candidate = simpler._replace(losses=simpler.losses._replace(needs=needs))
 
         found[key] = candidate
         if len(found) > self.model.max_states:
-            raise TooManyStates
+            raise TooManyStates(
+                f"more than {self.model.max_states:,} states explain the log; "
+                "log more steps or more of the state, or raise MAX_TRACE_STATES in the model"
+            )
         self.most_states = max(self.most_states, len(found))
         return True
 
 
-def assumptions(candidate: Candidate) -> tuple[bool, int]:
+def _assumptions(candidate: Candidate) -> tuple[bool, int]:
     """Order candidates so that the safe one with the fewest lost lines comes first."""
     return candidate.violated is not None, len(candidate.losses.example)
 

@@ -4,22 +4,37 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import dataclass, field, replace
 from pathlib import Path
+from tempfile import SpooledTemporaryFile
+from typing import Any
 
 from linearizability.verdict import Verdict
 from model_checks.conformance.program_logs.diagnosis import diagnose
 from model_checks.conformance.program_logs.logged_step import LoggedStep
-from model_checks.conformance.program_logs.lost_lines import Kill, LostLines, TooMuchWork
+from model_checks.conformance.program_logs.lost_lines import Kill, LostLines
 from model_checks.conformance.program_logs.model import LogModel
+from model_checks.conformance.program_logs.parts import Parts
 from model_checks.conformance.program_logs.reader import LogReader
-from model_checks.conformance.program_logs.search import Candidate, Search, TooManyStates, assumptions
+from model_checks.conformance.program_logs.runs import Ending, PartRuns, follow
+from model_checks.conformance.program_logs.search import Candidate, Search
+from model_checks.conformance.program_logs.values import resolve
 from model_checks.conformance.program_logs.writers import Writers
-from model_checks.counterexamples.notation import NotationError, action_name, action_text
+from model_checks.counterexamples.notation import NotationError, action_name, action_text, suggestion
 
 MAX_IGNORED_KEYS = 100
 PROGRESS_EVERY_STEPS = 1000
+MAX_NAMED_LOSSES = 3
+MAX_SPOOLED_BYTES = 8 << 20
+"""How much of a split log stays in memory."""
+
+MAX_UNDECIDED_PARTS = 20
+"""How many parts that give no verdict are diagnosed in the search for an invalid one."""
+
+RESTART_ADVICE = (
+    "After a restart, log what the node recovered, as a step that the model allows with or without that line"
+)
 
 
 @dataclass(slots=True)
@@ -40,88 +55,231 @@ class LogResult:
     most_states: int = 0
     seconds: float = 0.0
     warnings: list[str] = field(default_factory=list)
+    parts: int | None = None  # how many, if the log is split
+    part: str | None = None  # in which the check stopped
 
 
 def validate(
     model: LogModel, file: Path, show_progress: Callable[[str], None], kills: Sequence[Kill] = ()
 ) -> LogResult:
     """Check a log up to its first problem that no line lost in one of the ``kills`` explains."""
-    result = _check(model, file, show_progress, None)
-    if result.verdict is not Verdict.INVALID or not kills:
-        return result
-
-    lost = LostLines(kills, Writers(model, LogReader(file, model.vocabulary).steps()), ())
-    lenient = _check(model, file, show_progress, lost)
-    if lenient.verdict is Verdict.VALID:
-        kill, action = lenient.shown.losses.example[0]
-        result.verdict = Verdict.UNKNOWN
-        result.reason += (
-            f"; but {kill.label} may have been killed before it logged {action_text(action)}. "
-            "After a restart, log what the node recovered"
-        )
-        return result
-    return result if (lenient.verdict, lenient.line) == (result.verdict, result.line) else lenient
-
-
-def _check(model: LogModel, file: Path, show_progress: Callable[[str], None], lost: LostLines | None) -> LogResult:
     started_s = time.monotonic()
-    search = Search(model, lost)
-    result = LogResult(file, search.candidates[0])
-    reader = LogReader(file, model.vocabulary)
-    try:
-        _follow(search, reader.steps(), result, show_progress)
-        if (damage := reader.error) is not None:
-            result.verdict = Verdict.UNKNOWN
-            result.is_unusable = True
-            result.line = damage.line or None
-            result.reason = f"{damage.fault}. {damage.advice}" if damage.advice else damage.fault
-    except TooMuchWork:
-        result.reason = "the kills may have lost too many different lines to try them all"
-    except NotationError as error:
-        result.is_unusable = True
-        result.reason = str(error)
-    except TooManyStates:
-        result.reason = (
-            f"more than {model.max_states:,} states explain the log; "
-            "log more steps or more of the state, or raise MAX_TRACE_STATES in the model"
-        )
-
-    if result.verdict is Verdict.INVALID and search.cut_at_line is not None:
-        _note_bound(model, result, search.cut_at_line)
-    result.most_states = search.most_states
+    result = _Validation(model, file, show_progress, kills).run()
     result.seconds = time.monotonic() - started_s
     return result
 
 
-def _follow(search: Search, steps: Iterable[LoggedStep], result: LogResult, show: Callable[[str], None]) -> None:
-    for count, step in enumerate(steps):
-        if count % PROGRESS_EVERY_STEPS == 0:
-            show(f"{result.file}, line {step.line:,}")
-        result.line = step.line
-        action = search.advance(step)
-        if action is None:
-            _reject(search, step, result)
-            return
+class _Validation:
+    """The check of one log. Lost lines are costly to try, so only a run that fails without them gets that search."""
 
-        result.taken[action_name(action)] += 1
-        if len(result.ignored_keys) < MAX_IGNORED_KEYS:
-            result.ignored_keys |= step.others.keys() - step.arguments_among_others(action).keys()
+    def __init__(self, model: LogModel, file: Path, show: Callable[[str], None], kills: Sequence[Kill]) -> None:
+        self._model = model
+        self._show = show
+        self._kills = kills
+        self._reader = LogReader(file, model.vocabulary)
+        self._totals = LogResult(file, Search(model).candidates[0])  # each verdict is a copy of this
+        self._explained = 0
 
-        result.shown = min(search.candidates, key=assumptions)
-        if result.shown.violated is not None:
+    def run(self) -> LogResult:
+        split_by = self._model.split_by
+        if split_by is None:
+            return self._whole(self._reader.steps)
+        if not isinstance(split_by, str):
+            problem = f'SPLIT_BY is {split_by!r}; expected the name of one field, such as "transaction"'
+            return self._unsplit(self._reader.steps, problem)
+
+        with SpooledTemporaryFile(MAX_SPOOLED_BYTES) as spool:
+            parts = Parts(self._model, split_by, self._reader, spool)
+            if parts.offsets:
+                return self._split(parts)
+            if not parts.shared_names:
+                return self._concluded(None)
+
+            hint = f": {suggestion(split_by, parts.keys)}" if parts.keys else ""
+            return self._unsplit(parts.shared_steps, f"SPLIT_BY is {split_by!r}, but no line has that field{hint}")
+
+    def _whole(self, steps: Callable[[], Iterable[LoggedStep]]) -> LogResult:
+        ending = follow(Search(self._model), steps(), self._count)
+        self._note_states(ending.search)
+        if ending.step is None:
+            return self._concluded(None)
+
+        result = self._described(ending)
+        if result.verdict is not Verdict.INVALID or not self._kills:
+            return result
+
+        lost = LostLines(self._kills, Writers(self._model, steps()), ())
+        lenient = follow(Search(self._model, lost), steps())
+        return self._concluded(self._despite_kills(ending, lenient, is_excused=lenient.step is None))
+
+    def _unsplit(self, steps: Callable[[], Iterable[LoggedStep]], problem: str) -> LogResult:
+        """Check a log that ``SPLIT_BY`` cannot split. An older model may have a constant of that name."""
+        result = self._whole(steps)
+        setting = self._model.split_by
+        is_field_like = isinstance(setting, Collection) and any(map(str.isalpha, str(setting)))
+        is_harmless = result.verdict is Verdict.VALID and not is_field_like
+        if is_harmless or self._model.reads("SPLIT_BY"):
+            result.warnings.append(f"the log was checked as one run, because {problem}")
+            return result
+        return self._concluded(replace(self._totals, reason=problem))
+
+    def _split(self, parts: Parts) -> LogResult:
+        self._totals.parts = len(parts.offsets)
+        runs = PartRuns(self._model, parts, self._count)
+        failures = []
+        for part in parts.offsets:
+            ending = runs.follow(part, counts=True)
+            self._note_states(ending.search)
+            if ending.step is not None:
+                failures.append((bool(ending.limit) or _refuses_shared(parts, ending), ending.step.line, part))
+        self._totals.ignored_keys -= {key for key in self._totals.ignored_keys if resolve(key, [parts.field])}
+
+        if failures:
+            return self._concluded(self._worst_part(parts, runs, [part for _, _, part in sorted(failures)]))
+        if (step := runs.first_untaken()) is not None:
+            reason = f"no part allows {step.text()}{_shared_advice(parts)}"
+            return self._concluded(replace(self._totals, line=step.line, reason=reason))
+        return self._concluded(None)
+
+    def _worst_part(self, parts: Parts, runs: PartRuns, failed: Sequence[str]) -> LogResult:
+        """Return the result of the first part that is invalid, or else of the first one."""
+        lost = None
+        if self._kills:
+            lost = LostLines(self._kills, Writers(self._model, parts.all_steps()), parts.shared_names)
+
+        undecided: list[LogResult] = []
+        for part in failed:
+            ending = runs.follow(part)
+            last = ending
+            if lost is None or ending.limit:
+                result = self._described(ending)
+            else:
+                lenient = runs.follow(part, lost)
+                is_excused = lenient.step is None and lost.reserve(lenient.search.needs())
+                if undecided and (is_excused or lenient.limit):
+                    continue
+                result = self._despite_kills(ending, lenient, is_excused=is_excused)
+                last = ending if lenient.step is None else lenient
+
+            if result.verdict is Verdict.INVALID and _refuses_shared(parts, last):
+                result.verdict = Verdict.UNKNOWN
+                result.reason += _shared_advice(parts)
+            result.part = part
+            result.reason = f"in {parts.field} {part} (1 of {_parts_text(len(parts.offsets))}), {result.reason}"
+            if result.verdict is Verdict.INVALID or result.is_unusable:
+                return result
+
+            undecided.append(result)
+            if len(undecided) == MAX_UNDECIDED_PARTS:
+                break
+        return undecided[0]
+
+    def _despite_kills(self, strict: Ending, lenient: Ending, *, is_excused: bool) -> LogResult:
+        """Return the result of a failed run, given how far it gets with lost lines."""
+        assert strict.step is not None
+        if lenient.step is not None and lenient.step.line > strict.step.line and not lenient.limit:
+            result = self._described(lenient)
+            result.reason += f" (lines lost in kills could explain line {strict.step.line}, but not this one as well)"
+            return result
+
+        result = self._described(strict)
+        if result.verdict is not Verdict.INVALID:
+            return result
+        if is_excused:
+            result.verdict = Verdict.UNKNOWN
+            result.reason += f"; but {_losses_text(lenient.search.best())}. {RESTART_ADVICE}"
+        elif lenient.limit:
+            result.verdict = Verdict.UNKNOWN
+            result.reason += f"; but a kill may have lost a line, and then {lenient.limit}. {RESTART_ADVICE}"
+        elif lenient.search.cut_at_line is not None and not self._model.bounds_silence:
+            _note_bound(self._model, result, lenient.search.cut_at_line)
+        elif lenient.step is None:
+            result.reason += " (with the earlier parts, more lines are missing than the kills can have lost)"
+        return result
+
+    def _described(self, ending: Ending) -> LogResult:
+        assert ending.step is not None
+        search = ending.search
+        result = replace(self._totals, shown=search.best(), line=ending.step.line)
+        if ending.limit:
+            result.reason = ending.limit
+        elif ending.action is None:
+            _reject(search, ending.step, result)
+        else:
+            assert result.shown.violated is not None
             result.verdict = Verdict.INVALID
             result.violated = result.shown.violated.name
-            result.reason = f"the model allows {action_text(action)}, but {result.violated} is violated"
-            return
+            result.reason = f"the model allows {action_text(ending.action)}, but {result.violated} is violated"
 
-    if total := result.taken.total():
-        result.verdict = Verdict.VALID
-        result.line = None
-        result.reason = "its only step follows the model" if total == 1 else f"all {total:,} steps follow the model"
+        if result.verdict is Verdict.INVALID and search.cut_at_line is not None:
+            _note_bound(self._model, result, search.cut_at_line)
+        return result
+
+    def _concluded(self, problem: LogResult | None) -> LogResult:
+        """Return the result of the log, given the worst problem of its readable lines."""
+        if problem is not None and (problem.verdict is Verdict.INVALID or problem.is_unusable):
+            return problem
+        if (damage := self._reader.error) is not None:
+            reason = f"{damage.fault}. {damage.advice}" if damage.advice else damage.fault
+            return replace(self._totals, is_unusable=True, line=damage.line or None, reason=reason)
+        if problem is not None or not self._explained:
+            return problem or self._totals
+
+        steps = "its only step follows" if self._explained == 1 else f"all {self._explained:,} steps follow"
+        reason = f"{steps} the model"
+        if self._totals.parts is not None:
+            reason += f", in {_parts_text(self._totals.parts)} by {self._model.split_by}"
+        return replace(self._totals, verdict=Verdict.VALID, reason=reason)
+
+    def _count(self, step: LoggedStep, action: Any) -> None:
+        totals = self._totals
+        if self._explained % PROGRESS_EVERY_STEPS == 0:
+            self._show(f"{totals.file}, line {step.line:,}")
+        self._explained += 1
+
+        totals.taken[action_name(action)] += 1
+        if len(totals.ignored_keys) < MAX_IGNORED_KEYS:
+            totals.ignored_keys |= step.others.keys() - step.arguments_among_others(action).keys()
+
+    def _note_states(self, search: Search) -> None:
+        self._totals.shown = search.best()
+        self._totals.most_states = max(self._totals.most_states, search.most_states)
+
+
+def _refuses_shared(parts: Parts, ending: Ending) -> bool:
+    return ending.step is not None and ending.action is None and parts.is_shared(ending.step.name)
+
+
+def _shared_advice(parts: Parts) -> str:
+    return (
+        f'; a line without "{parts.field}" is a step of every part, '
+        "so log that field, or let the model allow the step in every state"
+    )
+
+
+def _parts_text(count: int) -> str:
+    return "1 part" if count == 1 else f"{count:,} parts"
+
+
+def _losses_text(candidate: Candidate) -> str:
+    losses = candidate.losses.example
+    texts = [
+        f"{kill.label} may have been killed before it logged {action_text(action)}"
+        for kill, action in losses[:MAX_NAMED_LOSSES]
+    ]
+    if len(losses) > MAX_NAMED_LOSSES:
+        texts.append(f"so on, in {len(losses):,} kills")
+    return ", and ".join(texts)
 
 
 def _reject(search: Search, step: LoggedStep, result: LogResult) -> None:
-    diagnosis = diagnose(search, step)
+    try:
+        diagnosis = diagnose(search, step)
+    except NotationError as error:
+        result.is_unusable = True
+        result.reason = str(error)
+        return
+
     result.verdict = Verdict.INVALID
     result.reason = diagnosis.reason
     result.shown = diagnosis.shown

@@ -1,0 +1,121 @@
+"""Splits a log into the parts that are each one run of the model.
+
+The lines wait in a temporary file, so a part costs only its name and their offsets until its turn comes.
+A *shared* line lacks the field by which the log is split, and is a step of every part.
+"""
+
+from __future__ import annotations
+
+import json
+from array import array
+from bisect import bisect
+from collections.abc import Iterator
+from typing import IO, Any
+
+from linearizability.history import HistoryError
+from model_checks.conformance.program_logs.logged_step import LoggedStep
+from model_checks.conformance.program_logs.model import LogModel
+from model_checks.conformance.program_logs.reader import LogReader
+from model_checks.conformance.program_logs.values import ANY, folded, resolve
+from model_checks.counterexamples.notation import fields_of
+
+MAX_SUGGESTED_KEYS = 20
+
+
+class Parts:
+    """The parts of a log up to its first unusable line, in the order of their first lines."""
+
+    def __init__(self, model: LogModel, field: str, reader: LogReader, spool: IO[bytes]) -> None:
+        self._model = model
+        self.field = field
+        self._reader = reader
+        self._spool = spool
+        self._shared = array("q")
+        self._end: int | None = None  # the first line that belongs to a part, and does not say to which
+        self.offsets: dict[str, array[int]] = {}
+        self.shared_names: dict[str, int] = {}  # folded, with the first line of each
+        self.keys: set[str] = set()  # some of those that shared lines have
+        self._distribute()
+
+    def steps(self, part: str) -> Iterator[LoggedStep]:
+        """Yield the steps from the first line of a part to its last, with the shared ones between them."""
+        span = self.shared_span(part)
+        for offset in sorted(self.offsets[part] + self._shared[span.start : span.stop]):
+            step = self._load(offset)
+            if self._end is not None and step.line >= self._end:
+                return
+            yield step
+
+    def all_steps(self) -> Iterator[LoggedStep]:
+        """Yield each step once, in no particular order."""
+        for offsets in (self._shared, *self.offsets.values()):
+            yield from map(self._load, offsets)
+
+    def shared_span(self, part: str) -> range:
+        """Return the indexes of the shared lines between the first and the last line of a part."""
+        offsets = self.offsets[part]
+        return range(bisect(self._shared, offsets[0]), bisect(self._shared, offsets[-1]))
+
+    def shared_steps(self, start: int = 0) -> Iterator[LoggedStep]:
+        for index in range(start, len(self._shared)):
+            step = self._load(self._shared[index])
+            if step.line == self._end:
+                return
+            yield step
+
+    def is_shared(self, name: str) -> bool:
+        """Return whether the lines of an action are shared."""
+        return folded(name) in self.shared_names
+
+    def _distribute(self) -> None:
+        own_names = set()
+        offset = 0
+        for text, step in self._reader.lines():
+            values = {_text(keys[key]) for keys in (step.others, step.named) if (key := resolve(self.field, keys))}
+            values.discard("")
+            if len(values) > 1 or ANY in values:
+                self._reader.error = HistoryError(f'"{self.field}" must have one known value', line=step.line)
+                break
+
+            if values:
+                self.offsets.setdefault(values.pop(), array("q")).append(offset)
+                own_names.add(folded(step.name))
+            else:
+                self._shared.append(offset)
+                self.shared_names.setdefault(folded(step.name), step.line)
+                if len(self.keys) < MAX_SUGGESTED_KEYS:
+                    self.keys.update(step.others, step.named)
+            offset += self._spool.write(f"{step.line} {text}\n".encode())
+
+        # A line whose field was forgotten would be a wrong step in all parts but one.
+        for name in own_names & self.shared_names.keys():
+            line = self.shared_names.pop(name)
+            self._end = min(line, self._end or line)
+        if self._end is not None:
+            fault = f'the line has no "{self.field}" (SPLIT_BY), but other lines of its action have'
+            self._reader.error = HistoryError(fault, line=self._end, advice="Log it on all of them, or on none")
+
+    def _load(self, offset: int) -> LoggedStep:
+        self._spool.seek(offset)
+        number, _, text = self._spool.readline().decode().partition(" ")
+        step = self._reader.step(int(number), text)
+
+        # The field is an argument only if the model's action has it.
+        if (key := resolve(self.field, step.named)) is not None and not self._is_parameter(step.name):
+            return step._replace(named={name: value for name, value in step.named.items() if name != key})
+        return step
+
+    def _is_parameter(self, action: str) -> bool:
+        examples = self._model.examples
+        name = resolve(action, examples)
+        similar = examples.values() if name is None else [examples[name]]
+        return any(resolve(self.field, fields_of(example) or ()) for example in similar)
+
+
+def _text(value: Any) -> str:
+    """Return the name of a part. Programs in different languages may write one identifier as 7, 7.0 and "7"."""
+    if value is None:
+        return ""
+    if isinstance(value, float) and value.is_integer():
+        return str(int(value))
+    return value if isinstance(value, str) else json.dumps(value, sort_keys=True, ensure_ascii=False, default=str)

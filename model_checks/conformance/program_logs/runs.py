@@ -1,0 +1,118 @@
+"""Follows the runs of the model that a log records: the whole log, or each of its parts."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Iterable
+from typing import Any, NamedTuple
+
+from model_checks.conformance.program_logs.logged_step import LoggedStep
+from model_checks.conformance.program_logs.lost_lines import LostLines, TooMuchWork
+from model_checks.conformance.program_logs.model import LogModel
+from model_checks.conformance.program_logs.parts import Parts
+from model_checks.conformance.program_logs.search import Candidate, Search, TooManyStates
+
+MAX_REMEMBERED_ENDS = 100_000
+"""How many pairs of a shared line and a set of states are known to lead to no violation."""
+
+StepCounter = Callable[[LoggedStep, Any], None]
+"""Is told each explained line, with its action."""
+
+
+class Ending(NamedTuple):
+    """Where a run has stopped."""
+
+    search: Search
+    step: LoggedStep | None = None  # None if all lines are explained
+    action: Any = None  # set if the model allows the step, but a property is violated
+    limit: str = ""  # set if the search gave up
+
+
+def follow(search: Search, steps: Iterable[LoggedStep], count: StepCounter | None = None) -> Ending:
+    """Take steps up to the first problem."""
+    for step in steps:
+        try:
+            action = search.advance(step)
+        except (TooManyStates, TooMuchWork) as error:
+            return Ending(search, step, limit=str(error))
+
+        if action is None:
+            return Ending(search, step)
+        if count is not None:
+            count(step, action)
+        if search.best().violated is not None:
+            return Ending(search, step, action)
+    return Ending(search)
+
+
+class PartRuns:
+    """Follows the parts of a log.
+
+    A log does not say when a part began or ended. So only the shared lines between its own are binding. It starts
+    either before the earlier ones or after them, and it takes those of the later ones that the model allows.
+    """
+
+    def __init__(self, model: LogModel, parts: Parts, count: StepCounter) -> None:
+        self._model = model
+        self._parts = parts
+        self._count = count
+        self._taken_shared: set[int] = set()
+        self._safe_ends: set[Hashable] = set()
+        self._starts: dict[int, tuple[list[Candidate], int | None]] = {}  # by the number of earlier shared lines
+        self.unstarted = self._follow_unstarted()
+
+    def follow(self, part: str, lost: LostLines | None = None, *, counts: bool = False) -> Ending:
+        span = self._parts.shared_span(part)
+        if span.start not in self._starts:
+            return self.unstarted
+
+        candidates, cut_at_line = self._starts[span.start]
+        search = Search(self._model, lost, candidates)
+        search.cut_at_line = cut_at_line
+        count = self._count_once if counts else None
+        ending = follow(search, self._parts.steps(part), count)
+        if ending.step is not None or search.best().losses.example:
+            return ending
+        return self._follow_later_lines(search, span.stop, count)
+
+    def first_untaken(self) -> LoggedStep | None:
+        """Return a shared line that no part has taken."""
+        return next((step for step in self._parts.shared_steps() if step.line not in self._taken_shared), None)
+
+    def _follow_unstarted(self) -> Ending:
+        """Find the states in which parts start, by following a part that has no line of its own."""
+        wanted = {self._parts.shared_span(part).start for part in self._parts.offsets}
+        search = Search(self._model)
+        initial = search.candidates
+        self._starts[0] = (initial, None)
+        for number, step in enumerate(self._parts.shared_steps(), 1):
+            ending = follow(search, [step], self._count_once)
+            if ending.limit:
+                return ending
+            if number in wanted:
+                self._starts[number] = ([*initial, *search.candidates], search.cut_at_line)
+        return Ending(search)
+
+    def _follow_later_lines(self, search: Search, start: int, count: StepCounter | None) -> Ending:
+        """Most parts end in the same few states, so the rest of the log is followed once for each."""
+        visited: list[Hashable] = []
+        for step in self._parts.shared_steps(start):
+            position = (step.line, search.states())
+            if position in self._safe_ends:
+                break
+            if count is not None and len(visited) < MAX_REMEMBERED_ENDS:
+                visited.append(position)
+
+            ending = follow(search, [step], count)
+            if ending.limit or ending.action is not None:
+                return ending
+
+        if visited and len(self._safe_ends) > MAX_REMEMBERED_ENDS:
+            self._safe_ends.clear()
+        self._safe_ends.update(visited)
+        return Ending(search)
+
+    def _count_once(self, step: LoggedStep, action: Any) -> None:
+        if step.line not in self._taken_shared:
+            self._count(step, action)
+        if self._parts.is_shared(step.name):
+            self._taken_shared.add(step.line)
