@@ -1,0 +1,138 @@
+"""Finds properties from a loop that all test its last value.
+
+A function looks a variable up when it is called. So after ``for i in range(3): yield Always(..., lambda c, s: s[i])``,
+all three properties test ``s[2]``. There are two kinds of evidence: the variable changed after its property was
+yielded, or properties with different names have predicates that cannot be told apart.
+"""
+
+from __future__ import annotations
+
+import ast
+import dis
+import linecache
+from collections.abc import Hashable, Iterable, Iterator
+from contextlib import suppress
+from functools import lru_cache, partial
+from types import CodeType, FunctionType
+from typing import Any, NamedTuple
+
+from model_checks.explorer.audit.mistake import Mistake, snapshot
+from spec.language import Property
+
+MAX_WRAPPERS = 4
+"""How deep a predicate may lie in others, such as ``no_violations`` and ``partial``."""
+
+LOOPS = (ast.For, ast.While, ast.ListComp, ast.SetComp, ast.DictComp, ast.GeneratorExp)
+
+
+class Use(NamedTuple):
+    """A variable of a loop that a property reads, with its value when the property was yielded."""
+
+    property_name: str
+    predicate: Any
+    function: FunctionType  # the predicate, or one that it wraps
+    variable: str
+    value: Any
+
+    def advice(self) -> str:
+        name = self.variable
+        return f"bind it in line {self.function.__code__.co_firstlineno}, as in `lambda c, state, {name}={name}: ...`"
+
+    def mistake(self) -> Mistake:
+        last = snapshot(_variables(self.function).get(self.variable))
+        reason = f"the properties from a loop all test the last value of `{self.variable}`; {self.advice()}"
+        return Mistake(reason, (f"{self.property_name!r} is tested with {self.variable} = {last}",))
+
+
+def late_binding(properties: Iterable[Property]) -> Mistake | str | None:
+    """Return a mistake, or the text of a warning, or None. A generator must be passed unread."""
+    uses = [use for each in properties for use in _uses(each)]
+    for use in uses:
+        last = _variables(use.function).get(use.variable)
+        if _signature(last) != _signature(use.value) and (callable(last) or last != use.value):
+            return use.mistake()
+
+    warning = None
+    by_predicate: dict[Hashable, Use] = {}
+    by_cell: dict[Hashable, Use] = {}
+    for use in uses:
+        place = use.function.__code__, use.variable, id(_cells(use.function).get(use.variable))
+        twin = by_predicate.setdefault((place, _signature(use.predicate)), use)
+        if twin.function is not use.function and twin.property_name != use.property_name:
+            return twin.mistake()
+        if by_cell.setdefault(place, use).function is not use.function:
+            warning = f"several properties read `{use.variable}` after its loop has ended; {use.advice()}"
+    return warning
+
+
+def _uses(property_: Property) -> Iterator[Use]:
+    for predicate in property_:
+        for function in _functions(predicate):
+            code = function.__code__
+            source = "".join(linecache.getlines(code.co_filename, function.__globals__))
+            looped = _loop_variables(source, code.co_firstlineno) if source else code.co_freevars
+            for name, value in _variables(function).items():
+                if name in looped:
+                    yield Use(property_.name, predicate, function, name, value)
+
+
+def _cells(function: FunctionType) -> dict[str, Any]:
+    return dict(zip(function.__code__.co_freevars, function.__closure__ or (), strict=True))
+
+
+def _variables(function: FunctionType) -> dict[str, Any]:
+    """Return the variables that a function reads from outside, with their present values."""
+    found = {name: function.__globals__.get(name) for name in _global_names(function.__code__)}
+    for name, cell in _cells(function).items():
+        with suppress(ValueError):  # not assigned yet
+            found[name] = cell.cell_contents
+    return found
+
+
+@lru_cache(maxsize=1024)
+def _global_names(code: CodeType) -> list[str]:
+    names = [each.argval for each in dis.get_instructions(code) if each.opname == "LOAD_GLOBAL"]
+    return names + [name for inner in code.co_consts if isinstance(inner, CodeType) for name in _global_names(inner)]
+
+
+def _captured(value: Any) -> list[Any]:
+    """Return the values that a function carries with it."""
+    if isinstance(value, partial):
+        return [value.func, *value.args, *value.keywords.values()]
+    if not isinstance(value, FunctionType):
+        return []
+    enclosed = [held for name, held in _variables(value).items() if name in value.__code__.co_freevars]
+    return [*(value.__defaults__ or ()), *(value.__kwdefaults__ or {}).values(), *enclosed]
+
+
+def _functions(value: Any, depth: int = MAX_WRAPPERS) -> Iterator[FunctionType]:
+    if isinstance(value, FunctionType):
+        yield value
+    for inner in _captured(value) if depth else ():
+        yield from _functions(inner, depth - 1)
+
+
+def _signature(value: Any, depth: int = MAX_WRAPPERS) -> Hashable:
+    """Return a key that two functions share only if they have the same code and carry the same objects."""
+    if not depth or not isinstance(value, FunctionType | partial):
+        return id(value)
+    return getattr(value, "__code__", None), *(_signature(inner, depth - 1) for inner in _captured(value))
+
+
+@lru_cache(maxsize=1024)
+def _loop_variables(source: str, line: int) -> set[str]:
+    """Return the names that the loops around a line assign. A running total is meant to be read at the end."""
+    names = set()
+    for loop in _loops(source):
+        if loop.lineno <= line <= loop.end_lineno:
+            nodes = list(ast.walk(loop))
+            totals = [node.target for node in nodes if isinstance(node, ast.AugAssign) and isinstance(loop, ast.For)]
+            stores = [node for node in nodes if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store)]
+            names |= {node.id for node in stores if node not in totals}
+            names |= {node.name for node in nodes if isinstance(node, ast.FunctionDef)}
+    return names
+
+
+@lru_cache(maxsize=16)
+def _loops(source: str) -> list[Any]:
+    return [node for node in ast.walk(ast.parse(source)) if isinstance(node, LOOPS)]

@@ -1,0 +1,144 @@
+"""Calls all functions of a model on one state, so that their answers can be compared or an exception located."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from model_checks.counterexamples.notation import action_text
+from model_checks.explorer.audit.mistake import snapshot
+from model_checks.explorer.named_tuples import exact
+from model_checks.explorer.property_checker import holds, step_holds
+from spec.language import (
+    Always,
+    EachPair,
+    EachServer,
+    EachServerStep,
+    EachStep,
+    Eventually,
+    Property,
+    Sometimes,
+    Terminal,
+)
+
+MODEL_ERRORS = (Exception, SystemExit)
+
+
+class Step(NamedTuple):
+    action: Any
+    after: Any
+    bound: str | None  # that ``after`` exceeds
+
+
+class Failure(NamedTuple):
+    """An exception of the model, with the action that it was taking, if any."""
+
+    error: BaseException
+    actions: tuple[Any, ...]
+
+
+@dataclass(slots=True)
+class Answers:
+    """What a model says about one state."""
+
+    steps: list[Step] = field(default_factory=list)
+    violated: set[str] = field(default_factory=set)  # in the state, or by a step from it
+    met: set[str] = field(default_factory=set)  # goals and premises
+    failures: list[Failure] = field(default_factory=list)
+
+    def lines(self) -> Iterator[str]:
+        yield from (f"{name} is violated" for name in self.violated)
+        yield from (f"{name} is true" for name in self.met)
+        for action, after, bound in self.steps:
+            beyond = "" if bound is None else f", beyond the bound {bound}"
+            yield f"{action_text(action)} leads to {snapshot(after)}{beyond}"
+        yield from (f"the model raises {type(each.error).__name__}" for each in self.failures)
+
+    def differences(self, other: Answers) -> tuple[str, str] | None:
+        """Return a line from each side in which they differ, or None. Only results count, and not their order."""
+        if self._results(exact) == other._results(exact):
+            return None
+        if self._results(snapshot) == other._results(snapshot):  # new objects without ``__eq__`` are never equal
+            return None
+        ours = set(self.lines())
+        theirs = set(other.lines())
+        return min(ours - theirs, default="not so"), min(theirs - ours, default="not so")
+
+    def _results(self, key: Callable[[Any], Any]) -> tuple[Any, ...]:
+        successors = {key(step.after) for step in self.steps if step.bound is None}
+        return successors, self.violated, self.met, bool(self.failures)
+
+
+class Probe:
+    """A model whose exceptions are recorded instead of raised. Unless ``is_bounded``, ``within`` does not apply."""
+
+    def __init__(
+        self, specification: Any, constants: Any, properties: Sequence[Property], *, is_bounded: bool = True
+    ) -> None:
+        self.specification = specification
+        self.constants = constants
+        self.invariants = [each for each in properties if isinstance(each, Always | EachServer | EachPair)]
+        self._is_bounded = is_bounded
+        self._step_invariants = [each for each in properties if isinstance(each, EachStep | EachServerStep)]
+        self._terminal = [Always(*each) for each in properties if isinstance(each, Terminal)]
+        self._goals = [(each.name, each.holds) for each in properties if isinstance(each, Sometimes | Eventually)]
+        self._liveness = [each for each in properties if isinstance(each, Eventually)]
+        self._goals += [(f"the premise of {each.name}", each.after) for each in self._liveness]
+
+    def answers(self, state: Any) -> Answers:
+        answers = Answers()
+        self._check(self.invariants, state, answers)
+        for name, is_met in self._goals:
+            try:
+                if is_met(self.constants, state):
+                    answers.met.add(name)
+            except MODEL_ERRORS as error:
+                answers.failures.append(Failure(error, ()))
+
+        try:
+            actions = list(self.specification.actions(self.constants, state))
+        except MODEL_ERRORS as error:
+            answers.failures.append(Failure(error, ()))
+            return answers
+
+        if not actions:
+            self._check(self._terminal, state, answers)
+        for action in actions:
+            try:
+                self._take(state, action, answers)
+            except MODEL_ERRORS as error:
+                answers.failures.append(Failure(error, (action,)))
+        return answers
+
+    def violated_invariants(self, state: Any) -> set[str]:
+        """Return the names of the invariants that are false in a state. One that raises is not among them."""
+        answers = Answers()
+        self._check(self.invariants, state, answers)
+        return answers.violated
+
+    def _check(self, invariants: Sequence[Property], state: Any, answers: Answers) -> None:
+        for each in invariants:
+            try:
+                if not holds(each, self.constants, state):
+                    answers.violated.add(each.name)
+            except MODEL_ERRORS as error:
+                answers.failures.append(Failure(error, ()))
+
+    def _take(self, state: Any, action: Any, answers: Answers) -> None:
+        constants = self.constants
+        after = self.specification.step(constants, state, action)
+        bound = self.specification.within(constants, after) if self._is_bounded else None
+        if bound is not None:
+            answers.steps.append(Step(action, after, str(bound)))
+            return
+
+        hash(after)  # a search fails here if the state has a list
+        answers.steps.append(Step(action, after, None))
+        for each in self._step_invariants:
+            if not step_holds(each, constants, state, action, after):
+                answers.violated.add(each.name)
+        for liveness in self._liveness:
+            if liveness.assumes(constants, state, action):
+                liveness.fair(constants, action)
+                liveness.strongly_fair(constants, action)

@@ -1,0 +1,296 @@
+"""Tests what a search assumes about a model, and Python does not enforce.
+
+A search assumes that states never change, that the model's functions depend only on their arguments, and that equal
+states are interchangeable. A model that breaks one of these rules can seem valid after a fraction of its states.
+
+Examining a state costs many times as much as visiting it, so the audit takes a sample: the first states, some long
+paths, and those that ``audit.sampler`` picks during a search. Evidence is a ``Mistake``, and a suspicion is a warning.
+An exception of the model is left to the search, which may never get that far.
+"""
+
+from __future__ import annotations
+
+import random
+import re
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from typing import Any, NamedTuple, TypeVar
+
+from model_checks.counterexamples.notation import action_name, action_text
+from model_checks.explorer.audit.loop_variables import late_binding
+from model_checks.explorer.audit.mistake import Mistake, snapshot
+from model_checks.explorer.audit.probe import MODEL_ERRORS, Answers, Probe
+from model_checks.explorer.limits import never_interrupted
+from model_checks.explorer.named_tuples import confusable_classes, exact, watching
+from model_checks.explorer.transition_system import all_initial_states
+from spec.language import Property
+
+SURVEYED_STEPS = 1000
+SURVEYED_CHARACTERS = 300_000
+"""Large states end a survey earlier."""
+
+REMEMBERED_STATES = 4000
+
+REPEATS_OF_NEW_ACTION = 24
+REPEATS_OF_RANDOM_STEP = 5000
+MAX_REPEATS = 20_000
+MAX_ACTION_NAMES = 50
+
+NOT_REPEATABLE = "make each choice an action of its own, and keep all that changes in the state"
+MERGED_CLASSES = "give each class a field with its name, or use frozen dataclasses"
+
+T = TypeVar("T")
+
+
+class Examined(NamedTuple):
+    state: Any
+    text: str
+    answers: Answers
+
+
+def audit_model(specification: Any, constants: Any, properties: Sequence[Property]) -> Audit:
+    """Examine a model for the check of a log, to which the bounds of ``within`` do not apply."""
+    audit = Audit(Probe(specification, constants, properties, is_bounded=False))
+    audit.start(specification.properties(constants))
+    return audit
+
+
+class Audit:
+    """Collects the first mistake or warning of each kind. Its methods raise none of the model's exceptions."""
+
+    def __init__(self, probe: Probe, is_over: Callable[[], bool] = never_interrupted) -> None:
+        self.probe = probe
+        self.classes = confusable_classes(probe.specification)
+        self.examined: dict[Any, Examined] = {}  # the first of all equal states
+        self._is_over = is_over
+        self._found: dict[str, Mistake | str] = {}
+        self._queue: deque[Any] = deque()
+        self._surveyed: set[tuple[str, Any]] = set()
+        self._repeated_names: set[str] = set()
+        self._repeats_left = MAX_REPEATS
+
+    @property
+    def mistakes(self) -> list[Mistake]:
+        return [each for each in self._found.values() if isinstance(each, Mistake)]
+
+    @property
+    def warnings(self) -> list[str]:
+        return [each for each in self._found.values() if isinstance(each, str)]
+
+    @property
+    def is_erratic(self) -> bool:
+        return any(each.is_erratic for each in self.mistakes)
+
+    def note(self, kind: str, finding: Mistake | str | None) -> None:
+        if finding is not None and not self.is_erratic:  # whatever else an erratic model shows is a consequence
+            self._found.setdefault(kind, finding)
+
+    def start(self, properties: Iterable[Property]) -> None:
+        """Examine the properties, as the model yields them, and the states nearest to the initial ones."""
+        with suppress(*MODEL_ERRORS):
+            self.note("loop", late_binding(properties))
+        with suppress(*MODEL_ERRORS):
+            initial = self._initial_states()
+            self._queue.extend(sorted(initial[:SURVEYED_STEPS], key=snapshot))
+            self._survey(self._queue.popleft)
+            self._repeat_states()
+            if not self.mistakes:
+                self.note("idle", self._idleness(initial))
+
+    def go_deeper(self) -> None:
+        """After a search, look at the earlier states again, and continue depth first."""
+        with suppress(*MODEL_ERRORS):
+            self._repeat_states()
+            self._survey(self._queue.pop)
+
+    def examine(self, state: Any) -> Answers:
+        """Examine one state and all steps from it."""
+        with suppress(*MODEL_ERRORS):
+            text = snapshot(state)
+            for action in sorted(self.probe.specification.actions(self.probe.constants, state), key=action_text):
+                self.examine_step(state, action, text)
+
+            answers = self.probe.answers(state)
+            self.note("erratic", changed_in_place("a function of the model", text, state))
+            self.note("merged", self.merged_classes(state))
+            self._compare_with_equal_state(Examined(state, text, answers))
+            self._look_beyond_bounds(answers)
+            return answers
+        return Answers()
+
+    def examine_step(self, state: Any, action: Any, text: str | None = None) -> None:
+        """Test that a step leaves its state alone, and has one result. ``text`` is the state's snapshot, if known."""
+        step = self.probe.specification.step
+        with suppress(*MODEL_ERRORS):
+            text = text or snapshot(state)
+            generator = random.getstate()
+            first = step(self.probe.constants, state, action)
+            self.note("erratic", changed_in_place(f"the step {action_text(action)}", text, state))
+
+            for _ in range(self._repeats(action, draws=random.getstate() != generator)):
+                if self.is_erratic or self._is_over():
+                    return
+                again = step(self.probe.constants, state, action)
+                if exact(again) != exact(first) and snapshot(again) != snapshot(first):
+                    one, other = sorted(map(snapshot, (first, again)))
+                    reason = f"the step {action_text(action)} has different results in the same state; {NOT_REPEATABLE}"
+                    evidence = (f"state: {text}", f"one result: {one}", f"another: {other}")
+                    self.note("erratic", Mistake(reason, evidence, is_erratic=True))
+
+    def merged_classes(self, state: Any) -> Mistake | None:
+        """Return a mistake if the model's answers depend on two named tuples of different classes being equal."""
+        if not self.classes:
+            return None
+        answers, pair = self._watch(lambda: self.probe.answers(state))
+        if not pair:
+            return None
+
+        # Many such comparisons decide nothing, like those in sorting.
+        with watching(self.classes, lambda one, other: False):
+            differences = answers.differences(self.probe.answers(state))
+        if differences is None:
+            return None
+        evidence = (f"state: {snapshot(state)}", f"in Python: {differences[0]}", f"if they differed: {differences[1]}")
+        return Mistake(f"a set or a comparison in the model treats {pair} as equal; {MERGED_CLASSES}", evidence)
+
+    def _watch(self, function: Callable[[], T]) -> tuple[T, str]:
+        """Return a function's result, and two named tuples that it merged, as in "Ack(to=1) and Nack(to=1)", or ""."""
+        pairs = set()
+
+        def record(one: Any, other: Any) -> bool:
+            pairs.add(" and ".join(sorted(map(snapshot, (one, other)))))
+            return True
+
+        with watching(self.classes, record):
+            result = function()
+        return result, min(pairs, default="")
+
+    def _initial_states(self) -> list[Any]:
+        specification = self.probe.specification
+        constants = self.probe.constants
+        generator = random.getstate()
+        states, pair = self._watch(lambda: all_initial_states(specification, constants))
+        if random.getstate() != generator:
+            self.note("random", "`initial` draws random numbers, so other initial states may remain unchecked")
+        if pair:
+            with watching(self.classes, lambda one, other: False):
+                if set(all_initial_states(specification, constants)) != set(states):
+                    self.note("merged", Mistake(f"`initial` treats {pair} as equal; {MERGED_CLASSES}"))
+        return [state for state in states if specification.within(constants, state) is None]
+
+    def _survey(self, take: Callable[[], Any]) -> None:
+        steps = 0
+        characters = 0
+        while self._queue and steps < SURVEYED_STEPS and characters < SURVEYED_CHARACTERS:
+            if self.is_erratic or self._is_over():
+                return
+            state = take()
+            text = snapshot(state, uncompared=True)
+            if (text, state) in self._surveyed:
+                continue
+            self._surveyed.add((text, state))
+
+            answers = self.examine(state)
+            cost = max(len(answers.steps), 1)
+            steps += cost
+            characters += cost * len(text)
+            if not answers.violated:
+                ordered = sorted(answers.steps, key=lambda step: action_text(step.action))
+                self._queue.extend(step.after for step in ordered if step.bound is None)
+
+    def _repeats(self, action: Any, *, draws: bool) -> int:
+        """Return how often to repeat a step. One that ``draws`` a random number may have a rare second result."""
+        name = action_name(action)
+        extra = 0
+        if draws:
+            extra = REPEATS_OF_RANDOM_STEP
+        elif name not in self._repeated_names and len(self._repeated_names) < MAX_ACTION_NAMES:
+            self._repeated_names.add(name)
+            extra = REPEATS_OF_NEW_ACTION
+        extra = min(extra, self._repeats_left)
+        self._repeats_left -= extra
+        return 1 + extra
+
+    def _repeat_states(self) -> None:
+        """Ask about each examined state again. Later steps may have changed a global, or an object that it shares."""
+        for examined in self.examined.values():
+            if self.is_erratic or self._is_over():
+                return
+            self.repeat(examined)
+
+    def repeat(self, examined: Examined) -> None:
+        """Test that a state, and the model's answers about it, are still the same."""
+        state, text, answers = examined
+        self.note("erratic", changed_in_place("a later step", text, state))
+        if differences := answers.differences(self.probe.answers(state)):
+            reason = f"the model gives different results for the same state; {NOT_REPEATABLE}"
+            evidence = (f"state: {text}", f"at first: {differences[0]}", f"later: {differences[1]}")
+            self.note("erratic", Mistake(reason, evidence, is_erratic=True))
+
+    def _compare_with_equal_state(self, new: Examined) -> None:
+        """A search visits only one of two equal states, such as (1,) and (True,)."""
+        known, pair = self._watch(lambda: self.examined.get(new.state))
+        if known is None and len(self.examined) < REMEMBERED_STATES:
+            self.examined[new.state] = new
+        if known is None or pair:
+            return
+
+        one = snapshot(known.state, uncompared=True)
+        other = snapshot(new.state, uncompared=True)
+        if one == other:
+            return
+        self.note("equal", f"the states {one} and {other} are equal in Python, so only one of them is checked")
+        if _as_integers(one) == _as_integers(other) or _is_alike(known.answers, new.answers):
+            return
+        if differences := known.answers.differences(new.answers):
+            reason = "two states are equal in Python, but the model tells them apart; let `==` compare all that matters"
+            self.note("unequal", Mistake(reason, (f"in {one}: {differences[0]}", f"in {other}: {differences[1]}")))
+
+    def _look_beyond_bounds(self, answers: Answers) -> None:
+        beyond = [step for step in answers.steps if step.bound is not None]
+        for action, after, bound in sorted(beyond, key=lambda step: action_text(step.action)):
+            for name in sorted(self.probe.violated_invariants(after)):
+                warning = (
+                    f"{name} is violated just beyond the bound {bound}, where {action_text(action)} leads to "
+                    f"{snapshot(after)}; raise the bound to check that state"
+                )
+                self.note(f"beyond {name}", warning)
+
+    def _idleness(self, initial: list[Any]) -> Mistake | None:
+        example = None
+        for state in initial:
+            answers = self.probe.answers(state)
+            if self._is_over() or answers.failures or any(exact(each.after) != exact(state) for each in answers.steps):
+                return None
+            if any(snapshot(each.after) != snapshot(state) for each in answers.steps):
+                return None  # from 0 to False, which is only a warning
+            if answers.steps and example is None:
+                example = (
+                    f"{min(action_text(each.action) for each in answers.steps)} returns {snapshot(state)} as it is"
+                )
+        if example is None:
+            return None
+        return Mistake("no step changes the state; `step` must return the new one, as `_replace` makes it", (example,))
+
+
+def changed_in_place(culprit: str, earlier_text: str, state: Any) -> Mistake | None:
+    text = snapshot(state)
+    if text == earlier_text:
+        return None
+    reason = f"{culprit} changes a state in place; build a new one from tuples, frozen sets and frozen dataclasses"
+    return Mistake(reason, (f"before: {earlier_text}", f"after: {text}"), is_erratic=True)
+
+
+def _is_alike(one: Answers, other: Answers) -> bool:
+    """Return whether a search learns the same from either of two equal states."""
+    if one.violated != other.violated:
+        return False
+    if any(step.bound is not None for step in (*one.steps, *other.steps)):
+        return True  # a bound may count in a field that is not compared
+    return {step.after for step in one.steps} == {step.after for step in other.steps}
+
+
+def _as_integers(text: str) -> str:
+    """Return a snapshot with 1 for both ``True`` and ``1.0``."""
+    return re.sub(r"\.0\b", "", text.replace("True", "1").replace("False", "0").replace("-0.0", "0"))

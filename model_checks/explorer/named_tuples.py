@@ -1,0 +1,135 @@
+"""Keeps named tuples of different classes apart, although ``Leader(1) == Candidate(1)`` in Python.
+
+``exact`` returns a key that includes the classes. Computing it for every successor would triple the time of a search,
+and few models need it. So a search first compares plain states, while ``watching`` reports the first comparison that
+finds two classes equal. Only then does it start again with exact keys.
+
+Python has no hook for comparisons, so ``watching`` lends the classes an ``__eq__`` for the duration of a block. That
+concerns only the user's classes, and of these only the ones that have as many fields as another.
+"""
+
+from __future__ import annotations
+
+import sys
+import threading
+from collections import Counter
+from collections.abc import Callable, Collection, Hashable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import fields, is_dataclass
+from pathlib import Path
+from types import ModuleType
+from typing import Any
+
+SCALARS = frozenset({int, str, bool, float, bytes, type(None)})
+
+OUR_PACKAGES = frozenset({"telegraft", "spec", "impl", "model_checks", "linearizability", "harness"})
+
+Referee = Callable[[Any, Any], bool]
+"""Given two named tuples that differ only in their class, returns the result of ``==``."""
+
+_referee: ContextVar[Referee | None] = ContextVar("referee", default=None)
+_watchers: Counter[type] = Counter()
+_watchers_lock = threading.Lock()
+_equal_tuples = tuple.__eq__
+
+
+class ClassesMerged(BaseException):
+    """Ends a search with plain states. It is no ``Exception``, so that it passes through a model's handlers."""
+
+
+def refuse_to_merge(one: Any, other: Any) -> bool:
+    raise ClassesMerged
+
+
+def exact(value: Any) -> tuple[Hashable, Any]:
+    """Return (classes, value). Two such keys are equal if the values are, with the same classes in the same places."""
+    return _classes_in(value), value
+
+
+def _classes_in(value: Any) -> Hashable:
+    """Return where a value has which named tuples, or None if it has none."""
+    kind = type(value)
+    if kind in SCALARS:
+        return None
+    if isinstance(value, tuple):
+        if SCALARS.issuperset(map(type, value)):
+            return None if kind is tuple else kind
+        inner = tuple(map(_classes_in, value))
+        if any(inner):
+            return kind, inner
+        return None if kind is tuple else kind
+    if isinstance(value, frozenset):
+        return frozenset([key for key in map(exact, value) if key[0]]) or None
+    if is_dataclass(kind):
+        return _classes_in(tuple(getattr(value, each.name) for each in fields(value) if each.compare))
+    return None
+
+
+def confusable_classes(specification: Any) -> set[type]:
+    """Return the named tuple classes that a model may use, and that have as many fields as another of them."""
+    home = specification if isinstance(specification, ModuleType) else sys.modules.get(type(specification).__module__)
+    members = [*getattr(home, "__dict__", {}).values(), *getattr(specification, "__dict__", {}).values()]
+    imported = {_module_name(each).partition(".")[0] for each in members}
+
+    def may_be_used(kind: type) -> bool:
+        package = kind.__module__.partition(".")[0]
+        if kind.__module__ == _module_name(home):
+            return True
+        if package in OUR_PACKAGES or package in sys.stdlib_module_names:
+            return False
+        return package in imported or not _is_installed(package)
+
+    sizes = {kind: len(kind._fields) for kind in _subclasses(tuple) if hasattr(kind, "_fields") and may_be_used(kind)}
+    counts = Counter(sizes.values())
+    return {kind for kind, size in sizes.items() if counts[size] > 1 and kind.__eq__ in (_equal_tuples, _equal)}
+
+
+def _module_name(value: Any) -> str:
+    return value.__name__ if isinstance(value, ModuleType) else str(getattr(value, "__module__", ""))
+
+
+def _is_installed(package: str) -> bool:
+    file = getattr(sys.modules.get(package), "__file__", None) or ""
+    return not {"site-packages", "dist-packages"}.isdisjoint(Path(file).parts)
+
+
+def _subclasses(kind: type) -> Iterator[Any]:
+    for subclass in type.__subclasses__(kind):
+        yield subclass
+        yield from _subclasses(subclass)
+
+
+@contextmanager
+def watching(classes: Collection[Any], referee: Referee) -> Iterator[None]:
+    """Let ``referee`` decide this thread's comparisons between equal tuples of two of these classes."""
+    with _watchers_lock:
+        for kind in classes:
+            if not _watchers[kind]:
+                kind.__eq__ = _equal
+                kind.__ne__ = _unequal
+            _watchers[kind] += 1
+    token = _referee.set(referee)
+    try:
+        yield
+    finally:
+        _referee.reset(token)
+        with _watchers_lock:
+            for kind in classes:
+                _watchers[kind] -= 1
+                if not _watchers[kind]:
+                    del kind.__eq__, kind.__ne__, _watchers[kind]
+
+
+def _equal(one: Any, other: Any) -> Any:
+    if type(one) is type(other):
+        return _equal_tuples(one, other)
+    result = _equal_tuples(one, other)
+    if result is True and type(other) is not tuple and (referee := _referee.get()):
+        return referee(one, other)
+    return result
+
+
+def _unequal(one: Any, other: Any) -> Any:
+    result = _equal(one, other)
+    return result if result is NotImplemented else not result
