@@ -796,7 +796,8 @@ def execute_run(
         display.close()
 
     result = outcome.result
-    details = "\n".join([*result.contradiction, totals_sentence(result), f"Run folder: {result.run_dir}"])
+    proof = [*result.contradiction, *result.evidence]
+    details = "\n".join([*proof, totals_sentence(result), f"Run folder: {result.run_dir}"])
     seconds = time.monotonic() - started
     headline = headline_text(result, command)
     check = CheckResult(params.name, Verdict(result.verdict), seconds, result.replay, headline, details)

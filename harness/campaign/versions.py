@@ -32,10 +32,13 @@ def versions(program: str) -> dict[str, str]:
 
     files = [Path(program)]
     if program.endswith(".toml"):
-        from harness.systems.service.workload_file import workload_files  # simulations do not need the adapters
+        from harness.systems.service.workload_file import python_files  # simulations do not need the adapters
 
-        files += workload_files(Path(program))
-    digests = {f"{FILE}{file.name}": _digest([file]) if file.is_file() else "missing" for file in files}
+        files += python_files(Path(program))
+    digests = {}
+    for file in files:
+        namesakes = [other for other in files if other.name == file.name]
+        digests[FILE + file.name] = _digest(namesakes) if all(map(Path.is_file, namesakes)) else "missing"
     return _loaded_versions() | digests
 
 

@@ -24,7 +24,7 @@ POLL_S = 0.05
 
 @dataclass
 class Growth:
-    """The size of a log over time: ``sizes[i]`` bytes at ``times[i]`` nanoseconds. Both lists ascend."""
+    """The size of a log over time: ``sizes[i]`` bytes or lines at ``times[i]`` nanoseconds. Both lists ascend."""
 
     times: list[int] = field(default_factory=list)
     sizes: list[int] = field(default_factory=list)
@@ -37,6 +37,10 @@ class Growth:
     def written_at(self, offset: int) -> int:
         """Return the time by which the byte at this offset had been written."""
         return self.times[min(bisect_right(self.sizes, offset), len(self.times) - 1)]
+
+    def written_between(self, offset: int) -> tuple[int, int]:
+        """Return the last recorded time at which this offset had not been written, and ``written_at``."""
+        return self.times[max(bisect_right(self.sizes, offset) - 1, 0)], self.written_at(offset)
 
 
 async def note(nodes: Mapping[int, Any], folder: Path, now_ns: Callable[[], int]) -> None:

@@ -33,6 +33,7 @@ from harness.cluster.network.links import Links
 from harness.cluster.network.ports import is_free
 from harness.cluster.process_tree import ProcessTree
 from harness.cluster.restart_policy import RestartPolicy
+from harness.cluster.step_log import StepLog
 from harness.cluster.tracer.traced_disk import TracedDisk
 from impl.runtime.supervisor import (
     POLL_S,
@@ -125,6 +126,7 @@ class SupervisedNode:
         self.clock: SteppedClock | None = None  # set if faults step the clock
         self.traced_disk: TracedDisk | None = None  # set if faults need to see the node's syncs
         self.machine: Machine | None = None  # set if the node has a network of its own
+        self.step_log: StepLog | None = None  # set if the node logs its steps
         self.on_spawn: Callable[[], None] = lambda: None  # called just before the processes start
         self.on_kill: Callable[[], None] = lambda: None  # called just before SIGKILL, also after a crash
         self._directory = directory
@@ -146,6 +148,7 @@ class SupervisedNode:
         new.restart_policy = None
         new.machine = self.machine and replace(self.machine)  # which sets up its files again
         new.traced_disk = None
+        new.step_log = None
         new.on_state_change = lambda state: None
         new.on_spawn = new.on_kill = lambda: None
         new._is_ready_line = None  # without its peers, it may never be ready
@@ -183,6 +186,8 @@ class SupervisedNode:
         self._state = state
         if self.restart_policy is not None:
             self.restart_policy.note_state(is_up=state == "up")
+        if self.step_log is not None:
+            self.step_log.note_state(self)
         self.on_state_change(state)
 
     @property
@@ -196,7 +201,8 @@ class SupervisedNode:
 
     def harness_files(self) -> list[Path]:
         """Return the files that the node writes for the harness, and that a power loss does not affect."""
-        return [self.log_path] if self.trace_path is None else [self.log_path, self.trace_path]
+        steps = self.step_log.path if self.step_log else None
+        return [path for path in (self.log_path, self.trace_path, steps) if path is not None]
 
     async def before_start(self) -> None:
         """Prepare the node's files; a hook for subclasses. Raises ``NodeFailed``."""
@@ -446,6 +452,8 @@ class SupervisedNode:
                 tree.send_signal(number)
             else:
                 send_signal([tree.process], number)
+        if number == signal.SIGKILL and self.step_log is not None:
+            self.step_log.note_killed(self)
 
     async def _reap(self) -> None:
         with self.move_on_after(REAP_TIMEOUT_S):
@@ -515,6 +523,8 @@ class SupervisedCluster(Generic[N]):
         for node in self.nodes.values():
             if node.traced_disk is not None:
                 node.traced_disk.close()
+            if node.step_log is not None:
+                node.step_log.seal()
             if node.clock is not None:
                 node.clock.remove()
 

@@ -265,6 +265,13 @@ class HistoryUndecided(Doubt, code="history-undecided"):
     detail: str
 
 
+class StepsUndecided(Doubt, code="steps-undecided"):
+    """The check against ``protocol`` reached no verdict, for example on an empty or damaged log, or after a kill."""
+
+    template = "the steps have no verdict: {detail}"
+    detail: str
+
+
 class FaultsMissed(Doubt, Hint, code="faults-missed"):
     """Families did not fire, had no effect, tested nothing, or left a server running for the reason in ``unreached``.
 

@@ -13,9 +13,10 @@ from harness.report.counts import OPERATION_LABELS, operation_totals, restart_co
 from harness.report.hints import FaultsNotTried, MachineBusy, RateLimited
 from harness.report.next_steps import next_steps
 from harness.report.node_logs import node_logs
+from harness.report.protocol_steps import protocol_steps
 from harness.report.recorded_run import RecordedRun, as_text
 from harness.report.remarks import NO_COMMAND
-from harness.report.result import Result
+from harness.report.result import IMPOSSIBLE_STEP, Result
 from harness.report.result_keys import OperationCounts
 from harness.shape import format_parts
 from linearizability.history import Operation
@@ -45,6 +46,7 @@ def render(run: RecordedRun) -> str:
         contradictions(run),
         examples(run),
         evidence(run),
+        protocol_steps(run),
         node_logs(run),
         next_steps(run),
         section("timeline", "Timeline", sections.timeline(run, logs, has_core)),
@@ -179,7 +181,7 @@ def examples(run: RecordedRun) -> str:
 
 def evidence(run: RecordedRun) -> str:
     """Render the requests outside the history that show the violation, or return "" if the verdict names none."""
-    if not run.verdict.evidence:
+    if not run.verdict.evidence or run.verdict.anomaly == IMPOSSIBLE_STEP:  # which has its own section
         return ""
     items = "".join(f"<li><code>{escaped(line)}</code></li>" for line in run.verdict.evidence)
     return section("evidence", "Evidence", f'<ol class="steps">{items}</ol>')

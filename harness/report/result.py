@@ -13,6 +13,7 @@ from harness.report.remarks import Command, Hint
 from harness.report.result_keys import CommonKeys, PowerLossKeys, ReportKeys, ScenarioKeys, SystemKeys
 
 FAILED_RESTART = "failed-restart"
+IMPOSSIBLE_STEP = "impossible-step"
 
 FAILED_SYNCS = "disk-failing"
 """The fault family that makes syncs fail."""
@@ -69,7 +70,8 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
             return self.coded_doubts[0].sentence(command)
         missed = self.hint_sentences(command, doubts.FaultsMissed, hints.TierFaultsLeftOut)
         if self.verdict == "valid" and missed and self.reason.startswith(self.history_reason):
-            return "; ".join([self.history_reason, *missed])
+            steps = [self.protocol.reason] if self.protocol else []
+            return "; ".join([self.history_reason, *steps, *missed])
         return self.reason
 
     @property

@@ -135,7 +135,7 @@ class CommonKeys(Keys):
     sources: list[int] = []
     """The indices of the other writes that their replies saw."""
     evidence: list[str] = []
-    """Requests outside the history that show the violation."""
+    """Requests or logged steps outside the history that show the violation."""
     anomaly: str = ""
     """The first key of ``violations``, such as ``stale-read``. It may be more specific than the class."""
     violations: dict[str, int] = {}
@@ -253,6 +253,35 @@ class Example(Keys):
     """Whether the guarantee allows it."""
 
 
+class ShownStep(Keys):
+    line: int | None = None
+    """Its line in ``steps.jsonl``, or null if it was not logged."""
+    text: str = ""
+    """The action, or the line itself if the model has no such step."""
+    changes: list[str] = []
+    """What it changed in the model's state."""
+    span_ns: tuple[int, int] | None = None
+    """The two times of the history between which the line was written."""
+
+    def __str__(self) -> str:
+        return f"not logged: {self.text}" if self.line is None else f"line {self.line}: {self.text}"
+
+
+class ProtocolOutcome(Keys):
+    verdict: VerdictName
+    """The verdict on the steps alone."""
+    reason: str = ""
+    """The reason for it."""
+    steps: int = 0
+    """The number of steps that the model explains."""
+    line: int | None = None
+    """The line of ``steps.jsonl`` at which the check stopped, or null."""
+    last_steps: list[ShownStep] = []
+    """The steps up to that line."""
+    details: list[str] = []
+    """Sentences on the steps that were possible there, and on the actions that the log covers."""
+
+
 class SystemKeys(Keys):
     """A run with ``--system`` has the first three keys, and the others where they apply."""
 
@@ -268,6 +297,8 @@ class SystemKeys(Keys):
     """How often each node with ``restart`` exited by itself, by host name."""
     adapter: SmokeTest | None = None
     """The outcome of a smoke test, which is a single run without faults."""
+    protocol: ProtocolOutcome | None = None
+    """The check of the logged steps, if the service's file has this key."""
     lost: str = ""
     """In an invalid history, a sentence about the acknowledged writes that are missing, or empty."""
     faults_at_loss: list[str] = []

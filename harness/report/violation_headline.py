@@ -36,6 +36,8 @@ def statements(result: Result, command: Command) -> list[str]:
     sentences = [reason, *result.failed_restarts]
     if result.anomaly != FAILED_RESTART:
         sentences += [counts_sentence(result.violations), faults, result.lost]
+    if result.protocol and result.protocol.verdict == "invalid":  # a violation in the history comes first
+        sentences.append(result.protocol.reason)
     sentences += result.hint_sentences(command, SyncSuspected, StartupNamesLost, FilesLost)
     return list(dict.fromkeys(filter(None, sentences)))
 

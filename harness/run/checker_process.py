@@ -12,7 +12,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from contextlib import redirect_stdout
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 import msgspec
 import trio
@@ -66,6 +66,9 @@ class HistoryCheck(msgspec.Struct):
     is_unreadable: bool = False
 
 
+Check = TypeVar("Check", bound=HistoryCheck)
+
+
 async def check_in_subprocess(
     history: Path,
     deadline_s: float,
@@ -81,26 +84,33 @@ async def check_in_subprocess(
     ``options``: see ``Workload.check_options``.
     """
     arguments = [str(history), str(deadline_s), model, partition_by, json.dumps(dict(options or {}))]
-    command = [sys.executable, "-P", "-m", "harness.run.checker_process", *arguments]
+    return await run_checker(["harness.run.checker_process", *arguments], HistoryCheck, deadline_s, move_on_after)
+
+
+async def run_checker(
+    arguments: Sequence[str], kind: type[Check], deadline_s: float, move_on_after: TimeLimit, request: bytes = b""
+) -> Check:
+    """Run the module that ``arguments`` begin with. It reads ``request``, and prints a result of this ``kind``."""
+    command = [sys.executable, "-P", "-m", *arguments]
     # An adapter may have extended the import path to reach its model.
     environment = os.environ | {"PYTHONPATH": os.pathsep.join(map(os.path.abspath, sys.path))}
     started = trio.current_time()
     with move_on_after(deadline_s + GRACE_S):
-        done = await trio.run_process(command, capture_stdout=True, capture_stderr=True, check=False, env=environment)
-        return parse_checker_output(done, trio.current_time() - started)
+        done = await trio.run_process(
+            command, stdin=request, capture_stdout=True, capture_stderr=True, check=False, env=environment
+        )
+        return parse_checker_output(done, trio.current_time() - started, kind)
     seconds = trio.current_time() - started
-    return HistoryCheck(
-        "unknown", f"the checker did not finish within {seconds:.0f} s and was stopped", check_s=seconds
-    )
+    return kind("unknown", f"the checker did not finish within {seconds:.0f} s and was stopped", check_s=seconds)
 
 
-def parse_checker_output(done: subprocess.CompletedProcess[bytes], seconds: float) -> HistoryCheck:
+def parse_checker_output(done: subprocess.CompletedProcess[bytes], seconds: float, kind: type[Check]) -> Check:
     """Parse the checker's output. If it is unreadable, return ``unknown`` with the tail of stderr."""
     try:
-        return msgspec.json.decode(done.stdout, type=HistoryCheck)
+        return msgspec.json.decode(done.stdout, type=kind)
     except msgspec.DecodeError:
         message = done.stderr.decode(errors="replace").strip()[-MAX_ERROR_CHARS:]
-        return HistoryCheck("unknown", f"the checker crashed (exit code {done.returncode}): {message}", check_s=seconds)
+        return kind("unknown", f"the checker crashed (exit code {done.returncode}): {message}", check_s=seconds)
 
 
 def load_model(

@@ -15,6 +15,7 @@
           requests.jsonl  of a chat run: every HTTP request and its response
           committed-log.jsonl  of a chat run: the order that its nodes propose for the writes
           sessions.jsonl  with --sessions: uses and revocations of sessions
+          steps.jsonl     with ``protocol``: the steps that the nodes have logged
           verdict.json    the verdict
           report.html     the verdict and a timeline of the history
           nodes/          N.toml, N.log and N.data of each node; log-times.jsonl timestamps the logs

@@ -421,7 +421,7 @@ class Run(ABC, Generic[C]):
     async def _start_and_run(self, cluster: C) -> None:
         async with trio.open_nursery() as links:
             links.start_soon(cluster.links.serve)
-            links.start_soon(log_timestamps.note, cluster.nodes, self.folder.path / "nodes", self.recorder.now_ns)
+            links.start_soon(self._watch_logs, cluster)
             try:
                 await cluster.start()
                 await self._with_nodes(cluster)
@@ -591,6 +591,9 @@ class Run(ABC, Generic[C]):
         return [os.getpid(), *tracers, *(pid for node in nodes for pid in node.pids)]
 
     # --- background tasks ---
+
+    async def _watch_logs(self, cluster: C) -> None:
+        await log_timestamps.note(cluster.nodes, self.folder.path / "nodes", self.recorder.now_ns)
 
     async def _watch_rate(self, cluster: C) -> None:
         def node_pids() -> list[int]:

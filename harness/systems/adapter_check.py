@@ -63,6 +63,8 @@ def evaluate_smoke_test(params: SystemParams, system: System, findings: Findings
     if findings.history_check.verdict == "invalid":
         hints.append(AdapterSuspected(is_toml_file=isinstance(system, DescribedService)))
         headline = go_on = ""
+    elif any(findings.workload_violations.values()):
+        headline = go_on = ""
     elif not works:
         headline = "the adapter does not work yet"
         go_on = ""

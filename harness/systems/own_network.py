@@ -23,6 +23,7 @@ from harness.cluster.network.links import CLIENTS
 from harness.cluster.network.packets import MAX_PACKET_BYTES, NETMASK, address_of
 from harness.cluster.topology import FRONT, Topology
 from harness.systems.service.adapter import DescribedService
+from harness.systems.service.node_program import steps_file
 from harness.systems.system import Site, System
 
 FIRST_PORT = 17_001
@@ -102,6 +103,8 @@ class OwnNetwork:
         image = self._images[program.image] if program.image else None
         volumes = [program.expand(volume, site) for volume in program.keys.volumes]
         volumes += image.config.volumes if image else ()
+        if program.logs_steps:
+            shared = [*shared, steps_file(site)]
         root = NodeRoot(site.directory, scratch, image=image, volumes=volumes, user=program.keys.user, shared=shared)
         for path, text in program.keys.files.items():
             root.write_file(program.expand(path, site), program.expand(text, site))

@@ -22,6 +22,7 @@ import trio
 
 from harness.cluster.node import NodeState, SupervisedNode
 from harness.cluster.restart_policy import RestartPolicy
+from harness.cluster.step_log import StepLog
 from harness.faults.activity import wait_until
 from harness.faults.family import Family, FaultMissed, Target
 from harness.faults.tier_links import TierLink, used_links
@@ -43,7 +44,7 @@ from harness.run.recorded_calls import PINNED_WRITERS, Caller, SetUpFailed
 from harness.run.runner import Run
 from harness.run.verdict import Findings
 from harness.run.workload import Workload
-from harness.systems import registry, tier_findings
+from harness.systems import registry, step_check, tier_findings
 from harness.systems.adapter_calls import (
     FAILOVER_SHARE,
     TIMEOUT_ADVICE,
@@ -68,6 +69,7 @@ from harness.systems.params import SystemParams
 from harness.systems.paused_calls import PausedCalls
 from harness.systems.service.adapter import DescribedService, file_warnings
 from harness.systems.service.description import HEALTHY
+from harness.systems.service.node_program import steps_file
 from harness.systems.set_up_check import Conclusion, SetUpCheck
 from harness.systems.shared_proxies import SharedProxies
 from harness.systems.signal_reach import ReachCheck
@@ -179,6 +181,8 @@ class SystemRun(Run[SystemCluster]):
     _reach: Mapping[int, ReachCheck] = {}
     _set_up_check: SetUpCheck | None = None  # once the cluster is ready for the workload
     _used_links: tuple[TierLink, ...] = ()
+    _step_log: StepLog | None = None  # with a ``protocol``
+    _step_check: step_check.StepCheck | None = None
     _promotion_note = ""
     _scheduled_leader_changes = 0  # those before the promotion
 
@@ -237,7 +241,18 @@ class SystemRun(Run[SystemCluster]):
         )
         for node in cluster.nodes.values():
             node.on_restart = partial(self._note_restart, node)
+        if isinstance(self.system, DescribedService) and self.system.protocol:
+            sites = [site for site in cluster.all_sites.values() if self.system.program_of(site).logs_steps]
+            writers = {site.node: cluster.nodes[site.node] for site in sites}
+            self._step_log = StepLog(steps_file(sites[0]), writers, self.recorder.now_ns)
+            self._cluster_resources.callback(self._step_log.close)
         return cluster
+
+    async def _watch_logs(self, cluster: SystemCluster) -> None:
+        async with trio.open_nursery() as nursery:
+            if self._step_log:
+                nursery.start_soon(self._step_log.watch)
+            await super()._watch_logs(cluster)
 
     def _note_restart(self, node: SupervisedNode, exit_summary: str) -> None:
         """Show the first, second, fourth restart and so on, so that a crash loop hides no other message."""
@@ -507,7 +522,21 @@ class SystemRun(Run[SystemCluster]):
 
     async def check(self) -> HistoryCheck:
         found = self._set_up_check.check_options if self._set_up_check else {}
-        return await self._check_with({**self.params.check_options, **found})
+        history_check = await self._check_with({**self.params.check_options, **found})
+        if self._step_log and isinstance(self.system, DescribedService) and self.system.protocol:
+            self._step_check = await self._check_steps(self.system.protocol, self._step_log)
+        return history_check
+
+    async def _check_steps(self, model: Path, log: StepLog) -> step_check.StepCheck:
+        assert self.cluster is not None
+        step_check.note_command(self.folder, model)
+        self.enter("checking the steps")
+        deadline_s = max(self.check_deadline_s, self.duration_s)
+        with trio.CancelScope() as self._scope:
+            return await step_check.check_steps(
+                model, log, self.cluster, self.folder.history, deadline_s, self.machine.move_on_after
+            )
+        return step_check.StepCheck("unknown", "the check was interrupted")
 
     def findings(self, history_check: HistoryCheck) -> Findings:
         set_up = Conclusion(history_check, [], [])
@@ -545,6 +574,8 @@ class SystemRun(Run[SystemCluster]):
             findings.add_doubts(describe_failures(self.folder.history, ineffective, is_described=is_described))
         findings.leader_problem = self._leader_problem() if findings.operations else ""
         keys = self._keys
+        if self._step_check:
+            keys.protocol = step_check.add_to_findings(self._step_check, findings, set_up.doubts)
         if self.params.is_smoke_test and not findings.interrupted:
             keys.adapter = evaluate_smoke_test(self.params, self.system, findings, self.folder.root)
         # After the smoke test, since it is no fault of the adapter.
@@ -570,7 +601,8 @@ class SystemRun(Run[SystemCluster]):
             keys.cases = history_check.cases
             keys.labels = history_check.labels
             keys.examples = [Example.model_validate(example) for example in history_check.examples]
-        if warnings := tier_warnings + set_up.warnings + history_check.warnings:
+        step_warnings = self._step_check.warnings if self._step_check else []
+        if warnings := tier_warnings + set_up.warnings + history_check.warnings + step_warnings:
             keys.warnings = warnings
         return findings
 

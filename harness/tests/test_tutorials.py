@@ -9,11 +9,15 @@ import subprocess
 
 import pytest
 
+from harness.cluster.machines import private_network
 from harness.tests.installation import USER_MODULES, write_files
 from harness.tests.local_cluster import contiguous_ports
 from harness.tests.tutorial_runner import DOCS, PAGES, follow
 
 FAULTS_TUTORIAL = DOCS / "faults/tutorial.md"
+
+HARNESS_SECTION = "## Break a server, and check its steps"
+"""From here on, the tutorial on protocols takes a minute, and has a test of its own."""
 
 
 def on_free_ports(page):
@@ -27,7 +31,7 @@ def on_free_ports(page):
 @pytest.mark.nightly_except("chat/", "histories/", "embedding/", "models", "own_protocol")
 @pytest.mark.parametrize("name", [page.relative_to(DOCS).as_posix() for page in PAGES if page != FAULTS_TUTORIAL])
 def test_commands_print_what_the_page_shows(name, installation, tmp_path):
-    page = (DOCS / name).read_text("utf-8")
+    page = (DOCS / name).read_text("utf-8").partition(HARNESS_SECTION)[0]
     if "curl " in page and shutil.which("curl") is None:
         pytest.skip("this page needs curl (Debian: apt install curl)")
     shutil.copytree(DOCS / "examples", tmp_path / "docs/examples")
@@ -35,6 +39,14 @@ def test_commands_print_what_the_page_shows(name, installation, tmp_path):
     with_extra = f"PYTHONPATH=$PYTHONPATH:{shlex.quote(str(installation.addition('verify')))}"
     page = page.replace("$ telegraft model contracts", f"$ {with_extra} telegraft model contracts")
     follow(on_free_ports(page), tmp_path, installation.variables(tmp_path))
+
+
+@pytest.mark.long
+@pytest.mark.nightly
+def test_harness_finds_the_bug_in_the_tutorial_on_protocols(installation, tmp_path):
+    if obstacle := private_network.describe_obstacle():
+        pytest.skip(obstacle)
+    follow((DOCS / "conformance/own_protocol.md").read_text("utf-8"), tmp_path, installation.variables(tmp_path))
 
 
 @pytest.mark.long

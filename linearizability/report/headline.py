@@ -164,6 +164,11 @@ def faults_at(faults: Sequence[Fault], core: Sequence[Operation], origin: int = 
     ``faults`` are sorted by start, with times relative to ``origin``.
     """
     spans = [(op.call - origin, (op.call if op.ret is None else op.ret) - origin) for op in core]
+    return faults_during(faults, spans)
+
+
+def faults_during(faults: Sequence[Fault], spans: Sequence[tuple[int, int]]) -> FaultContext:
+    """Describe the faults that were active in any of the intervals of a violation."""
     last = max(end for _, end in spans)
     started = [fault for fault in faults if fault.start <= last]
     if not started:

@@ -12,6 +12,7 @@ from harness.campaign.real.processes import RunOutcome
 from harness.faults.chain import STEP
 from harness.faults.family import FaultPlan
 from harness.faults.schedule import draw_schedule
+from harness.report.result import IMPOSSIBLE_STEP
 from harness.run.params import Params
 from harness.run.recorder import CLUSTER, NEMESIS
 from harness.run.run_folder import RunFolder
@@ -29,7 +30,7 @@ class Timeline:
     spans_s: list[list[float]] = field(default_factory=list)
     """When each fault really started and, if it did, ended, by the clock of the history."""
     started_before: list[int] = field(default_factory=list)
-    """For each operation that proves the violation, how many faults had started when it ended."""
+    """For each operation or step that proves the violation, how many faults had started when it ended."""
 
 
 def read_timeline(params: Params, outcome: RunOutcome) -> Timeline:
@@ -65,6 +66,11 @@ def read_timeline(params: Params, outcome: RunOutcome) -> Timeline:
                 timeline.started_before.append(len(timeline.faults))
             elif event["index"] in core:
                 open_core.add(process)
+
+    protocol = outcome.result.protocol
+    if protocol and outcome.result.anomaly == IMPOSSIBLE_STEP:
+        at_s = max((step.span_ns[1] / 1e9 for step in protocol.last_steps if step.span_ns), default=0)
+        timeline.started_before.append(sum(span_s[0] <= at_s for span_s in timeline.spans_s))
     return timeline
 
 

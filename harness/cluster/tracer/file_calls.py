@@ -45,7 +45,9 @@ class FileCalls:
         match call.name:
             case "fsync" | "fdatasync":
                 file = sync_calls.any_file(call, 0)
-                return None if file is None else Watched(True, self._begin_sync({file: None}, call.name == "fdatasync"))
+                if file is None or file.name in self._harness_files:
+                    return None
+                return Watched(True, self._begin_sync({file: None}, call.name == "fdatasync"))
             case "msync":
                 return self._msync(call)
             case "sync" | "syncfs":

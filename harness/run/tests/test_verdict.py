@@ -301,7 +301,7 @@ def test_the_record_counts_pending_operations_as_unknown() -> None:
 @pytest.mark.parametrize("stdout", [b"", b"{", b'{"verdict": "splendid"}', b"[]"])
 def test_unreadable_checker_output_is_unknown(stdout: bytes) -> None:
     died = subprocess.CompletedProcess(["judge"], -9, stdout, b"out of memory")
-    history_check = parse_checker_output(died, 1.0)
+    history_check = parse_checker_output(died, 1.0, HistoryCheck)
     assert history_check.verdict == "unknown"
     assert "out of memory" in history_check.reason
 

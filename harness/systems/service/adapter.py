@@ -23,7 +23,14 @@ from harness.run.recorded_calls import PINNED_WRITERS
 from harness.run.workload import Workload
 from harness.systems.adapter_calls import FAILOVER_SHARE
 from harness.systems.service.client_program import ClientProgram, ProgramSettings
-from harness.systems.service.description import HEALTHY, LEADER, Description, own_workload, read_description
+from harness.systems.service.description import (
+    HEALTHY,
+    LEADER,
+    Description,
+    own_protocol,
+    own_workload,
+    read_description,
+)
 from harness.systems.service.http_client import HttpClient, SeenStatuses
 from harness.systems.service.node_program import NodeProgram
 from harness.systems.service.replies import UnknownOutcome, typed_reply
@@ -48,6 +55,7 @@ def adapter_for(file: Path) -> type[DescribedService]:
     attributes = description.model_dump(include=ATTRIBUTES) | {
         "description": description,
         "workload_class": own_workload(file, description),
+        "protocol": own_protocol(file, description),
         "warnings": tuple(warnings),
         "folder": file.resolve().parent,
         "name": file.stem,
@@ -62,6 +70,7 @@ class DescribedService(System):
 
     description: ClassVar[Description]
     workload_class: ClassVar[type[Workload] | None]  # if ``model`` names a Python file
+    protocol: ClassVar[Path | None]  # the model of the steps
     warnings: ClassVar[tuple[str, ...]]  # about the file
     folder: ClassVar[Path]  # that of the file
 
@@ -84,13 +93,13 @@ class DescribedService(System):
     def programs(self) -> dict[str, NodeProgram]:
         """What the nodes of each tier run, beginning with the front."""
         top = self.description
-        programs = {FRONT: NodeProgram(top, self.folder)}
+        programs = {FRONT: NodeProgram(top, self.folder, top.variables)}
         for name, tier in top.tier.items():
             inherited = {
                 "environment": top.environment | tier.environment,
                 "scratch_files": top.scratch_files + tier.scratch_files,
             }
-            programs[name] = NodeProgram(tier.model_copy(update=inherited), self.folder)
+            programs[name] = NodeProgram(tier.model_copy(update=inherited), self.folder, top.variables)
         return programs
 
     def program_of(self, site: Site) -> NodeProgram:
@@ -101,6 +110,8 @@ class DescribedService(System):
         for name, program in self.programs.items():
             if problem := program.missing():
                 return problem if name == FRONT else f"tier {name}: {problem}"
+        if self.protocol and not any(program.logs_steps for program in self.programs.values()):
+            return "the file has a `protocol`, but no node gets $steps. Use it in `command`, [environment] or [files]"
         client = self.description.client
         return self.programs[FRONT].missing_executable(client[0]) if client else ""
 
@@ -257,10 +268,11 @@ class DescribedService(System):
 
 
 def scratch_patterns(system: System, site: Site) -> tuple[str, ...]:
-    """Return the ``scratch_files`` of any system, for one node."""
+    """Return the ``scratch_files`` of any system, for one node. The log of steps holds no data either."""
     if isinstance(system, DescribedService):
         program = system.program_of(site)
-        return tuple(program.expand_pattern(pattern, site) for pattern in program.keys.scratch_files)
+        steps = ["$steps"] if system.protocol else []
+        return tuple(program.expand_pattern(pattern, site) for pattern in (*program.keys.scratch_files, *steps))
     return tuple(system.scratch_files)
 
 

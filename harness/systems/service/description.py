@@ -22,8 +22,9 @@ from harness.run.built_in_workloads import WORKLOADS
 from harness.run.params import MAX_NODES, MAX_OPERATION_TIMEOUT_S
 from harness.run.workload import Workload
 from harness.systems.service.http_request import RequestTemplate, body_text
+from harness.systems.service.protocol_file import protocol_path, why_unusable
 from harness.systems.service.shell_syntax import ASSIGNMENT, shell_words
-from harness.systems.service.variables import DOLLAR, LISTED, unknown_variables
+from harness.systems.service.variables import DOLLAR, LISTED, NAMES, STEPS, unknown_variables, uses_steps
 from harness.systems.service.workload_file import WorkloadUnusable, load_workload, names_file
 from harness.systems.system import System
 from impl.runtime.config import ConfigError, read_toml_text
@@ -141,6 +142,7 @@ class Description(NodeKeys):
     model: str = System.models[0]
     http: dict[str, HttpOperation] = {}
     client: Words = []
+    protocol: Text | None = None
 
     # Attributes of ``System``.
     has_leader: bool | None = None
@@ -148,6 +150,10 @@ class Description(NodeKeys):
     fault_s: tuple[Seconds, Seconds] = System.fault_s
     operation_timeout_s: Seconds = Field(System.operation_timeout_s, le=MAX_OPERATION_TIMEOUT_S)
     patience_s: Seconds = System.patience_s
+
+    @property
+    def variables(self) -> tuple[str, ...]:
+        return NAMES if self.protocol is None else (*NAMES, STEPS)
 
     def missing_requests(self, model: str) -> list[str]:
         if self.client:
@@ -186,6 +192,17 @@ def own_workload(path: Path, service: Description) -> type[Workload] | None:
         raise ConfigError(_located(str(path), text, ["model"], f"`model`: {error}")) from error
 
 
+def own_protocol(path: Path, service: Description) -> Path | None:
+    """Return the file that ``protocol`` names, if there is that key. Raises ``ConfigError``."""
+    if service.protocol is None:
+        return None
+    model = protocol_path(service.protocol, path.resolve().parent)
+    if problem := why_unusable(model):
+        text, _ = read_toml_text(path, "--system")
+        raise ConfigError(_located(str(path), text, ["protocol"], f"`protocol`: {problem}"))
+    return model
+
+
 def _located(file: str, text: str, location: Location, message: str) -> str:
     line = _line_of(location, text)
     return f"{file}, line {line}: {message}" if line else f"{file}: {message}"
@@ -198,11 +215,12 @@ def _unknown_keys(content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
     tiers = [("tier", name) for name in _keys(content, ["tier"])]
     misplaced = Description.model_fields.keys() - content.keys()
     outer_keys: dict[tuple[str, ...], set[str]] = {("http",): misplaced}
+    free_names = {"protocol"} if tiers else {"protocol", "tier", "restart"}  # older files may use them
     for name in ("environment", "files"):
-        outer_keys[name,] = misplaced if tiers else misplaced - {"tier", "restart"}  # older files may use these names
+        outer_keys[name,] = misplaced - free_names
         for tier in tiers:
             outer_keys[tier] = misplaced - Tier.model_fields.keys()
-            outer_keys[*tier, name] = (misplaced | Tier.model_fields.keys()) - {*_keys(content, tier)}
+            outer_keys[*tier, name] = (misplaced | Tier.model_fields.keys()) - {*_keys(content, tier), *free_names}
     for table, outer in outer_keys.items():
         for key in _keys(content, table):
             if key in outer:
@@ -240,6 +258,8 @@ def _contradictions(service: Description) -> Iterator[tuple[Location, str]]:
         yield ["client"], "give either a `client` program or an [http] table"
     if service.fault_s[0] > service.fault_s[1]:
         yield ["fault_s"], "`fault_s` must be [shortest, longest]"
+    if service.protocol is not None and any(map(uses_steps, service.client)):
+        yield ["client"], "only nodes may log steps, so `client` cannot use $steps"
 
     if not names_file(service.model):
         yield from _request_mistakes(service)
@@ -292,17 +312,25 @@ def _tier_mistakes(tiers: dict[str, Tier]) -> Iterator[tuple[Location, str]]:
 
 def _suspicions(service: Description, content: dict[str, Any]) -> Iterator[tuple[Location, str]]:
     """Yield what is probably a mistake, but may be meant. ``content`` still has the quotes of the commands."""
-    yield from _command_suspicions(service, service.client, content)
+    yield from _command_suspicions(service, service.client, content, service.variables)
     for name, tier in service.tier.items():
-        for location, message in _command_suspicions(tier, [], content["tier"][name]):
+        for location, message in _command_suspicions(tier, [], content["tier"][name], service.variables):
             yield ["tier", name, *location], message
+
+    if service.protocol is None and uses_steps(str(content)):
+        owners: dict[tuple[str, ...], NodeKeys] = {(): service, **{("tier", n): t for n, t in service.tier.items()}}
+        for owner, keys in owners.items():
+            for table, entries in (("environment", keys.environment), ("files", keys.files)):
+                if entries.get("protocol", "").endswith(".py"):
+                    message = f"`protocol` belongs to [{table}] here, so no steps are checked"
+                    yield [*owner, table, "protocol"], f"{message}. To check them, put it before the first table"
 
 
 def _command_suspicions(
-    service: NodeKeys, client: list[str], content: dict[str, Any]
+    service: NodeKeys, client: list[str], content: dict[str, Any], variables: Sequence[str]
 ) -> Iterator[tuple[Location, str]]:
     for key in ("entrypoint", "command", "client"):
-        if words := shell_words(content.get(key, ())):
+        if words := shell_words(content.get(key, ()), variables):
             message = f"no shell runs `{key}`, so the program gets {_some(words)} as plain text"
             yield [key], f"{message}. Use sh -c '...' for shell syntax, or quote what is meant as an argument"
 
@@ -314,7 +342,7 @@ def _command_suspicions(
             yield [key], f"no shell runs `{key}`, so `{assignment[0]}...` sets no variable. Put `env` before it"
 
     for key in ("volumes", "scratch_files", "files"):
-        if unknown := [variable for path in getattr(service, key) for variable in unknown_variables(path)]:
+        if unknown := [each for path in getattr(service, key) for each in unknown_variables(path, variables)]:
             yield [key], f"a path in `{key}` has {_some(unknown)}, which is not replaced. The variables are {LISTED}"
 
 

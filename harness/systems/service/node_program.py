@@ -10,19 +10,46 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
+from harness.cluster import step_log
 from harness.cluster.machines.image import ImageConfig, ImageError, read_config
 from harness.systems.service.description import NodeKeys
 from harness.systems.service.shell_syntax import sets_variable
-from harness.systems.service.variables import LISTED, node_variables, substitute, unknown_variables
+from harness.systems.service.variables import (
+    LISTED,
+    NAMES,
+    STEPS,
+    node_variables,
+    substitute,
+    unknown_variables,
+    uses_steps,
+)
 from harness.systems.system import Site
 
 _cached_config = cache(read_config)  # a run creates several adapters, and a compressed archive must be read whole
+
+
+def number_in_tier(site: Site) -> int:
+    return site.node - min(site.sites, default=1) + 1
+
+
+def steps_file(site: Site) -> Path:
+    return site.directory.parents[1] / step_log.FILE
 
 
 @dataclass(frozen=True)
 class NodeProgram:
     keys: NodeKeys
     folder: Path  # that of the file
+    variables: tuple[str, ...] = NAMES
+
+    @property
+    def logs_steps(self) -> bool:
+        """Whether the nodes are told ``$steps``."""
+        if STEPS not in self.variables:
+            return False
+        keys = self.keys
+        texts = [*self._image_command(), *self._written_command, *keys.environment.values(), *keys.files.values()]
+        return any(map(uses_steps, texts))
 
     @property
     def image(self) -> Path | None:
@@ -104,12 +131,13 @@ class NodeProgram:
 
     def _variables(self, site: Site) -> dict[str, str]:
         peers = [substitute(self.keys.peer, self._peer_variables(peer)) for peer in site.sites.values()]
-        return self._peer_variables(site) | {"peers": self.keys.peer_separator.join(peers)}
+        steps = {STEPS: str(steps_file(site))} if STEPS in self.variables else {}
+        return self._peer_variables(site) | steps | {"peers": self.keys.peer_separator.join(peers)}
 
     def _peer_variables(self, site: Site) -> dict[str, str]:
         return {
             "name": site.host_name,
-            "id": str(site.node - min(site.sites, default=1) + 1),  # within its tier
+            "id": str(number_in_tier(site)),
             "address": site.advertise_host,
             "nodes": str(len(site.sites)),
             "here": str(self.folder),
@@ -117,7 +145,9 @@ class NodeProgram:
 
     def advice(self, log_tail: str) -> str:
         """Explain a node's error by a variable that was not replaced or a file beside the description, or return ""."""
-        for variable in unknown_variables(" ".join([*self._written_command, *self.keys.files.values()])):
+        for variable in unknown_variables(
+            " ".join([*self._written_command, *self.keys.files.values()]), self.variables
+        ):
             if variable in log_tail:
                 return f"{variable} was not replaced. The variables are {LISTED}"
         for word in [] if self.image else self.keys.command[1:]:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
-from harness.systems.service.variables import unknown_variables
+from harness.systems.service.variables import NAMES, unknown_variables
 
 QUOTED = re.compile(r"""'[^']*'|"(?:\\.|[^"\\])*"|\\.""", re.DOTALL)
 WORD = re.compile(rf"(?:{QUOTED.pattern}|[^ \t\r\n])+", re.DOTALL)
@@ -34,13 +34,14 @@ def sets_variable(script: str, name: str) -> bool:
     return bool(re.search(rf"{COMMAND_START}(?:{assignment}|for\s+{name}\s|read\s[-\w ]*\b{name}\b)", script))
 
 
-def shell_words(command: str | Sequence[object]) -> list[str]:
+def shell_words(command: str | Sequence[object], variables: Collection[str] = NAMES) -> list[str]:
     """Return the words that only a shell would understand. A text must have balanced quotes."""
     if not isinstance(command, str):
         return [word for word in map(str, command) if OPERATOR.fullmatch(word)]
-    return [shlex.split(word)[0] for word in WORD.findall(command.replace("\\\n", "")) if _is_syntax(word)]
+    return [shlex.split(word)[0] for word in WORD.findall(command.replace("\\\n", "")) if _is_syntax(word, variables)]
 
 
-def _is_syntax(word: str) -> bool:
+def _is_syntax(word: str, variables: Collection[str]) -> bool:
     unquoted = QUOTED.sub("'", word)
-    return bool(SYNTAX.search(unquoted)) or any(map(unknown_variables, VALUE_START.findall(unquoted)))
+    has_unknown = any(unknown_variables(start, variables) for start in VALUE_START.findall(unquoted))
+    return has_unknown or bool(SYNTAX.search(unquoted))

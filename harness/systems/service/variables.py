@@ -1,6 +1,7 @@
 """Replaces the variables in the texts of a service's file.
 
-Only the names in ``NAMES`` are ours. Every other dollar sign is left for a shell or for the service.
+Only the names in ``NAMES`` are ours, and ``STEPS`` in a file with ``protocol``. Every other dollar sign is left for a
+shell or for the service.
 
 ``${}id`` gives the text ``$id``. The usual escapes are taken: in a shell script, ``$$id`` selects the positional
 parameter with the node's number, and a backslash belongs to the shell. No shell accepts ``${}``.
@@ -9,23 +10,26 @@ parameter with the node's number, and a backslash belongs to the shell. No shell
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 NAMES = ("name", "id", "address", "nodes", "peers", "here")
+
+STEPS = "steps"
 
 LISTED = ", ".join(f"${name}" for name in NAMES)
 
 DOLLAR = "${}"
 
-_NAME = "|".join(NAMES)
-_REFERENCE = re.compile(rf"\$(\w+)|\$\{{(\w+)\}}|{re.escape(DOLLAR)}(?=(?:{_NAME})\b|\{{(?:{_NAME})\}})")
+_REFERENCE = re.compile(rf"\$(\w+)|\$\{{(\w+)\}}|{re.escape(DOLLAR)}(?=(\w+)|\{{(\w+)\}})")
 
 
 def substitute(text: str, values: Mapping[str, str]) -> str:
     """Replace the variables that have a value, and the escapes. The result must not be substituted again."""
 
     def replacement(match: re.Match[str]) -> str:
-        return "$" if match[0] == DOLLAR else values.get(match[1] or match[2], match[0])
+        if escaped := match[3] or match[4]:
+            return "$" if escaped in NAMES or escaped in values else DOLLAR
+        return values.get(match[1] or match[2], match[0])
 
     return _REFERENCE.sub(replacement, text)
 
@@ -35,9 +39,13 @@ def node_variables(text: str) -> list[str]:
     return [written for written, name in _references(text) if name in NAMES and name != "here"]
 
 
-def unknown_variables(text: str) -> list[str]:
+def uses_steps(text: str) -> bool:
+    return any(name == STEPS for _, name in _references(text))
+
+
+def unknown_variables(text: str, known: Collection[str] = NAMES) -> list[str]:
     """Return what looks like a variable but is not one of ours, such as ``$HOME``."""
-    return [written for written, name in _references(text) if name not in NAMES]
+    return [written for written, name in _references(text) if name not in known]
 
 
 def _references(text: str) -> list[tuple[str, str]]:

@@ -14,6 +14,7 @@ from types import ModuleType
 from harness.run.adapter_error import is_interruption, locate, summarize
 from harness.run.workload import Workload
 from harness.systems import attributes, python_file
+from harness.systems.service.protocol_file import protocol_path
 from harness.systems.service.variables import substitute
 from impl.runtime.config import ConfigError, read_toml_text
 
@@ -30,14 +31,18 @@ def names_file(model: str) -> bool:
     return REFERENCE.fullmatch(model) is not None
 
 
-def workload_files(description: Path) -> list[Path]:
-    """Return the Python file that a TOML file names, if it names one and can be read."""
+def python_files(description: Path) -> list[Path]:
+    """Return the workload's and the protocol's file, as far as a TOML file names them and can be read."""
     try:
         _, content = read_toml_text(description, "--system")
     except ConfigError:
         return []
     reference = REFERENCE.fullmatch(str(content.get("model")))
-    return [_path(reference, description.resolve().parent)] if reference else []
+    folder = description.resolve().parent
+    files = [_path(reference, folder)] if reference else []
+    if "protocol" in content:
+        files.append(protocol_path(str(content["protocol"]), folder))
+    return files
 
 
 def _path(reference: re.Match[str], folder: Path) -> Path:

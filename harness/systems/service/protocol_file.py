@@ -1,0 +1,52 @@
+"""Finds the model that ``protocol`` names, and tries it before any node starts."""
+
+from __future__ import annotations
+
+import os
+import sys
+from contextlib import redirect_stdout
+from functools import lru_cache
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from harness.systems.service.variables import substitute
+
+if TYPE_CHECKING:
+    from model_checks.conformance.program_logs.model import LogModel
+
+
+def protocol_path(written: str, folder: Path) -> Path:
+    """``folder`` is that of the TOML file."""
+    return Path(os.path.realpath(folder / substitute(written, {"here": str(folder)})))
+
+
+def load_protocol(path: Path) -> LogModel:
+    """Raises ``ExplorerError``, and whatever the model's functions raise."""
+    # Most runs have no protocol, and need not import the model checker.
+    from model_checks.conformance.program_logs.model import LogModel
+    from model_checks.counterexamples.spec_introspection import ModelInstance
+    from model_checks.profiles import model_file
+
+    profile = model_file.load(path)
+    return LogModel(ModelInstance(profile.name, profile.specification, profile.ci))
+
+
+def why_unusable(path: Path) -> str:
+    """Return why no log can be checked against the model in this file, or ""."""
+    if not os.path.isfile(path):
+        return f"{path} is not a file. Name a Python file with a model, relative to the TOML file"
+    return _try_model(path, path.stat().st_mtime_ns)
+
+
+@lru_cache(maxsize=1)  # a run reads its TOML file many times
+def _try_model(path: Path, modified_ns: int) -> str:
+    from model_checks.explorer.transition_system import ExplorerError
+
+    try:
+        with redirect_stdout(sys.stderr):  # the model may print
+            load_protocol(path)
+    except ExplorerError as error:
+        return str(error)
+    except (Exception, SystemExit):  # the check reports an error in the model's functions, in whichever state
+        return ""
+    return ""

@@ -1,0 +1,71 @@
+"""Whole runs of services that log their steps."""
+
+import json
+import sys
+from pathlib import Path
+
+import pytest
+
+from harness.cluster.machines.tests.local_images import programs, save_image
+from harness.report import write_report
+from harness.systems.harness_process import run_harness
+from harness.systems.service.tests.local_service import PROGRAM
+from harness.systems.service.tests.test_protocol import MODEL, PROTOCOL
+
+pytestmark = pytest.mark.long
+
+ROUND = "".join(json.dumps({"action": action}) + "\n" for action in ("Write", "Sync", "Reply"))
+
+
+def service(folder, script):
+    """Each node runs ``script`` before its server."""
+    (folder / "model.py").write_text(MODEL)
+    store = [sys.executable, "-I", "-S", str(Path(__file__).with_name("line_store.py")), "register"]
+    command = ["sh", "-c", f'{script}\nexec "$@"', "sh", *store]
+    return f"{PROTOCOL}command = {json.dumps(command)}\nport = 8000\nhas_leader = false\n{PROGRAM}\n"
+
+
+def schedule(folder, *faults):
+    plans = [{"nodes": [1], "start_s": 0.5 + 2 * n, "duration_s": 1} | fault for n, fault in enumerate(faults)]
+    (folder / "faults.json").write_text(json.dumps(plans))
+    return f"--schedule={folder}/faults.json"
+
+
+def test_impossible_step_is_in_every_report(flags, tmp_path):
+    text = service(tmp_path, f"""echo '{ROUND}{{"action": "Reply", "note": "<i>"}}' >> $steps""")
+    record = run_harness(flags(text, "--faults=none", "--nodes=1", "--duration=2", f"--junit={tmp_path}/ci.xml"))
+    assert (record["verdict"], record["history_verdict"]) == ("invalid", "valid")
+    assert record["headline"][0] == "INVALID  Impossible step."
+    assert "line 2: Sync" in (tmp_path / "ci.xml").read_text()
+
+    page = write_report(tmp_path / "latest").read_text()
+    assert '<li class="stopped"><p><b>✗ line 4' in page
+    assert "<i>" not in page
+
+
+@pytest.mark.nightly
+def test_report_draws_the_fault_before_the_step(flags, tmp_path):
+    text = service(tmp_path, """mkdir started || echo '{"action": "Reply"}' >> $steps""")
+    record = run_harness(flags(text, schedule(tmp_path, {"family": "kill"}), "--nodes=1", "--duration=3"))
+    assert record["protocol"]["verdict"] == "invalid"  # two lines are missing, and the kill excuses one
+    assert '<li class="fault"><p><b>kill' in write_report(tmp_path / "latest").read_text()
+
+
+@pytest.mark.nightly
+def test_disk_faults_and_the_check_for_shared_files_spare_the_log(flags, tmp_path):
+    loop = f"printf '{ROUND}' >> $steps; sync $steps || echo failed >> $steps; cat $steps > /dev/null"
+    text = service(tmp_path, f"while sleep 0.1; do {loop}; done &")
+    faults = schedule(tmp_path, *({"family": name} for name in ("disk-failing", "power-loss", "partition")))
+    record = run_harness(flags(text, faults, "--duration=7"))
+    assert record["protocol"]["verdict"] == "valid", record["protocol"]
+    assert "steps.jsonl" not in json.dumps([record[key] for key in ("problems", "warnings", "unjudged_files")])
+
+
+@pytest.mark.nightly
+def test_any_user_of_an_image_in_a_tier_appends(flags, tmp_path):
+    entry = f"#!/bin/sh\nprintf '{ROUND}' >> $LOG; exec sleep 600"
+    save_image(tmp_path / "i.tar", [{**programs("sh", "sleep"), "entry": entry}], Entrypoint=["/entry"], User="1234")
+    text = service(tmp_path, "") + '[tier.db]\nnodes = 2\nimage = "i.tar"\nenvironment.LOG = "$steps"'
+    record = run_harness(flags(text, "--faults=none", "--lose-unsynced", "--nodes=1", "--duration=2"))
+    assert (record["protocol"]["verdict"], record["protocol"]["steps"]) == ("valid", 6)
+    assert not record["unjudged_files"]
