@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -16,12 +15,10 @@ from harness.report.remarks import Doubt
 from harness.report.result import IMPOSSIBLE_STEP
 from harness.report.result_keys import ProtocolOutcome, ShownStep
 from harness.run.checker_process import HistoryCheck, run_checker
-from harness.run.run_folder import RunFolder
 from harness.run.verdict import Findings
 from harness.systems.cluster import SystemCluster
 from harness.systems.service.node_program import number_in_tier
 from harness.systems.system import Site
-from impl.cli.portable_paths import portable
 from impl.runtime.supervisor import TimeLimit
 
 
@@ -81,7 +78,7 @@ def add_to_findings(check: StepCheck, findings: Findings, set_up_doubts: Sequenc
     if check.verdict == "valid":
         findings.also_covered = check.reason
     elif check.verdict == "unknown":
-        findings.add_doubts([StepsUndecided(detail=check.reason)])
+        findings.add_doubts([StepsUndecided(detail="\n  ".join([check.reason, *check.evidence]))])
     else:
         findings.workload_violations[IMPOSSIBLE_STEP] = check.reason
         if findings.history_check.verdict != "invalid":
@@ -99,10 +96,3 @@ def add_to_findings(check: StepCheck, findings: Findings, set_up_doubts: Sequenc
         last_steps=[ShownStep.model_validate(step) for step in check.last_steps],
         details=check.details,
     )
-
-
-def note_command(folder: RunFolder, model: Path) -> None:
-    """Add to replay.txt, whose command for the history alone may find an invalid run valid."""
-    command = shlex.join(["telegraft", "model", "trace", portable(folder.path / FILE), "--model", portable(model)])
-    with (folder.path / "replay.txt").open("a") as file:
-        file.write(f"That leaves out the steps. To check them again, without allowing for kills: {command}\n")

@@ -43,7 +43,8 @@ def check(request: StepRequest) -> StepCheck:
     try:
         return _check(load_protocol(source), source.name, request)
     except (Exception, SystemExit) as error:
-        return StepCheck("unknown", describe_error(source, error))
+        path = [line for note in getattr(error, "__notes__", ()) for line in note.splitlines()]
+        return StepCheck("unknown", describe_error(source, error), evidence=path, details=path)
 
 
 def _check(model: LogModel, name: str, request: StepRequest) -> StepCheck:

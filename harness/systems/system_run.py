@@ -529,7 +529,6 @@ class SystemRun(Run[SystemCluster]):
 
     async def _check_steps(self, model: Path, log: StepLog) -> step_check.StepCheck:
         assert self.cluster is not None
-        step_check.note_command(self.folder, model)
         self.enter("checking the steps")
         deadline_s = max(self.check_deadline_s, self.duration_s)
         with trio.CancelScope() as self._scope:

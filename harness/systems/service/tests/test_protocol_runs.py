@@ -1,6 +1,7 @@
 """Whole runs of services that log their steps."""
 
 import json
+import subprocess
 import sys
 from pathlib import Path
 
@@ -41,6 +42,9 @@ def test_impossible_step_is_in_every_report(flags, tmp_path):
     page = write_report(tmp_path / "latest").read_text()
     assert '<li class="stopped"><p><b>✗ line 4' in page
     assert "<i>" not in page
+
+    again = subprocess.run([sys.executable, "-m", "impl", "check", tmp_path / "latest"], check=False)
+    assert again.returncode == 3  # it checks only the history, which must not clear the run
 
 
 @pytest.mark.nightly
