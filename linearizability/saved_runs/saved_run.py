@@ -38,7 +38,7 @@ class SavedRun:
     settings: Settings = field(default_factory=Settings)  # of a Jepsen or Maelstrom run
     workload: str = ""  # a key of ``WORKLOADS``, if it is a Maelstrom run
     options: Mapping[str, str] = field(default_factory=dict)  # of a Telegraft run, without dashes
-    objection: str = ""  # what a Telegraft run found wrong although its history was valid
+    objection: str = ""  # what a Telegraft run found wrong apart from its history
     is_truncated: bool = False  # whether operations are missing from the end of the history
     is_growing: bool = False  # whether it is to be followed; the history then names its file but has no operations
     notes: tuple[str, ...] = ()
@@ -110,7 +110,9 @@ def _with_own_verdict(run: SavedRun) -> SavedRun:
         return run
 
     sentence = f"the run's own verdict is {verdict}"
-    if saved.get("history_verdict") == Verdict.VALID:
+    steps = saved.get("protocol")
+    has_uncleared_steps = isinstance(steps, dict) and steps.get("verdict") in (Verdict.INVALID, Verdict.UNKNOWN)
+    if saved.get("history_verdict") == Verdict.VALID or has_uncleared_steps:
         return replace(run, objection=f"{sentence} ({saved.get('reason')})")
     return replace(run, notes=(*run.notes, f"{sentence}; see {VERDICT}"))
 
