@@ -10,6 +10,7 @@ import typer
 
 from linearizability.display.ci_report import CheckResult
 from linearizability.display.closing_lines import with_closing_lines
+from linearizability.report.formatting import visible
 from linearizability.verdict import ExitCode, Verdict
 from model_checks.ci_options import would_overwrite_input
 from model_checks.cli.common import CiReports, CommandError, print_error, status_line, write_file
@@ -17,7 +18,7 @@ from model_checks.cli.saved_paths import load_model, running_model
 from model_checks.conformance.program_logs import report
 from model_checks.conformance.program_logs.model import LogModel
 from model_checks.conformance.program_logs.reader import find_logs
-from model_checks.conformance.program_logs.validation import LogResult, validate
+from model_checks.conformance.program_logs.validation import LogResult, audited, validate
 from model_checks.counterexamples.page import render
 from model_checks.counterexamples.text import path_lines
 
@@ -33,6 +34,7 @@ def check_logs(
     with running_model(source), status_line() as show:
         model = LogModel(load_model(source, constants))
         results = [validate(model, file, show) for file in logs]
+        results = [audited(model, result) for result in results]
         checks = {result.file: _check_result(model, result, ci) for result in results}
         page_problem = ""
         if page is not None:
@@ -64,7 +66,7 @@ def check_logs(
 
 
 def _check_result(model: LogModel, result: LogResult, ci: CiReports) -> CheckResult:
-    details = []
+    details = [visible(line) for line in result.evidence]
     if result.verdict is not Verdict.VALID and result.line is not None and not result.is_unusable:
         trace = report.trace_of(model, result)
         details = [*report.detail_lines(result, trace), "", *path_lines(trace)]

@@ -14,6 +14,9 @@ import pytest
 from typer.testing import CliRunner
 
 from model_checks.cli import model_app
+from model_checks.cli.saved_paths import load_model
+from model_checks.conformance.program_logs.model import LogModel
+from model_checks.conformance.program_logs.validation import validate
 
 TANK = """
 from typing import NamedTuple
@@ -296,3 +299,85 @@ def test_loop_of_the_manual_drives_a_program_and_finds_its_bug(monkeypatch):
     exec(loop, {})
     with pytest.raises(AssertionError, match="append"):
         exec(loop.replace("deque()", "deque(maxlen=8)"), {})
+
+
+@pytest.fixture
+def short_survey(monkeypatch):
+    monkeypatch.setattr("model_checks.explorer.model_audit.SURVEYED_STEPS", 10)
+
+
+DEEP = """
+import itertools
+from collections import namedtuple
+
+Yes, No = namedtuple("Yes", "round"), namedtuple("No", "round")
+ticks = itertools.count()
+class Box: items = 0
+
+def initial(size): yield 0, Box()
+def within(size, state): return "small" if state[0] > 3 else None
+def actions(size, state): return ["Next", "Last"] if state[0] == 123 else ["Next"]
+def step(size, state, action):
+    count, box = state
+    if {}
+    return count + 1, box
+"""
+DEEP_LOG = '{"action": "Next"}\n' * 123 + '{"action": "Last"}\n'
+
+
+@pytest.mark.parametrize(
+    ("slip", "evidence"),
+    [
+        ("action == 'Last': box.items += 1", "after: (123, Box(items="),
+        ("action == 'Last': count += next(ticks)", "another: "),
+        ("count == 120: count += next(ticks) % 2 + 5", "another: "),
+        ("count == 111 and Yes(1) != No(1): count = 0", "if they differed: "),
+    ],
+)
+@pytest.mark.usefixtures("short_survey")
+def test_mistake_far_into_a_log_is_unknown_with_evidence(slip, evidence):
+    result = trace(DEEP_LOG, "--json --html page.html", DEEP.format(slip))
+    assert result.exit_code == 3
+    assert evidence in result.stderr
+    assert evidence in str(json.loads(result.stdout)["logs"][0]["evidence"])
+
+
+LOOP = """
+def properties(size):
+    for level in (1, 2):
+        yield Always(f"not {level}", "test", lambda c, state: state.level != level)
+"""
+IDLE = "def step(size, state, action): return state\n"
+
+
+@pytest.mark.parametrize(
+    ("log", "slip", "exit_code", "message"),
+    [
+        (FILL, LOOP, 3, "mistake: the properties from a loop"),
+        (FILL * 2, LOOP, 1, "warning: the properties from a loop"),
+        (DRAW, LOOP, 1, "warning: the properties from a loop"),
+        (FILL, IDLE, 3, "no step changes"),
+        (FILL * 2 + DRAW, IDLE, 3, "no step changes"),
+    ],
+)
+def test_mistake_withdraws_only_verdicts_that_it_may_have_caused(log, slip, exit_code, message):
+    result = trace(log, addition=slip)
+    assert result.exit_code == exit_code
+    assert message in result.output
+
+
+@pytest.mark.parametrize("depth", [2, 40], ids=["among the first states", "beyond them"])
+def test_exception_shows_the_line_and_the_steps_before_it(depth):
+    result = trace(DEEP_LOG, addition=DEEP.format(f"count == {depth}: raise ValueError('full')"))
+    assert result.exit_code == 3
+
+    with pytest.raises(ValueError, match="full") as raised:
+        validate(LogModel(load_model(Path("tank.py"))), Path("log.jsonl"), lambda text: None)
+    for text in ("log.jsonl", f"raised at line {depth + 1},", f"Next, line {depth}: ({depth},"):
+        assert text in "".join(raised.value.__notes__)
+
+
+def test_exception_that_the_log_does_not_reach_is_still_reported():
+    result = trace('{"action": "Next"}', addition=DEEP.format("count == 2: raise ValueError('full')"))
+    assert result.exit_code == 3
+    assert "ValueError: full" in result.output

@@ -13,7 +13,7 @@ from model_checks.conformance.program_logs.values import folded
 from model_checks.conformance.program_logs.writers import Writers
 from model_checks.counterexamples.notation import action_name
 
-BASE_WORK = 500_000
+BASE_WORK = 200_000
 WORK_PER_LINE = 50
 """How many states the search for lost lines may visit in one log, and how many more for each line that it follows."""
 
@@ -69,37 +69,37 @@ class LostLines:
         self._shared = shared
         self._work_left = BASE_WORK
         self._assigned: dict[int, frozenset[int]] = {}  # for a kill, the need that it meets
+        self._known = [writers.known_among(kill.identities) for kill in kills]
 
-        # Kills that the log cannot tell apart are spent in order, which saves trying each subset of them.
-        self._groups: dict[Kill, list[int]] = {}
-        for index, kill in enumerate(kills):
-            alike = kill._replace(label="", identities=writers.known_among(kill.identities))
-            self._groups.setdefault(alike, []).append(index)
+    def groups(self, previous_line: int, line: int) -> list[frozenset[int]]:
+        """Return the kills that may have lost a line between two steps of a run, grouped if they are interchangeable.
 
-    def positions(self, previous_line: int, line: int) -> list[int]:
-        """Return the lines after which to try lost steps, between two steps of a run. The latest for a kill will do."""
-        between = (kill for kill in self._groups if kill.first_line < line and kill.last_line >= previous_line)
-        return sorted({min(kill.last_line, line - 1) for kill in between})
+        The kills of a group are spent in order, which saves trying each subset of them.
+        """
+        groups: dict[Hashable, list[int]] = {}
+        for index, kill in enumerate(self._kills):
+            if kill.first_line < line and kill.last_line >= previous_line:
+                key = min(kill.first_line, previous_line), max(kill.last_line, line - 1), self._known[index]
+                groups.setdefault(key, []).append(index)
+        return [frozenset(group) for group in groups.values()]
 
-    def ways_to_lose(self, losses: Losses, actions: Sequence[Any], position: int) -> Iterator[tuple[Any, Losses]]:
-        """Yield each action whose line may be missing after the line ``position``, with the losses that follow."""
-        for kill, group in self._groups.items():
-            if not kill.first_line <= position <= kill.last_line or losses.spent.issuperset(group):
+    def ways_to_lose(
+        self, losses: Losses, actions: Sequence[Any], groups: Sequence[frozenset[int]]
+    ) -> Iterator[tuple[Any, Losses]]:
+        """Yield each action whose line one of these kills may have lost, with the losses that follow."""
+        for group in groups:
+            if group <= losses.spent:
                 continue
 
-            index = min(set(group) - losses.spent)
+            index = max(group - losses.spent)
             for action in actions:
-                if self._writers.may_write(kill.identities, action):
-                    needs = (
-                        losses.needs
-                        if folded(action_name(action)) in self._shared
-                        else (*losses.needs, frozenset(group))
-                    )
+                if self._writers.may_write(self._known[index], action):
+                    needs = losses.needs if folded(action_name(action)) in self._shared else (*losses.needs, group)
                     yield action, Losses((*losses.example, (self._kills[index], action)), losses.spent | {index}, needs)
 
-    def beyond(self, losses: Losses, position: int) -> Losses:
-        """Forget the kills whose range ends here, so that behaviors which differ only in them merge."""
-        return losses._replace(spent=frozenset(each for each in losses.spent if self._kills[each].last_line > position))
+    def beyond(self, losses: Losses, line: int) -> Losses:
+        """Forget the kills whose range ends before a line, so that behaviors which differ only in them merge."""
+        return losses._replace(spent=frozenset(each for each in losses.spent if self._kills[each].last_line >= line))
 
     def count_line(self) -> None:
         self._work_left += WORK_PER_LINE

@@ -9,12 +9,14 @@ from enum import Enum
 from pathlib import Path
 from typing import Any
 
-from model_checks.conformance.program_logs.values import state_key
+from model_checks.conformance.program_logs.log_audit import LogAudit
 from model_checks.counterexamples.disabled_actions import actions_near
 from model_checks.counterexamples.notation import Vocabulary, action_name, suggestion
 from model_checks.counterexamples.property_results import holds
 from model_checks.counterexamples.spec_introspection import ModelInstance
+from model_checks.explorer.audit.probe import MODEL_ERRORS
 from model_checks.explorer.callbacks import strict_properties
+from model_checks.explorer.named_tuples import exact
 from model_checks.explorer.specification import NamesActions
 from model_checks.explorer.transition_system import ExplorerError, all_initial_states
 from spec.language import Always, EachPair, EachServer, EachServerStep, EachStep, Property, Terminal
@@ -36,12 +38,15 @@ class LogModel:
         self.instance = instance
         self._specification = instance.specification
         self._constants = instance.constants
-        initial = all_initial_states(self._specification, self._constants)
-        self.initial = list({state_key(state): state for state in initial}.values())
+        self.properties = strict_properties(self._specification.properties(self._constants))
+        self.audit = LogAudit(instance, self.properties)  # before any other step can change a state in place
+
+        with self.audit.watching():
+            initial = all_initial_states(self._specification, self._constants)
+        self.initial = list({exact(state): state for state in initial}.values())
         if not self.initial:
             raise ExplorerError("the model has no initial state")
 
-        self.properties = strict_properties(self._specification.properties(self._constants))
         self._invariants = [each for each in self.properties if isinstance(each, Always | EachServer | EachPair)]
         self._step_invariants = [each for each in self.properties if isinstance(each, EachStep | EachServerStep)]
         self._terminal = [each for each in self.properties if isinstance(each, Terminal)]
@@ -49,7 +54,13 @@ class LogModel:
         self.declares_names = isinstance(self._specification, NamesActions)
         self.names: set[str] = set(self._specification.action_names(self._constants) if self.declares_names else ())
         self.examples: dict[str, Any] = {}  # the latest enabled action of each name
-        self.nearby, self.is_surveyed = actions_near(instance, self.initial, SURVEYED_STATES)
+        self.nearby: list[Any] = []
+        self.is_surveyed = False
+        self.survey_error: BaseException | None = None
+        try:
+            self.nearby, self.is_surveyed = actions_near(instance, self.initial, SURVEYED_STATES)
+        except MODEL_ERRORS as error:  # raised later, unless a log leads to it, which shows how it comes about
+            self.survey_error = error
         self.learn(self.nearby)
         self.vocabulary = Vocabulary(self._specification, self.nearby)
 
@@ -80,11 +91,15 @@ class LogModel:
 
     def actions(self, state: Any) -> list[Any]:
         enabled = list(self._specification.actions(self._constants, state))
+        self.audit.after_call(state)
         self.learn(enabled)
         return enabled
 
     def step(self, state: Any, action: Any) -> Any:
-        return self._specification.step(self._constants, state, action)
+        self.audit.before_step(state, action)
+        after = self._specification.step(self._constants, state, action)
+        self.audit.after_call(state)
+        return after
 
     def violated(self, before: Any, action: Any, state: Any) -> Property | None:
         """Return the first safety property that a step violates. An initial state has the action None."""
@@ -93,7 +108,9 @@ class LogModel:
             checked += self._step_invariants
         if self._terminal and not self.actions(state):
             checked += self._terminal
-        return next((each for each in checked if not holds(self._constants, each, before, action, state)), None)
+        first = next((each for each in checked if not holds(self._constants, each, before, action, state)), None)
+        self.audit.after_call(before, state)
+        return first
 
     def _silent_names(self) -> frozenset[str]:
         names = getattr(self._specification, "SILENT", ())

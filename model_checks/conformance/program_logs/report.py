@@ -67,7 +67,8 @@ def warning_lines(results: Sequence[LogResult], skipped: Sequence[File] = ()) ->
 
 def detail_lines(result: LogResult, trace: Trace) -> list[str]:
     """Return what follows the reason of a log's verdict."""
-    lines = [line.strip() for status in trace.violated for line in missed_lines(status)]
+    lines = [visible(line) for line in result.evidence]
+    lines += [line.strip() for status in trace.violated for line in missed_lines(status)]
     if len(result.guards) > 1:
         lines.append(f"guards that failed in other possible states: {_listed(result.guards[1:], '; ')}")
     if result.possible is not None:
@@ -166,6 +167,7 @@ def _log_json(result: LogResult) -> dict[str, Any]:
         "explained": result.taken.total(),
         "most_states": result.most_states,
         "ignored_keys": sorted(result.ignored_keys),
+        "evidence": result.evidence,
         "parts": result.parts,
         "part": result.part,
     }

@@ -5,11 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable
 from typing import Any, NamedTuple
 
+from linearizability.report.formatting import visible
 from model_checks.conformance.program_logs.logged_step import LoggedStep
 from model_checks.conformance.program_logs.lost_lines import LostLines, TooMuchWork
 from model_checks.conformance.program_logs.model import LogModel
 from model_checks.conformance.program_logs.parts import Parts
 from model_checks.conformance.program_logs.search import Candidate, Search, TooManyStates
+from model_checks.counterexamples.notation import action_text
+from model_checks.explorer.audit.mistake import snapshot
+from model_checks.explorer.audit.probe import MODEL_ERRORS
 
 MAX_REMEMBERED_ENDS = 100_000
 """How many pairs of a shared line and a set of states are known to lead to no violation."""
@@ -34,6 +38,9 @@ def follow(search: Search, steps: Iterable[LoggedStep], count: StepCounter | Non
             action = search.advance(step)
         except (TooManyStates, TooMuchWork) as error:
             return Ending(search, step, limit=str(error))
+        except MODEL_ERRORS as error:
+            error.add_note(failure_text(step, *search.attempt))
+            raise
 
         if action is None:
             return Ending(search, step)
@@ -42,6 +49,19 @@ def follow(search: Search, steps: Iterable[LoggedStep], count: StepCounter | Non
         if search.best().violated is not None:
             return Ending(search, step, action)
     return Ending(search)
+
+
+def failure_text(step: LoggedStep, candidate: Candidate, action: Any) -> str:
+    """Describe where in a log the model has raised an exception. ``action`` is None unless it was being taken."""
+    first, *moves = candidate.trail
+    lines = [
+        f"raised at line {step.line}, {step.text()}, after these steps:",
+        f"  {'initial state' if first.action is None else 'after earlier steps'}: {snapshot(first.state)}",
+        *(f"  {action_text(move.action)}, {move.origin()}: {snapshot(move.state)}" for move in moves),
+    ]
+    if action is not None:
+        lines.append(f"  {action_text(action)} was being checked")
+    return "\n".join(map(visible, lines))
 
 
 class PartRuns:

@@ -18,8 +18,9 @@ from typing import Any, NamedTuple
 from model_checks.conformance.program_logs.logged_step import LoggedStep
 from model_checks.conformance.program_logs.lost_lines import Losses, LostLines, Needs, either
 from model_checks.conformance.program_logs.model import LogModel
-from model_checks.conformance.program_logs.values import matches, resolve, state_key
+from model_checks.conformance.program_logs.values import matches, resolve
 from model_checks.counterexamples.notation import action_name
+from model_checks.explorer.named_tuples import exact
 from spec.language import Property
 
 SHOWN_STEPS = 12
@@ -66,6 +67,7 @@ class Search:
         self.candidates = list(start) or [
             Candidate(state, model.violated(state, None, state), (Move(None, state, None),)) for state in model.initial
         ]
+        self.attempt: tuple[Candidate, Any] = (self.candidates[0], None)  # the latest state and action tried
         self.most_states = len(self.candidates)
         self.cut_at_line: int | None = None  # the latest line before which more silent steps were possible
 
@@ -74,8 +76,8 @@ class Search:
         self.candidates = self._with_silent_steps(self.candidates, step.line)
         if self._lost is not None:
             self._lost.count_line()
-            for position in self._lost.positions(self._previous_line, step.line):
-                self._take_lost_steps(self._lost, position, step.line)
+            if groups := self._lost.groups(self._previous_line, step.line):
+                self._take_lost_steps(self._lost, groups, step.line)
         self._previous_line = step.line
 
         found: Candidates = {}
@@ -101,33 +103,39 @@ class Search:
     def successors(self, step: LoggedStep) -> Iterator[tuple[Candidate, Any, Any]]:
         """Yield (candidate, action, next state) wherever the logged action is enabled."""
         for candidate in self.candidates:
-            enabled = self.model.actions(candidate.state)
+            enabled = self._actions(candidate)
             name = resolve(step.name, self.model.names)
             for action in enabled:
                 is_verbatim = action == step.action != step.name  # the model's action is the string "Tell(2)"
                 if is_verbatim or (action_name(action) == name and step.denotes(action)):
-                    yield candidate, action, self.model.step(candidate.state, action)
+                    yield candidate, action, self._step(candidate, action)
 
-    def _take_lost_steps(self, lost: LostLines, position: int, line: int) -> None:
+    def _take_lost_steps(self, lost: LostLines, groups: Sequence[frozenset[int]], line: int) -> None:
         found = {_key(candidate): candidate for candidate in self.candidates}
+        by_state: dict[Hashable, list[Candidate]] = {}
+        for candidate in self.candidates:
+            by_state.setdefault(exact(candidate.state), []).append(candidate)
+
         level = self.candidates
         while level:  # each round spends another kill
             reached: Candidates = {}
             for candidate in level:
-                enabled = self.model.actions(candidate.state)
-                for action, losses in lost.ways_to_lose(candidate.losses, enabled, position):
+                enabled = self._actions(candidate)
+                for action, losses in lost.ways_to_lose(candidate.losses, enabled, groups):
                     kill, _ = losses.example[-1]
-                    move = Move(action, self.model.step(candidate.state, action), None, kill.label)
+                    move = Move(action, self._step(candidate, action), None, kill.label)
                     self._add(reached, self._extended(candidate._replace(losses=losses), move))
 
             level = []
             for candidate in self._with_silent_steps(list(reached.values()), line):
-                if candidate.violated is None and not _is_wasteful(found, candidate) and self._add(found, candidate):
+                rivals = by_state.setdefault(exact(candidate.state), [])
+                if candidate.violated is None and not _is_wasteful(candidate, rivals) and self._add(found, candidate):
+                    rivals.append(candidate)
                     level.append(candidate)
 
         merged: Candidates = {}
         for candidate in found.values():
-            self._add(merged, candidate._replace(losses=lost.beyond(candidate.losses, position)))
+            self._add(merged, candidate._replace(losses=lost.beyond(candidate.losses, line)))
         self.candidates = sorted(merged.values(), key=_assumptions)
 
     def _with_silent_steps(self, candidates: list[Candidate], line: int) -> list[Candidate]:
@@ -152,9 +160,17 @@ class Search:
 
     def _silent_successors(self, candidates: list[Candidate]) -> Iterator[Candidate]:
         for candidate in candidates:
-            for action in self.model.actions(candidate.state):
+            for action in self._actions(candidate):
                 if action_name(action) in self.model.silent:
-                    yield self._extended(candidate, Move(action, self.model.step(candidate.state, action), None))
+                    yield self._extended(candidate, Move(action, self._step(candidate, action), None))
+
+    def _actions(self, candidate: Candidate) -> list[Any]:
+        self.attempt = (candidate, None)
+        return self.model.actions(candidate.state)
+
+    def _step(self, candidate: Candidate, action: Any) -> Any:
+        self.attempt = (candidate, action)
+        return self.model.step(candidate.state, action)
 
     def _extended(self, candidate: Candidate, move: Move) -> Candidate:
         if candidate.violated is not None:
@@ -195,10 +211,11 @@ def _covers(known: Candidate | None, candidate: Candidate) -> bool:
     return known is not None and either(known.losses.needs, candidate.losses.needs) == known.losses.needs
 
 
-def _is_wasteful(found: Candidates, candidate: Candidate) -> bool:
-    """Return whether a candidate has spent kills on a state that is reached without them."""
-    return _covers(found.get(_key(candidate._replace(losses=Losses()))), candidate)
+def _is_wasteful(candidate: Candidate, rivals: list[Candidate]) -> bool:
+    """Return whether a safe rival has reached the same state with only some of the candidate's kills."""
+    thrifty = (each for each in rivals if each.violated is None and each.losses.spent <= candidate.losses.spent)
+    return any(_covers(each, candidate) for each in thrifty)
 
 
 def _key(candidate: Candidate) -> Hashable:
-    return state_key(candidate.state), candidate.violated is None, candidate.losses.spent
+    return exact(candidate.state), candidate.violated is None, candidate.losses.spent

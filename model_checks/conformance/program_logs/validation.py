@@ -10,6 +10,7 @@ from pathlib import Path
 from tempfile import SpooledTemporaryFile
 from typing import Any
 
+from linearizability.report.formatting import visible
 from linearizability.verdict import Verdict
 from model_checks.conformance.program_logs.diagnosis import diagnose
 from model_checks.conformance.program_logs.logged_step import LoggedStep
@@ -17,11 +18,12 @@ from model_checks.conformance.program_logs.lost_lines import Kill, LostLines
 from model_checks.conformance.program_logs.model import LogModel
 from model_checks.conformance.program_logs.parts import Parts
 from model_checks.conformance.program_logs.reader import LogReader
-from model_checks.conformance.program_logs.runs import Ending, PartRuns, follow
+from model_checks.conformance.program_logs.runs import Ending, PartRuns, failure_text, follow
 from model_checks.conformance.program_logs.search import Candidate, Search
 from model_checks.conformance.program_logs.values import resolve
 from model_checks.conformance.program_logs.writers import Writers
 from model_checks.counterexamples.notation import NotationError, action_name, action_text, suggestion
+from model_checks.explorer.audit.probe import MODEL_ERRORS
 
 MAX_IGNORED_KEYS = 100
 PROGRESS_EVERY_STEPS = 1000
@@ -55,6 +57,7 @@ class LogResult:
     most_states: int = 0
     seconds: float = 0.0
     warnings: list[str] = field(default_factory=list)
+    evidence: tuple[str, ...] = ()  # of a mistake in the model
     parts: int | None = None  # how many, if the log is split
     part: str | None = None  # in which the check stopped
 
@@ -64,9 +67,46 @@ def validate(
 ) -> LogResult:
     """Check a log up to its first problem that no line lost in one of the ``kills`` explains."""
     started_s = time.monotonic()
-    result = _Validation(model, file, show_progress, kills).run()
+    try:
+        with model.audit.watching():
+            result = _Validation(model, file, show_progress, kills).run()
+    except MODEL_ERRORS as error:
+        error.add_note(f"the log is {visible(str(file))}")
+        raise
+    if model.survey_error is not None:
+        model.survey_error.add_note("raised by steps that the log does not take; `telegraft model check` shows them")
+        raise model.survey_error
+
+    if result.line is not None and not result.is_unusable:
+        for move in result.shown.trail:
+            model.audit.findings.examine(move.state)
+    result.warnings += model.audit.findings.warnings
     result.seconds = time.monotonic() - started_s
-    return result
+    return audited(model, result)
+
+
+def audited(model: LogModel, result: LogResult) -> LogResult:
+    """Withdraw a verdict that a mistake in the model undermines. A later log may reveal one."""
+    mistakes = model.audit.findings.mistakes
+    if result.verdict is Verdict.INVALID:
+        mistakes = model.audit.against_invalid(is_violation=result.violated is not None)
+    if not mistakes or result.is_unusable:
+        harmless = [each.reason for each in model.audit.findings.mistakes if each.reason not in result.warnings]
+        return replace(result, warnings=[*result.warnings, *harmless])
+
+    first, *others = mistakes
+    return replace(
+        result,
+        verdict=Verdict.UNKNOWN,
+        reason=f"the model has a mistake: {first.reason}",
+        evidence=(*first.evidence, *(line for each in others for line in (each.reason, *each.evidence))),
+        shown=Search(model).best(),  # the steps of such a model may not replay
+        line=None,
+        part=None,
+        violated=None,
+        guards=(),
+        possible=None,
+    )
 
 
 class _Validation:
@@ -279,6 +319,10 @@ def _reject(search: Search, step: LoggedStep, result: LogResult) -> None:
         result.is_unusable = True
         result.reason = str(error)
         return
+    except MODEL_ERRORS as error:
+        error.add_note(failure_text(step, search.best(), None))
+        error.add_note("the model does not allow that line, and other steps were being tried to explain why")
+        raise
 
     result.verdict = Verdict.INVALID
     result.reason = diagnosis.reason

@@ -6,10 +6,9 @@ JSON has no sets, enums or records, so the model's value decides how a logged on
 from __future__ import annotations
 
 from base64 import b64encode
-from collections.abc import Collection, Hashable, Mapping, Sequence
-from dataclasses import fields, is_dataclass
+from collections.abc import Collection, Mapping, Sequence
 from enum import Enum
-from typing import Any, cast
+from typing import Any
 
 from model_checks.counterexamples.notation import fields_of
 
@@ -154,14 +153,3 @@ def converted(logged: Any, example: Any) -> Any:
     sample = next(iter(example), None) if isinstance(example, tuple | frozenset) else None
     elements = (converted(each, sample) for each in logged)
     return frozenset(elements) if isinstance(example, frozenset) else tuple(elements)
-
-
-def state_key(value: Any) -> Hashable:
-    """Return a key for a state. Unlike ``==``, it tells apart named tuples that differ only in their class."""
-    if isinstance(value, tuple):
-        return type(value), tuple(map(state_key, value))
-    if isinstance(value, frozenset):
-        return frozenset(map(state_key, value))
-    if is_dataclass(value) and not isinstance(value, type):
-        return type(value), tuple(state_key(getattr(value, field.name)) for field in fields(value) if field.compare)
-    return cast("Hashable", value)

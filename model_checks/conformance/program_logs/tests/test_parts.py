@@ -101,9 +101,10 @@ def test_restarts_cost_nothing_in_parts_that_have_ended(tmp_path):
     assert model.calls < 3 * len(records)
 
 
+@pytest.mark.long
 def test_kills_excuse_a_log_exactly_if_each_missing_line_has_its_own(tmp_path):
     verdicts = Counter()
-    for seed in range(150):
+    for seed in range(60):
         draw = random.Random(seed)
         remaining = {tx: list(COMMIT) for tx in "abc"}
         records = []

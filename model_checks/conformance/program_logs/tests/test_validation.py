@@ -8,6 +8,7 @@ from typing import get_args
 
 import pytest
 
+from model_checks.conformance.program_logs.log_audit import LogAudit
 from model_checks.conformance.program_logs.model import LogModel
 from model_checks.conformance.program_logs.search import SHOWN_STEPS
 from model_checks.conformance.program_logs.tests.brute_force import (
@@ -26,6 +27,7 @@ from model_checks.conformance.program_logs.tests.brute_force import (
 )
 from model_checks.conformance.program_logs.validation import validate
 from model_checks.counterexamples.spec_introspection import ModelInstance
+from model_checks.explorer.model_audit import Audit
 from model_checks.explorer.tests.toys import Edge, Walk
 from spec.language import Always, EachPair, EachServer, EachServerStep, EachStep, Property, Terminal
 
@@ -224,7 +226,9 @@ def test_violation_is_found_at_each_step_of_a_behavior_that_is_longer_than_its_r
         assert compare(replace(chain, rules=(rule,)), [Line("a")] * last_logged, tmp_path).unsafe
 
 
-def test_deterministic_model_takes_one_step_per_line_and_keeps_only_the_last(tmp_path):
+def test_deterministic_model_takes_one_step_per_line_and_keeps_only_the_last(tmp_path, monkeypatch):
+    monkeypatch.setattr(Audit, "start", lambda *given: None)
+    monkeypatch.setattr(LogAudit, "before_step", lambda *given: None)
     calls = []
 
     class CountedWalk(Walk):
@@ -262,7 +266,7 @@ def test_states_that_differ_only_in_a_class_are_both_kept(tmp_path, outcome):
             return [f"{type(state).__name__}(_)"]
 
         def step(self, constants, state, action):
-            return state
+            return state._replace(round=2)
 
         def within(self, constants, state):
             return None
