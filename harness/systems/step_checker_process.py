@@ -22,7 +22,7 @@ from harness.report.result_keys import ShownStep
 from harness.systems.service.protocol_file import load_protocol
 from harness.systems.step_check import StepCheck, StepRequest
 from linearizability.formats import jsonl
-from linearizability.report.formatting import plural
+from linearizability.report.formatting import plural, visible
 from linearizability.report.headline import faults_during
 from linearizability.report.history_view import HistoryView
 from linearizability.verdict import Verdict
@@ -57,7 +57,8 @@ def _check(model: LogModel, name: str, request: StepRequest) -> StepCheck:
     reason = f"in {report.located_reason(replace(result, file=Path(log.name)))}"
     found = StepCheck(result.verdict.value, reason, steps=result.taken.total(), line=result.line)
     found.warnings = result.warnings
-    found.details = report.coverage_lines(model, [result])
+    found.evidence = [visible(line) for line in result.evidence]
+    found.details = [*found.evidence, *report.coverage_lines(model, [result])]
     if result.verdict is Verdict.VALID:
         found.reason = f"the log of {plural(found.steps, 'step')} follows {name}"
         if result.parts:

@@ -221,6 +221,14 @@ def test_exception_in_the_model_is_unknown(tmp_path):
     assert "ZeroDivisionError" in check.reason
 
 
+def test_mistake_in_the_model_is_unknown_with_its_evidence(tmp_path):
+    fickle = "import itertools\nphases = itertools.cycle(NEXT)\ndef step(c, s, action): return next(phases)"
+    check = checked(tmp_path, ["Write"], model=MODEL + fickle)
+    assert check.verdict == "unknown"
+    assert "Write" in check.reason
+    assert "idle" in " ".join(check.evidence)
+
+
 def test_shared_data_file_sets_an_impossible_step_aside(tmp_path):
     findings = Findings(HistoryCheck("valid", ""), {}, {}, 0)
     step_check.add_to_findings(checked(tmp_path, ["Reply"]), findings, [DataFileShared(paths=["db"], nodes=[1, 2])])
