@@ -11,7 +11,7 @@ A specification is a module with five functions over plain values:
 ``constants`` set the number of servers, the enabled features and the bounds. An action has a name, and its arguments
 hold every nondeterministic choice, such as which message arrives, so ``step`` is deterministic. States and actions are
 hashable, compare by value, and have the same ``repr`` in every process. NamedTuples of different classes are equal if
-their fields are, so classes that can occur in the same place need a field that distinguishes them.
+their fields are, so classes that meet in a set or a comparison need a field that distinguishes them.
 """
 
 from __future__ import annotations

@@ -772,9 +772,9 @@ def model_command(
     workers: Annotated[int, typer.Option("--jobs", "--workers", min=1, help="Workers for each model checker.")] = 2,
     runs: Annotated[int, typer.Option("--rounds", "--runs", min=1, help="Runs of each; medians are compared.")] = 3,
 ) -> None:
-    """Benchmark the model checker's time and memory on raft.tla, optionally against TLC.
+    """Benchmark the model checker on raft.tla and on a user's model, optionally against TLC.
 
-    Both check the same bounded model, and their state counts must agree. TLC needs Java.
+    TLC checks the same bounded raft.tla, and the state counts must agree. TLC needs Java.
 
     Examples:
         telegraft bench model --quick
@@ -793,6 +793,7 @@ def model_command(
         raise typer.BadParameter(f"{raft_tla}: {error}\n{explorer.INSTALL_HINT}", param_hint="--raft-tla") from None
     with exit_on_error():
         figures = list(explorer.figures(tlc, model, quick=quick, workers=workers, runs=runs, log=log))
+        figures += explorer.user_model_figures(quick=quick, workers=workers, runs=runs, log=log)
     show_figures(figures, json, quick=quick, compared_with_tlc=tlc is not None and raft_tla is not None)
 
 

@@ -1,4 +1,4 @@
-"""Benchmarks the model checker against TLC on the published raft.tla.
+"""Benchmarks the model checker against TLC on the published raft.tla, and alone on a user's model.
 
 Both run as commands with the same number of workers, so JVM and Python startup count. TLC checks no invariant; the
 explorer checks all of the specification's. If their state counts differ, nothing is compared. A busy machine does not
@@ -22,6 +22,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from harness.bench import user_model
 from harness.bench.framework import BenchmarkError, Figure, InputError, Log, ProcessResult, interleave, python, run
 
 MODULE = "raft_mc"
@@ -71,6 +72,9 @@ class Bounds(NamedTuple):
 
 THREE_SERVERS = Bounds(servers=3, values=1, max_term=2, max_log=1, max_messages=1)
 TWO_SERVERS = Bounds(servers=2, values=1, max_term=2, max_log=1, max_messages=2)
+
+PARTICIPANTS = 7
+QUICK_PARTICIPANTS = 4
 
 PROGRAM = "import sys; from impl.cli.app import main; sys.exit(main())"
 
@@ -142,9 +146,13 @@ def parse_tlc_output(done: ProcessResult) -> SearchResult:
 
 
 def run_explorer(bounds: Bounds, *, symmetry: bool, workers: int) -> SearchResult:
-    """Run ``telegraft model check`` once. Raises ``BenchmarkError``."""
-    arguments = ["model", "check", "--profile", "raft-tla", "--json", "--jobs", str(workers)]
-    arguments += [f"--{name.replace('_', '-')}={value}" for name, value in bounds._asdict().items()]
+    limits = [f"--{name.replace('_', '-')}={value}" for name, value in bounds._asdict().items()]
+    return run_model_check(["--profile", "raft-tla", *limits], symmetry=symmetry, workers=workers)
+
+
+def run_model_check(model: list[str], *, symmetry: bool, workers: int) -> SearchResult:
+    """Run ``telegraft model check`` once, with the arguments that name a model. Raises ``BenchmarkError``."""
+    arguments = ["model", "check", *model, "--json", "--jobs", str(workers)]
     done = run("telegraft model check", python("-c", PROGRAM, *arguments, *(["--symmetry"] if symmetry else [])))
     found = json.loads(done.stdout)
     counts = found["distinct"], found["generated"], found["depth"]
@@ -188,3 +196,24 @@ def figures(jar: Path | None, model: str | None, *, quick: bool, workers: int, r
         detail = f"{single.distinct:,} states; the target is 4 GiB for 10^7"
         size = single.bytes_per_state
         yield Figure("memory per distinct state", size, "bytes", target=TARGET_BYTES_PER_STATE, detail=detail)
+
+
+def user_model_figures(*, quick: bool, workers: int, runs: int, log: Log) -> Iterator[Figure]:
+    """Measure a model file: with one worker and with several, and a smaller one without and with symmetry."""
+    size = QUICK_PARTICIPANTS if quick else PARTICIPANTS
+    cases = {
+        "one worker": (size, False, 1),
+        "all workers": (size, False, workers),
+        "smaller": (size - 1, False, 1),
+        "smaller, with symmetry": (size - 1, True, 1),
+    }
+
+    def measure(case: str) -> SearchResult:
+        log(f"a user's model, {case}")
+        participants, symmetry, jobs = cases[case]
+        return run_model_check([user_model.__file__, f"--constants={participants}"], symmetry=symmetry, workers=jobs)
+
+    for case, results in interleave(cases, measure, 1 if quick else runs).items():
+        cpu_s = statistics.median(each.cpu_s for each in results)
+        detail = f"two-phase commit among {cases[case][0]}: {results[0]}; {cpu_s:.1f} s of CPU time"
+        yield Figure(f"a user's model, {case}", statistics.median(each.seconds for each in results), "s", detail=detail)

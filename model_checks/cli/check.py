@@ -20,7 +20,8 @@ import typer
 
 from impl.cli.help import PlainCommand
 from impl.cli.options import JsonOption
-from linearizability.display.closing_lines import with_closing_lines
+from linearizability.display.closing_lines import closing_lines
+from linearizability.report.formatting import visible
 from linearizability.verdict import ExitCode
 from model_checks import profiles
 from model_checks.ci_options import Junit, Markdown
@@ -177,7 +178,10 @@ def check_command(
         record = {"profile": chosen.name, "constants": constants_json(constants), **to_json(result)}
         typer.echo(json.dumps(record, default=text_of, skipkeys=True))
     written_page = page if path is not None and not problems else None
-    typer.echo(with_closing_lines("\n".join(lines), written_page), err=as_json)
+    text = "\n".join(lines)
+    if closing := closing_lines(text, lines[0], report=written_page):
+        text = "\n".join([text, "", *warning_lines(result), *closing[1:]])
+    typer.echo(text, err=as_json)
     for problem in problems:
         typer.echo(f"telegraft: {problem}", err=True)
     raise typer.Exit(ExitCode.USAGE if problems else exit_code)
@@ -295,6 +299,8 @@ def to_json(result: Result) -> dict[str, Any]:
     return {
         "verdict": str(result.verdict),
         "reason": result.reason,
+        "evidence": list(result.evidence),
+        "warnings": list(result.warnings),
         "distinct": result.distinct,
         "generated": result.generated,
         "depth": result.depth,
@@ -334,6 +340,8 @@ def report_lines(name: str, constants: Any, result: Result) -> list[str]:
     orbits = "orbits" if result.symmetry else "distinct states"
     lines = [
         f"{result.verdict}: {result.reason}",
+        *(f"  {visible(line)}" for line in result.evidence),
+        *warning_lines(result),
         f"{result.word}: {result.distinct:,} {orbits}, {result.generated:,} generated, depth {result.depth}, "
         f"{result.seconds:.2f} s ({name} with {constants_text(constants)})",
     ]
@@ -353,6 +361,10 @@ def report_lines(name: str, constants: Any, result: Result) -> list[str]:
         lines += ["", "Possible deadlock: no action is enabled at the end of the path below."]
         lines.append("Add a Terminal property to accept the intended ends and make all others violations.")
     return lines
+
+
+def warning_lines(result: Result) -> list[str]:
+    return [f"warning: {visible(warning)}" for warning in result.warnings]
 
 
 def _property_lines(result: Result) -> Iterator[str]:

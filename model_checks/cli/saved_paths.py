@@ -187,7 +187,8 @@ def running_model(source: File | None) -> Iterator[None]:
     except (Exception, SystemExit) as error:
         if source is None or isinstance(error, CommandError):
             raise
-        raise CommandError(model_file.describe_error(source, error), ExitCode.UNKNOWN) from None
+        lines = [model_file.describe_error(source, error), *getattr(error, "__notes__", ())]
+        raise CommandError("\n".join(lines), ExitCode.UNKNOWN) from None
 
 
 def load_model(source: File, constants: str | None = None) -> ModelInstance:

@@ -23,6 +23,7 @@ from model_checks.counterexamples.disabled_actions import Enablement, explain_ac
 from model_checks.counterexamples.notation import NotationError, Vocabulary, action_text, digest_of, fields_of, text_of
 from model_checks.counterexamples.property_results import evaluate_properties, violations
 from model_checks.counterexamples.spec_introspection import ModelInstance
+from model_checks.explorer.named_tuples import exact
 from model_checks.explorer.result import Path, to_behavior
 
 FORMAT = "telegraft-path-1"
@@ -269,6 +270,6 @@ def _close_loop(record: PathRecord, states: list[Any], actions: list[Any]) -> Pa
         if record.loop != len(states) - 1:
             raise PathFileError("a stuttering path must loop to its last state", len(actions))
         return Path(tuple(states), (*actions, None), record.loop)
-    if not 0 <= record.loop < len(actions) or states[-1] != states[record.loop]:
+    if not 0 <= record.loop < len(actions) or exact(states[-1]) != exact(states[record.loop]):
         raise PathFileError(f"the last step does not lead back to step {record.loop}", len(actions))
     return Path(tuple(states[:-1]), tuple(actions), record.loop)

@@ -15,6 +15,7 @@ from types import FunctionType
 from typing import Any, NamedTuple
 
 from model_checks.explorer.callbacks import strict_properties
+from model_checks.explorer.named_tuples import exact
 from model_checks.explorer.result import Behavior
 from spec.language import (
     Always,
@@ -118,15 +119,16 @@ def _is_fair(specification: Any, constants: Any, checked: Eventually, path: Beha
 
     def neglected_in(state: Any, class_of: Callable[[Any, Any], Any]) -> set[Any]:
         enabled = {
-            class_of(constants, action)
+            exact(class_of(constants, action))
             for action in specification.actions(constants, state)
-            if checked.assumes(constants, state, action) and specification.step(constants, state, action) != state
+            if checked.assumes(constants, state, action)
+            and exact(specification.step(constants, state, action)) != exact(state)
         }
-        return enabled - {None} - taken[class_of]
+        return enabled - {exact(None)} - taken[class_of]
 
     states = path.states[path.loop :]
     taken = {
-        class_of: {class_of(constants, action) for action in path.actions[path.loop :]}
+        class_of: {exact(class_of(constants, action)) for action in path.actions[path.loop :]}
         for class_of in (checked.fair, checked.strongly_fair)
     }
     if any(neglected_in(state, checked.strongly_fair) for state in states):

@@ -12,6 +12,7 @@ from enum import StrEnum
 from typing import Any, NamedTuple
 
 from model_checks.counterexamples.notation import brief_text, fields_of, text_of
+from model_checks.explorer.named_tuples import exact
 
 
 class ChangeKind(StrEnum):
@@ -58,7 +59,7 @@ def difference(before: Any, after: Any) -> list[Change]:
 
 
 def _difference(where: tuple[str | int, ...], before: Any, after: Any) -> Iterator[Change]:
-    if before == after:
+    if exact(before) == exact(after):
         return
     if type(before) is type(after):
         old = fields_of(before)
@@ -71,12 +72,17 @@ def _difference(where: tuple[str | int, ...], before: Any, after: Any) -> Iterat
             yield from _between_tuples(where, before, after)
             return
         if isinstance(before, frozenset):
-            for member in sorted(before - after, key=text_of):
+            for member in _only_in(before, after):
                 yield Change(where, ChangeKind.LEAVES, member, None)
-            for member in sorted(after - before, key=text_of):
+            for member in _only_in(after, before):
                 yield Change(where, ChangeKind.JOINS, None, member)
             return
     yield Change(where, ChangeKind.BECOMES, before, after)
+
+
+def _only_in(one: frozenset[Any], other: frozenset[Any]) -> list[Any]:
+    shared = set(map(exact, other))
+    return sorted((member for member in one if exact(member) not in shared), key=text_of)
 
 
 def _between_tuples(where: tuple[str | int, ...], before: tuple[Any, ...], after: tuple[Any, ...]) -> Iterator[Change]:
@@ -90,10 +96,10 @@ def _between_tuples(where: tuple[str | int, ...], before: tuple[Any, ...], after
         return
     shorter = min(len(before), len(after))
     start = 0
-    while start < shorter and before[start] == after[start]:
+    while start < shorter and exact(before[start]) == exact(after[start]):
         start += 1
     end = 0
-    while end < shorter - start and before[-1 - end] == after[-1 - end]:
+    while end < shorter - start and exact(before[-1 - end]) == exact(after[-1 - end]):
         end += 1
     for position in range(start, len(before) - end):
         yield Change((*where, position + 1), ChangeKind.DELETED, before[position], None)

@@ -99,12 +99,15 @@ class BoundedMemory(BaseSearch):
         self.distinct = len(level)
         while level:
             self.depth += 1
-            if self._check([key for key, _ in level]):
+            keys = [key for key, _ in level]
+            if self._check(keys):
                 break
             self.stopped = self.stopped or self._depth_limit(self.depth)
             if self.stopped is not None:
                 break
             level = self._next_level(level)
+            if self.stopped is None:
+                self._observe(keys)
             self._report_progress(len(level))
         self.collision_probability = self.distinct * (self.distinct - 1) / 2.0 ** (8 * FINGERPRINT_BYTES + 1)
 
@@ -124,7 +127,7 @@ class BoundedMemory(BaseSearch):
                 generated[name] += 1
                 if bound is not None:
                     cut[bound] += 1
-                if after is None or after == key:
+                if bound is not None or after == key:
                     continue
 
                 if system.is_symmetric:
@@ -155,7 +158,7 @@ class BoundedMemory(BaseSearch):
         starts = self.system.canonical(set(self.system.initial()))
         chain = [self._with_fingerprint(starts, trail[0])]
         for fingerprint in trail[1:]:
-            after = {step.key for step in self.system.steps(chain[-1]) if step.key is not None}
+            after = {step.key for step in self.system.steps(chain[-1]) if step.bound is None}
             chain.append(self._with_fingerprint(self.system.canonical(after), fingerprint))
         shows = self.checker.step_predicate(finding.property_index)
         return path_through_orbits(self.system, chain, finding.action, shows)

@@ -105,6 +105,7 @@ class BreadthFirst(BaseSearch):
             level.deadlocks, level.violations = self.checker.ends(self.frontier)
             if self.checker.checks_steps:
                 level.violations += self.checker.steps(self.frontier)
+            self.observer.expanded(self.frontier, reached, check)
         except OutOfTime:
             self.stopped = self.clock.stop_reason
             return False
@@ -121,7 +122,7 @@ class BreadthFirst(BaseSearch):
         system = self.system
         seen = self.seen
         if self.communicator.size > 1:
-            reached = self.communicator.share({name: system.canonical(keys - seen) for name, keys in reached.items()})
+            reached = self.communicator.share(self._candidates(reached))
         new: list[Key] = []
         for name in sorted(reached):
             keys = reached[name] - seen  # not -=, which may iterate over all of ``seen``
@@ -131,6 +132,16 @@ class BreadthFirst(BaseSearch):
             new += keys
             level.by_action[name] = len(keys)
         return new
+
+    def _candidates(self, reached: dict[str, set[Key]]) -> dict[str, set[Key]]:
+        """Return the states that may be new, each under its first name only, so that it is sent to its owner once."""
+        candidates = {}
+        listed: set[Key] = set()
+        for name in sorted(reached):
+            keys = reached[name] - listed - self.seen
+            listed |= keys
+            candidates[name] = self.system.canonical(keys)
+        return candidates
 
     def _record_level(self, level: Level) -> None:
         self.last = level

@@ -28,6 +28,7 @@ from model_checks.explorer.specification import Group, Part, State
 from model_checks.explorer.symmetry import Orbits
 from model_checks.explorer.transition_system import (
     FINGERPRINT_BYTES,
+    FINGERPRINT_MASK,
     Agree,
     DeadlineCheck,
     ExplorerError,
@@ -44,8 +45,6 @@ WIDTH = 24
 """Bits per id. Sixteen million distinct parts in one position would not fit in memory anyway."""
 
 ID_MASK = (1 << WIDTH) - 1
-
-FINGERPRINT_MASK = (1 << 8 * FINGERPRINT_BYTES) - 1
 
 BUCKETS_PER_CLOCK_CHECK = 2048
 """A few milliseconds of work."""
@@ -263,6 +262,15 @@ class GroupedSystem:
                     self._intern(position, part)
             known = table.moves[key] = self._compile_moves(table, key, outcomes)
         return known
+
+    def predecessors(self, keys: list[int], target: int) -> list[int]:
+        """Bisect, because expanding many states at once is far cheaper than one at a time."""
+        if target not in self.canonical(set().union(*self.expand(keys).values())):
+            return []
+        if len(keys) == 1:
+            return keys
+        half = len(keys) // 2
+        return self.predecessors(keys[:half], target) + self.predecessors(keys[half:], target)
 
     def without_actions(self, keys: Collection[int]) -> list[int]:
         for table in self._tables:

@@ -28,12 +28,13 @@ class DepthFirst(PathSearch):
             if step is None:
                 pending.pop()
                 del self._trail[-1:]
-            elif step.key is not None and self._is_new(step.key):
+            elif step.bound is None and self._is_new(step.key):
                 if self._trail:
                     self.by_action[name_of(step.action)] += 1
                 steps = self.system.steps(step.key)
                 for each in steps:
                     self.tally.count(name_of(each.action), each.bound)
+                self._observe([step.key])
                 if self._enter(step) or self._is_over():
                     break
                 if steps and (limit := self._depth_limit(len(self._trail))):

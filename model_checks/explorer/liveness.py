@@ -29,6 +29,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from model_checks.explorer.limits import Clock
+from model_checks.explorer.named_tuples import exact
 from model_checks.explorer.result import Path
 from model_checks.explorer.specification import Action
 from model_checks.explorer.transition_system import Key, System, canonical_bytes
@@ -38,15 +39,22 @@ from spec.language import Eventually
 class FairnessClass(NamedTuple):
     """A set of actions that a behavior must not neglect forever."""
 
-    name: Hashable
+    key: tuple[Hashable, Hashable]  # the exact key of its name
     is_strong: bool
+
+    @property
+    def name(self) -> Hashable:
+        return self.key[1]
+
+    def encoding(self) -> bytes:
+        return canonical_bytes((self.name, self.is_strong))
 
 
 Classes = frozenset[FairnessClass]
 
 
 @lru_cache(maxsize=4096)  # so that edges share their sets
-def _classes(weak: Hashable | None, strong: Hashable | None) -> Classes:
+def _classes(weak: tuple[Hashable, Hashable], strong: tuple[Hashable, Hashable]) -> Classes:
     both = (FairnessClass(weak, is_strong=False), FairnessClass(strong, is_strong=True))
     return frozenset(each for each in both if each.name is not None)
 
@@ -108,14 +116,15 @@ class Graph:
                 clock.check()
             state = decode(node.key)
             for action, after, bound in system.steps(node.key):
-                if after == node.key or not property_.assumes(constants, state, action):
+                if (bound is None and after == node.key) or not property_.assumes(constants, state, action):
                     continue
-                fair = _classes(property_.fair(constants, action), property_.strongly_fair(constants, action))
+                weak = property_.fair(constants, action)
+                fair = _classes(exact(weak), exact(property_.strongly_fair(constants, action)))
                 if bound is not None:
                     node.cut.add((bound, fair))
                 node.enabled |= fair
 
-                if after not in visited:  # or None, outside the bounds
+                if bound is not None or after not in visited:
                     continue
                 if after not in is_pending:
                     is_pending[after] = not property_.holds(constants, decode(after))
@@ -179,7 +188,7 @@ class Graph:
         # The cycle takes a step of each class. For a weak class, it may pass a state that disables it instead.
         cycle: list[Edge] = []
         at = entry
-        for fair in sorted(set.union(*(self.nodes[n].enabled for n in component)), key=canonical_bytes):
+        for fair in sorted(set.union(*(self.nodes[n].enabled for n in component)), key=FairnessClass.encoding):
             disabled_in = {n for n in component if not fair.is_strong and fair not in self.nodes[n].enabled}
             if disabled_in & {entry, *(e.target for e in cycle)} or any(fair in e.fair for e in cycle):
                 continue

@@ -26,8 +26,8 @@ from model_checks.explorer.named_tuples import confusable_classes, exact, watchi
 from model_checks.explorer.transition_system import all_initial_states
 from spec.language import Property
 
-SURVEYED_STEPS = 1000
-SURVEYED_CHARACTERS = 300_000
+SURVEYED_STEPS = 500
+SURVEYED_CHARACTERS = 150_000
 """Large states end a survey earlier."""
 
 REMEMBERED_STATES = 4000

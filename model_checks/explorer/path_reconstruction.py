@@ -1,8 +1,8 @@
 """Reconstructs a shortest path from the levels of a breadth-first search, which stores no predecessors.
 
-The predecessors of a state are found by expanding the previous level again and bisecting it. At worst this expands
-everything twice more, and only when there is a path to report. The predecessor and action with the smallest encoding
-are chosen, so the path does not depend on search order or on the number of workers.
+The predecessors of a state are found by expanding the previous level again, and only when there is a path to report.
+The predecessor and action with the smallest encoding are chosen, so the path does not depend on search order or on the
+number of workers.
 
 Under symmetry the levels hold orbit representatives, and ``path_through_orbits`` turns the sequence of orbits into real
 states.
@@ -13,9 +13,12 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from model_checks.explorer.named_tuples import exact
 from model_checks.explorer.result import Path
 from model_checks.explorer.specification import Action
-from model_checks.explorer.transition_system import Key, Successor, System, canonical_bytes
+from model_checks.explorer.transition_system import Key, Successor, System, canonical_bytes, name_of
+
+UNREPEATABLE = "no step leads to a visited state again; `step` must always give the same result, without a NaN"
 
 StepPredicate = Callable[[Any, Any, Any], bool]
 """Tests whether a step (state, action, next state) demonstrates the violation or witness."""
@@ -27,32 +30,20 @@ def chain_to(system: System, levels: Sequence[list[Key]], target: Key) -> list[K
     depth = next(n for n, level in enumerate(levels) if target in level)
     chain = [target]
     for level in reversed(levels[:depth]):
-        chain.append(smallest(system, _predecessors(system, level, chain[-1])))
+        chain.append(smallest(system, system.predecessors(level, chain[-1])))
     return chain[::-1]
-
-
-def _predecessors(system: System, level: list[Key], target: Key) -> list[Key]:
-    """Return the states in ``level`` (one search depth) that have a step to ``target`` or to a permutation of it."""
-    found = system.expand(level)
-    canonical = system.canonical(set().union(*found.values()))
-    if target not in canonical:
-        return []
-    if len(level) == 1:
-        return level
-    half = len(level) // 2
-    return _predecessors(system, level[:half], target) + _predecessors(system, level[half:], target)
 
 
 def smallest(system: System, keys: Sequence[Key]) -> Key:
     """Return the key of the state with the smallest ``canonical_bytes``, as a deterministic choice among states."""
     if not keys:
-        raise AssertionError("a visited state has no predecessor in the previous level")
+        raise AssertionError(UNREPEATABLE)
     return min(keys, key=lambda key: canonical_bytes(system.decode(key)))
 
 
 def _steps_into(system: System, key: Key, orbit: Key) -> list[Successor]:
     """Return the steps from state ``key`` to state ``orbit`` or any permutation of it, in a deterministic order."""
-    steps = (step for step in system.steps(key) if step.key is not None and orbit in system.canonical({step.key}))
+    steps = (step for step in system.steps(key) if step.bound is None and orbit in system.canonical({step.key}))
     return sorted(steps, key=lambda step: canonical_bytes(step.action))
 
 
@@ -61,27 +52,26 @@ def path_through_orbits(
 ) -> Path:
     """Return a real path from an initial state whose states equal those of ``chain`` up to symmetry.
 
-    If ``action`` is given, append a step with the same name whose result is symmetric to that of ``action`` at the end
-    of ``chain``, preferring a step that satisfies the predicate ``shows``.
+    If ``action`` is given, append a step whose result is symmetric to that of ``action`` at the end of ``chain``.
+    Prefer one that satisfies the predicate ``shows``, and then one with the same name.
     """
     start = [key for key in system.initial() if chain[0] in system.canonical({key})]
     key = smallest(system, start)
     states = [system.decode(key)]
     actions = []
     for orbit in chain[1:]:
-        step = _steps_into(system, key, orbit)[0]
+        steps = _steps_into(system, key, orbit)
+        if not steps:
+            raise AssertionError(UNREPEATABLE)
+        step = steps[0]
         key = step.key
         states.append(system.decode(key))
         actions.append(step.action)
     if action is not None:
         last = chain[-1]
-        (goal,) = system.canonical({step.key for step in system.steps(last) if step.action == action})
-        wanted = type(action), getattr(action, "name", action)
-        options = [
-            step
-            for step in _steps_into(system, key, goal)
-            if (type(step.action), getattr(step.action, "name", step.action)) == wanted
-        ]
+        (goal,) = system.canonical({step.key for step in system.steps(last) if exact(step.action) == exact(action)})
+        options = _steps_into(system, key, goal)
+        options.sort(key=lambda step: name_of(step.action) != name_of(action))
         preferred = (step for step in options if shows and shows(states[-1], step.action, system.decode(step.key)))
         step = next(preferred, options[0])
         states.append(system.decode(step.key))

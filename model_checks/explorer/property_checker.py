@@ -124,8 +124,8 @@ class PropertyChecker:
         constants = self._system.constants
         for key in frontier:
             before = decode(key)
-            for action, after_key, _ in self._system.steps(key):
-                if after_key is None:
+            for action, after_key, bound in self._system.steps(key):
+                if bound is not None:
                     continue
                 after = decode(after_key)
                 for index, each in self._step_invariants:
@@ -180,12 +180,14 @@ class PropertyChecker:
 
 def holds(each: Property, constants: Any, state: Any) -> bool:
     """Return whether a state invariant holds in a state."""
+    if isinstance(each, Always):
+        return each.holds(constants, state)
     if isinstance(each, EachServer):
         return all(each.holds(constants, i, server) for i, server in enumerate(state.servers, 1))
     if isinstance(each, EachPair):
         servers = list(enumerate(state.servers, 1))
         return all(each.holds(constants, i, s, j, t) for i, s in servers for j, t in servers[i:])
-    assert isinstance(each, Always | Sometimes), f"{each.name} is not a state invariant"
+    assert isinstance(each, Sometimes), f"{each.name} is not a state invariant"
     return each.holds(constants, state)
 
 

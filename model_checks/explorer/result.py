@@ -1,9 +1,9 @@
 """The result of a model-checking run, and the path that demonstrates a violation.
 
 The verdict is ``valid`` only if the run was exhaustive (up to fingerprint collisions), took at least one step, reached
-every ``Sometimes``, decided every liveness property and found no violation. It is ``invalid`` if there is a violation,
-and otherwise ``unknown``. The bounds of ``within`` are part of the model, so a run that cuts steps at them can still be
-exhaustive.
+every ``Sometimes``, decided every liveness property and found neither a violation nor a mistake in the model. It is
+``invalid`` if there is a violation, and otherwise ``unknown``. The bounds of ``within`` are part of the model, so a run
+that cuts steps at them can still be exhaustive.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ class ActionCount(NamedTuple):
 
 
 class Cut(NamedTuple):
-    """How many steps exceeded one of the model's size bounds. Their target states are neither counted nor checked."""
+    """How many steps exceeded one of the model's size bounds. Their target states are not counted or followed."""
 
     bound: str
     steps: int
@@ -114,6 +114,8 @@ class Result:
     undecided: tuple[str, ...] = ()  # liveness properties that are neither violated nor established
     deadlocks: int = 0  # states with no enabled action, except those that a ``Terminal`` property accepts
     deadlock: Path | None = None  # to one of them, if there is no violation
+    evidence: tuple[str, ...] = ()  # the states or steps that show a mistake in the model, if that is the reason
+    warnings: tuple[str, ...] = ()
 
     @property
     def word(self) -> str:

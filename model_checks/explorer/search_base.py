@@ -4,15 +4,50 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from itertools import islice
+from typing import Any, NamedTuple
 
 from model_checks.explorer.limits import Clock, Limits, Progress, ProgressCallback
+from model_checks.explorer.named_tuples import exact
 from model_checks.explorer.path_reconstruction import smallest
 from model_checks.explorer.property_checker import NO_PROPERTY, Finding, PropertyChecker
 from model_checks.explorer.result import Path
-from model_checks.explorer.transition_system import Key, Successor, System, Tally, UnsupportedValue
+from model_checks.explorer.transition_system import (
+    DeadlineCheck,
+    Key,
+    Successor,
+    System,
+    Tally,
+    UnsupportedValue,
+    no_deadline,
+)
+
+
+class Sample(NamedTuple):
+    """A state that deserves a closer look."""
+
+    level: int
+    text: str
+    state: Any
+
+
+class Observer:
+    """Picks states during a search, by the occasion on which it saw them. This base class picks none."""
+
+    def __init__(self) -> None:
+        self.samples: dict[str, Sample] = {}
+
+    def expanded(self, keys: Collection[Key], names: Iterable[str], check: DeadlineCheck = no_deadline) -> None:
+        """Hear that the steps from these states were taken. ``names`` includes every action name that is new."""
+
+    def add(self, occasion: str, sample: Sample) -> None:
+        """Keep a sample, unless there is an earlier or a smaller one."""
+        known = self.samples.get(occasion)
+        if known is None or (sample.level, sample.text) < (known.level, known.text):
+            self.samples[occasion] = sample
 
 
 @dataclass(eq=False)
@@ -24,6 +59,7 @@ class BaseSearch(ABC):
     limits: Limits
     clock: Clock
     on_progress: ProgressCallback
+    observer: Observer = field(default_factory=Observer)
 
     starts: int = 0  # initial states; they count as generated
     distinct: int = 0
@@ -39,6 +75,7 @@ class BaseSearch(ABC):
     stopped: str | None = None  # the reason, if the search ended early
     collision_probability: float = 0.0
     worker_peaks_bytes: list[int] = field(default_factory=list)  # peak RSS of each forked worker
+    _observed_names: int = 0
 
     @abstractmethod
     def path_to(self, finding: Finding) -> Path:
@@ -51,6 +88,12 @@ class BaseSearch(ABC):
             self.violated = violation.property_index
             self.path = self.path_to(violation)
         return violation is not None
+
+    def withdraw_violation(self) -> None:
+        """Forget what ended the search, because a mistake in the model may have caused it."""
+        self.violated = None
+        self.path = None
+        self.stopped = "a path that cannot be replayed"
 
     def record_deadlock(self, keys: list[Key]) -> None:
         """Keep the path to one of these deadlocks, unless there is one already."""
@@ -71,6 +114,12 @@ class BaseSearch(ABC):
         for index in checker.reached.keys() - self.witnesses.keys():
             self.witnesses[index] = self.path_to(checker.reached[index])
         return self.report_first(violations)
+
+    def _observe(self, keys: list[Key]) -> None:
+        """Show the observer the states whose steps were just added to ``tally``."""
+        names = self.tally.generated
+        self.observer.expanded(keys, islice(reversed(names), len(names) - self._observed_names))
+        self._observed_names = len(names)
 
     def _report_progress(self, queue: int) -> None:
         self.on_progress(Progress(self.distinct, queue, self.depth, self.clock.seconds))
@@ -111,5 +160,6 @@ class PathSearch(BaseSearch):
     def path_to(self, finding: Finding) -> Path:
         trail = self._trail
         if finding.action is not None:
-            trail = [*trail, next(step for step in self.system.steps(finding.key) if step.action == finding.action)]
+            steps = self.system.steps(finding.key)
+            trail = [*trail, next(step for step in steps if exact(step.action) == exact(finding.action))]
         return Path(tuple(self.system.decode(step.key) for step in trail), tuple(step.action for step in trail[1:]))

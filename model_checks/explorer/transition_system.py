@@ -1,8 +1,7 @@
 """The transition system that searches run on: compact keys for states, and their successors.
 
-``DirectSystem`` calls the specification's five functions and uses each state as its own key. It is the reference for
-the faster ``GroupedSystem``. ``steps`` lists the steps from one state; ``expand`` processes a full level at once and
-counts every step, including those that change nothing or exceed the bounds.
+There are two: ``DirectSystem`` and the faster ``GroupedSystem``. ``steps`` lists the steps from one state; ``expand``
+processes a full level at once and counts every step, including those that change nothing or exceed the bounds.
 
 Under symmetry, ``canonical`` maps a key to its orbit's representative. ``steps`` and ``expand`` do not apply it,
 because it is cheaper to check first whether the key itself is known.
@@ -12,15 +11,16 @@ from __future__ import annotations
 
 import enum
 from collections import Counter
-from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
 from dataclasses import dataclass, field, fields, is_dataclass
 from hashlib import blake2b
 from itertools import islice
 from typing import Any, NamedTuple, Protocol
 
-from model_checks.explorer.specification import Action, Specification, State, Symmetric
+from model_checks.explorer.specification import Action, Specification, State
 
 FINGERPRINT_BYTES = 8
+FINGERPRINT_MASK = (1 << 8 * FINGERPRINT_BYTES) - 1
 
 
 class UnsupportedValue(TypeError):
@@ -101,7 +101,7 @@ class WorkerFailed(Exception):
 
 class Successor(NamedTuple):
     action: Action
-    key: Key | None  # None: outside the bounds
+    key: Key | None  # None outside the bounds; but None can also be a state
     bound: str | None  # the bound that it exceeds
 
 
@@ -150,6 +150,10 @@ class System(Protocol):
         """Return the successor states of ``frontier``, grouped by action name. A state may be in several groups."""
         ...
 
+    def predecessors(self, keys: list[Key], target: Key) -> list[Key]:
+        """Return the states among ``keys`` that have a step to ``target`` or to a permutation of it."""
+        ...
+
     def without_actions(self, keys: Collection[Key]) -> list[Key]:
         """Return the states in which no action is enabled. With several workers, ``expand`` them first."""
         ...
@@ -180,10 +184,8 @@ def all_permutations(specification: Any, constants: Any) -> list[Any]:
     return found
 
 
-def _exceeded_bound(specification: Specification, constants: Any, state: State) -> str | None:
-    bound: Any = specification.within(constants, state)
-    if bound is None:
-        return None
+def bound_name(bound: Any) -> str:
+    """Return a result of ``within`` other than None as a name."""
     if not bound or isinstance(bound, bool | Iterator):
         raise ExplorerError(f"within returned {bound!r}; expected None, or the name of the bound that is exceeded")
     return str(bound)
@@ -197,93 +199,16 @@ def all_initial_states(specification: Specification, constants: Any) -> list[Sta
     return list(states)
 
 
-def initial_states(specification: Specification, constants: Any) -> tuple[list[State], Counter[str]]:
+def initial_states(
+    specification: Specification, constants: Any, encode: Callable[[State], Key] = lambda state: state
+) -> tuple[list[Key], Counter[str]]:
     """Return the initial states within the bounds, and how many others exceed each bound."""
     cut: Counter[str] = Counter()
     inside: dict[Hashable, None] = {}
     for state in all_initial_states(specification, constants):
-        bound = _exceeded_bound(specification, constants, state)
+        bound = specification.within(constants, state)
         if bound is None:
-            inside[state] = None
+            inside[encode(state)] = None
         else:
-            cut[bound] += 1
+            cut[bound_name(bound)] += 1
     return list(inside), cut
-
-
-class DirectSystem:
-    """A transition system that calls the specification for every step, without caching."""
-
-    compilation = "direct"
-
-    def __init__(self, specification: Specification, constants: Any, *, symmetry: bool = False) -> None:
-        self.specification = specification
-        self.constants = constants
-        self._initial_states, cut = initial_states(specification, constants)
-        self._tally = Tally(cut=cut)
-        self._can_act: set[State] = set()  # of the last frontier, so that ``actions`` is not called again
-        self.is_symmetric = symmetry
-        self._permutations: Sequence[Any] = ()
-        if symmetry:
-            if not isinstance(specification, Symmetric):
-                raise ExplorerError("this specification does not define permutations; run without symmetry")
-            self._permutations = all_permutations(specification, constants)
-
-    def initial(self) -> list[State]:
-        return list(self._initial_states)
-
-    def steps(self, key: State) -> list[Successor]:
-        spec = self.specification
-        constants = self.constants
-        found = []
-        for action in spec.actions(constants, key):
-            after = spec.step(constants, key, action)
-            bound = _exceeded_bound(spec, constants, after)
-            found.append(Successor(action, after if bound is None else None, bound))
-        return found
-
-    def expand(
-        self, frontier: Collection[State], agree: Agree = agree_locally, check_deadline: DeadlineCheck = no_deadline
-    ) -> dict[str, set[State]]:
-        reached: dict[str, set[State]] = {}
-        generated = self._tally.generated
-        cut = self._tally.cut
-        self._can_act = set()
-        for key in frontier:
-            check_deadline()
-            steps = self.steps(key)
-            if steps:
-                self._can_act.add(key)
-            for action, after, bound in steps:
-                name = name_of(action)
-                generated[name] += 1
-                if bound is not None:
-                    cut[bound] += 1
-                elif after != key:
-                    reached.setdefault(name, set()).add(after)
-        agree([])
-        return reached
-
-    def without_actions(self, keys: Collection[State]) -> list[State]:
-        actions = self.specification.actions
-        return [key for key in keys if key not in self._can_act and not list(islice(actions(self.constants, key), 1))]
-
-    def tally(self) -> Tally:
-        return Tally(self._tally.generated.copy(), self._tally.cut.copy())
-
-    def canonical(self, keys: set[State]) -> set[State]:
-        if not self._permutations:
-            return keys
-        permute = self.specification.permute  # type: ignore[attr-defined]
-        return {
-            min((permute(self.constants, permutation, key) for permutation in self._permutations), key=canonical_bytes)
-            for key in keys
-        }
-
-    def decode(self, key: State) -> State:
-        return key
-
-    def fingerprint(self, key: State) -> int:
-        return fingerprint(key)
-
-    def owned(self, keys: Iterable[State], worker: int, workers: int) -> list[State]:
-        return [key for key in keys if fingerprint(key) % workers == worker]

@@ -15,6 +15,7 @@ the search fails. A multithreaded process cannot fork safely, so it searches wit
 from __future__ import annotations
 
 import contextlib
+import io
 import marshal
 import multiprocessing
 import os
@@ -23,14 +24,25 @@ import sys
 import threading
 import traceback
 from collections.abc import Iterator, Sequence
+from enum import Enum
 from itertools import combinations
 from multiprocessing.connection import Connection
+from types import FunctionType
 from typing import Any, NoReturn
 
 from impl.runtime.shutdown import end_with_parent
 from model_checks.explorer.breadth_first import BreadthFirst, Communicator, Level
 from model_checks.explorer.limits import ignore_progress
-from model_checks.explorer.transition_system import ExplorerError, Key, System, Tally, WorkerFailed, WorkerLost
+from model_checks.explorer.named_tuples import ClassesMerged
+from model_checks.explorer.transition_system import (
+    ExplorerError,
+    Key,
+    System,
+    Tally,
+    UnsupportedValue,
+    WorkerFailed,
+    WorkerLost,
+)
 
 FORK_THRESHOLD = 50_000
 """States seen before forking. With fewer, synchronization costs more than it saves."""
@@ -128,10 +140,12 @@ class PipeCommunicator(Communicator):
         for pipe in self._pipes.values():
             with _detecting_lost_workers():
                 pipe.send_bytes(pickle.dumps(with_levels))
-                generated, cut, levels, peak = pickle.loads(pipe.recv_bytes())
+                generated, cut, levels, peak, samples = pickle.loads(pipe.recv_bytes())
             search.tally.generated += generated
             search.tally.cut += cut
             search.worker_peaks_bytes.append(peak)
+            for occasion, sample in samples.items():
+                search.observer.add(occasion, sample)
             for mine, theirs in zip(search.levels, levels, strict=False):
                 mine += theirs
 
@@ -142,7 +156,7 @@ class PipeCommunicator(Communicator):
             tally = search.system.tally()
             generated = tally.generated - before.generated
             cut = tally.cut - before.cut
-            self._pipes[0].send_bytes(pickle.dumps((generated, cut, levels, peak_bytes())))
+            self._pipes[0].send_bytes(pickle.dumps((generated, cut, levels, peak_bytes(), search.observer.samples)))
 
 
 def pack(by_name: dict[str, list[Key]]) -> bytes:
@@ -150,7 +164,21 @@ def pack(by_name: dict[str, list[Key]]) -> bytes:
     try:
         return b"m" + marshal.dumps(by_name)
     except ValueError:
-        return b"p" + pickle.dumps(by_name)
+        message = io.BytesIO()
+        _StatePickler(message).dump(by_name)
+        return b"p" + message.getvalue()
+
+
+class _StatePickler(pickle.Pickler):
+    """Refuses an object that compares by identity, because its copy in another worker would be a different state."""
+
+    def reducer_override(self, value: Any) -> Any:
+        kind = type(value)
+        if isinstance(value, tuple) and hasattr(kind, "_fields") and not hasattr(value, "__dict__"):
+            return tuple.__new__, (kind, tuple(value))  # a named tuple's own methods take twice as long
+        if kind.__eq__ is object.__eq__ and not isinstance(value, Enum | type | FunctionType):
+            raise UnsupportedValue(f"a state contains a {kind.__qualname__}, which workers cannot share; use --jobs 1")
+        return NotImplemented
 
 
 def unpack(message: bytes) -> dict[str, list[Key]]:
@@ -228,6 +256,8 @@ def _work(parent_id: int, worker: int, ends: Sequence[Pipes], search: BreadthFir
         status = 0
     except (WorkerLost, KeyboardInterrupt, MemoryError):
         pass  # worker 0 notices the closed pipes
+    except ClassesMerged as merged:
+        errors.send(merged)
     except ExplorerError as error:
         errors.send(ExplorerError(str(error)[:ERROR_MAX_CHARACTERS]))
     except (Exception, SystemExit):

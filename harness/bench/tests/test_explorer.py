@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from harness.bench import explorer
+from harness.bench import explorer, user_model
 from harness.bench.cli import bench_app
 from harness.bench.explorer import (
     Bounds,
@@ -20,6 +20,7 @@ from harness.bench.explorer import (
 )
 from harness.bench.framework import BenchmarkError, InputError, ProcessResult
 from harness.bench.tests.tla_sketch import SKETCH
+from model_checks.explorer.explore import explore
 
 BOUNDS = Bounds(servers=2, values=1, max_term=2, max_log=1, max_messages=2)
 
@@ -89,7 +90,9 @@ def test_different_counts_are_not_compared() -> None:
 def measured(monkeypatch: pytest.MonkeyPatch) -> None:
     """Times that are known."""
     monkeypatch.setattr(
-        explorer, "run_explorer", lambda bounds, *, symmetry, workers: SearchResult(13479, 134721, 32, 1.0, 2.0, 120.0)
+        explorer,
+        "run_model_check",
+        lambda model, *, symmetry, workers: SearchResult(13479, 134721, 32, 1.0, 2.0, 120.0),
     )
     monkeypatch.setattr(
         explorer,
@@ -133,6 +136,13 @@ def test_missing_files_are_reported(tmp_path: Path) -> None:
         result = CliRunner().invoke(bench_app, ["model", *arguments])
         assert result.exit_code == 2
         assert word in result.stderr
+
+
+def test_the_users_model_has_the_published_counts() -> None:
+    plain = explore(user_model, 3)
+    reduced = explore(user_model, 3, symmetry=True)
+    assert (plain.verdict, plain.distinct, plain.generated) == ("valid", 288, 1146)
+    assert (reduced.verdict, reduced.distinct) == ("valid", 80)
 
 
 @pytest.mark.nightly

@@ -22,6 +22,7 @@ from model_checks.counterexamples.disabled_actions import (
 )
 from model_checks.counterexamples.notation import NotationError, action_text, digest_of, text_of
 from model_checks.counterexamples.spec_introspection import ModelInstance
+from model_checks.explorer.named_tuples import exact
 from model_checks.explorer.result import Path
 
 MAX_STEPS = 1000
@@ -78,7 +79,7 @@ class StateBrowser:
         """Return the indexes of the initial state and actions of ``path``, omitting a step that closes a cycle."""
         specification = self.model.specification
         constants = self.model.constants
-        choices = [self.initial.index(path.states[0])]
+        choices = [list(map(exact, self.initial)).index(exact(path.states[0]))]
         for state, action in zip(path.states, path.actions[: len(path.states) - 1], strict=False):
             texts = [action_text(enabled) for enabled in specification.actions(constants, state)]
             choices.append(texts.index(action_text(action)))
@@ -91,6 +92,7 @@ class StateBrowser:
         specification = self.model.specification
         constants = self.model.constants
         before = path.states[-1]
+        passed = list(map(exact, path.states))
         for number, action in enumerate(specification.actions(constants, before)):
             after = specification.step(constants, before, action)
             (step,) = build_trace(specification, constants, Path((before, after), (action,)), self.model.profile).steps
@@ -101,7 +103,7 @@ class StateBrowser:
                 number,
                 replace(step, violated=violated, reached=reached),
                 specification.within(constants, after),
-                path.states.index(after) if after in path.states else None,
+                passed.index(exact(after)) if exact(after) in passed else None,
             )
 
     # --- disabled actions -----------------------------------------------------------------------------------------

@@ -2,7 +2,7 @@
 
 A function looks a variable up when it is called. So after ``for i in range(3): yield Always(..., lambda c, s: s[i])``,
 all three properties test ``s[2]``. There are two kinds of evidence: the variable changed after its property was
-yielded, or properties with different names have predicates that cannot be told apart.
+yielded, or two properties have predicates that cannot be told apart.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ def late_binding(properties: Iterable[Property]) -> Mistake | str | None:
     for use in uses:
         place = use.function.__code__, use.variable, id(_cells(use.function).get(use.variable))
         twin = by_predicate.setdefault((place, _signature(use.predicate)), use)
-        if twin.function is not use.function and twin.property_name != use.property_name:
+        if twin.function is not use.function:
             return twin.mistake()
         if by_cell.setdefault(place, use).function is not use.function:
             warning = f"several properties read `{use.variable}` after its loop has ended; {use.advice()}"

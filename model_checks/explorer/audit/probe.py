@@ -111,11 +111,16 @@ class Probe:
                 answers.failures.append(Failure(error, (action,)))
         return answers
 
-    def violated_invariants(self, state: Any) -> set[str]:
+    def violated_invariants(self, state: Any, among: Sequence[Property] | None = None) -> set[str]:
         """Return the names of the invariants that are false in a state. One that raises is not among them."""
-        answers = Answers()
-        self._check(self.invariants, state, answers)
-        return answers.violated
+        violated = set()
+        for each in self.invariants if among is None else among:
+            try:
+                if not holds(each, self.constants, state):
+                    violated.add(each.name)
+            except MODEL_ERRORS:
+                continue
+        return violated
 
     def _check(self, invariants: Sequence[Property], state: Any, answers: Answers) -> None:
         for each in invariants:

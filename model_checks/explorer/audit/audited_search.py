@@ -1,0 +1,143 @@
+"""Searches a user's model, with an audit before, during and after the search.
+
+A mistake in the model does not end the search, because a violation whose path can be replayed is still one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+from model_checks.counterexamples.notation import action_text
+from model_checks.explorer.audit.asymmetry import ADVICE, SymmetryCheck
+from model_checks.explorer.audit.exception_path import with_path
+from model_checks.explorer.audit.mistake import Mistake, snapshot
+from model_checks.explorer.audit.probe import MODEL_ERRORS, Probe
+from model_checks.explorer.audit.sampler import ASYMMETRY, IMAGES_PER_ORBIT, Sampler
+from model_checks.explorer.direct_system import DirectSystem, ExactSystem
+from model_checks.explorer.model_audit import SURVEYED_STEPS, Audit, changed_in_place
+from model_checks.explorer.named_tuples import ClassesMerged, confusable_classes, refuse_to_merge, watching
+from model_checks.explorer.result import Path, to_behavior
+from model_checks.explorer.search_base import BaseSearch
+from model_checks.explorer.search_plan import SearchPlan
+from model_checks.explorer.specification import Symmetric
+from model_checks.explorer.transition_system import ExplorerError, System, all_initial_states, initial_states
+from spec.language import Property
+
+MAX_ERRATIC_STATES = 50_000
+"""A step that stores the time or a random number makes new states forever."""
+
+REPLAYS = 10
+
+
+class AuditedSearch:
+    """One search. ``audit`` has its mistakes and warnings afterward."""
+
+    def __init__(
+        self, specification: Any, constants: Any, properties: Sequence[Property], plan: SearchPlan, *, symmetry: bool
+    ) -> None:
+        self._specification = specification
+        self._constants = constants
+        self._properties = properties
+        self._plan = plan
+        self._symmetry = symmetry
+        self._probe = Probe(specification, constants, properties)
+        self.audit = Audit(self._probe, lambda: plan.clock.is_over)
+
+    def run(self, system: System, declared: Iterable[Property]) -> BaseSearch:
+        """Return the finished search. ``declared`` are the properties as the model yields them."""
+        audit = self.audit
+        audit.start(declared)
+        if audit.is_erratic:
+            max_states = min(self._plan.limits.max_states or MAX_ERRATIC_STATES, MAX_ERRATIC_STATES)
+            self._plan = replace(self._plan, workers=1, limits=replace(self._plan.limits, max_states=max_states))
+
+        search, error = self._search_with_classes_apart(system)
+        self._examine_samples(search)
+        if error is not None:
+            self._explain(error, search)
+        elif search.path is not None and (audit.mistakes or self._symmetry):
+            self._confirm(search, search.path)
+        elif search.violated is None and search.stopped is None:
+            audit.go_deeper()
+        return search
+
+    def _search_with_classes_apart(self, system: System) -> tuple[BaseSearch, BaseException | None]:
+        with suppress(ClassesMerged), watching(self.audit.classes, refuse_to_merge):
+            if self.audit.classes:
+                initial_states(self._specification, self._constants)  # the system has merged them unwatched
+            outcome = self._search(system)
+            if confusable_classes(self._specification) <= self.audit.classes:  # unless a step has imported more
+                return outcome
+        self.audit.classes = confusable_classes(self._specification)
+        with watching(self.audit.classes, lambda one, other: True):  # so that the sampler finds them prepared
+            return self._search(ExactSystem(self._specification, self._constants, symmetry=self._symmetry))
+
+    def _search(self, system: System) -> tuple[BaseSearch, BaseException | None]:
+        search = self._plan.prepare(system, self._properties)
+        if isinstance(system, DirectSystem):
+            search.observer = Sampler(system, self.audit)
+
+        # An object that a step changes in place is usually shared with an initial state.
+        initial = [(snapshot(state), state) for state in map(system.decode, system.initial()[:SURVEYED_STEPS])]
+        try:
+            self._plan.run(search)
+        except (ExplorerError, MemoryError):
+            raise
+        except MODEL_ERRORS as error:
+            return search, error
+        finally:
+            for text, state in initial:
+                self.audit.note("erratic", changed_in_place("a step", text, state))
+        return search, None
+
+    def _examine_samples(self, search: BaseSearch) -> None:
+        samples = search.observer.samples
+        for occasion in sorted(samples):
+            self.audit.examine(samples[occasion].state)
+        if not self._symmetry or not isinstance(self._specification, Symmetric):
+            return
+
+        system = ExactSystem(self._specification, self._constants, symmetry=True)
+        if system.orbits is None:
+            return
+        check = SymmetryCheck(system, system.orbits, self._probe)
+        if ASYMMETRY in samples:
+            self.audit.note(ASYMMETRY, check.examine(samples[ASYMMETRY].state))
+        if not isinstance(search.system, DirectSystem):  # no sampler saw the search
+            for number, key in enumerate(map(system.encode, self.audit.examined)):
+                self.audit.note(ASYMMETRY, check.in_steps(key, check.some_images(key, IMAGES_PER_ORBIT, number)))
+
+    def _explain(self, error: BaseException, search: BaseSearch) -> None:
+        """Raise the error, unless a mistake accounts for it. With one, the path to a state cannot always be found."""
+        if not self.audit.is_erratic and (located := with_path(error, search, self._plan, self._probe)):
+            raise located
+        if not self.audit.mistakes:
+            raise error
+        search.withdraw_violation()
+
+    def _confirm(self, search: BaseSearch, path: Path) -> None:
+        with suppress(*MODEL_ERRORS):
+            if all(self._replays(path) for _ in range(REPLAYS if self.audit.is_erratic else 1)):
+                return
+        if not self.audit.mistakes:
+            reason = f"a property is violated only in a permutation of a reachable state; {ADVICE}"
+            self.audit.note(ASYMMETRY, Mistake(reason, (f"state: {snapshot(path.states[-1])}",)))
+        search.withdraw_violation()
+
+    def _replays(self, path: Path) -> bool:
+        """Return whether the path's actions lead from a new initial state to its states, and to a violation."""
+        model = self._specification
+        constants = self._constants
+        behavior = to_behavior(path)
+        states = [state for state in all_initial_states(model, constants) if state == path.states[0]]
+        states = [min(states, key=lambda state: snapshot(state) != snapshot(path.states[0]))]
+        for action, expected in zip(behavior.actions, behavior.states[1:], strict=True):
+            if action_text(action) not in map(action_text, model.actions(constants, states[-1])):
+                return False
+            states.append(model.step(constants, states[-1], action))
+            if states[-1] != expected:
+                return False
+        return path.loop is not None or any(self._probe.answers(state).violated for state in states[-2:])

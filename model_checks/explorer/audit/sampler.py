@@ -1,0 +1,125 @@
+"""Picks states for the audit while a search runs, because a mistake may show only far from the initial states.
+
+It keeps one state for each *occasion*: the first use of an action, a random draw, a violation beyond a bound, merged
+named tuples, or a lack of symmetry. Of the states in the first level with that occasion it keeps the smallest, so the
+choice depends neither on the hash seed nor on the number of workers.
+"""
+
+from __future__ import annotations
+
+import random
+import re
+from collections.abc import Collection, Iterable
+from functools import lru_cache
+from typing import Any
+
+from model_checks.explorer.audit.asymmetry import SymmetryCheck
+from model_checks.explorer.audit.mistake import snapshot
+from model_checks.explorer.direct_system import DirectSystem, ExactSystem
+from model_checks.explorer.model_audit import Audit
+from model_checks.explorer.search_base import Observer, Sample
+from model_checks.explorer.transition_system import DeadlineCheck, Key, name_of, no_deadline
+
+MAX_KINDS_OF_ACTION = 100
+
+IMAGES_PER_ORBIT = 8
+THOROUGH_ORBITS = 2000
+"""The steps of later orbits are compared with those of one image. Invariants are always tested on all images."""
+
+ASYMMETRY = "asymmetry"
+
+
+class Sampler(Observer):
+    """Observes the search of a direct system."""
+
+    def __init__(self, system: DirectSystem, audit: Audit) -> None:
+        super().__init__()
+        self._system = system
+        self._audit = audit
+        self._level = 0
+        self._states = 0
+        self._kinds = {_kind(name_of(step.action)) for each in audit.examined.values() for step in each.answers.steps}
+        self._generator = random.getstate() if _imports_random(system.specification) else None
+
+        self._unbroken = audit.probe.invariants  # not yet violated beyond a bound
+        system.on_cut = self._look_beyond
+        self._symmetry = None
+        if system.orbits is not None:
+            self._symmetry = SymmetryCheck(system, system.orbits, audit.probe)
+            system.orbits.on_orbit = self._compare_images
+
+    def expanded(self, keys: Collection[Key], names: Iterable[str], check: DeadlineCheck = no_deadline) -> None:
+        if len(self._kinds) < MAX_KINDS_OF_ACTION and (kinds := set(map(_kind, names)) - self._kinds):
+            self._find_first_uses(keys, set(sorted(kinds)[:MAX_KINDS_OF_ACTION]))
+        if self._generator is not None and self._wants("draw") and random.getstate() != self._generator:
+            self._find_draws(keys, check)
+        if isinstance(self._system, ExactSystem) and self._wants("merge"):
+            self._find_merges(keys, check)
+        if self._symmetry is not None and self._wants(ASYMMETRY):
+            self._compare_steps(self._symmetry, keys, check)
+
+        self._states += len(keys)
+        self._level += 1
+        self._unbroken = [each for each in self._unbroken if f"beyond {each.name}" not in self.samples]
+
+    def _wants(self, occasion: str) -> bool:
+        return occasion not in self.samples or self.samples[occasion].level == self._level
+
+    def _keep(self, occasion: str, key: Key) -> None:
+        state = self._system.decode(key)
+        self.add(occasion, Sample(self._level, snapshot(state), state))
+
+    def _find_first_uses(self, keys: Collection[Key], kinds: set[str]) -> None:
+        system = self._system
+        self._kinds |= kinds
+        for key in keys:
+            names = map(name_of, system.specification.actions(system.constants, system.decode(key)))
+            for kind in kinds.intersection(map(_kind, names)):
+                self._keep(f"action {kind}", key)
+
+    def _find_draws(self, keys: Collection[Key], check: DeadlineCheck) -> None:
+        self._generator = random.getstate()
+        for key in keys:
+            check()
+            self._audit.probe.answers(self._system.decode(key))
+            if random.getstate() != self._generator:
+                self._generator = random.getstate()
+                self._keep("draw", key)
+
+    def _find_merges(self, keys: Collection[Key], check: DeadlineCheck) -> None:
+        for key in keys:
+            check()
+            if self._audit.merged_classes(self._system.decode(key)):
+                self._keep("merge", key)
+
+    def _compare_steps(self, symmetry: SymmetryCheck, keys: Collection[Key], check: DeadlineCheck) -> None:
+        count = IMAGES_PER_ORBIT if self._states < THOROUGH_ORBITS else 1
+        for key in keys:
+            check()
+            if symmetry.in_steps(key, symmetry.some_images(key, count, start=self._level * count)):
+                self._keep(ASYMMETRY, key)
+
+    def _compare_images(self, key: Key, representative: Key, images: Collection[Key]) -> None:
+        if self._symmetry is None or not self._wants(ASYMMETRY):
+            return
+        if self._symmetry.lost_data(key, images):
+            self._keep(ASYMMETRY, key)
+        elif self._symmetry.in_invariants(representative, images):
+            self._keep(ASYMMETRY, representative)
+
+    def _look_beyond(self, key: Key, after: Key) -> None:
+        for name in self._audit.probe.violated_invariants(self._system.decode(after), self._unbroken):
+            self._keep(f"beyond {name}", key)
+
+
+@lru_cache(maxsize=4096)
+def _kind(name: str) -> str:
+    """Return the first word of an action's name, which may include arguments, as in "('Send', 2)"."""
+    word = re.search(r"[^\W\d]+(\.[^\W\d]+)?", name)
+    return word[0] if word else ""
+
+
+def _imports_random(specification: Any) -> bool:
+    """Reading the generator's state would slow down a depth-first search, whose levels are single states."""
+    members = getattr(specification.step, "__globals__", {}).values()
+    return any(each is random or isinstance(getattr(each, "__self__", None), random.Random) for each in members)

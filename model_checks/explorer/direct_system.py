@@ -1,0 +1,182 @@
+"""The transition system of a model that has only the five functions. It is the reference for ``GroupedSystem``."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable
+from itertools import islice
+from typing import Any
+
+from model_checks.explorer.named_tuples import exact
+from model_checks.explorer.specification import State, Symmetric
+from model_checks.explorer.state_orbits import StateOrbits
+from model_checks.explorer.transition_system import (
+    FINGERPRINT_MASK,
+    Agree,
+    DeadlineCheck,
+    ExplorerError,
+    Key,
+    Successor,
+    Tally,
+    agree_locally,
+    all_permutations,
+    bound_name,
+    fingerprint,
+    initial_states,
+    no_deadline,
+)
+
+STATES_PER_BATCH = 64
+"""Most successors are duplicates. Dropping them after each batch keeps the work within the CPU's cache."""
+
+_UNCHANGED = object()
+"""Stands for the result of a step that changes nothing, which is counted but not hashed."""
+
+
+class DirectSystem:
+    """Calls the specification for every step, without caching. Each state is its own key."""
+
+    compilation = "direct"
+
+    def __init__(self, specification: Any, constants: Any, *, symmetry: bool = False) -> None:
+        self.specification = specification
+        self.constants = constants
+        self._functions = self._on_keys(specification)
+        self._initial_keys, cut = initial_states(specification, constants, self.encode)
+        self._tally = Tally(cut=cut)
+        self._expanded: Collection[Key] = ()
+        self._stuck: list[Key] = []  # among those, so that ``actions`` is not called again
+        self.on_cut: Callable[[Key, Key], None] = lambda key, after: None  # hears of each step out of the bounds
+
+        self.is_symmetric = symmetry
+        self.orbits: StateOrbits | None = None
+        if symmetry:
+            if not isinstance(specification, Symmetric):
+                raise ExplorerError("this specification does not define permutations; run without symmetry")
+            if permutations := all_permutations(specification, constants):
+                self.orbits = StateOrbits(self._functions.permute, constants, permutations, self.decode)
+
+    def _on_keys(self, specification: Any) -> Any:
+        return specification
+
+    def encode(self, state: State) -> Key:
+        return state
+
+    def decode(self, key: Key) -> Any:
+        return key
+
+    def initial(self) -> list[Key]:
+        return list(self._initial_keys)
+
+    def steps(self, key: Key) -> list[Successor]:
+        functions = self._functions
+        constants = self.constants
+        found = []
+        for action in functions.actions(constants, key):
+            after = functions.step(constants, key, action)
+            bound = functions.within(constants, after)
+            if bound is None:
+                found.append(Successor(action, after, None))
+            else:
+                found.append(Successor(action, None, bound_name(bound)))
+                self.on_cut(key, after)
+        return found
+
+    def expand(
+        self, frontier: Collection[Key], agree: Agree = agree_locally, check_deadline: DeadlineCheck = no_deadline
+    ) -> dict[str, set[Key]]:
+        reached: dict[str, set[Key]] = defaultdict(set)
+        self._expanded = frontier
+        self._stuck = []
+        remaining = iter(frontier)
+        while batch := list(islice(remaining, STATES_PER_BATCH)):
+            for name, successors in self._successors(batch, check_deadline).items():
+                self._tally.generated[name] += len(successors)
+                reached[name].update([after for after in successors if after is not _UNCHANGED])
+        agree([])
+        return dict(reached)
+
+    def _successors(self, keys: list[Key], check_deadline: DeadlineCheck) -> dict[str, list[Key]]:
+        """Return the results of the steps within the bounds, by action name. This is the inner loop of a search."""
+        actions = self._functions.actions
+        step = self._functions.step
+        within = self._functions.within
+        constants = self.constants
+        by_name: dict[str, list[Key]] = defaultdict(list)
+        for key in keys:
+            check_deadline()
+            name = None
+            for action in actions(constants, key):
+                name = str(getattr(action, "name", action))  # ``name_of``, without the call
+                after = step(constants, key, action)
+                bound = within(constants, after)
+                if bound is None:
+                    by_name[name].append(_UNCHANGED if after == key else after)
+                else:
+                    self._tally.count(name, bound_name(bound))
+                    self.on_cut(key, after)
+            if name is None:
+                self._stuck.append(key)
+        return by_name
+
+    def predecessors(self, keys: list[Key], target: Key) -> list[Key]:
+        if self.orbits is not None:
+            return [key for key in keys if target in self.canonical(set().union(*self.expand([key]).values()))]
+        actions = self._functions.actions
+        step = self._functions.step
+        constants = self.constants
+        return [key for key in keys for action in actions(constants, key) if step(constants, key, action) == target]
+
+    def without_actions(self, keys: Collection[Key]) -> list[Key]:
+        if keys is self._expanded:
+            return self._stuck
+        return [key for key in keys if not list(islice(self._functions.actions(self.constants, key), 1))]
+
+    def tally(self) -> Tally:
+        return Tally(self._tally.generated.copy(), self._tally.cut.copy())
+
+    def canonical(self, keys: set[Key]) -> set[Key]:
+        return keys if self.orbits is None else set(map(self.orbits.representative, keys))
+
+    def fingerprint(self, key: Key) -> int:
+        return fingerprint(key)
+
+    def owned(self, keys: Iterable[Key], worker: int, workers: int) -> list[Key]:
+        """Forked workers share the hash seed. The tuple mixes the bits of hashes that are mere numbers."""
+        return [key for key in keys if hash((key,)) % workers == worker]
+
+
+class ExactSystem(DirectSystem):
+    """A slower direct system, whose keys also hold the classes of a state's named tuples."""
+
+    def _on_keys(self, specification: Any) -> Any:
+        return _OnExactKeys(specification)
+
+    def encode(self, state: State) -> Key:
+        return exact(state)
+
+    def decode(self, key: Key) -> Any:
+        return key[1]
+
+    def fingerprint(self, key: Key) -> int:
+        classes, state = key
+        return (fingerprint(state) ^ hash(classes)) & FINGERPRINT_MASK  # classes of two modules may share a name
+
+
+class _OnExactKeys:
+    """A model's functions, with exact keys in place of states."""
+
+    def __init__(self, specification: Any) -> None:
+        self._specification = specification
+
+    def actions(self, constants: Any, key: Key) -> Any:
+        return self._specification.actions(constants, key[1])
+
+    def step(self, constants: Any, key: Key, action: Any) -> Key:
+        return exact(self._specification.step(constants, key[1], action))
+
+    def within(self, constants: Any, key: Key) -> Any:
+        return self._specification.within(constants, key[1])
+
+    def permute(self, constants: Any, permutation: Any, key: Key) -> Key:
+        return exact(self._specification.permute(constants, permutation, key[1]))

@@ -1,0 +1,93 @@
+"""Runs the kind of search that was asked for on a transition system."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Literal
+
+from model_checks.explorer.bounded_memory import BoundedMemory
+from model_checks.explorer.breadth_first import BreadthFirst
+from model_checks.explorer.depth_first import DepthFirst
+from model_checks.explorer.limits import Clock, Limits, OutOfTime, ProgressCallback
+from model_checks.explorer.liveness import Graph, violating_lasso
+from model_checks.explorer.property_checker import PropertyChecker
+from model_checks.explorer.search_base import BaseSearch
+from model_checks.explorer.simulation import Simulation
+from model_checks.explorer.specification import Property
+from model_checks.explorer.transition_system import System
+from model_checks.explorer.workers import WorkerPool
+from spec.language import Eventually
+
+Search = Literal["breadth-first", "depth-first", "simulation"]
+
+
+@dataclass(frozen=True)
+class SearchPlan:
+    """The options of a search, as ``explore`` describes them."""
+
+    search: Search
+    limits: Limits
+    clock: Clock
+    on_progress: ProgressCallback
+    workers: int
+    fork_threshold: int
+    witnesses: bool
+    runs: int
+    seed: int
+    weights: Mapping[str, float]
+
+    def prepare(self, system: System, properties: Sequence[Property]) -> BaseSearch:
+        inputs = (system, PropertyChecker(system, properties), self.limits, self.clock, self.on_progress)
+        if self.search == "simulation":
+            return Simulation(*inputs)
+        if self.search == "depth-first":
+            return DepthFirst(*inputs)
+        return BreadthFirst(*inputs) if self.limits.memory_bytes is None else BoundedMemory(*inputs)
+
+    def run(self, search: BaseSearch) -> None:
+        match search:
+            case Simulation():
+                search.run(self.runs, self.seed, self.weights)
+            case BreadthFirst():
+                _run_breadth_first(search, WorkerPool(self.workers, self.fork_threshold), self.witnesses)
+            case DepthFirst() | BoundedMemory():
+                search.run()
+
+
+def _check_liveness(search: BreadthFirst, liveness: Sequence[tuple[int, Eventually]]) -> None:
+    """Look for a fair cycle that violates a property. One among the visited states is also fair in the full graph."""
+    for index, checked in liveness:
+        keys = [key for level in search.levels for key in level]
+        graph = Graph(search.system, checked, keys, search.clock)
+        search.path = violating_lasso(search.system, graph, search.shortest_path)
+        if search.path is not None:
+            search.violated = index
+            return
+        if reason := graph.why_undecided():
+            search.undecided[checked.name] = reason
+
+
+def _run_breadth_first(search: BreadthFirst, pool: WorkerPool, witnesses: bool) -> None:
+    """Run the search, gather the workers' results, check liveness and reconstruct the paths to report."""
+    system = search.system
+    checker = search.checker
+    liveness = [(index, each) for index, each in enumerate(checker.properties) if isinstance(each, Eventually)]
+    with pool:
+        search.run(pool.fork)
+        violations = search.last.violations
+        search.tally = system.tally()
+        if pool.communicator is not None:
+            needs_paths = violations or liveness or search.deadlocks or (witnesses and checker.reached)
+            pool.communicator.gather(search, bool(needs_paths))
+
+    if not search.report_first(violations):
+        try:
+            _check_liveness(search, liveness)
+        except OutOfTime:
+            search.stopped = search.stopped or f"{search.clock.stop_reason}, while looking for fair cycles"
+
+    if search.violated is None:
+        search.record_deadlock(search.nearest_deadlocks)
+    if witnesses:
+        search.witnesses = {index: search.path_to(finding) for index, finding in checker.reached.items()}

@@ -1,0 +1,340 @@
+"""Models with the slips that Python invites, each beside a similar model that is correct."""
+
+import json
+import os
+import subprocess
+import sys
+import tempfile
+from collections import namedtuple
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from model_checks.cli import model_app
+from model_checks.explorer import explore as explore_module
+from model_checks.explorer import model_audit, state_orbits
+from model_checks.explorer.audit import audited_search
+from model_checks.explorer.explore import explore
+from model_checks.explorer.limits import Limits
+from model_checks.explorer.named_tuples import exact
+from model_checks.explorer.tests.single_threaded import single_threaded
+from model_checks.profiles import PROFILES, two_phase
+from model_checks.profiles.model_file import load
+
+BASE = """
+import functools, itertools, random, time
+from dataclasses import dataclass, field
+from typing import NamedTuple
+from telegraft.spec.language import *
+
+class Yes(NamedTuple): voter: int
+class No(NamedTuple): voter: int
+class Box:
+    def __init__(self): self.items = []; self._hidden = []
+@dataclass(frozen=True)
+class Tally:
+    phase: int = 0
+    count: int = field(default=0, compare=False)
+    @functools.cached_property
+    def next(self): return 1 - self.phase
+
+FAR = 60  # beyond the states that the audit surveys by itself
+def initial(c): yield 0, 0
+def actions(c, s): return ["Tick"] if s[0] < 3 else []
+def step(c, s, a): return s[0] + 1, s[1]
+def within(c, s): return None
+def good(s): return True
+def properties(c): yield Always("good", "", lambda c, s: good(s))
+"""
+LONG = "def actions(c, s): return ['Tick'] if s[0] < FAR else []\n"
+BOXED = "def initial(c): yield 0, Box()\n"
+LOOP = "def properties(c):\n for i, most in enumerate((1, 9)):\n  "
+TALLY = """
+def initial(c): yield Tally()
+def actions(c, s): return ["Flip"]
+def step(c, s, a): return Tally(s.next, s.count + 1)
+"""
+SEARCHES = [{}, {"search": "depth-first"}, {"limits": Limits(memory_bytes=1 << 20)}]
+
+
+def check(text, **options):
+    with tempfile.TemporaryDirectory() as folder, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(model_audit, "SURVEYED_STEPS", 20)
+        patch.setattr(audited_search, "MAX_ERRATIC_STATES", 200)
+        file = Path(folder, "model.py")
+        file.write_text(BASE + text, "utf-8")
+        return explore(load(file).specification, None, **options)
+
+
+MISTAKES = [
+    ("in place", BOXED + "def step(c, s, a): s[1].items.append(1); return s[0] + 1, s[1]"),
+    ("in place", BOXED + LONG + "def step(c, s, a): s[1].items += [1] * (s[0] == FAR - 1); return s[0] + 1, s[1]"),
+    ("in place", TALLY + "def step(c, s, a): object.__setattr__(s, 'phase', 1); return s"),
+    ("different", BOXED + "def step(c, s, a): s[1]._hidden.append(1); return len(s[1]._hidden), s[1]"),
+    ("different", "random.seed(1)\ndef step(c, s, a): return s[0] + 1, random.random() < 0.002"),
+    ("different", LONG + "def step(c, s, a): return s[0] + 1, s[0] == FAR - 1 and random.random() < 0.5"),
+    ("different", "ids = itertools.count()\ndef step(c, s, a): return 0, next(ids)"),
+    ("different", "seen = set()\ndef step(c, s, a): seen.add(s[0]); return s[0] + 1, len(seen)"),
+    (
+        "step Stamp has different",
+        "def actions(c, s): return ['Tick' if s[0] < FAR else 'Stamp'] * (s[0] <= FAR)\n"
+        "def step(c, s, a): return s[0] + 1, a == 'Stamp' and time.perf_counter_ns()",
+    ),
+    ("no step changes", "def step(c, s, a): return s"),
+    ("value of `i`", LOOP + "yield Always(f'p{i}', '', lambda c, s: s[i] < 2)"),
+    ("value of `most`", LOOP + "yield Always(f'p{i}', '', lambda c, s, i=i: s[i] <= most)"),
+    ("value of `i`", LOOP + "yield Always(f'p{i}', '', no_violations(lambda c, s: ['big'] * (s[i] > 1)))"),
+    ("value of `i`", "def properties(c): return [EachStep(f'p{i}', '', lambda c, s, a, t: t[i] < 2) for i in (0, 1)]"),
+    ("value of `i`", "def properties(c): return [Always('small', '', lambda c, s: s[i] < 2) for i in (0, 1)]"),
+    (
+        "value of `k`",
+        "P = []\nfor k in 0, 1: P += [Always(f'{k}', '', lambda c, s: s[k] < 2)]\nproperties = lambda c: P",
+    ),
+    ("No(voter=1) and Yes(voter=1)", "def step(c, s, a): return s[0] + 1, frozenset({Yes(1), No(1)})"),
+    ("as equal", LONG + "def step(c, s, a): return s[0] + 1, Yes(s[0]) != No(FAR - 1)"),
+    ("as equal", "def initial(c): yield 0, No(1)\ndef good(s): return s[1] == Yes(1)"),
+    ("`initial` treats", "def initial(c): return {(0, Yes(1)), (0, No(1))}"),
+    ("tells them apart", TALLY + "def good(s): return s.count < 5"),
+]
+
+
+@pytest.mark.parametrize(("words", "text"), MISTAKES, ids=range(len(MISTAKES)))
+def test_mistake_gives_unknown(words, text):
+    result = check(text)
+    assert (result.verdict, result.exhaustive) == ("unknown", False)
+    assert words in result.reason
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        BOXED,
+        BOXED + "def step(c, s, a): s[1]._hidden.append('a cache'); return s[0] + 1, s[1]",
+        "def step(c, s, a): return s[0] + 1, Box()",
+        "def actions(c, s): return random.sample(['A', 'B'], 2) if s[0] < 3 else []",
+        "def actions(c, s): return [Yes(1), No(1)] if s[0] < 3 else []",
+        "def step(c, s, a): return s[0] + 1, (Yes(1), 1) == (No(1), 2)",
+        "def step(c, s, a): return s[0] + 1, Yes(1) == (1,)",
+        "step = functools.cache(step)",
+        LOOP + "yield Always(f'p{i}', '', lambda c, s, i=i: s[i] < 9)",
+        LOOP + "yield Always(f'p{i}', '', functools.partial(lambda i, c, s: s[i] < 9, i))",
+        LOOP + "yield Always(f'p{i}', '', (lambda i: lambda c, s: s[i] < 9)(i))",
+        LOOP + "yield Always(f'p{i}', '', lambda c, s: all(s[i] < 9 for i in (0, 1)))",
+    ],
+)
+def test_oddity_stays_valid_without_a_warning(text):
+    result = check(text)
+    assert (result.verdict, result.distinct, result.warnings) == ("valid", 4, ())
+
+
+@pytest.mark.parametrize(
+    "text", ["def initial(c): return [(0, 1), (0, True)]\ndef good(s): return s[1] is not True", TALLY]
+)
+def test_equal_states_that_look_different_only_warn(text):
+    result = check(text)
+    assert result.verdict == "valid"
+    assert "are equal in Python" in result.warnings[0]
+
+
+def test_violation_that_replays_stays_invalid():
+    result = check(LOOP + "yield Always(f'p{i}', '', lambda c, s: s[1 - i] < 2)")
+    assert result.verdict == "invalid"
+    assert "last value" in result.warnings[0]
+
+
+def test_violation_that_does_not_replay_is_unknown():
+    result = check("ids = itertools.count(1)\nstep = lambda c, s, a: (1, next(ids))\ngood = lambda s: not s[1]")
+    assert (result.verdict, result.path) == ("unknown", None)
+
+
+FAR_PAIR = """
+def actions(c, s): return ["Tick"] if s[0] < FAR else ["Agree", "Refuse"] if s[0] == FAR else []
+def step(c, s, a): return s[0] + 1, frozenset({(Tally({"Agree": Yes, "Refuse": No}.get(a, int)(1)),)})
+"""
+OVERFLOW = LONG + "def within(c, s): return 'size' if s[0] == FAR else None\ndef good(s): return s[0] < FAR"
+RAISES = "def step(c, s, a): return s[0] + 1, 1 // (2 - s[0])"
+
+
+@pytest.mark.parametrize("options", SEARCHES)
+def test_classes_stay_apart_however_deep_they_meet(options):
+    result = check(FAR_PAIR, **options)
+    assert (result.verdict, result.distinct, result.warnings) == ("valid", 63, ())
+    assert "__eq__" not in vars(type(next(iter(result.deadlock.states[-1][1]))[0].phase))
+
+
+def test_state_that_differs_from_itself_is_explained():
+    with pytest.raises(AssertionError, match="without a NaN"):
+        check("def step(c, s, a): return s[0] + 1, float('nan')")
+
+
+def test_initial_states_stay_apart():
+    assert check("def initial(c): return [(0, Yes(1)), (0, No(1))]").distinct == 8
+
+
+def test_fairness_classes_stay_apart():
+    text = """
+def actions(c, s): return [] if s[0] else [Yes(1), No(1)]
+def step(c, s, a): return (1, 0) if isinstance(a, Yes) else (0, 1 - s[1])
+def properties(c): yield Eventually("ends", "", lambda c, s: True, lambda c, s: s[0] == 1, fair=lambda c, a: a)
+"""
+    assert check(text).verdict == "valid"
+
+
+def test_exact_keys_follow_the_members_of_a_set():
+    one = namedtuple("one", "number")
+    other = namedtuple("other", "number")
+    assert exact(frozenset({one(1), other(2)})) != exact(frozenset({other(1), one(2)}))
+    assert exact(frozenset({one(1), other(2)})) == exact(frozenset({other(2), one(True)}))
+
+
+@pytest.mark.parametrize("options", SEARCHES)
+def test_none_is_a_state(options):
+    text = "actions = lambda c, s: ['Forget']\nstep = lambda c, s, a: None\ngood = lambda s: s is not None"
+    assert check(text, **options).verdict == "invalid"
+
+
+@pytest.mark.parametrize("options", SEARCHES)
+def test_violation_beyond_a_bound_warns(options):
+    result = check(OVERFLOW, **options)
+    assert result.verdict == "valid"
+    assert "good is violated just beyond the bound size" in result.warnings[0]
+
+
+def test_invariant_may_raise_beyond_a_bound():
+    result = check("within = lambda c, s: 'size' if s[0] == 3 else None\ngood = lambda s: 1 / (3 - s[0]) > 0")
+    assert (result.verdict, result.warnings) == ("valid", ())
+
+
+@pytest.mark.parametrize("options", [*SEARCHES, {"search": "simulation"}])
+@pytest.mark.parametrize(
+    "text",
+    [
+        RAISES,
+        "def good(s): return 1 / (3 - s[0]) > 0",
+        "def actions(c, s): return ['Tick'] * (1 / (3 - s[0]) > 0)",
+        "def within(c, s): 1 / (3 - s[0])",
+    ],
+)
+def test_exception_has_its_path(text, options):
+    with pytest.raises(ZeroDivisionError) as raised:
+        check(text, **options)
+    assert raised.value.__notes__[0].count("Tick") == 3
+
+
+@pytest.mark.long
+@single_threaded
+def test_workers_notice_the_same():
+    options = {"workers": 2, "fork_threshold": 1}
+    for far in range(60, 68):  # so that each worker owns the decisive state at some time
+        assert check(f"FAR = {far}\n{FAR_PAIR}", **options).distinct == far + 3
+        assert "violated just beyond" in check(f"FAR = {far}\n{OVERFLOW}", **options).warnings[0]
+    with pytest.raises(ZeroDivisionError) as raised:
+        check(RAISES, **options)
+    assert raised.value.__notes__[0].count("Tick") == 3
+    with pytest.raises(Exception, match="use --jobs 1"):
+        check(BOXED + LONG, **options)
+
+
+COUNTERS = """
+def initial(c): yield 0, 0, 0
+def actions(c, s): return [i for i in range(3) if s[i] < 5]
+def step(c, s, i): return (*s[:i], s[i] + 1, *s[i + 1:])
+def permutations(c): return itertools.permutations(range(3))
+def permute(c, order, s): return tuple(s[i] for i in order)
+"""
+
+
+@pytest.mark.parametrize("options", SEARCHES)
+@pytest.mark.parametrize(
+    ("words", "text"),
+    [
+        ("steps or bounds", "def actions(c, s): return [i for i in range(3) if s[i] < 5 or s == (5, 4, 3)]"),
+        ("steps or bounds", "def within(c, s): return 'last' if s[2] > 3 else None"),
+        ("'good' is not", "def good(s): return s != (4, 5, 3)"),
+        ("'rule' is not", "def properties(c): yield EachStep('rule', '', lambda c, s, a, t: s != (4, 5, 3))"),
+        ("loses a part", "def permute(c, order, s): return tuple(min(s[i], 2) for i in order)"),
+    ],
+)
+def test_false_symmetry_gives_unknown(words, text, options):
+    result = check(COUNTERS + text, symmetry=True, **options)
+    assert result.verdict == "unknown"
+    assert "permuted: " in result.evidence[1]
+    assert words in result.reason or options
+
+
+def test_violation_in_an_unreachable_permutation_is_unknown():
+    result = check(COUNTERS + "actions = lambda c, s: [0]\ngood = lambda s: s[2] == 0", symmetry=True)
+    assert (result.verdict, result.path) == ("unknown", None)
+
+
+@pytest.mark.parametrize(
+    ("text", "orbits"),
+    [
+        ("", 56),
+        ("def actions(c, s): return [s.index(min(s))] if min(s) < 5 else []", 16),
+        ("def properties(c): return [Always(f'{i}', '', lambda c, s, i=i: s[i] < 6) for i in range(3)]", 56),
+        ("def initial(c): yield 5, 0, 0", 21),
+    ],
+)
+@pytest.mark.parametrize("cached", [6, 1000])
+def test_true_symmetry_stays_valid(text, orbits, cached, monkeypatch):
+    monkeypatch.setattr(state_orbits, "MAX_CACHED_IMAGES", cached)
+    result = check(COUNTERS + text, symmetry=True)
+    assert (result.verdict, result.distinct, result.warnings) == ("valid", orbits, ())
+
+
+def test_each_orbit_is_permuted_in_full_only_once(monkeypatch):
+    keys = []
+    images = state_orbits.StateOrbits.images
+    monkeypatch.setattr(state_orbits.StateOrbits, "images", lambda self, key: keys.append(key) or images(self, key))
+    result = explore(two_phase, two_phase.Constants(4), symmetry=True, grouped=False)
+    assert len(keys) <= result.distinct + state_orbits.CONFIRMED_ORBITS
+
+
+def test_command_shows_evidence_warnings_and_paths(tmp_path):
+    def run(text, *options):
+        (tmp_path / "model.py").write_text(BASE + text, "utf-8")
+        return CliRunner().invoke(model_app, ["check", str(tmp_path / "model.py"), *options])
+
+    changed = run(MISTAKES[0][1], "--json")
+    assert changed.exit_code == 3
+    assert json.loads(changed.stdout)["evidence"] == ["before: (0, Box(items=[]))", "after: (0, Box(items=[1]))"]
+    assert run(OVERFLOW).stdout.splitlines()[1].startswith("warning: good is violated")
+    assert "3  Tick raises it" in run(RAISES).stderr
+    promoted = run(
+        "initial = lambda c: [(0, No(1))]\nstep = lambda c, s, a: (0, Yes(1))\ngood = lambda s: type(s[1]) is No"
+    )
+    assert "No(voter=1) -> Yes(voter=1)" in promoted.stdout
+
+
+@pytest.mark.long
+def test_evidence_does_not_depend_on_the_hash_seed(tmp_path):
+    text = """
+def initial(c): yield frozenset()
+def actions(c, s): return set("abcdefghijkl") - s
+def step(c, s, a): return s | {a}
+def within(c, s): return "size" if len(s) > 6 else None
+def good(s): return len(s) <= 6
+"""
+    (tmp_path / "model.py").write_text(BASE + text, "utf-8")
+    command = [
+        sys.executable,
+        "-c",
+        "from impl.cli.app import main; main()",
+        "model",
+        "check",
+        str(tmp_path / "model.py"),
+        "--json",
+    ]
+    outputs = [subprocess.check_output(command, env={**os.environ, "PYTHONHASHSEED": seed}) for seed in "12"]
+    one, other = (json.loads(output)["warnings"] for output in outputs)
+    assert one == other != []
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("name", PROFILES)
+def test_built_in_profile_has_no_mistake(name, monkeypatch):
+    monkeypatch.setattr(explore_module, "BUILT_IN_PACKAGES", ())
+    result = explore(PROFILES[name].specification, PROFILES[name].ci, limits=Limits(max_states=100))
+    assert (result.evidence, result.warnings) == ((), ())
