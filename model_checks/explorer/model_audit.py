@@ -271,7 +271,8 @@ class Audit:
                 )
         if example is None:
             return None
-        return Mistake("no step changes the state; `step` must return the new one, as `_replace` makes it", (example,))
+        reason = "no step changes the state; `step` must return the new state, such as the result of `_replace`"
+        return Mistake(reason, (example,), hides_states=False)
 
 
 def changed_in_place(culprit: str, earlier_text: str, state: Any) -> Mistake | None:

@@ -17,6 +17,7 @@ from collections.abc import Callable, Collection, Hashable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import fields, is_dataclass
+from functools import cache
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -47,7 +48,7 @@ def exact(value: Any) -> tuple[Hashable, Any]:
     return _classes_in(value), value
 
 
-def _classes_in(value: Any) -> Hashable:
+def _classes_in(value: Any) -> Any:
     """Return where a value has which named tuples, or None if it has none."""
     kind = type(value)
     if kind in SCALARS:
@@ -89,12 +90,14 @@ def _module_name(value: Any) -> str:
     return value.__name__ if isinstance(value, ModuleType) else str(getattr(value, "__module__", ""))
 
 
+@cache
 def _is_installed(package: str) -> bool:
     file = getattr(sys.modules.get(package), "__file__", None) or ""
     return not {"site-packages", "dist-packages"}.isdisjoint(Path(file).parts)
 
 
 def _subclasses(kind: type) -> Iterator[Any]:
+    subclass: type
     for subclass in type.__subclasses__(kind):
         yield subclass
         yield from _subclasses(subclass)

@@ -173,7 +173,7 @@ class _StatePickler(pickle.Pickler):
     """Refuses an object that compares by identity, because its copy in another worker would be a different state."""
 
     def reducer_override(self, value: Any) -> Any:
-        kind = type(value)
+        kind: Any = type(value)
         if isinstance(value, tuple) and hasattr(kind, "_fields") and not hasattr(value, "__dict__"):
             return tuple.__new__, (kind, tuple(value))  # a named tuple's own methods take twice as long
         if kind.__eq__ is object.__eq__ and not isinstance(value, Enum | type | FunctionType):

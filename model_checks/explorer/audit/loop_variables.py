@@ -30,7 +30,7 @@ class Use(NamedTuple):
 
     property_name: str
     predicate: Any
-    function: FunctionType  # the predicate, or one that it wraps
+    function: Any  # the predicate, or one that it wraps
     variable: str
     value: Any
 

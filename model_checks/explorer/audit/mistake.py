@@ -19,6 +19,7 @@ class Mistake(NamedTuple):
     reason: str  # what is wrong, and how to correct it
     evidence: tuple[str, ...] = ()  # lines with the states or steps
     is_erratic: bool = False  # steps cannot be repeated, so a search may never end
+    hides_states: bool = True  # so a search is not exhaustive
 
 
 def snapshot(value: Any, *, uncompared: bool = False) -> str:
@@ -29,7 +30,7 @@ def snapshot(value: Any, *, uncompared: bool = False) -> str:
     """
 
     def text(part: Any, outer: tuple[int, ...]) -> str:
-        kind = type(part)
+        kind: Any = type(part)
         if kind in SCALARS:
             return repr(part)
         if id(part) in outer:

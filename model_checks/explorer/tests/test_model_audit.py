@@ -102,7 +102,7 @@ MISTAKES = [
 @pytest.mark.parametrize(("words", "text"), MISTAKES, ids=range(len(MISTAKES)))
 def test_mistake_gives_unknown(words, text):
     result = check(text)
-    assert (result.verdict, result.exhaustive) == ("unknown", False)
+    assert (result.verdict, result.exhaustive) == ("unknown", words == "no step changes")
     assert words in result.reason
 
 
