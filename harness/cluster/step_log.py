@@ -32,6 +32,11 @@ EXIT_DELAY_NS = 250_000_000
 
 CHUNK_BYTES = 1 << 20
 
+BLOCK_BYTES = 3500
+"""A buffer has 4 KiB or more, and some runtimes flush it before the line that would not fit."""
+
+BLOCK_LINES = 16
+
 
 class Gap(NamedTuple):
     """A line of ``node`` may be missing, after ``first_line`` and at the latest right after ``last_line``."""
@@ -56,6 +61,8 @@ class StepLog:
         self._running_at_ns: dict[int, int] = {}  # by node, when it was last seen
         self._halted_at: dict[int, int] = {}  # by node, the line since which it may not have run
         self._is_sealed = False
+        self._growths = 0  # the polls that found more bytes
+        self._blocks = 0  # those that found a whole buffer, after a poll without new lines
 
         self.lines = Growth([now_ns()], [0])
         """The number of complete lines at each poll."""
@@ -112,6 +119,11 @@ class StepLog:
         self._file.truncate(self._size)
         return ""
 
+    @property
+    def seems_buffered(self) -> bool:
+        """Whether the file mostly stood still and then grew by many lines at once. Their order then means little."""
+        return 2 * self._blocks > self._growths
+
     def close(self) -> None:
         self._is_sealed = True
         self._file.close()
@@ -128,12 +140,21 @@ class StepLog:
 
         size = os.fstat(self._file.fileno()).st_size
         self.lines.times.append(self._now_ns())
+        known_bytes = self._size
         for chunk in self._chunks(self._size, size):
             self._size += len(chunk)
             self._checksum = zlib.crc32(chunk, self._checksum)
             count += chunk.count(b"\n")
+        self._note_growth(self._size - known_bytes, count - self.lines.sizes[-1])
         self.lines.sizes.append(count)
         return count
+
+    def _note_growth(self, new_bytes: int, new_lines: int) -> None:
+        if new_bytes:
+            self._growths += 1
+        stood_still = len(set(self.lines.sizes[-2:])) == 1
+        if stood_still and new_bytes >= BLOCK_BYTES and new_lines >= BLOCK_LINES:
+            self._blocks += 1
 
     def _chunks(self, start: int, end: int) -> Iterator[bytes]:
         for offset in range(start, end, CHUNK_BYTES):

@@ -21,6 +21,8 @@ from harness.systems.service.node_program import number_in_tier
 from harness.systems.system import Site
 from impl.runtime.supervisor import TimeLimit
 
+BUFFERED = f"{FILE} grew in blocks, as with a buffer, which delays and loses lines. Flush each line at once"
+
 
 class StepRequest(msgspec.Struct):
     """What the checker's process is told. ``identities`` has the values by which a log may name each node."""
@@ -55,7 +57,13 @@ async def check_steps(
     identities = identities_of([cluster.all_sites[number] for number, node in cluster.nodes.items() if node.step_log])
     request = StepRequest(bytes(model), bytes(log.path), bytes(history), log.lines, log.gaps, labels, identities)
     arguments = ["harness.systems.step_checker_process"]
-    return await run_checker(arguments, StepCheck, deadline_s, move_on_after, msgspec.json.encode(request))
+    check = await run_checker(arguments, StepCheck, deadline_s, move_on_after, msgspec.json.encode(request))
+    if not log.seems_buffered:
+        return check
+    if check.verdict == "invalid":
+        return StepCheck("unknown", f"{BUFFERED}. That may explain the step {check.reason}", steps=check.steps)
+    check.warnings = [*check.warnings, BUFFERED]
+    return check
 
 
 def identities_of(writers: Sequence[Site]) -> dict[int, list[int | str]]:

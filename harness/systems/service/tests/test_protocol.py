@@ -151,6 +151,28 @@ async def test_each_death_leaves_one_gap(tmp_path):
     assert "control" not in log.path.read_text()
 
 
+@pytest.mark.parametrize(("lines", "pauses", "is_buffered"), [(300, 1, True), (300, 0, False), (3, 1, False)])
+def test_log_that_grows_in_blocks_seems_buffered(tmp_path, lines, pauses, is_buffered):
+    with closing(StepLog(tmp_path / "steps.jsonl", {}, int)) as log:
+        for _ in range(5):
+            append(log, *["Write"] * lines)
+            for _ in range(pauses):
+                log.poll()
+        assert log.seems_buffered == is_buffered
+
+
+async def test_impossible_step_in_a_buffered_log_is_unknown(tmp_path, monkeypatch):
+    async def reject(*arguments):
+        return step_check.StepCheck("invalid", "in line 2")
+
+    monkeypatch.setattr(step_check, "run_checker", reject)
+    with closing(StepLog(tmp_path / "steps.jsonl", {}, int)) as log:
+        append(log, *["Write"] * 300)
+        check = await step_check.check_steps(tmp_path, log, SimpleNamespace(nodes={}), tmp_path, 60, trio.move_on_after)
+    assert check.verdict == "unknown"
+    assert "Flush each line" in check.reason
+
+
 async def test_gap_of_a_graceful_stop_covers_its_last_lines(tmp_path):
     script = "trap 'echo >> steps.jsonl; exit' TERM; sleep 60 & touch ready; wait"
     async with watched(tmp_path, ["sh", "-c", script]) as (node, log):
