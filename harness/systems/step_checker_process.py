@@ -32,7 +32,7 @@ from model_checks.conformance.program_logs.model import LogModel
 from model_checks.conformance.program_logs.reader import LogReader
 from model_checks.conformance.program_logs.validation import LogResult, validate
 from model_checks.counterexamples.annotated_trace import Trace
-from model_checks.profiles.model_file import describe_error
+from model_checks.model_source import describe_error
 
 EVIDENCE_STEPS = 6
 """The steps that the terminal shows. The report has more."""

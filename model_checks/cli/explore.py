@@ -12,7 +12,8 @@ import typer
 
 from impl.cli.options import JsonOption
 from model_checks.cli.common import CommandError, parse_size
-from model_checks.cli.saved_paths import ModelOption, find_model, load_model, read_path, running_model
+from model_checks.cli.saved_paths import ModelOption, find_model, read_path, running_model
+from model_checks.model_source import load_model
 
 DEFAULT_PORT = 8190
 

@@ -14,13 +14,14 @@ from linearizability.report.formatting import visible
 from linearizability.verdict import ExitCode, Verdict
 from model_checks.ci_options import would_overwrite_input
 from model_checks.cli.common import CiReports, CommandError, print_error, status_line, write_file
-from model_checks.cli.saved_paths import load_model, running_model
+from model_checks.cli.saved_paths import running_model
 from model_checks.conformance.program_logs import report
 from model_checks.conformance.program_logs.model import LogModel
 from model_checks.conformance.program_logs.reader import find_logs
 from model_checks.conformance.program_logs.validation import LogResult, audited, validate
 from model_checks.counterexamples.page import render
 from model_checks.counterexamples.text import path_lines
+from model_checks.model_source import load_model
 
 
 def check_logs(

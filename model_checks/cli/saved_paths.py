@@ -29,7 +29,7 @@ from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.counterexamples.text import as_text, headlines
 from model_checks.explorer.result import Path, to_behavior
 from model_checks.explorer.transition_system import ExplorerError, WorkerLost
-from model_checks.profiles import model_file
+from model_checks.model_source import describe_error, load_model
 
 OUT_OF_MEMORY = (
     "out of memory: stop earlier with --max-states, store only fingerprints with --memory, or choose a smaller model"
@@ -187,14 +187,8 @@ def running_model(source: File | None) -> Iterator[None]:
     except (Exception, SystemExit) as error:
         if source is None or isinstance(error, CommandError):
             raise
-        lines = [model_file.describe_error(source, error), *getattr(error, "__notes__", ())]
+        lines = [describe_error(source, error), *getattr(error, "__notes__", ())]
         raise CommandError("\n".join(lines), ExitCode.UNKNOWN) from None
-
-
-def load_model(source: File, constants: str | None = None) -> ModelInstance:
-    """Return the model in a user's file. Raises ``ExplorerError``."""
-    profile = model_file.load(source, constants)
-    return ModelInstance(profile.name, profile.specification, profile.ci)
 
 
 def read_path(file: File, source: File | None = None) -> tuple[ModelInstance, Path]:

@@ -82,6 +82,9 @@ class Audit:
     def is_erratic(self) -> bool:
         return any(each.is_erratic for each in self.mistakes)
 
+    def found(self, kind: str) -> Mistake | str | None:
+        return self._found.get(kind)
+
     def note(self, kind: str, finding: Mistake | str | None) -> None:
         if finding is not None and not self.is_erratic:  # whatever else an erratic model shows is a consequence
             self._found.setdefault(kind, finding)

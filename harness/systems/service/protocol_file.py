@@ -24,11 +24,9 @@ def load_protocol(path: Path) -> LogModel:
     """Raises ``ExplorerError``, and whatever the model's functions raise."""
     # Most runs have no protocol, and need not import the model checker.
     from model_checks.conformance.program_logs.model import LogModel
-    from model_checks.counterexamples.spec_introspection import ModelInstance
-    from model_checks.profiles import model_file
+    from model_checks.model_source import load_model
 
-    profile = model_file.load(path)
-    return LogModel(ModelInstance(profile.name, profile.specification, profile.ci))
+    return LogModel(load_model(path))
 
 
 def why_unusable(path: Path) -> str:

@@ -14,9 +14,9 @@ import pytest
 from typer.testing import CliRunner
 
 from model_checks.cli import model_app
-from model_checks.cli.saved_paths import load_model
 from model_checks.conformance.program_logs.model import LogModel
 from model_checks.conformance.program_logs.validation import validate
+from model_checks.model_source import load_model
 
 TANK = """
 from typing import NamedTuple

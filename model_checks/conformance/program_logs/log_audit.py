@@ -9,7 +9,6 @@ from typing import Any
 
 from model_checks.counterexamples.notation import action_name
 from model_checks.counterexamples.spec_introspection import ModelInstance
-from model_checks.explorer.audit.loop_variables import late_binding
 from model_checks.explorer.audit.mistake import Mistake
 from model_checks.explorer.model_audit import audit_model
 from model_checks.explorer.named_tuples import watching
@@ -28,7 +27,6 @@ class LogAudit:
 
     def __init__(self, instance: ModelInstance, properties: Sequence[Property]) -> None:
         self.findings = audit_model(instance.specification, instance.constants, properties)
-        self._loop_mistake = late_binding(instance.specification.properties(instance.constants))
         self._uses: Counter[str] = Counter()
         self._steps_left = MAX_SAMPLED_STEPS
         self._states_left = MAX_SAMPLED_STATES
@@ -63,7 +61,7 @@ class LogAudit:
         is_before_any_step = not self._uses
         if (is_violation or is_before_any_step) and not self._merges and not self.findings.is_erratic:
             return []
-        return [each for each in self.findings.mistakes if each != self._loop_mistake]
+        return [each for each in self.findings.mistakes if each != self.findings.found("loop")]
 
     def _sample_state(self, state: Any) -> None:
         if self._states_left:
