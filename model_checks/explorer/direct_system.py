@@ -29,9 +29,6 @@ from model_checks.explorer.transition_system import (
 STATES_PER_BATCH = 64
 """Most successors are duplicates. Dropping them after each batch keeps the work within the CPU's cache."""
 
-_UNCHANGED = object()
-"""Stands for the result of a step that changes nothing, which is counted but not hashed."""
-
 
 class DirectSystem:
     """Calls the specification for every step, without caching. Each state is its own key."""
@@ -92,7 +89,7 @@ class DirectSystem:
         while batch := list(islice(remaining, STATES_PER_BATCH)):
             for name, successors in self._successors(batch, check_deadline).items():
                 self._tally.generated[name] += len(successors)
-                reached[name].update([after for after in successors if after is not _UNCHANGED])
+                reached[name].update(successors)
         agree([])
         return dict(reached)
 
@@ -111,7 +108,7 @@ class DirectSystem:
                 after = step(constants, key, action)
                 bound = within(constants, after)
                 if bound is None:
-                    by_name[name].append(_UNCHANGED if after == key else after)
+                    by_name[name].append(after)
                 else:
                     self._tally.count(name, bound_name(bound))
                     self.on_cut(key, after)
