@@ -48,7 +48,7 @@ class DirectSystem:
         self.is_symmetric = symmetry
         self.orbits: StateOrbits | None = None
         if symmetry:
-            if not isinstance(specification, Symmetric):
+            if not isinstance(self._functions, Symmetric):
                 raise ExplorerError("this specification does not define permutations; run without symmetry")
             if permutations := all_permutations(specification, constants):
                 self.orbits = StateOrbits(self._functions.permute, constants, permutations, self.decode)
@@ -176,4 +176,12 @@ class _OnExactKeys:
         return self._specification.within(constants, key[1])
 
     def permute(self, constants: Any, permutation: Any, key: Key) -> Key:
-        return exact(self._specification.permute(constants, permutation, key[1]))
+        model = self._specification
+        if hasattr(model, "permute"):
+            return exact(model.permute(constants, permutation, key[1]))
+        parts = enumerate(model.split(constants, key[1]))
+        moved = dict(model.permute_part(constants, permutation, position, part) for position, part in parts)
+        return exact(model.join(constants, tuple(moved[position] for position in sorted(moved))))
+
+    def permutations(self, constants: Any) -> Any:
+        return self._specification.permutations(constants)

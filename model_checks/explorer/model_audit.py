@@ -10,17 +10,17 @@ An exception of the model is left to the search, which may never get that far.
 
 from __future__ import annotations
 
-import random
 import re
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
+from itertools import count
 from typing import Any, NamedTuple, TypeVar
 
 from model_checks.counterexamples.notation import action_name, action_text
 from model_checks.explorer.audit.loop_variables import late_binding
-from model_checks.explorer.audit.mistake import Mistake, snapshot
-from model_checks.explorer.audit.probe import MODEL_ERRORS, Answers, Probe
+from model_checks.explorer.audit.mistake import TOO_LARGE, Mistake, snapshot
+from model_checks.explorer.audit.probe import MODEL_ERRORS, Answers, Probe, Step
 from model_checks.explorer.limits import never_interrupted
 from model_checks.explorer.named_tuples import confusable_classes, exact, watching
 from model_checks.explorer.transition_system import all_initial_states
@@ -49,10 +49,10 @@ class Examined(NamedTuple):
     answers: Answers
 
 
-def audit_model(specification: Any, constants: Any, properties: Sequence[Property]) -> Audit:
+def audit_model(specification: Any, constants: Any, properties: Sequence[Property], initial: Sequence[Any]) -> Audit:
     """Examine a model for the check of a log, to which the bounds of ``within`` do not apply."""
     audit = Audit(Probe(specification, constants, properties, is_bounded=False))
-    audit.start(specification.properties(constants))
+    audit.start(specification.properties(constants), initial)
     return audit
 
 
@@ -82,6 +82,12 @@ class Audit:
     def is_erratic(self) -> bool:
         return any(each.is_erratic for each in self.mistakes)
 
+    def action_classes(self) -> set[type]:
+        """Return the classes of the examined actions, except those that also occur in the examined states."""
+        examined = self.examined.values()
+        classes = {type(step.action) for each in examined for step in each.answers.steps}
+        return {kind for kind in classes if not any(f"{kind.__name__}(" in each.text for each in examined)}
+
     def found(self, kind: str) -> Mistake | str | None:
         return self._found.get(kind)
 
@@ -89,12 +95,15 @@ class Audit:
         if finding is not None and not self.is_erratic:  # whatever else an erratic model shows is a consequence
             self._found.setdefault(kind, finding)
 
-    def start(self, properties: Iterable[Property]) -> None:
+    def start(self, properties: Iterable[Property], known_initial: Sequence[Any]) -> None:
         """Examine the properties, as the model yields them, and the states nearest to the initial ones."""
         with suppress(*MODEL_ERRORS):
             self.note("loop", late_binding(properties))
         with suppress(*MODEL_ERRORS):
-            initial = self._initial_states()
+            states = self._initial_states() or known_initial  # ``initial`` may return an iterator that is used up
+            initial = [state for state in states if self._bound(state) is None]
+            if self.probe.is_bounded:
+                self._look_beyond_bounds([Step("initial", state, self._bound(state)) for state in states])
             self._queue.extend(sorted(initial[:SURVEYED_STEPS], key=snapshot))
             self._survey(self._queue.popleft)
             self._repeat_states()
@@ -111,35 +120,54 @@ class Audit:
         """Examine one state and all steps from it."""
         with suppress(*MODEL_ERRORS):
             text = snapshot(state)
-            for action in sorted(self.probe.specification.actions(self.probe.constants, state), key=action_text):
-                self.examine_step(state, action, text)
+            if text == TOO_LARGE:
+                self.note("size", "some states are too large to be examined for mistakes in the model")
+                return Answers()
 
-            answers = self.probe.answers(state)
-            self.note("erratic", changed_in_place("a function of the model", text, state))
+            whole_text = snapshot(state, uncompared=True)
+            max_steps = 1 + SURVEYED_CHARACTERS // len(text)
+            taken = count()
+
+            def after_step(action: Any) -> None:
+                if next(taken) < max_steps:
+                    self.note("erratic", changed_in_place(f"the step {action_text(action)}", text, state))
+
+            # The first answers come before any repetition, which might use up a budget in a global variable.
+            generator = self.probe.random_state()
+            answers = self.probe.answers(state, after_step)
+            draws = self.probe.random_state() != generator
+            if (later_text := snapshot(state, uncompared=True)) != whole_text:
+                self.note("hidden", f"{whole_text} is changed in place to {later_text}, which is safe only for a cache")
+
+            for step in answers.steps[:max_steps]:
+                self._repeat_step(state, step.action, step.after)
+            for _ in range(self._extra_repeats(REPEATS_OF_RANDOM_STEP if draws else 0) // max(len(answers.steps), 1)):
+                self._repeat(Examined(state, text, answers))
+
             self.note("merged", self.merged_classes(state))
             self._compare_with_equal_state(Examined(state, text, answers))
-            self._look_beyond_bounds(answers)
+            self._look_beyond_bounds(answers.steps)
             return answers
         return Answers()
 
-    def examine_step(self, state: Any, action: Any, text: str | None = None) -> None:
-        """Test that a step leaves its state alone, and has one result. ``text`` is the state's snapshot, if known."""
-        step = self.probe.specification.step
+    def examine_step(self, state: Any, action: Any) -> None:
+        """Test that a step leaves its state alone, and has one result."""
         with suppress(*MODEL_ERRORS):
-            text = text or snapshot(state)
-            generator = random.getstate()
-            first = step(self.probe.constants, state, action)
+            text = snapshot(state)
+            first = self.probe.specification.step(self.probe.constants, state, action)
             self.note("erratic", changed_in_place(f"the step {action_text(action)}", text, state))
+            self._repeat_step(state, action, first)
 
-            for _ in range(self._repeats(action, draws=random.getstate() != generator)):
-                if self.is_erratic or self._is_over():
-                    return
-                again = step(self.probe.constants, state, action)
-                if exact(again) != exact(first) and snapshot(again) != snapshot(first):
-                    one, other = sorted(map(snapshot, (first, again)))
-                    reason = f"the step {action_text(action)} has different results in the same state; {NOT_REPEATABLE}"
-                    evidence = (f"state: {text}", f"one result: {one}", f"another: {other}")
-                    self.note("erratic", Mistake(reason, evidence, is_erratic=True))
+    def _repeat_step(self, state: Any, action: Any, first: Any) -> None:
+        for _ in self._repeats(action):
+            if self.is_erratic or self._is_over():
+                return
+            again = self.probe.specification.step(self.probe.constants, state, action)
+            if exact(again) != exact(first) and snapshot(again) != snapshot(first):
+                one, other = sorted(map(snapshot, (first, again)))
+                reason = f"the step {action_text(action)} has different results in the same state; {NOT_REPEATABLE}"
+                evidence = (f"state: {snapshot(state)}", f"one result: {one}", f"another: {other}")
+                self.note("erratic", Mistake(reason, evidence, is_erratic=True))
 
     def merged_classes(self, state: Any) -> Mistake | None:
         """Return a mistake if the model's answers depend on two named tuples of different classes being equal."""
@@ -172,15 +200,19 @@ class Audit:
     def _initial_states(self) -> list[Any]:
         specification = self.probe.specification
         constants = self.probe.constants
-        generator = random.getstate()
+        generator = self.probe.random_state()
         states, pair = self._watch(lambda: all_initial_states(specification, constants))
-        if random.getstate() != generator:
+        if self.probe.random_state() != generator:
             self.note("random", "`initial` draws random numbers, so other initial states may remain unchecked")
         if pair:
             with watching(self.classes, lambda one, other: False):
                 if set(all_initial_states(specification, constants)) != set(states):
                     self.note("merged", Mistake(f"`initial` treats {pair} as equal; {MERGED_CLASSES}"))
-        return [state for state in states if specification.within(constants, state) is None]
+        return states
+
+    def _bound(self, state: Any) -> Any:
+        """A survey stays within the bounds even for a log, because a property may be very slow far beyond them."""
+        return self.probe.specification.within(self.probe.constants, state)
 
     def _survey(self, take: Callable[[], Any]) -> None:
         steps = 0
@@ -200,30 +232,33 @@ class Audit:
             characters += cost * len(text)
             if not answers.violated:
                 ordered = sorted(answers.steps, key=lambda step: action_text(step.action))
-                self._queue.extend(step.after for step in ordered if step.bound is None)
+                self._queue.extend(step.after for step in ordered if self._bound(step.after) is None)
 
-    def _repeats(self, action: Any, *, draws: bool) -> int:
-        """Return how often to repeat a step. One that ``draws`` a random number may have a rare second result."""
+    def _repeats(self, action: Any) -> Iterator[int]:
+        """Yield once for each repetition of a step. If the first draws a random number, a second result may be rare."""
+        generator = self.probe.random_state()
+        yield 0
         name = action_name(action)
-        extra = 0
-        if draws:
-            extra = REPEATS_OF_RANDOM_STEP
+        if self.probe.random_state() != generator:
+            yield from range(self._extra_repeats(REPEATS_OF_RANDOM_STEP))
         elif name not in self._repeated_names and len(self._repeated_names) < MAX_ACTION_NAMES:
             self._repeated_names.add(name)
-            extra = REPEATS_OF_NEW_ACTION
-        extra = min(extra, self._repeats_left)
-        self._repeats_left -= extra
-        return 1 + extra
+            yield from range(REPEATS_OF_NEW_ACTION)
+
+    def _extra_repeats(self, wanted: int) -> int:
+        granted = min(wanted, self._repeats_left)
+        self._repeats_left -= granted
+        return granted
 
     def _repeat_states(self) -> None:
         """Ask about each examined state again. Later steps may have changed a global, or an object that it shares."""
         for examined in self.examined.values():
-            if self.is_erratic or self._is_over():
-                return
-            self.repeat(examined)
+            self._repeat(examined)
 
-    def repeat(self, examined: Examined) -> None:
+    def _repeat(self, examined: Examined) -> None:
         """Test that a state, and the model's answers about it, are still the same."""
+        if self.is_erratic or self._is_over():
+            return
         state, text, answers = examined
         self.note("erratic", changed_in_place("a later step", text, state))
         if differences := answers.differences(self.probe.answers(state)):
@@ -250,8 +285,8 @@ class Audit:
             reason = "two states are equal in Python, but the model tells them apart; let `==` compare all that matters"
             self.note("unequal", Mistake(reason, (f"in {one}: {differences[0]}", f"in {other}: {differences[1]}")))
 
-    def _look_beyond_bounds(self, answers: Answers) -> None:
-        beyond = [step for step in answers.steps if step.bound is not None]
+    def _look_beyond_bounds(self, steps: list[Step]) -> None:
+        beyond = [step for step in steps if step.bound is not None]
         for action, after, bound in sorted(beyond, key=lambda step: action_text(step.action)):
             for name in sorted(self.probe.violated_invariants(after)):
                 warning = (

@@ -13,11 +13,11 @@ from __future__ import annotations
 import sys
 import threading
 from collections import Counter
-from collections.abc import Callable, Collection, Hashable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Collection, Hashable, Iterator, Mapping, Set
+from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
 from dataclasses import fields, is_dataclass
-from functools import cache
+from functools import cache, lru_cache
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -50,21 +50,42 @@ def exact(value: Any) -> tuple[Hashable, Any]:
 
 def _classes_in(value: Any) -> Any:
     """Return where a value has which named tuples, or None if it has none."""
-    kind = type(value)
+    kind: type = type(value)
     if kind in SCALARS:
         return None
     if isinstance(value, tuple):
+        own = None if kind is tuple else _identity(kind)
         if SCALARS.issuperset(map(type, value)):
-            return None if kind is tuple else kind
+            return own
         inner = tuple(map(_classes_in, value))
-        if any(inner):
-            return kind, inner
-        return None if kind is tuple else kind
-    if isinstance(value, frozenset):
+        return (own, inner) if any(inner) else own
+    if isinstance(value, frozenset | Set):
         return frozenset([key for key in map(exact, value) if key[0]]) or None
     if is_dataclass(kind):
         return _classes_in(tuple(getattr(value, each.name) for each in fields(value) if each.compare))
-    return None
+    if isinstance(value, Mapping):
+        return frozenset([(exact(item[0]), inner) for item in value.items() if (inner := _classes_in(item))]) or None
+    if isinstance(value, list):
+        return _classes_in(tuple(value))
+    return _classes_in(tuple(getattr(value, name, None) for name in compared_attributes(value)))
+
+
+@lru_cache(maxsize=1024)
+def _identity(kind: type) -> Any:
+    """A function that calls ``namedtuple`` makes a new class each time. Those count as one class, by their name."""
+    members = getattr(sys.modules.get(kind.__module__), "__dict__", {}).values()
+    return kind if any(each is kind for each in members) else (kind.__module__, kind.__qualname__)
+
+
+def attributes(value: Any) -> list[str]:
+    slots = [name for kind in type(value).__mro__ for name in getattr(kind, "__slots__", ())]
+    return sorted({*getattr(value, "__dict__", ()), *slots})
+
+
+def compared_attributes(value: Any) -> list[str]:
+    """Return the attributes of an object that its own ``__eq__`` mentions."""
+    code = getattr(type(value).__eq__, "__code__", None)
+    return [] if code is None else [name for name in attributes(value) if name in code.co_names]
 
 
 def confusable_classes(specification: Any) -> set[type]:
@@ -81,9 +102,13 @@ def confusable_classes(specification: Any) -> set[type]:
             return False
         return package in imported or not _is_installed(package)
 
-    sizes = {kind: len(kind._fields) for kind in _subclasses(tuple) if hasattr(kind, "_fields") and may_be_used(kind)}
-    counts = Counter(sizes.values())
-    return {kind for kind, size in sizes.items() if counts[size] > 1 and kind.__eq__ in (_equal_tuples, _equal)}
+    named = [kind for kind in _subclasses(tuple) if hasattr(kind, "_fields") and may_be_used(kind)]
+    return {kind for kind in _of_equal_size(named) if kind.__eq__ in (_equal_tuples, _equal)}
+
+
+def _of_equal_size(classes: Collection[Any]) -> set[Any]:
+    counts = Counter(len(kind._fields) for kind in classes)
+    return {kind for kind in classes if counts[len(kind._fields)] > 1}
 
 
 def _module_name(value: Any) -> str:
@@ -106,17 +131,51 @@ def _subclasses(kind: type) -> Iterator[Any]:
 @contextmanager
 def watching(classes: Collection[Any], referee: Referee) -> Iterator[None]:
     """Let ``referee`` decide this thread's comparisons between equal tuples of two of these classes."""
+    token = _referee.set(referee)
+    try:
+        with _lending_equality(classes):
+            yield
+    finally:
+        _referee.reset(token)
+
+
+@contextmanager
+def watching_states(classes: set[Any], of_actions: set[Any], referee: Referee) -> Iterator[None]:
+    """Like ``watching``, but spare a class whose only peers are ``of_actions``, until an action enters a state.
+
+    A search hashes each state before it compares it, so the first hash of an action is early enough.
+    """
+    outside = {
+        kind for kind in classes & of_actions if kind.__hash__ is tuple.__hash__ and "__hash__" not in vars(kind)
+    }
+
+    def restore_hashes() -> None:
+        while outside:
+            del outside.pop().__hash__
+
+    def first_hash(action: Any) -> int:
+        restore_hashes()
+        stack.enter_context(_lending_equality(classes))
+        return hash(action)
+
+    with watching(_of_equal_size(classes - outside) | outside, referee), ExitStack() as stack:
+        stack.callback(restore_hashes)
+        for kind in outside:
+            kind.__hash__ = first_hash
+        yield
+
+
+@contextmanager
+def _lending_equality(classes: Collection[Any]) -> Iterator[None]:
     with _watchers_lock:
         for kind in classes:
             if not _watchers[kind]:
                 kind.__eq__ = _equal
                 kind.__ne__ = _unequal
             _watchers[kind] += 1
-    token = _referee.set(referee)
     try:
         yield
     finally:
-        _referee.reset(token)
         with _watchers_lock:
             for kind in classes:
                 _watchers[kind] -= 1
@@ -129,7 +188,7 @@ def _equal(one: Any, other: Any) -> Any:
         return _equal_tuples(one, other)
     result = _equal_tuples(one, other)
     if result is True and type(other) is not tuple and (referee := _referee.get()):
-        return referee(one, other)
+        return _identity(one.__class__) == _identity(other.__class__) or referee(one, other)
     return result
 
 

@@ -165,19 +165,25 @@ def pack(by_name: dict[str, list[Key]]) -> bytes:
         return b"m" + marshal.dumps(by_name)
     except ValueError:
         message = io.BytesIO()
-        _StatePickler(message).dump(by_name)
+        pickler = _StatePickler(message)
+        pickler.dump(by_name)
+        if pickler.suspect and pickle.loads(message.getvalue()) != by_name:
+            problem = f"a state contains a {pickler.suspect}, which workers cannot share; use --jobs 1"
+            raise UnsupportedValue(problem) from None
         return b"p" + message.getvalue()
 
 
 class _StatePickler(pickle.Pickler):
-    """Refuses an object that compares by identity, because its copy in another worker would be a different state."""
+    """Notices an object that compares by identity, because its copy in another worker may make a different state."""
+
+    suspect = ""  # its class
 
     def reducer_override(self, value: Any) -> Any:
         kind: Any = type(value)
         if isinstance(value, tuple) and hasattr(kind, "_fields") and not hasattr(value, "__dict__"):
             return tuple.__new__, (kind, tuple(value))  # a named tuple's own methods take twice as long
         if kind.__eq__ is object.__eq__ and not isinstance(value, Enum | type | FunctionType):
-            raise UnsupportedValue(f"a state contains a {kind.__qualname__}, which workers cannot share; use --jobs 1")
+            self.suspect = kind.__qualname__
         return NotImplemented
 
 

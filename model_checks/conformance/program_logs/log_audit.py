@@ -25,8 +25,8 @@ MAX_SAMPLED_STATES = 500
 class LogAudit:
     """Chooses what the audit examines, and decides which verdicts its findings undermine."""
 
-    def __init__(self, instance: ModelInstance, properties: Sequence[Property]) -> None:
-        self.findings = audit_model(instance.specification, instance.constants, properties)
+    def __init__(self, instance: ModelInstance, properties: Sequence[Property], initial: Sequence[Any]) -> None:
+        self.findings = audit_model(instance.specification, instance.constants, properties, initial)
         self._uses: Counter[str] = Counter()
         self._steps_left = MAX_SAMPLED_STEPS
         self._states_left = MAX_SAMPLED_STATES
@@ -59,7 +59,8 @@ class LogAudit:
         Properties that share a loop variable test too little, but what they find is real.
         """
         is_before_any_step = not self._uses
-        if (is_violation or is_before_any_step) and not self._merges and not self.findings.is_erratic:
+        has_merged = self._merges or (is_before_any_step and self.findings.found("merged"))
+        if (is_violation or is_before_any_step) and not has_merged and not self.findings.is_erratic:
             return []
         return [each for each in self.findings.mistakes if each != self.findings.found("loop")]
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import ast
+import difflib
 import inspect
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from enum import Enum
 from pathlib import Path
 from typing import Any
@@ -27,6 +28,8 @@ MAX_TRACE_STATES = 10_000
 MAX_SILENT_STEPS = 20
 """How many silent steps in a row are tried, unless the model sets it."""
 
+SETTINGS = ("SPLIT_BY", "SILENT", "MAX_SILENT_STEPS", "MAX_TRACE_STATES")
+
 SURVEYED_STATES = 2_000
 """How many states are searched for the actions that a model has."""
 
@@ -39,10 +42,9 @@ class LogModel:
         self._specification = instance.specification
         self._constants = instance.constants
         self.properties = strict_properties(self._specification.properties(self._constants))
-        self.audit = LogAudit(instance, self.properties)  # before any other step can change a state in place
+        initial = all_initial_states(self._specification, self._constants)
+        self.audit = LogAudit(instance, self.properties, initial)  # before any other step can change a state in place
 
-        with self.audit.watching():
-            initial = all_initial_states(self._specification, self._constants)
         self.initial = list({exact(state): state for state in initial}.values())
         if not self.initial:
             raise ExplorerError("the model has no initial state")
@@ -78,6 +80,14 @@ class LogModel:
             return False
         names = (node for node in ast.walk(tree) if isinstance(node, ast.Name))
         return any(node.id == name and isinstance(node.ctx, ast.Load) for node in names)
+
+    def misspelled_settings(self) -> Iterator[str]:
+        """Yield a warning for each unused constant, such as ``SPLITBY``, that resembles a setting."""
+        unset = [setting for setting in SETTINGS if not hasattr(self._specification, setting)]
+        for name in dir(self._specification):
+            similar = difflib.get_close_matches(name.upper(), unset, n=1, cutoff=0.85)
+            if similar and not self.reads(name):
+                yield f"the model's {name} has no effect; the setting is spelled {similar[0]}"
 
     def learn(self, actions: Iterable[Any]) -> None:
         """Note that the model has these actions."""

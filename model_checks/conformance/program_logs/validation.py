@@ -46,7 +46,7 @@ class LogResult:
     file: Path
     shown: Candidate  # the behavior for the report
     verdict: Verdict = Verdict.UNKNOWN
-    reason: str = "the log has no steps, so nothing was checked"
+    reason: str = "the log has no steps, so nothing was checked; write each step to this file, and flush it"
     is_unusable: bool = False
     line: int | None = None  # at which the check stopped
     violated: str | None = None
@@ -80,7 +80,7 @@ def validate(
     if result.line is not None and not result.is_unusable:
         for move in result.shown.trail:
             model.audit.findings.examine(move.state)
-    result.warnings += model.audit.findings.warnings
+    result.warnings += [*model.audit.findings.warnings, *model.misspelled_settings()]
     result.seconds = time.monotonic() - started_s
     return audited(model, result)
 
@@ -205,7 +205,8 @@ class _Validation:
                 result.verdict = Verdict.UNKNOWN
                 result.reason += _shared_advice(parts)
             result.part = part
-            result.reason = f"in {parts.field} {part} (1 of {_parts_text(len(parts.offsets))}), {result.reason}"
+            share = f"{len(failed):,} of {_parts_text(len(parts.offsets))} failed"
+            result.reason = f"in {parts.field} {part} ({share}), {result.reason}"
             if result.verdict is Verdict.INVALID or result.is_unusable:
                 return result
 

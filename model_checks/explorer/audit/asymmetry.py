@@ -54,7 +54,7 @@ class SymmetryCheck:
 
     def lost_data(self, key: Key, images: Collection[Key]) -> Mistake | None:
         """Repeating a permutation must lead back to the state, which it does not if ``permute`` omits a field."""
-        if key in images:
+        if key in images or len(self._shuffled) == 1:  # with only one, ``permute`` is meant to sort the state
             return None
         permutation = self._orbits.permutations[0]
         passed: set[Key] = set()

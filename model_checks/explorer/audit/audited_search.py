@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from itertools import islice
 from typing import Any
 
 from model_checks.counterexamples.notation import action_text
@@ -16,13 +17,20 @@ from model_checks.explorer.audit.exception_path import with_path
 from model_checks.explorer.audit.mistake import Mistake, snapshot
 from model_checks.explorer.audit.probe import MODEL_ERRORS, Probe
 from model_checks.explorer.audit.sampler import ASYMMETRY, IMAGES_PER_ORBIT, Sampler
+from model_checks.explorer.breadth_first import BreadthFirst
+from model_checks.explorer.compiled_steps import GroupedSystem
 from model_checks.explorer.direct_system import DirectSystem, ExactSystem
 from model_checks.explorer.model_audit import SURVEYED_STEPS, Audit, changed_in_place
-from model_checks.explorer.named_tuples import ClassesMerged, confusable_classes, refuse_to_merge, watching
+from model_checks.explorer.named_tuples import (
+    ClassesMerged,
+    confusable_classes,
+    refuse_to_merge,
+    watching,
+    watching_states,
+)
 from model_checks.explorer.result import Path, to_behavior
 from model_checks.explorer.search_base import BaseSearch
 from model_checks.explorer.search_plan import SearchPlan
-from model_checks.explorer.specification import Symmetric
 from model_checks.explorer.transition_system import ExplorerError, System, all_initial_states, initial_states
 from spec.language import Property
 
@@ -30,6 +38,10 @@ MAX_ERRATIC_STATES = 50_000
 """A step that stores the time or a random number makes new states forever."""
 
 REPLAYS = 10
+
+SAMPLED_IMAGES = 50_000
+SAMPLED_LEVELS = 50
+SAMPLES_PER_LEVEL = 16
 
 
 class AuditedSearch:
@@ -49,7 +61,7 @@ class AuditedSearch:
     def run(self, system: System, declared: Iterable[Property]) -> BaseSearch:
         """Return the finished search. ``declared`` are the properties as the model yields them."""
         audit = self.audit
-        audit.start(declared)
+        audit.start(declared, system.initial() if isinstance(system, DirectSystem) else [])
         if audit.is_erratic:
             max_states = min(self._plan.limits.max_states or MAX_ERRATIC_STATES, MAX_ERRATIC_STATES)
             self._plan = replace(self._plan, workers=1, limits=replace(self._plan.limits, max_states=max_states))
@@ -65,7 +77,7 @@ class AuditedSearch:
         return search
 
     def _search_with_classes_apart(self, system: System) -> tuple[BaseSearch, BaseException | None]:
-        with suppress(ClassesMerged), watching(self.audit.classes, refuse_to_merge):
+        with suppress(ClassesMerged), watching_states(self.audit.classes, self.audit.action_classes(), refuse_to_merge):
             if self.audit.classes:
                 initial_states(self._specification, self._constants)  # the system has merged them unwatched
             outcome = self._search(system)
@@ -97,7 +109,11 @@ class AuditedSearch:
         samples = search.observer.samples
         for occasion in sorted(samples):
             self.audit.examine(samples[occasion].state)
-        if not self._symmetry or not isinstance(self._specification, Symmetric):
+        if isinstance(search, BreadthFirst) and isinstance(search.system, GroupedSystem):  # which has no sampler
+            for level in search.levels[-SAMPLED_LEVELS:]:
+                for key in sorted(level)[:: len(level) // SAMPLES_PER_LEVEL + 1]:
+                    self.audit.examine(search.system.decode(key))
+        if not self._symmetry:
             return
 
         system = ExactSystem(self._specification, self._constants, symmetry=True)
@@ -109,6 +125,9 @@ class AuditedSearch:
         if not isinstance(search.system, DirectSystem):  # no sampler saw the search
             for number, key in enumerate(map(system.encode, self.audit.examined)):
                 self.audit.note(ASYMMETRY, check.in_steps(key, check.some_images(key, IMAGES_PER_ORBIT, number)))
+            for state in islice(reversed(self.audit.examined), SAMPLED_IMAGES // len(system.orbits.permutations)):
+                key = system.encode(state)
+                self.audit.note(ASYMMETRY, check.in_invariants(key, system.orbits.images(key)))
 
     def _explain(self, error: BaseException, search: BaseSearch) -> None:
         """Raise the error, unless a mistake accounts for it. With one, the path to a state cannot always be found."""
@@ -120,19 +139,20 @@ class AuditedSearch:
 
     def _confirm(self, search: BaseSearch, path: Path) -> None:
         with suppress(*MODEL_ERRORS):
-            if all(self._replays(path) for _ in range(REPLAYS if self.audit.is_erratic else 1)):
+            if all(self._replays(search.system, path) for _ in range(REPLAYS if self.audit.is_erratic else 1)):
                 return
         if not self.audit.mistakes:
             reason = f"a property is violated only in a permutation of a reachable state; {ADVICE}"
             self.audit.note(ASYMMETRY, Mistake(reason, (f"state: {snapshot(path.states[-1])}",)))
         search.withdraw_violation()
 
-    def _replays(self, path: Path) -> bool:
+    def _replays(self, system: System, path: Path) -> bool:
         """Return whether the path's actions lead from a new initial state to its states, and to a violation."""
         model = self._specification
         constants = self._constants
         behavior = to_behavior(path)
-        states = [state for state in all_initial_states(model, constants) if state == path.states[0]]
+        initial = all_initial_states(model, constants) or map(system.decode, system.initial())
+        states = [state for state in initial if state == path.states[0]]
         states = [min(states, key=lambda state: snapshot(state) != snapshot(path.states[0]))]
         for action, expected in zip(behavior.actions, behavior.states[1:], strict=True):
             if action_text(action) not in map(action_text, model.actions(constants, states[-1])):
@@ -140,4 +160,9 @@ class AuditedSearch:
             states.append(model.step(constants, states[-1], action))
             if states[-1] != expected:
                 return False
-        return path.loop is not None or any(self._probe.answers(state).violated for state in states[-2:])
+        return path.loop is not None or any(map(self._violates, states[-2:]))
+
+    def _violates(self, state: Any) -> bool:
+        """If a property keeps data in a global variable, the audit's own calls may have made it false."""
+        earlier = self.audit.examined.get(state) if self.audit.is_erratic else None
+        return bool(self._probe.answers(state).violated and (earlier is None or earlier.answers.violated))

@@ -13,6 +13,7 @@ import linecache
 from collections.abc import Hashable, Iterable, Iterator
 from contextlib import suppress
 from functools import lru_cache, partial
+from io import IOBase
 from types import CodeType, FunctionType
 from typing import Any, NamedTuple
 
@@ -33,6 +34,7 @@ class Use(NamedTuple):
     function: Any  # the predicate, or one that it wraps
     variable: str
     value: Any
+    is_target: bool  # of a ``for``; another variable may get the same value in each round
 
     def advice(self) -> str:
         name = self.variable
@@ -46,23 +48,43 @@ class Use(NamedTuple):
 
 def late_binding(properties: Iterable[Property]) -> Mistake | str | None:
     """Return a mistake, or the text of a warning, or None. A generator must be passed unread."""
-    uses = [use for each in properties for use in _uses(each)]
+    listed = []
+    uses: list[Use] = []
+    for each in properties:
+        listed.append(each)
+        uses += _uses(each)
+
     for use in uses:
         last = _variables(use.function).get(use.variable)
         if _signature(last) != _signature(use.value) and (callable(last) or last != use.value):
             return use.mistake()
 
-    warning = None
+    warning = _suspicion(listed)
     by_predicate: dict[Hashable, Use] = {}
     by_cell: dict[Hashable, Use] = {}
     for use in uses:
         place = use.function.__code__, use.variable, id(_cells(use.function).get(use.variable))
-        twin = by_predicate.setdefault((place, _signature(use.predicate)), use)
+        twin = by_predicate.setdefault((place, _signature(use.predicate), _signature(use.function)), use)
         if twin.function is not use.function:
             return twin.mistake()
-        if by_cell.setdefault(place, use).function is not use.function:
+        if use.is_target and by_cell.setdefault(place, use).function is not use.function:
             warning = f"several properties read `{use.variable}` after its loop has ended; {use.advice()}"
     return warning
+
+
+def _suspicion(properties: list[Property]) -> str | None:
+    names: dict[Hashable, str] = {}
+    for each in properties:
+        functions = list(_functions(each.holds))
+        variables = {name: value for function in functions for name, value in _variables(function).items()}
+        for name, value in variables.items():
+            if isinstance(value, Iterator) and not isinstance(value, IOBase):
+                return f"{each.name!r} reads the iterator `{name}`, which its first call uses up; make it a tuple"
+
+        twin = names.setdefault((type(each), *map(_signature, each[2:])), each.name)
+        if twin != each.name and any(value is not None for value in variables.values()):
+            return f"{twin!r} and {each.name!r} test the same; if they come from a loop, bind its variable, as in `i=i`"
+    return None
 
 
 def _uses(property_: Property) -> Iterator[Use]:
@@ -70,10 +92,10 @@ def _uses(property_: Property) -> Iterator[Use]:
         for function in _functions(predicate):
             code = function.__code__
             source = "".join(linecache.getlines(code.co_filename, function.__globals__))
-            looped = _loop_variables(source, code.co_firstlineno) if source else code.co_freevars
+            looped = _loop_variables(source, code.co_firstlineno) if source else dict.fromkeys(code.co_freevars, False)
             for name, value in _variables(function).items():
                 if name in looped:
-                    yield Use(property_.name, predicate, function, name, value)
+                    yield Use(property_.name, predicate, function, name, value, looped[name])
 
 
 def _cells(function: FunctionType) -> dict[str, Any]:
@@ -108,7 +130,11 @@ def _captured(value: Any) -> list[Any]:
 def _functions(value: Any, depth: int = MAX_WRAPPERS) -> Iterator[FunctionType]:
     if isinstance(value, FunctionType):
         yield value
-    for inner in _captured(value) if depth else ():
+    reachable = _captured(value)
+    if isinstance(value, FunctionType):
+        lists = [held for held in _variables(value).values() if isinstance(held, list | tuple)]
+        reachable += [each for held in lists for each in held[:2]]  # two suffice to show a shared variable
+    for inner in reachable if depth else ():
         yield from _functions(inner, depth - 1)
 
 
@@ -120,17 +146,35 @@ def _signature(value: Any, depth: int = MAX_WRAPPERS) -> Hashable:
 
 
 @lru_cache(maxsize=1024)
-def _loop_variables(source: str, line: int) -> set[str]:
-    """Return the names that the loops around a line assign. A running total is meant to be read at the end."""
-    names = set()
+def _loop_variables(source: str, line: int) -> dict[str, bool]:
+    """Return the names that the loops around a line assign, and whether each is the target of a ``for``.
+
+    Not among them are a running total, which is meant to be read at the end, and a name that only a message uses.
+    """
+    names = {}
     for loop in _loops(source):
-        if loop.lineno <= line <= loop.end_lineno:
-            nodes = list(ast.walk(loop))
-            totals = [node.target for node in nodes if isinstance(node, ast.AugAssign) and isinstance(loop, ast.For)]
-            stores = [node for node in nodes if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store)]
-            names |= {node.id for node in stores if node not in totals}
-            names |= {node.name for node in nodes if isinstance(node, ast.FunctionDef)}
+        if not loop.lineno <= line <= loop.end_lineno:
+            continue
+        nodes = _nodes([loop])
+        totals = {node.target for node in nodes if isinstance(node, ast.AugAssign) and isinstance(loop, ast.For)}
+        assigned = _names(nodes - totals, ast.Store)
+        assigned |= {node.name for node in nodes if isinstance(node, ast.FunctionDef)}
+        targets = _nodes(node.target for node in nodes if isinstance(node, ast.For | ast.comprehension))
+
+        functions = _nodes(node for node in nodes if isinstance(node, ast.FunctionDef | ast.Lambda))
+        messages = _nodes(node.msg for node in nodes if isinstance(node, ast.Assert) and node.msg)
+        messages |= _nodes(node for node in nodes if isinstance(node, ast.Raise))
+        for name in assigned & _names(functions - messages, ast.Load):
+            names[name] = name in _names(targets, ast.Store)
     return names
+
+
+def _nodes(roots: Iterable[ast.AST]) -> set[ast.AST]:
+    return {node for root in roots for node in ast.walk(root)}
+
+
+def _names(nodes: Iterable[ast.AST], context: type) -> set[str]:
+    return {node.id for node in nodes if isinstance(node, ast.Name) and isinstance(node.ctx, context)}
 
 
 @lru_cache(maxsize=16)

@@ -8,9 +8,13 @@ from collections.abc import Iterator, Mapping, Set
 from dataclasses import fields, is_dataclass
 from enum import Enum
 from functools import cached_property
+from itertools import count
 from typing import Any, NamedTuple
 
-from model_checks.explorer.named_tuples import SCALARS
+from model_checks.explorer.named_tuples import SCALARS, attributes, compared_attributes
+
+MAX_SNAPSHOT_PARTS = 10_000
+TOO_LARGE = "(too large to show)"
 
 
 class Mistake(NamedTuple):
@@ -25,9 +29,10 @@ class Mistake(NamedTuple):
 def snapshot(value: Any, *, uncompared: bool = False) -> str:
     """Return the present contents of a value, as in ``State(lock=Lock(holders=[0]))``.
 
-    Unlike ``repr``, it looks into ordinary objects and does not depend on the hash seed. It omits what may be a cache:
-    private attributes and, unless ``uncompared``, the fields of a dataclass that have ``compare=False``.
+    Unlike ``repr``, it looks into ordinary objects and does not depend on the hash seed. Unless ``uncompared``, it
+    omits what may be a cache: private attributes, and the fields of a dataclass that have ``compare=False``.
     """
+    parts = count()
 
     def text(part: Any, outer: tuple[int, ...]) -> str:
         kind: Any = type(part)
@@ -35,12 +40,16 @@ def snapshot(value: Any, *, uncompared: bool = False) -> str:
             return repr(part)
         if id(part) in outer:
             return "..."
+        if next(parts) > MAX_SNAPSHOT_PARTS:
+            raise OverflowError
         outer = (*outer, id(part))
 
         if isinstance(part, Enum):
             return f"{kind.__name__}.{part.name}"
         if isinstance(part, tuple | list | deque) and not hasattr(kind, "_fields"):
             items = ", ".join([text(each, outer) for each in part])
+            if isinstance(part, tuple) and len(part) == 1:
+                return f"({items},)"
             return f"({items})" if isinstance(part, tuple) else f"[{items}]"
         if isinstance(part, Set):
             return "{" + ", ".join(sorted([text(each, outer) for each in part])) + "}"
@@ -56,14 +65,16 @@ def snapshot(value: Any, *, uncompared: bool = False) -> str:
         elif kind.__eq__ is not object.__eq__ and kind.__repr__ is not object.__repr__:
             return repr(part)
         else:
-            named = list(_public_attributes(part))
+            named = list(_contents(part, private=uncompared and kind.__eq__ is object.__eq__))
         return f"{kind.__name__}({', '.join([f'{name}={text(each, outer)}' for name, each in named])})"
 
-    return text(value, ())
+    try:
+        return text(value, ())
+    except (OverflowError, RecursionError):
+        return TOO_LARGE
 
 
-def _public_attributes(value: Any) -> Iterator[tuple[str, Any]]:
-    slots = [name for kind in type(value).__mro__ for name in getattr(kind, "__slots__", ())]
-    for name in sorted({*getattr(value, "__dict__", ()), *slots}):
-        if not name.startswith("_") and not isinstance(getattr(type(value), name, None), cached_property):
+def _contents(value: Any, *, private: bool) -> Iterator[tuple[str, Any]]:
+    for name in compared_attributes(value) or attributes(value):
+        if (private or not name.startswith("_")) and not isinstance(getattr(type(value), name, None), cached_property):
             yield name, getattr(value, name, None)

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import inspect
+import random
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
+from types import BuiltinMethodType, MethodType
 from typing import Any, NamedTuple
 
 from model_checks.counterexamples.notation import action_text
@@ -79,14 +82,16 @@ class Probe:
         self.specification = specification
         self.constants = constants
         self.invariants = [each for each in properties if isinstance(each, Always | EachServer | EachPair)]
-        self._is_bounded = is_bounded
+        self._generators = _random_generators(specification)
+        self.is_bounded = is_bounded
         self._step_invariants = [each for each in properties if isinstance(each, EachStep | EachServerStep)]
         self._terminal = [Always(*each) for each in properties if isinstance(each, Terminal)]
         self._goals = [(each.name, each.holds) for each in properties if isinstance(each, Sometimes | Eventually)]
         self._liveness = [each for each in properties if isinstance(each, Eventually)]
         self._goals += [(f"the premise of {each.name}", each.after) for each in self._liveness]
 
-    def answers(self, state: Any) -> Answers:
+    def answers(self, state: Any, on_step: Callable[[Any], None] | None = None) -> Answers:
+        """``on_step`` hears of each action after its step, in an order that does not depend on the hash seed."""
         answers = Answers()
         self._check(self.invariants, state, answers)
         for name, is_met in self._goals:
@@ -104,12 +109,18 @@ class Probe:
 
         if not actions:
             self._check(self._terminal, state, answers)
-        for action in actions:
+        for action in actions if on_step is None else sorted(actions, key=action_text):
             try:
                 self._take(state, action, answers)
             except MODEL_ERRORS as error:
                 answers.failures.append(Failure(error, (action,)))
+            if on_step is not None:
+                on_step(action)
         return answers
+
+    def random_state(self) -> list[Any]:
+        """Return the states of the random generators that the model's module has. A draw changes the result."""
+        return [each.getstate() for each in self._generators]
 
     def violated_invariants(self, state: Any, among: Sequence[Property] | None = None) -> set[str]:
         """Return the names of the invariants that are false in a state. One that raises is not among them."""
@@ -133,7 +144,7 @@ class Probe:
     def _take(self, state: Any, action: Any, answers: Answers) -> None:
         constants = self.constants
         after = self.specification.step(constants, state, action)
-        bound = self.specification.within(constants, after) if self._is_bounded else None
+        bound = self.specification.within(constants, after) if self.is_bounded else None
         if bound is not None:
             answers.steps.append(Step(action, after, str(bound)))
             return
@@ -147,3 +158,9 @@ class Probe:
             if liveness.assumes(constants, state, action):
                 liveness.fair(constants, action)
                 liveness.strongly_fair(constants, action)
+
+
+def _random_generators(specification: Any) -> list[Any]:
+    members = getattr(inspect.unwrap(specification.step), "__globals__", {}).values()
+    owners = [each.__self__ if isinstance(each, MethodType | BuiltinMethodType) else each for each in members]
+    return list(dict.fromkeys(each for each in owners if each is random or type(each) is random.Random))

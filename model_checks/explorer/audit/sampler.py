@@ -7,11 +7,9 @@ choice depends neither on the hash seed nor on the number of workers.
 
 from __future__ import annotations
 
-import random
 import re
 from collections.abc import Collection, Iterable
 from functools import lru_cache
-from typing import Any
 
 from model_checks.explorer.audit.asymmetry import SymmetryCheck
 from model_checks.explorer.audit.mistake import snapshot
@@ -39,7 +37,7 @@ class Sampler(Observer):
         self._level = 0
         self._states = 0
         self._kinds = {_kind(name_of(step.action)) for each in audit.examined.values() for step in each.answers.steps}
-        self._generator = random.getstate() if _imports_random(system.specification) else None
+        self._generator = audit.probe.random_state()
 
         self._unbroken = audit.probe.invariants  # not yet violated beyond a bound
         system.on_cut = self._look_beyond
@@ -51,7 +49,7 @@ class Sampler(Observer):
     def expanded(self, keys: Collection[Key], names: Iterable[str], check: DeadlineCheck = no_deadline) -> None:
         if len(self._kinds) < MAX_KINDS_OF_ACTION and (kinds := set(map(_kind, names)) - self._kinds):
             self._find_first_uses(keys, set(sorted(kinds)[:MAX_KINDS_OF_ACTION]))
-        if self._generator is not None and self._wants("draw") and random.getstate() != self._generator:
+        if self._generator and self._wants("draw") and self._audit.probe.random_state() != self._generator:
             self._find_draws(keys, check)
         if isinstance(self._system, ExactSystem) and self._wants("merge"):
             self._find_merges(keys, check)
@@ -78,12 +76,12 @@ class Sampler(Observer):
                 self._keep(f"action {kind}", key)
 
     def _find_draws(self, keys: Collection[Key], check: DeadlineCheck) -> None:
-        self._generator = random.getstate()
+        self._generator = self._audit.probe.random_state()
         for key in keys:
             check()
             self._audit.probe.answers(self._system.decode(key))
-            if random.getstate() != self._generator:
-                self._generator = random.getstate()
+            if self._audit.probe.random_state() != self._generator:
+                self._generator = self._audit.probe.random_state()
                 self._keep("draw", key)
 
     def _find_merges(self, keys: Collection[Key], check: DeadlineCheck) -> None:
@@ -117,9 +115,3 @@ def _kind(name: str) -> str:
     """Return the first word of an action's name, which may include arguments, as in "('Send', 2)"."""
     word = re.search(r"[^\W\d]+(\.[^\W\d]+)?", name)
     return word[0] if word else ""
-
-
-def _imports_random(specification: Any) -> bool:
-    """Reading the generator's state would slow down a depth-first search, whose levels are single states."""
-    members = getattr(specification.step, "__globals__", {}).values()
-    return any(each is random or isinstance(getattr(each, "__self__", None), random.Random) for each in members)

@@ -19,8 +19,10 @@ from model_checks.explorer.explore import explore
 from model_checks.explorer.limits import Limits
 from model_checks.explorer.named_tuples import exact
 from model_checks.explorer.tests.single_threaded import single_threaded
+from model_checks.explorer.tests.toys import Counting
 from model_checks.profiles import PROFILES, two_phase
 from model_checks.profiles.model_file import load
+from spec.language import Always
 
 BASE = """
 import functools, itertools, random, time
@@ -81,6 +83,10 @@ MISTAKES = [
         "def actions(c, s): return ['Tick' if s[0] < FAR else 'Stamp'] * (s[0] <= FAR)\n"
         "def step(c, s, a): return s[0] + 1, a == 'Stamp' and time.perf_counter_ns()",
     ),
+    ("different", "used = set()\nactions = lambda c, s: {1, 2} - used\nstep = lambda c, s, a: used.add(1) or (a, 0)"),
+    ("different", "high = [0]\ndef good(s): high[0] = max(high[0], s[0]); return high[0] == s[0]"),
+    ("different", "own = random.Random(1)\ndef step(c, s, a): return s[0] + 1, own.random() < 0.002"),
+    ("different", "random.seed(1)\nactions = lambda c, s: ['Tick'] * (s[0] < 3 and random.random() > 0.005)"),
     ("no step changes", "def step(c, s, a): return s"),
     ("value of `i`", LOOP + "yield Always(f'p{i}', '', lambda c, s: s[i] < 2)"),
     ("value of `most`", LOOP + "yield Always(f'p{i}', '', lambda c, s, i=i: s[i] <= most)"),
@@ -110,13 +116,15 @@ def test_mistake_gives_unknown(words, text):
     "text",
     [
         BOXED,
-        BOXED + "def step(c, s, a): s[1]._hidden.append('a cache'); return s[0] + 1, s[1]",
         "def step(c, s, a): return s[0] + 1, Box()",
         "def actions(c, s): return random.sample(['A', 'B'], 2) if s[0] < 3 else []",
         "def actions(c, s): return [Yes(1), No(1)] if s[0] < 3 else []",
         "def step(c, s, a): return s[0] + 1, (Yes(1), 1) == (No(1), 2)",
         "def step(c, s, a): return s[0] + 1, Yes(1) == (1,)",
         "step = functools.cache(step)",
+        "def step(c, s, a): return s[0] + 1, NamedTuple('Made', [('anew', int)])(0)",
+        LOOP + "top = 9; yield Always(f'p{i}', '', lambda c, s, i=i: s[i] < top)",
+        LOOP + "def holds(c, s, i=i): assert s, most; return True\n  yield Always(f'p{i}', '', holds)",
         LOOP + "yield Always(f'p{i}', '', lambda c, s, i=i: s[i] < 9)",
         LOOP + "yield Always(f'p{i}', '', functools.partial(lambda i, c, s: s[i] < 9, i))",
         LOOP + "yield Always(f'p{i}', '', (lambda i: lambda c, s: s[i] < 9)(i))",
@@ -166,6 +174,49 @@ def test_classes_stay_apart_however_deep_they_meet(options):
 def test_state_that_differs_from_itself_is_explained():
     with pytest.raises(AssertionError, match="without a NaN"):
         check("def step(c, s, a): return s[0] + 1, float('nan')")
+
+
+@pytest.mark.parametrize("wrapper", ["Frozen({0: vote})", "Holder(vote)"])
+def test_classes_stay_apart_in_other_containers(wrapper):
+    text = """
+class Frozen(dict):
+    def __hash__(self): return hash(frozenset(self.items()))
+class Holder:
+    def __init__(self, held): self.held = held
+    def __eq__(self, other): return self.held == other.held
+    def __hash__(self): return hash(self.held)
+"""
+    assert check(f"{text}def initial(c): return [(0, {wrapper}) for vote in (Yes(1), No(1))]").distinct == 8
+
+
+@pytest.mark.parametrize("stored", [1, 2])
+def test_action_that_enters_a_state_late_stays_apart(stored):
+    size = 10 + stored  # which no class of an earlier test has
+    text = f"""
+from collections import namedtuple
+Move, Mark = (namedtuple(name, "abcdefghijkl"[:{size}].replace("", " "), defaults=[0] * {size}) for name in "XY")
+def actions(c, s): return [Move(1), Move(2)] if s[0] <= FAR else []
+def step(c, s, a): return s[0] + 1, Move() if (s[0], a[0]) == (FAR, {stored}) else Mark()
+"""
+    assert check(text).distinct == 63
+
+
+@pytest.mark.parametrize(
+    ("words", "text"),
+    [
+        ("the same", "def properties(c):\n f = lambda c, s: s[i] < 2\n for i in 0, 1: yield Always(f'{i}', '', f)"),
+        (
+            "uses up",
+            "ids = iter([0])\nproperties = lambda c: [Always('p', '', lambda c, s: all(s[i] < 2 for i in ids))]",
+        ),
+        ("only for a cache", BOXED + "def step(c, s, a): s[1]._hidden.append('a cache'); return s[0] + 1, s[1]"),
+        ("too large", "def initial(c): yield 0, ((),) * 20_000"),
+    ],
+)
+def test_suspicion_warns(words, text):
+    result = check(text)
+    assert result.verdict == "valid"
+    assert words in result.warnings[0]
 
 
 def test_initial_states_stay_apart():
@@ -263,6 +314,12 @@ def test_false_symmetry_gives_unknown(words, text, options):
     assert words in result.reason or options
 
 
+def test_grouped_model_with_a_false_symmetry_gives_unknown():
+    rare = Always("rare", "", lambda c, state: [each.number for each in state.servers] != [3, 1, 2])
+    result = explore(Counting(servers=3, judged=(rare,)), None, symmetry=True)
+    assert (result.verdict, result.compilation) == ("unknown", "grouped")
+
+
 def test_violation_in_an_unreachable_permutation_is_unknown():
     result = check(COUNTERS + "actions = lambda c, s: [0]\ngood = lambda s: s[2] == 0", symmetry=True)
     assert (result.verdict, result.path) == ("unknown", None)
@@ -306,6 +363,13 @@ def test_command_shows_evidence_warnings_and_paths(tmp_path):
         "initial = lambda c: [(0, No(1))]\nstep = lambda c, s, a: (0, Yes(1))\ngood = lambda s: type(s[1]) is No"
     )
     assert "No(voter=1) -> Yes(voter=1)" in promoted.stdout
+
+
+def test_misspelled_setting_is_named(tmp_path):
+    (tmp_path / "model.py").write_text(BASE + "SPLITBY = 'job'", "utf-8")
+    (tmp_path / "log.jsonl").write_text('{"action": "Tick"}', "utf-8")
+    result = CliRunner().invoke(model_app, ["trace", f"{tmp_path}/log.jsonl", "--model", f"{tmp_path}/model.py"])
+    assert "SPLITBY has no effect; the setting is spelled SPLIT_BY" in result.stdout
 
 
 @pytest.mark.long
