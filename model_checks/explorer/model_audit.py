@@ -132,7 +132,7 @@ class Audit:
                 if next(taken) < max_steps:
                     self.note("erratic", changed_in_place(f"the step {action_text(action)}", text, state))
 
-            # The first answers come before any repetition, which might use up a budget in a global variable.
+            # Record the answers before any repetition, which might use up a budget in a global variable.
             generator = self.probe.random_state()
             answers = self.probe.answers(state, after_step)
             draws = self.probe.random_state() != generator

@@ -16,7 +16,7 @@ from spec.language import Property
 
 FIRST_USES = 50
 USES_BETWEEN_SAMPLES = 97
-"""The first steps of each action are examined, and then one in so many. A prime does not follow a log's period."""
+"""The first steps of each action are examined, and then a regular sample. A prime does not follow a log's period."""
 
 MAX_SAMPLED_STEPS = 5000
 MAX_SAMPLED_STATES = 500

@@ -113,16 +113,23 @@ class AuditedSearch:
             for level in search.levels[-SAMPLED_LEVELS:]:
                 for key in sorted(level)[:: len(level) // SAMPLES_PER_LEVEL + 1]:
                     self.audit.examine(search.system.decode(key))
-        if not self._symmetry:
-            return
+        if self._symmetry:
+            self._examine_symmetry(search)
 
-        system = ExactSystem(self._specification, self._constants, symmetry=True)
+    def _examine_symmetry(self, search: BaseSearch) -> None:
+        samples = search.observer.samples
+        system = search.system
+        if not isinstance(system, DirectSystem):
+            system = ExactSystem(self._specification, self._constants, symmetry=True)
         if system.orbits is None:
             return
         check = SymmetryCheck(system, system.orbits, self._probe)
         if ASYMMETRY in samples:
             self.audit.note(ASYMMETRY, check.examine(samples[ASYMMETRY].state))
-        if not isinstance(search.system, DirectSystem):  # no sampler saw the search
+        for index, finding in search.checker.reached.items():
+            self.audit.note("goal", check.in_goal(self._properties[index].name, search.system.decode(finding.key)))
+
+        if system is not search.system:  # no sampler saw the search
             for number, key in enumerate(map(system.encode, self.audit.examined)):
                 self.audit.note(ASYMMETRY, check.in_steps(key, check.some_images(key, IMAGES_PER_ORBIT, number)))
             for state in islice(reversed(self.audit.examined), SAMPLED_IMAGES // len(system.orbits.permutations)):

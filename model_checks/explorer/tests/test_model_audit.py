@@ -320,6 +320,12 @@ def test_grouped_model_with_a_false_symmetry_gives_unknown():
     assert (result.verdict, result.compilation) == ("unknown", "grouped")
 
 
+@pytest.mark.parametrize(("start", "warnings"), [(0, 0), (5, 1)])
+def test_goal_that_only_a_permutation_may_meet_warns(start, warnings):
+    goal = "def properties(c): yield Sometimes('low', '', lambda c, s: s[0] < s[2])\n"
+    assert len(check(f"{COUNTERS}{goal}def initial(c): yield {start}, 0, 0", symmetry=True).warnings) == warnings
+
+
 def test_violation_in_an_unreachable_permutation_is_unknown():
     result = check(COUNTERS + "actions = lambda c, s: [0]\ngood = lambda s: s[2] == 0", symmetry=True)
     assert (result.verdict, result.path) == ("unknown", None)
