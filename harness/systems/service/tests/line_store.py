@@ -82,4 +82,5 @@ if __name__ == "__main__":
     store = Store(*sys.argv[1:])
     lock = Lock()
     ThreadingTCPServer.request_queue_size = 128
+    ThreadingTCPServer.allow_reuse_address = True  # after a kill, the old connections still occupy the port
     ThreadingTCPServer(("0.0.0.0", 8000), Handler).serve_forever()

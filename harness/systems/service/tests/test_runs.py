@@ -67,6 +67,7 @@ def test_only_a_power_loss_leaves_the_connections_of_a_peer_open(flags, tmp_path
     schedule.write_text(json.dumps([{"family": family, "nodes": [1], "start_s": 0.5, "duration_s": 0.3}]))
 
     run_harness(flags(text, f"--schedule={schedule}", "--duration=4"))
+    assert "Address already in use" not in (tmp_path / "latest/nodes/1.log").read_text()
     assert (tmp_path / "latest/nodes/2.log").read_text() == f"{outcome}\n"
 
 
