@@ -388,15 +388,7 @@ def within(c, s): return "size" if len(s) > 6 else None
 def good(s): return len(s) <= 6
 """
     (tmp_path / "model.py").write_text(BASE + text, "utf-8")
-    command = [
-        sys.executable,
-        "-c",
-        "from impl.cli.app import main; main()",
-        "model",
-        "check",
-        str(tmp_path / "model.py"),
-        "--json",
-    ]
+    command = [sys.executable, "-P", "-m", "impl", "model", "check", str(tmp_path / "model.py"), "--json"]
     outputs = [subprocess.check_output(command, env={**os.environ, "PYTHONHASHSEED": seed}) for seed in "12"]
     one, other = (json.loads(output)["warnings"] for output in outputs)
     assert one == other != []

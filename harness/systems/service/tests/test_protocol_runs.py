@@ -44,7 +44,7 @@ def test_impossible_step_is_in_every_report(flags, tmp_path):
     assert "<i>" not in page
 
     (tmp_path / "latest/verdict.json").write_text(json.dumps(record | {"history_verdict": "unknown"}))
-    again = subprocess.run([sys.executable, "-m", "impl", "check", tmp_path / "latest"], check=False)
+    again = subprocess.run([sys.executable, "-P", "-m", "impl", "check", tmp_path / "latest"], check=False)
     assert again.returncode == 3  # it checks only the history, which must not clear the run
 
 
