@@ -19,11 +19,11 @@ from typing import Any
 
 import msgspec
 
+from linearizability.named_tuples import exact
 from model_checks.counterexamples.disabled_actions import Enablement, explain_action, vocabulary_of
 from model_checks.counterexamples.notation import NotationError, Vocabulary, action_text, digest_of, fields_of, text_of
 from model_checks.counterexamples.property_results import evaluate_properties, violations
 from model_checks.counterexamples.spec_introspection import ModelInstance
-from model_checks.explorer.named_tuples import exact
 from model_checks.explorer.result import Path, to_behavior
 
 FORMAT = "telegraft-path-1"

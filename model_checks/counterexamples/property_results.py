@@ -14,8 +14,8 @@ from itertools import combinations
 from types import FunctionType
 from typing import Any, NamedTuple
 
+from linearizability.named_tuples import exact
 from model_checks.explorer.callbacks import strict_properties
-from model_checks.explorer.named_tuples import exact
 from model_checks.explorer.result import Behavior
 from spec.language import (
     Always,

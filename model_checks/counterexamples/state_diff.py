@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from enum import StrEnum
 from typing import Any, NamedTuple
 
+from linearizability.named_tuples import exact
 from model_checks.counterexamples.notation import brief_text, fields_of, text_of
-from model_checks.explorer.named_tuples import exact
 
 
 class ChangeKind(StrEnum):

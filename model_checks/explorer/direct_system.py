@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterable
 from itertools import islice
 from typing import Any
 
-from model_checks.explorer.named_tuples import exact
+from linearizability.named_tuples import exact
 from model_checks.explorer.specification import State, Symmetric
 from model_checks.explorer.state_orbits import StateOrbits
 from model_checks.explorer.transition_system import (

@@ -28,8 +28,8 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import NamedTuple
 
+from linearizability.named_tuples import exact
 from model_checks.explorer.limits import Clock
-from model_checks.explorer.named_tuples import exact
 from model_checks.explorer.result import Path
 from model_checks.explorer.specification import Action
 from model_checks.explorer.transition_system import Key, System, canonical_bytes

@@ -17,12 +17,13 @@ from contextlib import suppress
 from itertools import count
 from typing import Any, NamedTuple, TypeVar
 
+from linearizability.named_tuples import exact
 from model_checks.counterexamples.notation import action_name, action_text
 from model_checks.explorer.audit.loop_variables import late_binding
 from model_checks.explorer.audit.mistake import TOO_LARGE, Mistake, snapshot
 from model_checks.explorer.audit.probe import MODEL_ERRORS, Answers, Probe, Step
 from model_checks.explorer.limits import never_interrupted
-from model_checks.explorer.named_tuples import confusable_classes, exact, watching
+from model_checks.explorer.named_tuples import confusable_classes, watching
 from model_checks.explorer.transition_system import all_initial_states
 from spec.language import Property
 

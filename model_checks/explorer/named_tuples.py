@@ -1,4 +1,4 @@
-"""Keeps named tuples of different classes apart, although ``Leader(1) == Candidate(1)`` in Python.
+"""Detects that a search merges named tuples of different classes, since ``Leader(1) == Candidate(1)`` in Python.
 
 ``exact`` returns a key that includes the classes. Computing it for every successor would triple the time of a search,
 and few models need it. So a search first compares plain states, while ``watching`` reports the first comparison that
@@ -13,16 +13,15 @@ from __future__ import annotations
 import sys
 import threading
 from collections import Counter
-from collections.abc import Callable, Collection, Hashable, Iterator, Mapping, Set
+from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
-from dataclasses import fields, is_dataclass
-from functools import cache, lru_cache
+from functools import cache
 from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-SCALARS = frozenset({int, str, bool, float, bytes, type(None)})
+from linearizability.named_tuples import class_identity
 
 OUR_PACKAGES = frozenset({"telegraft", "spec", "impl", "model_checks", "linearizability", "harness"})
 
@@ -41,51 +40,6 @@ class ClassesMerged(BaseException):
 
 def refuse_to_merge(one: Any, other: Any) -> bool:
     raise ClassesMerged
-
-
-def exact(value: Any) -> tuple[Hashable, Any]:
-    """Return (classes, value). Two such keys are equal if the values are, with the same classes in the same places."""
-    return _classes_in(value), value
-
-
-def _classes_in(value: Any) -> Any:
-    """Return where a value has which named tuples, or None if it has none."""
-    kind: type = type(value)
-    if kind in SCALARS:
-        return None
-    if isinstance(value, tuple):
-        own = None if kind is tuple else _identity(kind)
-        if SCALARS.issuperset(map(type, value)):
-            return own
-        inner = tuple(map(_classes_in, value))
-        return (own, inner) if any(inner) else own
-    if isinstance(value, frozenset | Set):
-        return frozenset([key for key in map(exact, value) if key[0]]) or None
-    if is_dataclass(kind):
-        return _classes_in(tuple(getattr(value, each.name) for each in fields(value) if each.compare))
-    if isinstance(value, Mapping):
-        return frozenset([(exact(item[0]), inner) for item in value.items() if (inner := _classes_in(item))]) or None
-    if isinstance(value, list):
-        return _classes_in(tuple(value))
-    return _classes_in(tuple(getattr(value, name, None) for name in compared_attributes(value)))
-
-
-@lru_cache(maxsize=1024)
-def _identity(kind: type) -> Any:
-    """A function that calls ``namedtuple`` makes a new class each time. Those count as one class, by their name."""
-    members = getattr(sys.modules.get(kind.__module__), "__dict__", {}).values()
-    return kind if any(each is kind for each in members) else (kind.__module__, kind.__qualname__)
-
-
-def attributes(value: Any) -> list[str]:
-    slots = [name for kind in type(value).__mro__ for name in getattr(kind, "__slots__", ())]
-    return sorted({*getattr(value, "__dict__", ()), *slots})
-
-
-def compared_attributes(value: Any) -> list[str]:
-    """Return the attributes of an object that its own ``__eq__`` mentions."""
-    code = getattr(type(value).__eq__, "__code__", None)
-    return [] if code is None else [name for name in attributes(value) if name in code.co_names]
 
 
 def confusable_classes(specification: Any) -> set[type]:
@@ -188,7 +142,7 @@ def _equal(one: Any, other: Any) -> Any:
         return _equal_tuples(one, other)
     result = _equal_tuples(one, other)
     if result is True and type(other) is not tuple and (referee := _referee.get()):
-        return _identity(one.__class__) == _identity(other.__class__) or referee(one, other)
+        return class_identity(one.__class__) == class_identity(other.__class__) or referee(one, other)
     return result
 
 

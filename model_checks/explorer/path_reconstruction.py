@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from model_checks.explorer.named_tuples import exact
+from linearizability.named_tuples import exact
 from model_checks.explorer.result import Path
 from model_checks.explorer.specification import Action
 from model_checks.explorer.transition_system import Key, Successor, System, canonical_bytes, name_of

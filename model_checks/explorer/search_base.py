@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import Any, NamedTuple
 
+from linearizability.named_tuples import exact
 from model_checks.explorer.limits import Clock, Limits, Progress, ProgressCallback
-from model_checks.explorer.named_tuples import exact
 from model_checks.explorer.path_reconstruction import smallest
 from model_checks.explorer.property_checker import NO_PROPERTY, Finding, PropertyChecker
 from model_checks.explorer.result import Path

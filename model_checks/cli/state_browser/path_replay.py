@@ -12,6 +12,7 @@ from collections.abc import Iterator, Sequence, Set
 from dataclasses import dataclass, replace
 from typing import Any
 
+from linearizability.named_tuples import exact
 from model_checks.counterexamples.annotated_trace import Step, build_trace
 from model_checks.counterexamples.disabled_actions import (
     Enablement,
@@ -22,7 +23,6 @@ from model_checks.counterexamples.disabled_actions import (
 )
 from model_checks.counterexamples.notation import NotationError, action_text, digest_of, text_of
 from model_checks.counterexamples.spec_introspection import ModelInstance
-from model_checks.explorer.named_tuples import exact
 from model_checks.explorer.result import Path
 
 MAX_STEPS = 1000

@@ -10,6 +10,7 @@ from enum import Enum
 from pathlib import Path
 from typing import Any
 
+from linearizability.named_tuples import exact
 from model_checks.conformance.program_logs.log_audit import LogAudit
 from model_checks.counterexamples.disabled_actions import actions_near
 from model_checks.counterexamples.notation import Vocabulary, action_name, suggestion
@@ -17,7 +18,6 @@ from model_checks.counterexamples.property_results import holds
 from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.explorer.audit.probe import MODEL_ERRORS
 from model_checks.explorer.callbacks import strict_properties
-from model_checks.explorer.named_tuples import exact
 from model_checks.explorer.specification import NamesActions
 from model_checks.explorer.transition_system import ExplorerError, all_initial_states
 from spec.language import Always, EachPair, EachServer, EachServerStep, EachStep, Property, Terminal

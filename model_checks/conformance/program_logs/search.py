@@ -15,12 +15,12 @@ from collections.abc import Hashable, Iterator, Sequence
 from functools import reduce
 from typing import Any, NamedTuple
 
+from linearizability.named_tuples import exact
 from model_checks.conformance.program_logs.logged_step import LoggedStep
 from model_checks.conformance.program_logs.lost_lines import Losses, LostLines, Needs, either
 from model_checks.conformance.program_logs.model import LogModel
 from model_checks.conformance.program_logs.values import matches, resolve
 from model_checks.counterexamples.notation import action_name
-from model_checks.explorer.named_tuples import exact
 from spec.language import Property
 
 SHOWN_STEPS = 12

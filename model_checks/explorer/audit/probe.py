@@ -9,9 +9,9 @@ from dataclasses import dataclass, field
 from types import BuiltinMethodType, MethodType
 from typing import Any, NamedTuple
 
+from linearizability.named_tuples import exact
 from model_checks.counterexamples.notation import action_text
 from model_checks.explorer.audit.mistake import snapshot
-from model_checks.explorer.named_tuples import exact
 from model_checks.explorer.property_checker import holds, step_holds
 from spec.language import (
     Always,

@@ -11,13 +11,13 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
+from linearizability.named_tuples import exact
 from model_checks.cli import model_app
 from model_checks.explorer import explore as explore_module
 from model_checks.explorer import model_audit, state_orbits
 from model_checks.explorer.audit import audited_search
 from model_checks.explorer.explore import explore
 from model_checks.explorer.limits import Limits
-from model_checks.explorer.named_tuples import exact
 from model_checks.explorer.tests.single_threaded import single_threaded
 from model_checks.explorer.tests.toys import Counting
 from model_checks.profiles import PROFILES, two_phase
