@@ -24,6 +24,7 @@ from linearizability.history import OK, UNKNOWN, Operation
 from linearizability.limits import ticking
 from linearizability.model import INITIAL, Model
 from linearizability.model_wrappers import CopyingModel
+from linearizability.search.state_table import are_unchanged, distinct
 from linearizability.values import is_transaction
 from linearizability.verdict import Decision, Verdict
 
@@ -216,9 +217,9 @@ class _Probe:
     def __init__(self, model: Model[Any], tick: Callable[[], None]) -> None:
         self._model = CopyingModel(model)
         self._tick = tick
-        self._empty: set[Hashable] = set()
+        self._empty: list[Hashable] = []
         with suppress(Exception):  # ``decide`` needs neither ``init`` nor ``step``
-            self._empty = {self._model.init()}
+            self._empty = [self._model.init()]
 
     def progress(self, part: Sequence[Operation]) -> _Progress:
         """Return how far the test of a partition got. Its first few operations usually show that."""
@@ -234,7 +235,7 @@ class _Probe:
                 if first_update is not None and first_update.precedes(op):
                     return _Progress.TESTED
                 after = self._step(initial, op.input, op.output)
-                if after == initial:
+                if are_unchanged(initial, after):
                     continue
                 # The reply shows an update, or this is an update that might have conflicted with another.
                 if not after or first_update is not None:
@@ -257,7 +258,7 @@ class _Probe:
         unanswered = self._step(empty, op.input, UNKNOWN)
         if self._model.guarantee and not unanswered:
             return False
-        if unanswered == empty and not self._step(empty, op.input, _WRONG_REPLY):
+        if are_unchanged(empty, unanswered) and not self._step(empty, op.input, _WRONG_REPLY):
             return True
         if op.output is UNKNOWN:
             return False
@@ -266,9 +267,9 @@ class _Probe:
         once = self._step(empty, op.input, op.output)
         return not self._step(once, op.input, op.output)
 
-    def _step(self, states: set[Hashable], input: Any, output: Any) -> set[Hashable]:
+    def _step(self, states: list[Hashable], input: Any, output: Any) -> list[Hashable]:
         self._tick()
         try:
-            return {after for state in states for after in self._model.step(state, input, output)}
+            return distinct(after for state in states for after in self._model.step(state, input, output))
         except Exception:  # the model need not expect a state or a reply that the history does not have
-            return set()
+            return []

@@ -24,6 +24,7 @@ from linearizability.history import OK, UNKNOWN, Operation
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model, name_of
 from linearizability.search import Engine
+from linearizability.search.state_table import distinct, is_unchanged
 from linearizability.search.step_cache import Steps
 from linearizability.verdict import Verdict
 
@@ -113,7 +114,7 @@ class WatchedReplay:
                 numbers = [after for state in states for after in cache.after(cache.class_of(op), cache.number(state))]
                 states = [cache.states[number] for number in numbers]
 
-            states = list(dict.fromkeys(states))
+            states = distinct(states)
             if not states and is_legal:
                 self.inconsistent = op
             if not 0 < len(states) <= MAX_STATES:
@@ -178,7 +179,7 @@ class WatchedReplay:
 
 
 def _changes(state: Any, successors: Sequence[Any]) -> bool:
-    return any(after != state and contents(after) != contents(state) for after in successors)
+    return any(not is_unchanged(state, after) and contents(after) != contents(state) for after in successors)
 
 
 def _other_sequences(value: Any) -> list[Any]:

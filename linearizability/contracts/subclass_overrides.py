@@ -85,6 +85,14 @@ def has_built_in_step(model: Model[Any]) -> bool:
     return step in _BUILT_IN_METHODS and step not in _WRAPPER_METHODS
 
 
+def has_built_in_states(model: Model[Any]) -> bool:
+    """Return whether ``init`` and ``step`` are built-in, in the model and in any that it wraps."""
+    if _is_own(model.init) or _is_own(model.step):
+        return False
+    wrapped = (getattr(model, "model", None), getattr(model, "_model", None))
+    return all(has_built_in_states(inner) for inner in wrapped if isinstance(inner, Model))
+
+
 def has_built_in_partition(model: Model[Any]) -> bool:
     """Return whether the model's ``partition`` is a built-in one."""
     return type(model).partition in _BUILT_IN_METHODS

@@ -35,6 +35,7 @@ from linearizability.report.html_document import Column, Html, note, section, ta
 from linearizability.report.minimal_history import Reproduction, reproduction
 from linearizability.report.sections import copyable
 from linearizability.report.violation_counts import Parts, count_by_class, examples_by_class
+from linearizability.search.state_table import distinct
 from linearizability.values import shorten
 from linearizability.verdict import PartitionResult, Result, Verdict, reason_lines
 
@@ -360,7 +361,7 @@ def _replay(
         # A read changes nothing, but it may rule out some of several states.
         if len(states) > 1 or not model.only_reads(op.input, op.output):
             after = [other for state in states for other in copying.step(state, op.input, op.output)]
-            states = list(dict.fromkeys(after)) or states
+            states = distinct(after) or states
         if len(states) > MAX_REPLAYED_STATES:
             states = []
         yield op, states

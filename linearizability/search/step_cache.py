@@ -21,9 +21,10 @@ import warnings
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Any, TypeGuard
 
-from linearizability.contracts.subclass_overrides import is_valid_for_step
+from linearizability.contracts.subclass_overrides import has_built_in_states, is_valid_for_step
 from linearizability.history import READ, UNKNOWN, Operation
 from linearizability.model import Model, ModelError, name_of
+from linearizability.search.state_table import StateTable, is_unchanged
 from linearizability.values import PLAIN, class_key
 
 
@@ -48,9 +49,9 @@ class Steps:
     def __init__(self, model: Model[Any], tick: Callable[[], None]) -> None:
         self.model = model
         self.tick = tick
-        self.states: list[Hashable] = []
+        self._state_table = StateTable(is_built_in=has_built_in_states(model))
+        self.states = self._state_table.states
         self.table: list[dict[int, tuple[int, ...]]] = []
-        self._number_of_state: dict[Hashable, int] = {}
         self._number_of_class: dict[Hashable, int] = {}
         self.read_only: list[bool] = []
         self._requests: list[Hashable] = []
@@ -64,12 +65,9 @@ class Steps:
     def number(self, state: Hashable) -> int:
         """Return the number of a state, assigning a new one if needed."""
         try:
-            found = self._number_of_state.setdefault(state, len(self.states))
+            return self._state_table.number(state)
         except TypeError:
             raise UnhashableState(self.model, state) from None
-        if found == len(self.states):
-            self.states.append(state)
-        return found
 
     def class_of(self, op: Operation) -> int:
         """Return the id shared by all operations with this input and output, assigning a new one if needed."""
@@ -123,22 +121,27 @@ class Steps:
         output = example.output
         state = self.states[state_number]
         try:
-            successors = self.model.step(state, input, output)
+            successors: Any = self.model.step(state, input, output)
         except Exception as error:
             note_boolean_state(error, self.states[0], [state])
             raise
 
         result: tuple[int, ...]
-        if successors in ((), (state,)):  # most steps of most models
-            result = (state_number,) if successors else ()
-        elif type(successors) is tuple and len(successors) == 1 and not self.read_only[class_number]:
+        count = len(successors) if type(successors) is tuple or type(successors) is list else None
+        if count == 0:  # most steps of most models
+            result = ()
+        elif count == 1 and successors[0] is state:
+            result = (state_number,)
+        elif count == 1 and not self.read_only[class_number]:
             result = (self.number(successors[0]),)
         else:
             validate_step_result(self.model, (self.states[0], state), input, output, successors)
             numbers: dict[int, None] = {}
             for successor in successors:
                 self.tick()
-                numbers[self.number(successor)] = None
+                # A read may return its state in another form, such as a plain tuple for a named one.
+                is_kept = self.read_only[class_number] and is_unchanged(state, successor)
+                numbers[state_number if is_kept else self.number(successor)] = None
             result = tuple(numbers)
             if self.read_only[class_number] and result not in ((), (state_number,)):
                 raise ModelError(

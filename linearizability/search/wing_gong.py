@@ -22,13 +22,16 @@ from __future__ import annotations
 from collections.abc import Hashable, Sequence
 from typing import Any, TypeAlias
 
+from linearizability.contracts.subclass_overrides import has_built_in_states
 from linearizability.history import Operation, Outcome
 from linearizability.limits import Limits
 from linearizability.model import Model
+from linearizability.search.state_table import StateTable
 from linearizability.search.step_cache import UnhashableState, note_boolean_state, validate_step_result
 from linearizability.verdict import Verdict
 
-States: TypeAlias = frozenset[Hashable]
+States: TypeAlias = frozenset[int]
+"""The possible states, by their numbers in a ``StateTable``."""
 
 CALL = 0
 RETURN = 1
@@ -47,6 +50,7 @@ class WingGong:
         self.explained = 0
         self.configurations = 0
         self._operations = operations
+        self._table = StateTable(is_built_in=has_built_in_states(model))
         self._number_of: dict[States, int] = {}
         self._states: list[States] = []
         self._steps: dict[tuple[int, int], int | None] = {}
@@ -180,7 +184,8 @@ class WingGong:
             return self._steps[key]
         op = self._operations[number]
         after: list[Hashable] = []
-        for state in self._states[self._current]:
+        for state_number in self._states[self._current]:
+            state = self._table.states[state_number]
             self.limits.tick()
             try:
                 result = self.model.step(state, op.input, op.output)
@@ -196,7 +201,7 @@ class WingGong:
 
     def _state_set(self, states: list[Hashable]) -> States:
         try:
-            return frozenset(states)
+            return frozenset(map(self._table.number, states))
         except TypeError:
             raise UnhashableState(self.model, states[0]) from None
 

@@ -10,9 +10,10 @@ import math
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from linearizability.contracts.subclass_overrides import has_built_in_step, looks_ahead
+from linearizability.contracts.subclass_overrides import has_built_in_states, has_built_in_step, looks_ahead
 from linearizability.history import OK, Operation
 from linearizability.model import Model
+from linearizability.search.state_table import StateTable, distinct
 from linearizability.search.step_cache import note_boolean_state
 
 MAX_STATES = 16
@@ -85,7 +86,7 @@ def _model_error(model: Model[Any], order: Sequence[Operation], tick: Callable[[
         if not is_single:
             if not states:
                 return f"the model does not allow operation {op.index} at its position in the order"
-            states = tuple(dict.fromkeys(states))
+            states = tuple(distinct(states))
             if len(states) > MAX_STATES:
                 return _depth_first_error(model, states, order[place + 1 :], tick)
     return None
@@ -96,16 +97,18 @@ def _depth_first_error(
 ) -> str | None:
     next_reads = _next_reads(model, order)
     untried = [(0, state) for state in states]
-    seen: set[tuple[int, Any]] = set()
+    table = StateTable(is_built_in=has_built_in_states(model))
+    seen: set[tuple[int, int]] = set()
     while untried:
         place, state = untried.pop()
         if place == len(order):
             return None
 
         tick()
-        if (place, state) in seen or (place in next_reads and not model.leads_to(state, next_reads[place])):
+        visit = place, table.number(state)
+        if visit in seen or (place in next_reads and not model.leads_to(state, next_reads[place])):
             continue
-        seen.add((place, state))
+        seen.add(visit)
         op = order[place]
         untried += [(place + 1, after) for after in model.step(state, op.input, op.output)]
     return f"the model does not allow the order from operation {order[0].index} on"

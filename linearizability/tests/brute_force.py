@@ -12,6 +12,7 @@ from typing import Any
 
 from linearizability.history import Operation, Outcome
 from linearizability.model import Model
+from linearizability.named_tuples import exact
 
 
 def explainable(model: Model[Any], operations: Sequence[Operation]) -> bool:
@@ -20,7 +21,7 @@ def explainable(model: Model[Any], operations: Sequence[Operation]) -> bool:
     todo, met = [(left, model.init())], set()
     while todo:
         left, state = todo.pop()
-        tried = tuple(op.index for op in left), state
+        tried = tuple(op.index for op in left), exact(state)
         if tried in met:
             continue
         met.add(tried)

@@ -5,7 +5,7 @@
 * Numbers are compared by value: 12 equals 12.0. NaN equals NaN. A boolean is not a number.
 * Lists and tuples (JSON arrays, EDN vectors and lists) are compared element by element. Sets and maps are unordered.
 * A keyword never equals a string, nor a set a list.
-* Other Python objects are compared with ``==``. Named tuples must also have the same type.
+* Other Python objects are compared with ``==``. Named tuples must also have the same type, even in a dataclass.
 
 ``class_key`` is stricter. It is a cache key for the arguments and states of any model, and a user's model may
 distinguish 1 from 1.0 or a list from a tuple.
@@ -16,13 +16,14 @@ from __future__ import annotations
 import json
 import math
 from collections.abc import Callable, Hashable, Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, is_dataclass
 from decimal import Decimal
 from functools import partial
 from numbers import Integral, Rational
 from typing import Any, TypeVar
 
 from linearizability.history import UNKNOWN, Operation, Unknown
+from linearizability.named_tuples import exact, has_own_equality, same_classes
 from linearizability.values.packed_sets import PackedSet
 
 Item = TypeVar("Item")
@@ -132,7 +133,9 @@ def value_key(value: Any) -> Hashable:
     try:
         hash(value)
     except TypeError:
-        return (object, ByEquality(value))
+        key = (object, ByEquality(value))
+    if is_dataclass(kind) and not has_own_equality(value) and (classes := exact(value)[0]):
+        return (object, classes, key)
     return key
 
 
@@ -242,11 +245,9 @@ def class_key(value: Any) -> Hashable:
         return (kind, value.encoding)
     if isinstance(value, set | frozenset):
         return (kind, frozenset(class_key(v) for v in value))
-    try:
-        hash(value)
-    except TypeError:
-        return ByEquality(value)
-    return (kind, value)
+    if kind is float or isinstance(value, ByContent):
+        return (kind, value)
+    return _ByClasses(value)
 
 
 class ByEquality:
@@ -264,6 +265,23 @@ class ByEquality:
         if not isinstance(other, ByEquality) or type(self.value) is not type(other.value):
             return False
         return self.value is other.value or bool(self.value == other.value)
+
+
+class _ByClasses(ByEquality):
+    """Wraps any object, such as a dataclass, and also compares the classes of the named tuples in it."""
+
+    __slots__ = ()
+
+    def __hash__(self) -> int:
+        try:
+            return hash(self.value)
+        except TypeError:
+            return super().__hash__()
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, _ByClasses):
+            return False
+        return self.value is other.value or (super().__eq__(other) and same_classes(self.value, other.value))
 
 
 class ByContent:
