@@ -78,7 +78,7 @@ class Backlog:
     def note_read(self, key: Hashable, node: int, reply: Any, now_s: float) -> None:
         """Take note of a read that began after the last add. A reply of the wrong type is left to the checker."""
         adds = self._adds[key]
-        if self._is_counter and isinstance(total := as_integer(reply), int):
+        if self._is_counter and isinstance(total := 0 if reply is None else as_integer(reply), int):
             level = total - (self._initial if isinstance(self._initial, int) else 0)
             missing = _missing_amount(level, adds)
         elif not self._is_counter and isinstance(reply, list | tuple | set | frozenset | None):

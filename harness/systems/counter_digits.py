@@ -16,7 +16,7 @@ def describe_miscount(history: Path, core: Collection[int]) -> str:
     """Return a sentence about a read among the operations ``core``, or "" if no digit is wrong by itself."""
     operations = jsonl.read(history).operations
     for read in operations:
-        if read.index in core and read.input[0] == "read" and isinstance(read.output, int):
+        if read.index in core and read.input[0] == "read" and isinstance(read.output, int | None):
             key = read.input[1]["key"]
             adds = [op for op in operations if op.input[0] == "add" and op.input[1]["key"] == key]
             if sentence := _wrong_digit(read, adds):
@@ -26,8 +26,9 @@ def describe_miscount(history: Path, core: Collection[int]) -> str:
 
 def _wrong_digit(read: Operation, adds: Sequence[Operation]) -> str:
     by_amount = {add.input[1]["value"]: add for add in adds if not read.precedes(add)}
-    digits = {amount: read.output // amount % 10 for amount in sorted(by_amount)}
-    if sum(amount * times for amount, times in digits.items()) != read.output:
+    total = read.output or 0
+    digits = {amount: total // amount % 10 for amount in sorted(by_amount)}
+    if sum(amount * times for amount, times in digits.items()) != total:
         return ""  # the sum does not come from these adds alone
 
     for amount, times in digits.items():

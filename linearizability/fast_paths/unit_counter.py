@@ -12,6 +12,8 @@ position *p* if it was called by ``by[p]`` and did not return before ``after[p]`
 
 If both matchings exist, one matching does both (Mendelsohn and Dulmage 1958). Its additions then fill the positions
 earliest return first, which respects real time.
+
+The sum is 0 only before the first addition, so a read of null is the same as one of 0.
 """
 
 from __future__ import annotations
@@ -61,10 +63,10 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
 
     unit = adds[0].input[1] if adds else 1
     for op in reads:
-        if op.output < 0 or op.output % unit or op.output > unit * len(adds):
+        if op.output and (op.output < 0 or op.output % unit or op.output > unit * len(adds)):
             return Refutation([op], f"{op.output} is not a sum of the added amounts")
 
-    reads.sort(key=lambda op: op.output)
+    reads.sort(key=lambda op: op.output or 0)
     bounds = _position_bounds(reads, unit)
     if isinstance(bounds, Refutation):
         return bounds
@@ -78,13 +80,13 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
 
 def _position_bounds(reads: Sequence[Operation], unit: int) -> tuple[list[float], list[float]] | Refutation:
     """Return the earliest and the latest instants of the first, second, ... addition, or two reads that conflict."""
-    positions = max((op.output // unit for op in reads), default=0)
+    positions = max(((op.output or 0) // unit for op in reads), default=0)
 
     # Index p is position p + 1; the last entry is for all later positions.
     after: list[tuple[float, Operation | None]] = [(-NEVER, None)] * (positions + 1)
     by: list[tuple[float, Operation | None]] = [(NEVER, None)] * (positions + 1)
     for op in reads:
-        count = op.output // unit
+        count = (op.output or 0) // unit
         if op.call > after[count][0]:
             after[count] = (op.call, op)
         if count and end(op) < by[count - 1][0]:
@@ -171,6 +173,6 @@ def _build_order(
         instants.append(max(instants[-1], op.call, after[min(place, positions)]))
         placed.append((instants[-1], place + 1, 0, op))
     for op in reads:
-        count = op.output // unit
+        count = (op.output or 0) // unit
         placed.append((max(instants[count], op.call), count, 1, op))
     return sort_by_instant(placed, uninformative)

@@ -2,26 +2,33 @@
 
 Inputs are ``("add", amount)`` and ``("read", anything)``. An amount may be negative, and null means 1. The output of an
 add is an acknowledgment; a number in it, such as the new sum, is checked only with ``reply_modes``.
+
+A read of null means that nothing was added yet, as when a store lacks the key. Such a counter may also read as 0.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from typing import Any
 
-from linearizability.contracts.subclass_overrides import built_in
-from linearizability.fast_check import FastResult, Monitor
+from linearizability.contracts.subclass_overrides import built_in, overrides_rules
+from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.fast_paths import unit_counter
-from linearizability.history import UNKNOWN, HistoryError, Operation, rewrite
-from linearizability.model import WHOLE, Model, outcome_suffix, project_by_partition
+from linearizability.history import OK, UNKNOWN, HistoryError, Operation, rewrite
+from linearizability.model import INITIAL, WHOLE, Model, outcome_suffix, project_by_partition
 from linearizability.models.initial_value_matching import require_initial
 from linearizability.models.operation_parsing import FINAL_READ, parse_request, require_acknowledgment
 from linearizability.monitors.totals import Effect, Totals
-from linearizability.values import as_integer, literal
+from linearizability.named_tuples import MarkedInt
+from linearizability.values import as_integer, literal, name_operation
 
 OPERATIONS = ("add", "read", FINAL_READ)
 
 SUM = "the counter"
+
+NOTHING = MarkedInt(0)
+"""The state before the first add. Any arithmetic on it gives a plain int."""
 
 
 @built_in
@@ -29,14 +36,19 @@ class Counter(Model[int]):
     name = "counter"
 
     def init(self) -> int:
-        return 0
+        return NOTHING
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         require_initial(_is_integer(as_integer(initial)), "a counter", initial, "Give an integer")
+        if initial == 0 and not self.guarantee:  # after an add of 0, ``step`` would refuse a read of null
+            return []
         return [(("add", initial), UNKNOWN)]
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
-        return {WHOLE: [normalize(op) for op in operations]}
+        normalized = [normalize(op) for op in operations]
+        if overrides_rules(self) and (read := next(filter(_is_null_read, normalized), None)):
+            _require_null_support(self, read)
+        return {WHOLE: normalized}
 
     projections = project_by_partition
 
@@ -44,6 +56,8 @@ class Counter(Model[int]):
         f, amount = input
         if f == "add":
             return (state + amount,)
+        if output is None:
+            return (state,) if type(state) is MarkedInt else ()
         return (state,) if output is UNKNOWN or output == state else ()
 
     def observes(self, input: Any, output: Any) -> bool:
@@ -56,13 +70,15 @@ class Counter(Model[int]):
         return unit_counter.check(operations, tick)
 
     def new_monitor(self) -> Monitor:
-        return Totals(_effect, lambda op: None if op.input[0] == "read" else (), self.describe_operation, str)
+        return _CounterMonitor(_effect, lambda op: None if op.input[0] == "read" else (), self.describe_operation, str)
 
     def leads_to(self, state: int, read: Operation) -> bool:
+        if read.output is None:
+            return type(state) is MarkedInt
         return read.output is UNKNOWN or bool(state <= read.output)
 
     def rescues(self, other: Operation, read: Operation) -> bool:
-        return self.may_rescue(other.input)
+        return read.output is not None and self.may_rescue(other.input)
 
     def may_rescue(self, input: Any) -> bool:
         f, amount = input
@@ -75,14 +91,57 @@ class Counter(Model[int]):
         f, amount = operation.input
         if f == "add":
             return f"add {amount}" + outcome_suffix(operation)
-        return "read, reply unknown" if operation.output is UNKNOWN else f"read {operation.output}"
+        return "read, reply unknown" if operation.output is UNKNOWN else f"read {literal(operation.output)}"
+
+
+class _CounterMonitor(Totals):
+    """Also rejects a read of null after a reply that proves an add, which the total does not show if adds cancel."""
+
+    _proof: Operation | None = None
+
+    def ended(self, operation: Operation) -> None:
+        proof = self._proof
+        if proof is None:
+            self._proof = operation if _proves_add(operation) else None
+        elif self._found is None and _is_null_read(operation) and proof.precedes(operation):
+            earlier = "the initial value" if proof.process is INITIAL else name_operation(proof, self.describe)
+            text = (
+                f"{name_operation(operation, self.describe)} reports that nothing was added yet, "
+                f"but {earlier} came before it"
+            )
+            self._found = Contradiction((proof, operation), text)
+        super().ended(operation)
+
+
+def _proves_add(op: Operation) -> bool:
+    if op.outcome is not OK:
+        return False
+    return op.input[0] == "add" or op.output not in (UNKNOWN, None, 0)
+
+
+def _is_null_read(op: Operation) -> bool:
+    return op.output is None and op.outcome is OK and op.input[0] == "read"
+
+
+def _require_null_support(model: Counter, read: Operation) -> None:
+    """Raise ``HistoryError`` if the rules of a subclass know only numbers, and would take any null for a violation."""
+    with suppress(TypeError):
+        if list(model.step(model.init(), read.input, None)):
+            return
+    raise HistoryError(
+        f"operation {read.index} read null, which {type(model).__name__} does not allow even in its initial state",
+        advice="Record an integer, or accept None in the model's step",
+    )
 
 
 def _effect(op: Operation) -> Effect:
     f, amount = op.input
     if f == "add":
         return Effect([(SUM, amount)])
-    return Effect(found={} if op.output is UNKNOWN else {SUM: (op.output, op.output)})
+    if op.output is UNKNOWN:
+        return Effect()
+    total = op.output or 0
+    return Effect(found={SUM: (total, total)})
 
 
 def normalize(op: Operation) -> Operation:
@@ -98,9 +157,10 @@ def normalize(op: Operation) -> Operation:
     else:
         f = "read"
         value = None
-        if op.output is not UNKNOWN and not _is_integer(output):
+        if output is not UNKNOWN and output is not None and not _is_integer(output):
             raise HistoryError(
-                f"operation {op.index} read {literal(op.output)}", advice="A counter's value is an integer"
+                f"operation {op.index} read {literal(op.output)}",
+                advice="A counter's value is an integer, or null before the first add",
             )
     return rewrite(op, (f, value), output)
 

@@ -4,6 +4,7 @@ Inputs are those of ``counter``, and ``("final-read", anything)`` (see ``final_r
 that did not fail and was called before the read returned. A *fresh* read *must* reflect every add that was acknowledged
 before its call. Its value is the sum of those and of some subset of the others (``subset_sums``). Of a read that need
 not be fresh, only the bounds are required: the sums of the negative and of the positive amounts that it may reflect.
+A read of null reflects no add at all, not even adds that cancel.
 
 ``eventual-counter`` requires only final reads to be fresh, like Maelstrom. ``counter-bounds`` requires it of every
 read, like Jepsen's ``counter`` checker, so it needs no final read.
@@ -126,7 +127,7 @@ class EventualCounter(Counter):
         if undecided:
             return Decision(Verdict.UNKNOWN, _too_many_sums(undecided[0]))
 
-        is_seen = any(read.output != adds.initial for read in history.reads)
+        is_seen = any((read.output or 0) != adds.initial for read in history.reads)
         has_only_initial = history.has_only_initial_value()
         has_update = bool(adds.acknowledged) or is_seen or has_only_initial
         if not has_update or not self.allows_stale_reads:
@@ -141,7 +142,7 @@ class EventualCounter(Counter):
 
     def _confirmation(self, history: AddsAndReads, stale: int) -> Decision:
         warnings = history.coverage_warnings()
-        values = sorted({read.output for read in history.final_reads()})
+        values = sorted({read.output or 0 for read in history.final_reads()})
         if len(values) > 1:
             warnings += (
                 f"the final reads differ: {shorten(literal(values))}. Adds that were unanswered or still in progress "
@@ -161,7 +162,7 @@ class CounterBounds(EventualCounter):
 def _example(history: AddsAndReads, miscount: _Miscount) -> AnomalyExample:
     anomaly, read, allowed = miscount
     kind = ", a final read," if read.index in history.final else ""
-    sentence = f"operation {read.index} of process {read.process}{kind} read {read.output}, but {allowed}"
+    sentence = f"operation {read.index} of process {read.process}{kind} read {literal(read.output)}, but {allowed}"
     return AnomalyExample(anomaly, sentence, (read,))
 
 
@@ -179,6 +180,8 @@ class _Adds:
         self.initial: int = sum(op.input[1] for op in adds if op.process is INITIAL)
         self._called = [op for op in adds if op.outcome is not FAIL and op.process is not INITIAL and op.input[1]]
         self.acknowledged = sorted((op for op in self._called if op.outcome is OK), key=returned_at)
+        certain = (op for op in adds if op.outcome is OK and op.process is not INITIAL)  # also the adds of 0
+        self._first_acknowledged = min(certain, key=returned_at, default=None)
         self._calls = [op.call for op in self._called]
         self._returns = list(map(returned_at, self.acknowledged))
         self._called_sums = _running_sums(self._called)
@@ -192,6 +195,9 @@ class _Adds:
 
     def outside_bounds(self, read: Operation, *, is_fresh: bool) -> _Miscount | None:
         """Return the violation if a read is below the least or above the greatest value that it may return."""
+        if read.output is None:
+            return self._wrong_null(read, is_fresh=is_fresh)
+
         may_fall, may_rise = self._called_sums[bisect_right(self._calls, returned_at(read))]
         must_fall, must_rise = self._acknowledged_sums[self.acknowledged_before(read) if is_fresh else 0]
         low = self.initial + must_rise + may_fall
@@ -200,6 +206,15 @@ class _Adds:
             return None
         expected = str(low) if low == high else f"{low} to {high}"
         return _Miscount(UNDERCOUNT if read.output < low else OVERCOUNT, read, f"the adds allow only {expected}")
+
+    def _wrong_null(self, read: Operation, *, is_fresh: bool) -> _Miscount | None:
+        if self.initial:
+            return _Miscount(UNDERCOUNT, read, f"the counter started at {self.initial}")
+        add = self._first_acknowledged
+        if is_fresh and add is not None and add.precedes(read):
+            missed = f"operation {add.index} of process {add.process} had added {add.input[1]} before it"
+            return _Miscount(UNDERCOUNT, read, missed)
+        return None
 
     def check_sums(
         self, reads: Sequence[Operation], tick: Callable[[], None]
@@ -214,7 +229,7 @@ class _Adds:
         for read in ticking(sorted(reads, key=returned_at), tick):
             required = self.acknowledged_before(read)
             certain = self.initial + sum(self._acknowledged_sums[required])
-            units, remainder = divmod(read.output - certain, self._unit)
+            units, remainder = divmod((read.output or 0) - certain, self._unit)
             if remainder:
                 impossible.append(_impossible_sum(read, certain))
             if remainder or not units or self._has_no_gaps:

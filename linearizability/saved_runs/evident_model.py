@@ -149,8 +149,13 @@ def _sets_or_counters(operations: Sequence[Operation], place: KeyPlace | None) -
                 "Record it as [key, elements], or give --model and --partition 0 if it begins with the key"
             )
 
+    if replies and all(reply is None for reply in replies):  # an empty set and a new counter both read as null
+        reads = [op for op in operations if op.input[0] != "add" and op.outcome is OK]
+        replies = [op.output for op in _without_keys(reads, place)]
+    is_always_null = bool(replies) and all(reply is None for reply in replies)
+
     candidates = SETS | COUNTERS
-    if any(isinstance(reply, COLLECTIONS) for reply in replies):
+    if is_always_null or any(isinstance(reply, COLLECTIONS) for reply in replies):
         candidates = SETS
     elif any(isinstance(reply, int | float) for reply in replies):
         candidates = COUNTERS

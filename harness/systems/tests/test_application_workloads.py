@@ -15,6 +15,8 @@ from harness.systems.counter_digits import describe_miscount
 from harness.systems.opening_balances import wait_for_accounts
 from harness.systems.tests.scripted_system import SITES
 from harness.systems.tests.test_shaped_workloads import Store, records, work
+from linearizability.online.tests.recordings import lines_of
+from linearizability.tests.support import sequential
 
 
 async def checked(store, history):
@@ -139,3 +141,9 @@ def test_a_slow_recovery_repeats_no_add():
     adds = Counter(WORKLOADS["counter"].update_request(client, "progress") for _ in range(100))
     assert len(adds) == 100
     assert max(add.value for add in adds) == 10**7
+
+
+def test_a_read_of_null_names_the_missing_add(tmp_path):
+    history = tmp_path / "history"
+    history.write_text("".join(lines_of(sequential([("add", 10, None), ("read", None, None)], key="a"))))
+    assert describe_miscount(history, [2]) == "the acknowledged add of 10 (operation 0) is missing"

@@ -245,3 +245,9 @@ def test_only_progress_toward_missing_adds_is_a_gain(values, is_gaining):
     for now_s, value in zip((0, 1, 2, 60), values, strict=True):
         backlog.note_read("a", 1, value, now_s)
     assert backlog.is_gaining(0, 60) == is_gaining
+
+
+def test_a_counter_that_reads_null_lacks_its_adds():
+    backlog = counter_with()
+    backlog.note_read("a", 1, None, 0)
+    assert backlog.has_lagged
