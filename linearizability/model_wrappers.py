@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from linearizability.contracts.subclass_overrides import (
+    VERSION_HOOKS,
     about_of,
     accesses_of,
     built_in_wrapper,
@@ -91,6 +92,12 @@ class ModelWrapper(Model[Any]):
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Any]:
         return self.model.logs(operations)
 
+    def reply_version(self, input: Any, output: Any) -> int | None:
+        return self.model.reply_version(input, output)
+
+    def state_version(self, state: Any) -> int:
+        return self.model.state_version(state)
+
     def leads_to(self, state: Any, read: Operation) -> bool:
         return self._no_lookahead or self.model.leads_to(state, read)
 
@@ -137,7 +144,8 @@ PARTITION_METHODS = (
 
 def partition_model(model: Model[Any]) -> Model[Any]:
     """Return the model without the wrappers that only forward ``PARTITION_METHODS``, to save a call in each step."""
-    while isinstance(model, ModelWrapper) and all(_is_forwarded(model, name) for name in PARTITION_METHODS):
+    names = (*PARTITION_METHODS, *VERSION_HOOKS)
+    while isinstance(model, ModelWrapper) and all(_is_forwarded(model, name) for name in names):
         model = model.model
     return model
 
@@ -163,6 +171,9 @@ class CopyingModel(ModelWrapper):
         validate_step_result(self.model, (given,), input, output, answer)
         held = map(_hashable, answer)
         return tuple(held) if type(answer) is tuple else list(held)  # ``reject_ok_state_pairs`` inspects tuples
+
+    def state_version(self, state: Hashable) -> int:
+        return self.model.state_version(_copy(state))
 
     def leads_to(self, state: Hashable, read: Operation) -> bool:
         return self._no_lookahead or self.model.leads_to(_copy(state), read)

@@ -17,7 +17,7 @@ from operator import attrgetter
 from typing import Any
 
 from linearizability.audits import hooks, purity
-from linearizability.contracts.subclass_overrides import looks_ahead, own_methods
+from linearizability.contracts.subclass_overrides import VERSION_HOOKS, looks_ahead, own_methods, version_hooks
 from linearizability.history import OK, Operation
 from linearizability.limits import Limits
 from linearizability.model import Model, ModelError, name_of
@@ -52,6 +52,14 @@ class Audit:
         for name, ours in PORCUPINE_NAMES.items():
             if isroutine(getattr(model, name, None)) and not own_methods(model, [ours]):
                 self.warnings.append(f"the method {name} of model {name_of(model)!r} is not called. Name it {ours}")
+
+        defined = version_hooks(model)
+        if len(defined) == 1:
+            (missing,) = set(VERSION_HOOKS).difference(defined)
+            self.warnings.append(
+                f"the {defined[0]} of model {name_of(model)!r} is not used without {missing}. Define both, or rename "
+                "the method if it has another purpose"
+            )
 
     def check_valid(self, parts: Sequence[Sequence[Operation]]) -> None:
         """Raise ``ModelError`` if a partition was valid only because another had changed the initial state."""

@@ -4,11 +4,14 @@ Fast checks, online checks and monitors hard-code their model's rules and never 
 for a subclass with other rules, such as a lossy queue. The hints ``about``, ``accesses``, ``leads_to`` and
 ``prepares`` are invalidated too. Partitioning by key or element is still inherited, because ``init`` and ``step`` work
 on the state of one partition.
+
+``reply_version`` and ``state_version`` are promises about one ``step``. They are invalidated even if a user wrote them.
 """
 
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterable
+from inspect import isroutine
 from typing import Any, TypeVar
 
 from linearizability.fast_check import FastCheck, Monitor, decided
@@ -18,6 +21,8 @@ from linearizability.model import Accessed, Model
 Method = TypeVar("Method")
 
 Class = TypeVar("Class", bound=type)
+
+VERSION_HOOKS = ("reply_version", "state_version")
 
 _BUILT_IN_METHODS: set[object] = set()
 
@@ -72,6 +77,25 @@ def looks_ahead(model: Model[Any]) -> bool:
     if method is Model.leads_to or not is_valid_for_step(model, method):
         return False
     return method not in _WRAPPER_METHODS or looks_ahead(_wrapped(model))
+
+
+def version_hooks(model: Model[Any]) -> list[str]:
+    """Return those of the ``VERSION_HOOKS`` that the model defines for its present ``step``."""
+    return [name for name in VERSION_HOOKS if _defines_for_step(model, name)]
+
+
+def _defines_for_step(model: Model[Any], name: str) -> bool:
+    method = getattr(model, name, None) if isroutine(getattr(type(model), name, None)) else None  # not a property
+    function = getattr(method, "__func__", method)
+    if not isroutine(method) or function is getattr(Model, name):
+        return False
+    if function in _WRAPPER_METHODS:
+        return type(model).step in _WRAPPER_METHODS and _defines_for_step(_wrapped(model), name)
+
+    # A mixin has no ``step`` of its own, so its promise is about that of the class that first combines it with one.
+    owner = next(cls for cls in type(model).__mro__ if name in vars(cls))
+    steps = [getattr(cls, "step", Model.step) for cls in reversed(type(model).__mro__) if owner in cls.__mro__]
+    return owner is Model or next(step for step in steps if step is not Model.step) is type(model).step
 
 
 def _wrapped(wrapper: Any) -> Model[Any]:

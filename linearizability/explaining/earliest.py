@@ -13,7 +13,7 @@ from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from linearizability.fast_check import FastCheck, FastResult
 from linearizability.fast_paths.intervals import history_prefix
@@ -24,6 +24,9 @@ from linearizability.model_wrappers import fast_check_of, partition_model
 from linearizability.search import Engine, EngineType, Searches
 from linearizability.shrinking import least
 from linearizability.verdict import Verdict
+
+if TYPE_CHECKING:
+    from linearizability.monitors.versions.hooks import VersionHooks
 
 MOVES_PER_OPERATION = 10
 """The moves that each search gets for each of its operations: enough for one that rarely backtracks."""
@@ -60,9 +63,11 @@ class EarliestViolation:
         limits: Limits,
         engine: EngineType,
         monitor: FastCheck | None,
+        versions: VersionHooks | None,
     ) -> None:
         self._parts = parts
         self._monitor = monitor
+        self._versions = versions
         self._spare_moves = SPARE_MOVES + 2 * limits.configurations
         self._limits = limits.for_subtask(limits.max_configurations)
         if limits.deadline_s is not None:
@@ -146,13 +151,23 @@ class EarliestViolation:
         if self._monitor and (fast := self._monitor(operations, self._limits.tick)):
             return fast, None
 
+        versions = None
+        if self._versions is not None:
+            from linearizability.monitors.versions import VersionMonitor
+
+            versions = VersionMonitor(self._versions, operations, search, self._limits)
+
         spare_moves = int(SPARE_SHARE * self._spare_moves)
         moves = 0
-        while moves < spare_moves and search.verdict is Verdict.UNKNOWN:
-            search.run(len(operations))
+        fast = None
+        while moves < spare_moves and fast is None and search.verdict is Verdict.UNKNOWN:
+            if versions is None:
+                search.run(len(operations))
+            else:
+                fast = versions.run(len(operations))
             moves += len(operations)
         self._spare_moves -= moves
-        return None, search
+        return fast, search
 
     def _check_fast(self, operations: Sequence[Operation]) -> FastResult | None:
         """Run the fast check, which may itself search, as that of drains does. Raise ``_TooHard`` if it takes long."""

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from linearizability.contracts.subclass_overrides import own_methods
+from linearizability.contracts.subclass_overrides import VERSION_HOOKS, own_methods, version_hooks
 from linearizability.explaining.explanation import format_state
 from linearizability.history import OK, Operation
 from linearizability.model import Model
@@ -23,6 +23,11 @@ MIN_ATTEMPTS = 100
 """A search that has advanced within this many configurations is not stuck. It only ran out of time."""
 
 SHOWN_STEPS = 5
+
+VERSIONS_ADVICE = (
+    "If every change raises a number that replies show, such as a length or a revision, define reply_version and "
+    "state_version beside the model's step"
+)
 
 HOOKS = {
     "is_read_only": "is_read_only, for requests that change nothing",
@@ -66,7 +71,11 @@ def _advice(model: Model[Any], lost: Sequence[Operation]) -> str:
 
     implemented = own_methods(model, HOOKS)
     missing = [text for name, text in HOOKS.items() if name not in implemented and (lost or name != "prepares")]
-    if not missing or not own_methods(model, ["step"]):
+    has_own_step = bool(own_methods(model, ["step"]))
+    if has_own_step and len(version_hooks(model)) < len(VERSION_HOOKS):
+        otherwise = f"add: {'; '.join(missing)}" if missing else "use fewer clients per object, or a longer deadline"
+        return f"{cause}. {VERSIONS_ADVICE}. Otherwise {otherwise}"
+    if not missing or not has_own_step:
         return f"{cause}. Use fewer clients per object, unique values, or a longer deadline"
     return f"{cause}. To rule them out, add to the model: {'; '.join(missing)}"
 

@@ -13,7 +13,7 @@ from typing import Any
 
 from harness.bench.framework import BenchmarkError, Figure, Log
 from harness.bench.histories.concurrent_clients import Shape, history
-from harness.bench.histories.own_models import MODELS, Server, with_stale_read
+from harness.bench.histories.own_models import MODELS, Server, with_stale_read, with_wrong_contents
 from linearizability import Model, Operation, Result, Verdict, check
 
 CALLS = 2_000
@@ -25,6 +25,9 @@ LOST_PERCENTAGES = (1, 3, 5, 10)
 CORRECT_SEEDS = 20
 STALE_SEEDS = 5
 """Fewer, because most of them take the whole time."""
+
+VERSIONS_SEEDS = 10
+VERSIONS_TARGET_SHARE = 0.9
 
 DEADLINE_S = 2.0
 
@@ -48,6 +51,11 @@ def figures(*, quick: bool, log: Log) -> Iterator[Figure]:
             results = [_check(model, operations, Verdict.INVALID) for operations, _ in stale]
             suspected = sum(result.suspect is read for result, (_, read) in zip(results, stale, strict=True))
             yield _figure(f"{title}, {variant}", results, remark=f"; the suspect in {suspected} others")
+
+        for violation, inject in (("stale read", with_stale_read), ("wrong contents", with_wrong_contents)):
+            incorrect = [inject(operations)[0] for operations in correct[:VERSIONS_SEEDS]]
+            results = [_check(models.with_versions(), operations, Verdict.INVALID) for operations in incorrect]
+            yield _figure(f"{title}, {violation}, with versions", results, VERSIONS_TARGET_SHARE)
 
 
 def _check(model: Model[Any], operations: Sequence[Operation], expected: Verdict) -> Result:

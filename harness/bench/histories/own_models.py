@@ -104,12 +104,34 @@ class StoreWithHooks(Hooks, Store):
     pass
 
 
+class Versions(Versioned):
+    """Tells the checker where the version is."""
+
+    def reply_version(self, input: Any, output: Any) -> int | None:
+        return int(output[0])
+
+    def state_version(self, state: Any) -> int:
+        return int(state[0])
+
+
+class StreamWithVersions(Versions, Stream):
+    pass
+
+
+class StoreWithVersions(Versions, Store):
+    pass
+
+
 class Models(NamedTuple):
     plain: Callable[[], Versioned]
     with_hooks: Callable[[], Versioned]
+    with_versions: Callable[[], Versioned]
 
 
-MODELS = {"stream": Models(Stream, StreamWithHooks), "store": Models(Store, StoreWithHooks)}
+MODELS = {
+    "stream": Models(Stream, StreamWithHooks, StreamWithVersions),
+    "store": Models(Store, StoreWithHooks, StoreWithVersions),
+}
 
 
 class Server(Subject):
@@ -134,3 +156,12 @@ def with_stale_read(operations: Sequence[Operation]) -> tuple[list[Operation], O
     earlier = reads[place - STALE_READS]
     stale = replace(reads[place], input=earlier.input, output=earlier.output)
     return [stale if op.index == stale.index else op for op in operations], stale
+
+
+def with_wrong_contents(operations: Sequence[Operation]) -> tuple[list[Operation], Operation]:
+    """Return the history in which one late read has the right version but a value that nobody wrote, and that read."""
+    reads = [op for op in operations if op.input[0] == "read" and op.ret is not None]
+    read = reads[len(reads) * 4 // 5]
+    version, value, *rest = read.output
+    wrong = replace(read, output=(version, value + 1, *rest))
+    return [wrong if op is read else op for op in operations], wrong
