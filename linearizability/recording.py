@@ -81,11 +81,12 @@ class Recording:
         result = self.check(deadline_s)
         if result.verdict is Verdict.VALID:
             return None
+        warnings = [f"warning: {warning}" for warning in result.warnings]
         if result.verdict is Verdict.UNKNOWN:
             claim = f"keep {result.guarantee}" if result.guarantee else "be linearizable"
-            return f"not known to {claim} ({describe_check(result)}): {result.progress}"
+            return "\n".join([f"not known to {claim} ({describe_check(result)}): {result.progress}", *warnings])
         finding = f"violates {result.guarantee}" if result.guarantee else "not linearizable"
-        lines = [f"{finding} ({describe_check(result)})", result.reason]
+        lines = [f"{finding} ({describe_check(result)})", result.reason, *warnings]
         if result.core:
             pictured = sorted((*result.sources, *result.core), key=by_call)
             lines += ["", *_draw_timeline(pictured, self.model.describe_operation)]

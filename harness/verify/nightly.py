@@ -34,7 +34,16 @@ LONG_TIMEOUT_S = 3600.0
 SEED_TIMEOUT_S = 600.0
 """Well below the default budget: a seed that hangs has to end as ``unknown``, not be stopped without a verdict."""
 
-PROPERTY_TESTS = ("impl/raft", "impl/storage", "impl/node", "impl/transport", "impl/chat", "impl/http", "impl/api")
+PROPERTY_TESTS = (
+    "impl/raft",
+    "impl/storage",
+    "impl/node",
+    "impl/transport",
+    "impl/chat",
+    "impl/http",
+    "impl/api",
+    "linearizability/monitors",
+)
 """The packages whose property tests get fresh seeds."""
 
 PUBLISHED_HISTORIES = Check("published histories", "python -m linearizability.tests.corpora --test")

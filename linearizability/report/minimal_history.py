@@ -22,13 +22,15 @@ import re
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from itertools import pairwise
+from itertools import count, pairwise
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
 from linearizability.causes.failing_part import failing_part
+from linearizability.causes.trials import STEPS_PER_CONFIGURATION
 from linearizability.checker import check
+from linearizability.contracts.subclass_overrides import version_hooks
 from linearizability.explaining.explanation import MAX_CORE_SIZE
 from linearizability.formats import jsonl
 from linearizability.history import UNKNOWN, History, Operation, Order, Outcome, Process, by_call
@@ -41,6 +43,9 @@ from linearizability.verdict import Result, Verdict
 
 MAX_CONFIGURATIONS = 20_000
 """The search limit for each candidate: enough for any history that is small enough to show."""
+
+MAX_STEPS = 20_000
+"""The same in steps of a model with versions."""
 
 MAX_WORK = 20_000
 """The total budget of checked operations and visited configurations: about a second."""
@@ -114,7 +119,7 @@ def reproduction(model: Model[Any], history: History, result: Result) -> Reprodu
 def _with_updates(trials: _Trials, recorded: list[Operation], past: list[Operation]) -> Reproduction | None:
     """Add ever larger sets of the updates in ``past`` to the contradicting operations, until the violation recurs."""
     updates = [op for op in past if op.index not in trials.pictured and not trials.only_reads(op)]
-    recent = (updates[-count:] for count in LAST_TRIED if count < len(updates))
+    recent = (updates[-size:] for size in LAST_TRIED if size < len(updates))
     last, earlier = _sources(recorded, updates)
     trials.sources = {op.index for op in last}
 
@@ -238,8 +243,21 @@ class _Trials:
             return True
 
     def _run(self, operations: Sequence[Operation], *, explain: bool) -> Result:
-        result = check(self.model, operations, max_configurations=MAX_CONFIGURATIONS, max_bytes=None, explain=explain)
+        # Versions refute histories with so many lost calls that the work lies in steps. Each of those reads the clock.
+        steps = count()
+        max_steps = MAX_STEPS if version_hooks(self.model) else None
+        result = check(
+            self.model,
+            operations,
+            deadline_s=max_steps,
+            clock=steps.__next__,
+            max_configurations=MAX_CONFIGURATIONS,
+            max_bytes=None,
+            explain=explain,
+        )
         self.left -= len(operations) + sum(part.configurations for part in result.partitions)
+        if max_steps is not None:
+            self.left -= next(steps) // STEPS_PER_CONFIGURATION
         return result
 
 

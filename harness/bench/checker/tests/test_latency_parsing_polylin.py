@@ -106,3 +106,4 @@ def test_lost_replies_are_measured_for_both_models():
     found = figures("--only", "lost")
     assert found["stream, 1% lost, correct: decided"]["bound"] == 0.95
     assert "store, 1% lost, stale read, with hooks: decided" in found
+    assert found["store, 1% lost, wrong contents, with versions: decided"]["bound"] == 0.9

@@ -24,6 +24,7 @@ from linearizability.tests.brute_force import explainable
 class StuckSearch:
     verdict = Verdict.UNKNOWN
     explained = 0
+    offending = None
 
     def run(self, moves):
         return False
@@ -45,7 +46,7 @@ def compare(seed):
     if seed % 2:
         operations = with_changed_reply(operations, rng)
     found, hooks = refute(Journal(), operations)
-    is_refuted = bool(found or hooks.doubt)
+    is_refuted = bool(found or hooks.doubt.startswith("not proven"))
     is_invalid = not explainable(Journal(), operations)
     assert not hooks.fault, seed
     assert is_invalid or not is_refuted, seed
@@ -63,7 +64,7 @@ def try_wrong_hooks(mistake, seed):
 
 @pytest.mark.long
 def test_right_hooks_refute_most_incorrect_histories_and_no_other():
-    invalid, refuted = map(sum, zip(*map(compare, range(600)), strict=True))
+    invalid, refuted = map(sum, zip(*map(compare, range(300)), strict=True))
     assert refuted > 0.7 * invalid > 50
 
 

@@ -75,7 +75,8 @@ class MutableStream(StreamWithVersions):
         return [0, 0]
 
     def step(self, state, input, output):
-        for state[:] in super().step(tuple(state), input, output):
+        for after in super().step(tuple(state), input, output):
+            state[:] = after
             yield state
 
     reply_version = StreamWithVersions.reply_version
@@ -108,7 +109,7 @@ def test_the_earliest_violation_of_several_keys_is_reported(inject):
     operations = [replace(op, key="late") for op in late] + [replace(op, key="early") for op in early]
     result = check(Keyed(StreamWithVersions(), "key"), operations, max_configurations=LIMIT)
     assert_refuted(result, read)
-    assert result.reason.startswith('in key "early"')
+    assert result.reason.startswith("in key 'early'")
 
 
 @pytest.mark.nightly
@@ -128,6 +129,22 @@ def test_every_form_names_the_promise(inject):
     assert PROMISED in " ".join(text_summary(*checked, None, explain=False))
     assert PROMISED in json_summary(*checked, None, partition="", explain=False)["reason"]
     assert PROMISED in render(*checked)
+
+
+@pytest.mark.nightly
+@each_violation
+def test_a_page_takes_a_bounded_number_of_steps(inject):
+    class Counted(StreamWithVersions):
+        steps = 0
+
+        def execute(self, *arguments):
+            self.steps += 1
+            return super().execute(*arguments)
+
+    operations, _ = inject(lossy(Stream()))
+    model = Counted()
+    render(model, History("h.jsonl", tuple(operations)), check(StreamWithVersions(), operations))
+    assert model.steps < 100_000
 
 
 @pytest.mark.long
