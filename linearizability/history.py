@@ -20,7 +20,7 @@ import enum
 import math
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field, fields, replace
 from itertools import chain
 from operator import attrgetter
 from typing import Any, Final, TypeAlias
@@ -75,6 +75,11 @@ by_call = attrgetter("call", "index")
 def by_end(op: Operation) -> tuple[int, int]:
     """The sort key that puts the earliest of several wrong replies first: return time, then index."""
     return op.call if op.ret is None else op.ret, op.index
+
+
+def without_reply(op: Operation) -> Operation:
+    """Return ``op`` as a pending call, which may take effect at any later time, or never."""
+    return replace(op, ret=None, output=UNKNOWN, outcome=PENDING)
 
 
 class CheckError(Exception):

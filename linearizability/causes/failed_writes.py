@@ -21,10 +21,10 @@ from itertools import islice, takewhile
 from typing import Any, NamedTuple
 
 from linearizability.causes.failing_part import COLLECTIONS, conflict_of, failing_part
-from linearizability.causes.trials import Trial, Trials, leaves_violation, up_to_conflict, without_reply
+from linearizability.causes.trials import Trial, Trials, leaves_violation, up_to_conflict
 from linearizability.causes.value_sources import shows_old_value, supplier_test
 from linearizability.contracts.subclass_overrides import built_in_name
-from linearizability.history import FAIL, OK, UNKNOWN, Operation, Outcome, by_call, by_end
+from linearizability.history import FAIL, OK, UNKNOWN, Operation, Outcome, by_call, by_end, without_reply
 from linearizability.limits import Limits
 from linearizability.model import INITIAL, Model
 from linearizability.search.overwrites import recent_past

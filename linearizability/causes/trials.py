@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import NamedTuple, TypeAlias
 
-from linearizability.history import FAIL, PENDING, UNKNOWN, CheckError, Operation
+from linearizability.history import FAIL, CheckError, Operation, without_reply
 from linearizability.limits import Exhausted, Limits
 from linearizability.verdict import Result, Verdict
 
@@ -129,8 +129,3 @@ def up_to_conflict(operations: Sequence[Operation], conflict: Sequence[Operation
         is_running = op.ret is not None and op.ret > end and op.outcome is not FAIL
         prefix.append(without_reply(op) if is_running else op)
     return prefix
-
-
-def without_reply(op: Operation) -> Operation:
-    """Return ``op`` as a pending call, which may take effect at any later time, or never."""
-    return replace(op, ret=None, output=UNKNOWN, outcome=PENDING)

@@ -17,9 +17,9 @@ from functools import partial
 from typing import Any
 
 from linearizability.causes.failing_part import conflict_of, failing_part
-from linearizability.causes.trials import Trials, up_to_conflict, without_reply
+from linearizability.causes.trials import Trials, up_to_conflict
 from linearizability.checker import run_trial
-from linearizability.history import FAIL, OK, UNKNOWN, History, Operation
+from linearizability.history import FAIL, OK, UNKNOWN, History, Operation, without_reply
 from linearizability.key_places import KeyPlace
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model, initial_operations

@@ -10,10 +10,10 @@ search, which gives a history the same answer every time unless the deadline is 
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple, TypeAlias
 
 from linearizability.fast_check import FastCheck, FastResult
 from linearizability.fast_paths.intervals import history_prefix
@@ -25,8 +25,8 @@ from linearizability.search import Engine, EngineType, Searches
 from linearizability.shrinking import least
 from linearizability.verdict import Verdict
 
-if TYPE_CHECKING:
-    from linearizability.monitors.versions.hooks import VersionHooks
+MonitoredRun: TypeAlias = Callable[[int], FastResult | None]
+"""Advances a search by some moves, and returns the refutation that a monitor beside it has found, if any."""
 
 MOVES_PER_OPERATION = 10
 """The moves that each search gets for each of its operations: enough for one that rarely backtracks."""
@@ -63,7 +63,7 @@ class EarliestViolation:
         limits: Limits,
         engine: EngineType,
         monitor: FastCheck | None,
-        versions: VersionHooks | None,
+        versions: Callable[[Sequence[Operation], Engine, Limits], MonitoredRun] | None,
     ) -> None:
         self._parts = parts
         self._monitor = monitor
@@ -151,20 +151,15 @@ class EarliestViolation:
         if self._monitor and (fast := self._monitor(operations, self._limits.tick)):
             return fast, None
 
-        versions = None
-        if self._versions is not None:
-            from linearizability.monitors.versions import VersionMonitor
-
-            versions = VersionMonitor(self._versions, operations, search, self._limits)
-
+        run_monitored = self._versions(operations, search, self._limits) if self._versions else None
         spare_moves = int(SPARE_SHARE * self._spare_moves)
         moves = 0
         fast = None
         while moves < spare_moves and fast is None and search.verdict is Verdict.UNKNOWN:
-            if versions is None:
+            if run_monitored is None:
                 search.run(len(operations))
             else:
-                fast = versions.run(len(operations))
+                fast = run_monitored(len(operations))
             moves += len(operations)
         self._spare_moves -= moves
         return fast, search

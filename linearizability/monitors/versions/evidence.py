@@ -20,10 +20,8 @@ from collections.abc import Callable, Hashable, Mapping, Sequence
 from random import Random
 from typing import Any
 
-from linearizability.causes.trials import without_reply
-from linearizability.history import OK, UNKNOWN, Operation, by_end
+from linearizability.history import OK, UNKNOWN, Operation, by_end, without_reply
 from linearizability.monitors.versions.hooks import Mismatch, StepFailed, Versioned, VersionHooks
-from linearizability.named_tuples import exact
 
 MAX_REPLAYED_STATES = 16
 """The states of a nondeterministic model that a replay follows."""
@@ -89,8 +87,9 @@ class Evidence:
         """Test the steps of an order, and return how many of them could be followed."""
         states = [self._recent[-1]]
         for place, op in enumerate(order):
-            following = {exact(after[0]): after for at in states for after in self._try(at, op)}
-            states = list(following.values())[-MAX_REPLAYED_STATES:]
+            states = [after for at in states for after in self._try(at, op)]
+            if len(states) > 1:
+                states = list({self._hooks.key_of(at): at for at in states}.values())[-MAX_REPLAYED_STATES:]
             if not states:
                 return place
 
@@ -187,16 +186,16 @@ class Evidence:
 
     def _untested_reply(self, nearby: Sequence[Operation], versions: Mapping[int, int]) -> str:
         requests = set()
-        tested = defaultdict(set)
+        tested = defaultdict(list)
         for op in self._allowed.values():
             self._tick()
             requests.add(_request_kind(op))
             if op.index in versions:
-                tested[_reply_kind(op)].add(versions[op.index])
+                tested[_reply_kind(op)].append(op)
 
         for op in self._conflict:
             is_refused = op.index in versions and op.index not in self._allowed
-            if is_refused and len(tested[_reply_kind(op)]) < MIN_VERSIONS_OF_KIND:
+            if is_refused and not _is_like(op, tested[_reply_kind(op)], versions):
                 return f"reply_version could not be tested on replies like that to operation {op.index}"
         for op in nearby:
             if op.outcome is OK and _request_kind(op) not in requests:
@@ -204,11 +203,27 @@ class Evidence:
         return ""
 
 
+def _is_like(op: Operation, tested: Sequence[Operation], versions: Mapping[int, int]) -> bool:
+    """Return whether the ``tested`` replies of its kind can stand for the reply to ``op``."""
+    if len({versions[other.index] for other in tested}) < MIN_VERSIONS_OF_KIND:
+        return False
+
+    # If all of them begin with "ok", they say nothing about one that begins with "conflict".
+    tags = {_tag(other.output) for other in tested}
+    return len(tags) > 1 or _tag(op.output) in tags
+
+
+def _tag(value: Any) -> str | None:
+    """Return the first field of a request or a reply if that is text, such as "read" or "ok"."""
+    if isinstance(value, dict):
+        value = list(value.values())
+    first = value[0] if type(value) in (tuple, list) and value else value
+    return first if isinstance(first, str) else None
+
+
 def _request_kind(op: Operation) -> Hashable:
     """Return the name of a request, such as "read", or else its shape."""
-    request = op.input
-    name = request[0] if type(request) in (tuple, list) and request else request
-    return name if isinstance(name, str) else _shape(request)
+    return _tag(op.input) or _shape(op.input)
 
 
 def _reply_kind(op: Operation) -> Hashable:

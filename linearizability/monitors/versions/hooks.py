@@ -6,7 +6,7 @@ need them, and a model may have methods of these names for another purpose.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Hashable, Iterable, Iterator
 from contextlib import contextmanager
 from operator import index
 from typing import Any, TypeAlias
@@ -15,6 +15,7 @@ from linearizability.history import OK, UNKNOWN, Operation
 from linearizability.limits import Exhausted
 from linearizability.model import Model, name_of
 from linearizability.named_tuples import exact
+from linearizability.search.step_cache import UnhashableState
 from linearizability.values import name_operation, shorten
 
 PROMISE = (
@@ -103,6 +104,15 @@ class VersionHooks:
                 raise Mismatch("reply_version or state_version", what)
             found.append((successor, after))
         return found
+
+    def key_of(self, at: Versioned) -> Hashable:
+        """Return what identifies a state. Raise ``UnhashableState`` if it cannot be hashed."""
+        state, _ = at
+        try:
+            hash(state)
+        except TypeError:
+            raise UnhashableState(self.model, state) from None
+        return exact(state)
 
     def name(self, op: Operation) -> str:
         """Name an operation in a sentence, even if the model cannot describe it."""

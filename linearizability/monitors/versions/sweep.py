@@ -29,8 +29,6 @@ from linearizability.fast_check import Contradiction
 from linearizability.history import OK, Operation, by_call, by_end
 from linearizability.limits import Limits
 from linearizability.monitors.versions.hooks import PROMISE, StepFailed, Versioned, VersionHooks
-from linearizability.named_tuples import exact
-from linearizability.search.step_cache import UnhashableState
 from linearizability.values import class_key
 
 MAX_STATES = 300_000
@@ -224,16 +222,13 @@ class Sweep:
         return True
 
     def _add(self, at: Versioned, spent: int, explained: int) -> None:
-        state, version = at
+        _, version = at
         if version not in self._states:
             self._states[version] = {}
             heappush(self._lowest, version)
 
         new = _Merged(at, spent, explained)
-        try:
-            merged = self._states[version].setdefault(exact(state), new)
-        except TypeError:
-            raise UnhashableState(self._hooks.model, state) from None
+        merged = self._states[version].setdefault(self._hooks.key_of(at), new)
         merged.spent &= spent
         merged.explained |= explained
 

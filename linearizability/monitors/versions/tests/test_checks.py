@@ -26,6 +26,7 @@ from linearizability.online.follow import StopReason
 from linearizability.online.tests.recordings import Recording, lines_of
 from linearizability.recording import Recording as RecordedCalls
 from linearizability.report.page import render
+from linearizability.tests.test_documentation import code_with
 
 LIMIT = 30_000
 DIGESTS = 2**61 - 1
@@ -167,6 +168,34 @@ def test_a_kind_of_reply_that_was_never_tested_refutes_nothing():
     found, hooks = refute(WRONG["one too low"][0](DIGESTS), with_outage(before=["append"] * 4))
     assert found is None
     assert hooks.doubt.startswith("not proven, because reply_version could not be tested")
+
+
+def test_a_reply_with_a_new_tag_refutes_nothing():
+    class Tagged(Journal):
+        def step(self, state, input, output):
+            if output is not UNKNOWN and output[0] == "compacted":  # its number is not the present version
+                return [state] if output[2] == state[1] else []
+            return super().step(state, input, output if output is UNKNOWN else output[1:])
+
+        def reply_version(self, input, output):
+            return output[1]
+
+        state_version = Journal.state_version
+
+    operations = [op if op.output is UNKNOWN else replace(op, output=("ok", *op.output)) for op in with_outage()]
+    operations[-1] = replace(operations[-1], output=("compacted", 5, operations[-1].output[2]))
+    found, hooks = refute(Tagged(DIGESTS), operations)
+    assert found is None
+    assert "reply_version could not be tested" in hooks.doubt
+
+
+def test_the_model_of_the_guide_refutes_a_stale_read():
+    names = {}
+    exec(code_with("def reply_version"), names)
+    calls = [(("append", "a"), 1), (("read", None), ["a"]), (("append", "b"), 2), (("read", None), ["a"])]
+    operations = [Operation(n, 0, n, n, *call) for n, call in enumerate(calls)]
+    found, _ = refute(names["Ledger"](), operations)
+    assert found.contradiction.operations == tuple(operations[2:])
 
 
 def test_a_wrong_is_read_only_refutes_nothing():
