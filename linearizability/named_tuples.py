@@ -25,6 +25,8 @@ SCALARS = frozenset({int, str, bool, float, bytes, type(None)})
 MAX_SHORT_TUPLE = 8
 """A loop over so few parts is faster than a test of all at once."""
 
+_equal_tuples: Any = tuple.__eq__
+
 
 class MarkedInt(int):
     """An integer that, like a named tuple, equals the plain value but is another state."""
@@ -73,10 +75,17 @@ def _compared_fields(kind: Any) -> list[str] | None:
     return [each.name for each in fields(kind) if each.compare] if is_dataclass(kind) else None
 
 
-def has_own_equality(value: Any) -> bool:
-    """Return whether somebody wrote the value's ``__eq__``. That of a dataclass is generated, and has no file."""
-    code = getattr(type(value).__eq__, "__code__", None)
-    return code is not None and not (code.co_filename == "<string>" and is_dataclass(value))
+@lru_cache(maxsize=1024)
+def _plain_fields(kind: Any) -> list[str] | None:
+    """Return the compared fields of a dataclass with a generated ``__eq__``."""
+    is_generated = is_dataclass(kind) and "__eq__" in vars(kind) and not has_own_equality(kind)
+    return _compared_fields(kind) if is_generated else None
+
+
+def has_own_equality(kind: Any) -> bool:
+    """Return whether somebody wrote a class's ``__eq__``. That of a dataclass is generated, and has no file."""
+    code = getattr(kind.__eq__, "__code__", None)
+    return code is not None and not (code.co_filename == "<string>" and is_dataclass(kind))
 
 
 def same_classes(one: Any, other: Any, *, is_lenient: bool = False) -> bool:
@@ -96,17 +105,21 @@ def same_classes(one: Any, other: Any, *, is_lenient: bool = False) -> bool:
             continue
 
         pairs: Iterable[tuple[Any, Any]]
-        if kind is type(other) and (kind is tuple or kind.__eq__ is tuple.__eq__):
-            pairs = zip(one, other)  # noqa: B905 (they are equal, and the keyword doubles the time of this call)
+        if kind is type(other) and (kind is tuple or kind.__eq__ is _equal_tuples):
+            pairs = zip(one, other)  # noqa: B905 (they are equal, and the keyword is slow)
             if len(one) > MAX_SHORT_TUPLE:
                 pairs = compress(pairs, map(is_not, one, other)) if get_referents(*one) else ()
-        elif (kind is frozenset and _is_shallow(one) and _is_shallow(other)) or (id(one), id(other)) in seen:
+        elif kind is frozenset and _is_shallow(one) and _is_shallow(other):
+            continue
+        elif kind is type(other) and (names := _plain_fields(one.__class__)):
+            pairs = [(getattr(one, name), getattr(other, name)) for name in names]
+        elif (id(one), id(other)) in seen:
             continue
         else:
             seen[id(one), id(other)] = one, other
-            pairs = _paired_parts(one, other)
-            if has_own_equality(one) or has_own_equality(other):
-                pairs = () if is_lenient else filter(_are_equal, pairs)  # it may ignore some parts
+            if is_lenient and (has_own_equality(kind) or has_own_equality(type(other))):
+                continue
+            pairs = filter(_are_equal, _paired_parts(one, other))  # its ``__eq__`` may ignore some parts
 
         for pair in pairs:
             if pair[0] is not pair[1]:
@@ -118,16 +131,16 @@ def _classes_differ(one: Any, other: Any, is_lenient: bool) -> bool:
     """Return whether two equal values of different types are different states, whatever their parts."""
     if not (isinstance(one, tuple) and isinstance(other, tuple)):
         return not is_lenient and MarkedInt in (type(one), type(other))
-    if is_lenient and any(type(each) is tuple or has_own_equality(each) for each in (one, other)):
-        return False
     kinds: list[type] = [type(one), type(other)]
+    if is_lenient and any(kind is tuple or has_own_equality(kind) for kind in kinds):
+        return False
     return bool(class_identity(kinds[0]) != class_identity(kinds[1]))
 
 
 def _is_shallow(value: Any) -> bool:
     """Return whether a value is a frozenset of nothing but scalars and plain collections of scalars.
 
-    The garbage collector tells that ten times faster than a loop. To it, a scalar refers to nothing, whereas a named
+    The garbage collector tells that much faster than a loop. To it, a scalar refers to nothing, whereas a named
     tuple refers at least to its class, and that to its bases.
     """
     return type(value) is frozenset and not get_referents(*get_referents(*value))
@@ -135,7 +148,11 @@ def _is_shallow(value: Any) -> bool:
 
 def _paired_parts(one: Any, other: Any) -> Iterable[tuple[Any, Any]]:
     """Yield each part of a value with its counterpart in an equal value."""
-    if isinstance(one, Set) and isinstance(other, Set):
+    if type(one) is type(other) is frozenset:
+        shared = set(map(id, one)).intersection(map(id, other))
+        elements = {each: each for each in other if id(each) not in shared}
+        yield from ((each, elements.get(each)) for each in one if id(each) not in shared)
+    elif isinstance(one, Set) and isinstance(other, Set):  # it may create its elements, so that ids mean nothing
         elements = {each: each for each in other}
         yield from ((each, elements.get(each)) for each in one)
     elif isinstance(one, Mapping) and isinstance(other, Mapping):

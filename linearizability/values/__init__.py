@@ -134,7 +134,7 @@ def value_key(value: Any) -> Hashable:
         hash(value)
     except TypeError:
         key = (object, ByEquality(value))
-    if is_dataclass(kind) and not has_own_equality(value) and (classes := exact(value)[0]):
+    if is_dataclass(kind) and not has_own_equality(kind) and (classes := exact(value)[0]):
         return (object, classes, key)
     return key
 

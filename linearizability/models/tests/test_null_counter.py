@@ -110,7 +110,8 @@ def test_the_monitor_rejects_null_after_adds(amounts):
 
 @pytest.mark.parametrize("name", COUNTERS)
 def test_null_is_no_evidence_of_an_add(name):
-    *updates, read = sequence(*adds(*[1] * 12), NULL)
+    count = 12 if name == "counter" else 1  # only the other models require an update
+    *updates, read = sequence(*adds(*[1] * count), NULL)
     lost = [replace(op, ret=None, output=UNKNOWN, outcome=Outcome.UNKNOWN) for op in updates]
     assert check(find(name), [*lost, read]).verdict is Verdict.UNKNOWN
 
