@@ -25,7 +25,6 @@ from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model, initial_operations
 from linearizability.models.keyed import STORES, Keyed, place_of
 from linearizability.models.operation_parsing import key_and_value
-from linearizability.models.register_steps import parse_steps
 from linearizability.vacuity import is_update
 from linearizability.values import ByContent, Keyword, Tagged, field_name, sorted_for_display
 from linearizability.verdict import Result, Verdict
@@ -130,6 +129,8 @@ def _value_read(model: Model[Any], read: Operation) -> Any:
         empty = None if model.name == "map" else ""
         return {} if read.output == empty else {field_name(key_and_value(read)[0]): read.output}
     if model.name == "multi-register":
+        from linearizability.models.register_steps import parse_steps
+
         first_steps = {key: (f, value) for f, key, value in reversed(parse_steps(read.output) or ())}
         return {key: value for key, (f, value) in reversed(first_steps.items()) if f == "r" and value is not None}
     return read.output

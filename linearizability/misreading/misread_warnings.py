@@ -17,9 +17,16 @@ from linearizability.misreading.key_shapes import WITHOUT_ARGUMENT, Evidence, fi
 from linearizability.misreading.recorded_keys import KeyedUnasked
 from linearizability.misreading.unread_fields import field_warnings
 from linearizability.model import Model
-from linearizability.models import BUILT_IN, OTHER_GUARANTEES, kv
+from linearizability.models import BUILT_IN, OTHER_GUARANTEES
 from linearizability.models.keyed import Keyed
-from linearizability.models.operation_parsing import SUCCESS_WORDS, is_word, key_and_value, reject_misread_keys
+from linearizability.models.operation_parsing import (
+    KV_OPERATIONS,
+    MAP_OPERATIONS,
+    SUCCESS_WORDS,
+    is_word,
+    key_and_value,
+    reject_misread_keys,
+)
 from linearizability.models.reply_modes import ACK, UPDATES, WithReplies
 from linearizability.values import Keyword, equal, literal, value_key
 from linearizability.verdict import Result, Verdict
@@ -27,7 +34,7 @@ from linearizability.verdict import Result, Verdict
 if TYPE_CHECKING:
     from linearizability.models.queue import Collection
 
-KEY_VALUE_MODELS = {"kv": kv.KV_OPERATIONS, "kv-whole": kv.KV_OPERATIONS, "map": kv.MAP_OPERATIONS}
+KEY_VALUE_MODELS = {"kv": KV_OPERATIONS, "kv-whole": KV_OPERATIONS, "map": MAP_OPERATIONS}
 
 KEY_VALUE_FIELDS = frozenset(("key", "value", NODE))
 

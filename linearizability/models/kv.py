@@ -33,6 +33,8 @@ from linearizability.model import (
 )
 from linearizability.models.initial_value_matching import match_keys, match_values, require_initial
 from linearizability.models.operation_parsing import (
+    KV_OPERATIONS,
+    MAP_OPERATIONS,
     is_acknowledgment,
     key_and_value,
     keys_in,
@@ -42,8 +44,6 @@ from linearizability.models.operation_parsing import (
 from linearizability.models.register import CasRegister, is_mismatch, parse_cas, register_access, require_cas_reply
 from linearizability.monitors.access import Access
 from linearizability.values import NIL_STRING, as_key, literal
-
-KV_OPERATIONS = ("get", "put", "append", "cas")
 
 OVERWRITES = frozenset(("put", "cas"))
 """The requests after which a key's value need not start with its old value."""
@@ -244,8 +244,6 @@ def _with_value(state: Contents, key: Hashable, value: str) -> Contents:
         rest.sort(key=lambda pair: repr(pair[0]))  # keys may have any type
     return tuple(rest)
 
-
-MAP_OPERATIONS = ("get", "put", "delete", "cas", "put_if_absent")
 
 DELETE_EXISTING = ("delete", True)
 """The rewritten input of a delete that found its key."""

@@ -25,6 +25,9 @@ from linearizability.values import Keyword, as_key, equal, literal
 FINAL_READ = "final-read"
 """A read after the system has converged. To a linearizable set or counter, it is a read like any other."""
 
+KV_OPERATIONS = ("get", "put", "append", "cas")
+MAP_OPERATIONS = ("get", "put", "delete", "cas", "put_if_absent")
+
 ACKNOWLEDGMENTS = 'null, true, "ok", the value that was sent, a positive number, or a version or token such as "v17"'
 
 SUCCESS_WORDS = frozenset(

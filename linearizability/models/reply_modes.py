@@ -16,7 +16,6 @@ from linearizability.fast_check import FastResult
 from linearizability.history import OK, UNKNOWN, Operation
 from linearizability.model import Model, ModelError, project_by_partition
 from linearizability.model_wrappers import ModelWrapper
-from linearizability.models.kv import value_of
 from linearizability.models.operation_parsing import is_word
 from linearizability.models.register import is_mismatch
 from linearizability.search.witness import replay_error
@@ -47,6 +46,12 @@ class Updates(NamedTuple):
     kind: type = object
 
 
+def _stored_text(state: Any, input: Any) -> Any:
+    from linearizability.models.kv import value_of
+
+    return value_of(state, input[1])
+
+
 def _balance(state: Any, input: Any) -> Any:
     source, target, _ = input[1]
     return dict(state).get(target if source is None else source, 0)
@@ -59,7 +64,7 @@ UPDATES = {
     "cas-register": Updates(("write",), VALUES),
     "map": Updates(("put", "delete"), (*VALUES, CHANGED)),
     "kv": Updates(("put", "append"), VALUES, kind=str),
-    "kv-whole": Updates(("put", "append"), VALUES, lambda state, input: value_of(state, input[1]), str),
+    "kv-whole": Updates(("put", "append"), VALUES, _stored_text, str),
     "counter": Updates(("add",), VALUES, kind=int),
     "bank": Updates(("deposit", "withdraw"), VALUES, _balance, int),
     "set": Updates(("add", "remove"), (CHANGED,), lambda state, input: input[1] in state or None),

@@ -10,6 +10,7 @@ import math
 from collections.abc import Sequence
 from typing import Any
 
+from linearizability.contracts.subclass_overrides import has_built_in_states
 from linearizability.history import Operation, Outcome
 from linearizability.model import Model
 from linearizability.named_tuples import exact
@@ -19,9 +20,10 @@ def explainable(model: Model[Any], operations: Sequence[Operation]) -> bool:
     """Whether some order of the certain and some of the uncertain operations is allowed by the model and the clock."""
     left = tuple(op for op in operations if op.outcome is not Outcome.FAIL)
     todo, met = [(left, model.init())], set()
+    is_built_in = has_built_in_states(model)
     while todo:
         left, state = todo.pop()
-        tried = tuple(op.index for op in left), exact(state)
+        tried = tuple(op.index for op in left), (type(state), state) if is_built_in else exact(state)
         if tried in met:
             continue
         met.add(tried)
