@@ -17,11 +17,13 @@ from __future__ import annotations
 
 from collections import defaultdict, deque
 from collections.abc import Callable, Hashable, Mapping, Sequence
+from itertools import islice, product
 from random import Random
 from typing import Any
 
 from linearizability.history import OK, UNKNOWN, Operation, by_end, without_reply
 from linearizability.monitors.versions.hooks import Mismatch, StepFailed, Versioned, VersionHooks
+from linearizability.values import class_key
 
 MAX_REPLAYED_STATES = 16
 """The states of a nondeterministic model that a replay follows."""
@@ -29,6 +31,7 @@ MAX_REPLAYED_STATES = 16
 RECENT_STATES = 16
 
 SHUFFLED_CHAINS = 4
+MAX_CHAINED_VERSIONS = 256
 
 # The steps for trying calls in the states around the conflict, plus more for each such call.
 PROBE_STEPS = 2_000
@@ -139,16 +142,23 @@ class Evidence:
         rng = Random(0)
         chains = [calls, calls[::-1], *(rng.sample(calls, len(calls)) for _ in range(SHUFFLED_CHAINS))]
         untried = deque([*starts, *reversed(self._recent)])
-        for chain in chains:
-            untried.append(self._follow(starts[0], chain))
-            untried.append(self._follow(self._recent[-1], chain))
+        by_version: dict[int, Versioned] = {}
+        for start, chain in product((self._recent[-1], starts[0]), chains):
+            states = self._follow(start, chain)
+            untried.append(states[-1])
+            by_version.update((at[1], at) for at in states)
+
+        # A conditional call, such as a truncate at an expected length, acts at only one version.
+        distinct = list({(class_key(op.input), class_key(op.output)): op for op in calls}.values())
+        for at, op in product(islice(by_version.values(), MAX_CHAINED_VERSIONS), distinct):
+            self._try(at, op)
 
         max_states = PROBE_STEPS_PER_CALL + PROBE_STEPS // len(calls)
         for _ in range(max_states):
             if not untried:
                 return
             at = untried.popleft()
-            changed = [after for op in reversed(calls) for after in self._try(at, op) if after[1] > at[1]]
+            changed = [after for op in reversed(distinct) for after in self._try(at, op) if after[1] > at[1]]
             untried += changed[: max_states - len(untried)]
 
     def _try_after_changes(self, calls: Sequence[Operation]) -> None:
@@ -158,14 +168,15 @@ class Evidence:
                 for after in [after for op in calls for after in self._try(at, op)]:
                     self._try(after, reply)
 
-    def _follow(self, at: Versioned, chain: Sequence[Operation]) -> Versioned:
-        """Return the state after those calls of ``chain`` that are legal."""
+    def _follow(self, at: Versioned, chain: Sequence[Operation]) -> list[Versioned]:
+        """Return ``at``, and the state after each call of ``chain`` that is legal."""
+        states = [at]
         for op in chain:
-            if following := self._try(at, op):
-                at = following[-1]
+            if following := self._try(states[-1], op):
+                states.append(following[-1])
                 for reply in self._conflict:
-                    self._try(at, reply)
-        return at
+                    self._try(states[-1], reply)
+        return states
 
     def _try(self, at: Versioned, op: Operation) -> list[Versioned]:
         hooks = self._hooks

@@ -15,6 +15,7 @@ from linearizability.history import OK, UNKNOWN, Operation
 from linearizability.limits import Exhausted
 from linearizability.model import Model, name_of
 from linearizability.named_tuples import exact
+from linearizability.search.state_table import is_unchanged
 from linearizability.search.step_cache import UnhashableState
 from linearizability.values import name_operation, shorten
 
@@ -94,7 +95,7 @@ class VersionHooks:
         found = []
         for successor in successors:
             after = before if successor is state else self._version_of(successor)
-            if after <= before and successor is not state and exact(successor) != exact(state):
+            if after <= before and successor is not state and not is_unchanged(state, successor):
                 change = f"{self.name(op)} can change the state, taking its version from {before} to {after}"
                 raise Mismatch("state_version", f"every change must raise the version, but {change}")
             if after < before:

@@ -164,6 +164,17 @@ def test_a_lost_delete_in_an_outage_is_noticed():
     assert "delete" in hooks.fault
 
 
+@pytest.mark.parametrize("expected", [9, 14, 19, 23])
+def test_a_lost_delete_that_needs_one_version_of_the_outage_is_noticed(expected):
+    class Conditional(Journal):
+        def outcomes(self, state, f, value):
+            return super().outcomes(state, "peek" if f == "delete" and state[0] != expected else f, value)
+
+    found, hooks = refute(Conditional(DIGESTS), with_outage(lost=["delete"]))
+    assert found is None
+    assert "delete" in hooks.fault
+
+
 def test_a_kind_of_reply_that_was_never_tested_refutes_nothing():
     found, hooks = refute(WRONG["one too low"][0](DIGESTS), with_outage(before=["append"] * 4))
     assert found is None
