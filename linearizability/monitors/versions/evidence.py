@@ -51,6 +51,7 @@ class Evidence:
         self._recent: deque[Versioned] = deque(maxlen=RECENT_STATES)
         self._allowed: dict[int, Operation] = {}  # by index, the replies that were legal in some state
         self._fitting: dict[int, Versioned] = {}  # by index, a state that each conflicting reply can leave
+        self._acting: dict[int, Operation] = {}  # by index, the uncertain calls that have changed some state
         self._visit(hooks.initial())
 
     def gather(
@@ -193,10 +194,12 @@ class Evidence:
         is_uncertain_change = op.outcome is not OK and any(version > at[1] for _, version in following)
         if is_uncertain_change and hooks.model.only_reads(op.input, op.output):  # the sweep leaves such calls out
             raise Mismatch("is_read_only or only_reads", f"{hooks.name(op)} can change the state")
+        if is_uncertain_change:
+            self._acting[op.index] = op
         return following
 
     def _untested_reply(self, nearby: Sequence[Operation], versions: Mapping[int, int]) -> str:
-        requests = set()
+        requests = set(map(_request_kind, self._acting.values()))
         tested = defaultdict(list)
         for op in self._allowed.values():
             self._tick()
@@ -208,8 +211,10 @@ class Evidence:
             is_refused = op.index in versions and op.index not in self._allowed
             if is_refused and not _is_like(op, tested[_reply_kind(op)], versions):
                 return f"reply_version could not be tested on replies like that to operation {op.index}"
+
+        # A request that was never answered and never changed a state may need contents that no test has produced.
         for op in nearby:
-            if op.outcome is OK and _request_kind(op) not in requests:
+            if _request_kind(op) not in requests and not self._hooks.model.only_reads(op.input, op.output):
                 return f"state_version could not be tested on calls like operation {op.index}"
         return ""
 

@@ -95,7 +95,7 @@ class VersionHooks:
         found = []
         for successor in successors:
             after = before if successor is state else self._version_of(successor)
-            if after <= before and successor is not state and not is_unchanged(state, successor):
+            if after <= before and successor is not state and not self._is_kept(state, successor, op):
                 change = f"{self.name(op)} can change the state, taking its version from {before} to {after}"
                 raise Mismatch("state_version", f"every change must raise the version, but {change}")
             if after < before:
@@ -121,6 +121,11 @@ class VersionHooks:
             return name_operation(op, self.model.describe_operation)
         except Exception:
             return name_operation(op, lambda op: Model.describe_operation(self.model, op))
+
+    def _is_kept(self, state: Any, successor: Any, op: Operation) -> bool:
+        if self.model.only_reads(op.input, op.output):  # as in the search, a read may return the state in another form
+            return is_unchanged(state, successor)
+        return exact(successor) == exact(state)
 
     def _version_of(self, state: Any) -> int:
         try:

@@ -15,6 +15,7 @@ from harness.bench.histories.own_models import (
     with_stale_read,
     with_wrong_contents,
 )
+from harness.run.checker_process import check_in_subprocess
 from linearizability import UNKNOWN, History, Model, Operation, Outcome, check
 from linearizability.command.summary import json_summary, text_summary
 from linearizability.contracts.subclass_overrides import version_hooks
@@ -173,6 +174,27 @@ def test_a_lost_delete_that_needs_one_version_of_the_outage_is_noticed(expected)
     found, hooks = refute(Conditional(DIGESTS), with_outage(lost=["delete"]))
     assert found is None
     assert "delete" in hooks.fault
+
+
+def test_a_lost_delete_that_needs_unknown_contents_refutes_nothing():
+    contents = with_outage(after=["read"])[-1].output
+
+    class Conditional(Journal):
+        def outcomes(self, state, f, value):
+            return super().outcomes(state, "peek" if f == "delete" and state != contents else f, value)
+
+    found, hooks = refute(Conditional(DIGESTS), with_outage(lost=["delete"]))
+    assert found is None
+    assert "state_version could not be tested" in hooks.doubt
+
+
+@pytest.mark.nightly
+async def test_the_checker_of_a_fault_run_uses_versions(tmp_path):
+    path = tmp_path / "history.jsonl"
+    path.write_text("".join(lines_of(with_stale_read(lossy(Stream()))[0])))
+    checked = await check_in_subprocess(path, 60, "harness.bench.histories.own_models:StreamWithVersions")
+    assert checked.verdict == "invalid"
+    assert PROMISED in checked.reason
 
 
 def test_a_kind_of_reply_that_was_never_tested_refutes_nothing():
