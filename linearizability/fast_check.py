@@ -45,6 +45,7 @@ class FastResult:
 
     If valid, ``order`` is a witness in the form that ``search.witness.replay_error`` takes. The checker replays it,
     unless ``is_replayed`` says that the fast check did so against a sequential model and the recorded instants.
+    The ``warnings`` of ``Model.fast_whole`` become those of the result.
 
     If invalid, ``contradiction`` is the reason; None leaves that to ``explanation``, which can ignore everything after
     the return of ``offending``.
@@ -56,6 +57,7 @@ class FastResult:
     is_replayed: bool = False
     contradiction: Contradiction | None = None
     offending: Operation | None = None
+    warnings: tuple[str, ...] = ()
 
 
 FastCheck: TypeAlias = Callable[[Sequence[Operation], Callable[[], None]], "FastResult | None"]

@@ -15,6 +15,7 @@ from __future__ import annotations
 import gc
 import os
 import sys
+import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -161,6 +162,12 @@ class Limits:
         self._growth = growth
         quarter = (self.max_bytes - growth) // (4 * per_step)
         self._stride = self._until_sample = max(1, min(STEPS_PER_MEMORY_SAMPLE, quarter))
+
+
+def limits_of(tick: Callable[[], None]) -> Limits:
+    """Return the limits behind the ``tick`` of a fast check that has its own search; for any other, the defaults."""
+    owner = getattr(tick, "__self__", None)
+    return owner if isinstance(owner, Limits) else Limits(time.monotonic)
 
 
 @contextmanager

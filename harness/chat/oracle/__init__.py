@@ -10,17 +10,17 @@ Theory of operation
 1. ``history_records`` decodes the calls, and ``evidence`` collects the ids and lengths that their replies show.
 2. ``requests`` turns those into hints: the id of each write, and when a write without a reply can have happened.
 3. ``proposer`` follows the hints in linear time. Each ``step`` runs the specification (``incremental_spec``).
-4. If that order fails, the general search decides, with the same step. It tries a ``projection`` first.
+4. If that order fails, ``decision`` runs the general search, with the same step. It tries a ``projection`` first.
 5. ``conflicts`` and ``explanation`` name the violation.
 
 Hints can only rule orders out. They assume that logs grow at their end with rising ids, that a transaction has one
 outcome, and that a user keeps a unique name. If they contradict each other, a long search is cut short, and the history
 is invalid.
 
-A history does not record everything on which a reply depends. So the model accepts a length with or without
-``spec.visible_reply``, a deletion under the rules of any release, and a stored response either kept or expired after a
-day. It does not compare the number of users in a lookup, or in a history with ``OPEN_DIRECTORY``, in which
-registration may also be closed.
+A history does not record everything on which a reply depends: the release, the clients outside it after
+``OPEN_DIRECTORY``, and whether a stored response has expired after a day. So a state has the oldest rules that can
+still be in force, which only rise, as in a rolling upgrade. Today's rules are tried first, and ``excuses`` names each
+reply that needs older ones or another assumption.
 
 An example
 ----------

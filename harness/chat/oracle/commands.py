@@ -18,6 +18,18 @@ from spec import chat as spec
 DIRECTORY = -1
 """The log key of the user directory. The key of a chat is its id."""
 
+FIRST_RULES = 0
+TODAYS_RULES = spec.RULES_V7
+RULES_VERSIONS = (FIRST_RULES, spec.RULES_V6, TODAYS_RULES)
+"""The versions of the chat's rules (``spec.chat.old_rules``). A cluster adopts the next when all members know it, and
+never goes back."""
+
+HIDDEN_LENGTHS = 2
+"""Stands for the first rules once no node of the first release is left. Only that told a chat's length to everyone."""
+
+FIRST_WRITES = (spec.CreateUser, spec.CreateChat, spec.Join, spec.Leave, spec.Send)
+"""The writes of the first release. Its nodes cannot get past the entry of any other."""
+
 Scope: TypeAlias = tuple[int | str, ...]
 """Identifies a transaction: its id and the scope in which that is unique (``spec.scope_of``)."""
 
@@ -29,7 +41,7 @@ class Target(enum.Enum):
     NEW_CHAT = "the chat that it creates; the directory if it is rejected"
     DIRECTORY = "the directory"
     OWN_CHATS = "the directory, and the chats of which the actor is a member"
-    USERS = "users, at any length of the directory"
+    USERS = "some users, and the length of the directory"
 
 
 class CommandInfo(NamedTuple):
@@ -169,13 +181,14 @@ def is_ban(command: spec.Command) -> TypeGuard[spec.Manage]:
     return isinstance(command, spec.Manage) and command.kind == "ban"
 
 
-def rules_versions(command: spec.Command) -> tuple[int, ...]:
-    """Return the versions of the chat rules that may have applied to a command.
+def first_rules_with(command: spec.Command) -> int:
+    """Return the oldest rules under which a cluster accepts a command."""
+    is_new = type(command) is spec.Decline or getattr(command, "kind", "") in ("ban", "unban")
+    return spec.RULES_V6 if is_new else FIRST_RULES
 
-    A history does not say which release produced it, and before ``RULES_V7`` a moderator could delete any message.
-    Before ``RULES_V6``, nobody could delete a reaction. The exact version is only in the Raft log, which
-    ``harness.chat.replay`` checks.
-    """
-    if isinstance(command, spec.SendAbout) and command.kind == "delete":
-        return spec.RULES_V7, spec.RULES_V6, 0
-    return (spec.RULES_V7,)
+
+def depends_on_rules(command: spec.Command) -> bool:
+    """Return whether the versions of the rules differ in what they do with a command, while no account is closed."""
+    if type(command) is spec.Invite or getattr(command, "kind", "") in ("delete", "remove"):
+        return True
+    return first_rules_with(command) != FIRST_RULES

@@ -35,7 +35,8 @@ class Creations:
         replies = [other.reply for other in self._calls_by_username[call.command.username]]
         if any(isinstance(reply, spec.UserCreated) for reply in replies):  # so this call created nobody
             return False
-        return self._evidence.counts_users or any(is_rejected(reply, "username-taken") for reply in replies)
+        is_counted = call.operation.call < self._evidence.counted_until_ns
+        return is_counted or any(is_rejected(reply, "username-taken") for reply in replies)
 
     def not_before_ns(self, call: Call) -> int:
         """Return when this creation was called, or else when the last lookup was that did not find its user."""

@@ -18,6 +18,8 @@ from harness.chat.oracle.commands import (
     BY_TYPE,
     CLOSED,
     DIRECTORY,
+    FIRST_RULES,
+    TODAYS_RULES,
     Scope,
     acknowledged_entry,
     is_rejected,
@@ -57,12 +59,21 @@ class Sighting(NamedTuple):
 class Evidence:
     """The calls of a history in call order, and the first sighting of each entry, preferring its acknowledgment."""
 
-    def __init__(self, operations: Sequence[Operation], tick: Callable[[], None], *, counts_users: bool = True) -> None:
-        """Raise ``HistoryError`` for a malformed operation."""
+    def __init__(
+        self, operations: Sequence[Operation], tick: Callable[[], None], *, counts_users: bool | None = None
+    ) -> None:
+        """Raise ``HistoryError`` for a malformed operation. ``counts_users`` overrides what the history declares."""
         self.tick = tick
         self.calls = list(map(Decoder().call, ticking(operations, tick)))
-        lookups = (call.operation.input[1] for call in self.calls if type(call.command) is spec.FindUser)
-        self.counts_users = counts_users and not any(request.get(OPEN_DIRECTORY) for request in lookups)
+
+        lookups = (call.operation for call in self.calls if type(call.command) is spec.FindUser)
+        self.opened_ns = min((op.call for op in lookups if op.input[1].get(OPEN_DIRECTORY)), default=math.inf)
+        self.oldest_rules = FIRST_RULES if self.opened_ns == math.inf else TODAYS_RULES
+
+        self.counted_until_ns = self.opened_ns  # until then, the directory has only the history's users
+        if counts_users is not None:
+            self.counted_until_ns = math.inf if counts_users else -math.inf
+        self.counts_users = self.counted_until_ns == math.inf
 
         self.transactions: dict[Scope, list[Call]] = {}
         self.sightings: list[Sighting] = []  # all that differ
@@ -146,16 +157,14 @@ class Evidence:
             self._add(Sighting(*entry, scope, call))
 
     def _reported_lengths(self, call: Call, reply: spec.Reply) -> Lengths:
-        own = ((log_of(call.command), reply.as_of),) if self.checks_length(call.command, reply) else ()
+        if is_rejected(reply, CLOSED):
+            return ()
+
+        is_own = self.counts_users or not reports_user_count(call.command, reply)
+        own = ((log_of(call.command), reply.as_of),) if is_own else ()
         if type(reply) is spec.Chats:
             return (*own, *[(item.chat_id, item.as_of) for item in reply.items])
         return own
-
-    def checks_length(self, command: spec.Command, reply: spec.Reply) -> bool:
-        """Return whether a reply's ``as_of`` counts only what the history has. A lookup's also counts other users."""
-        if type(reply) is spec.Users or is_rejected(reply, CLOSED):
-            return False
-        return self.counts_users or type(reply) is spec.ChatCreated or log_of(command) != DIRECTORY
 
     def _add_pages(self) -> None:
         seen: dict[int, set[int]] = defaultdict(set)  # the decoder shares equal messages
@@ -196,6 +205,11 @@ class Evidence:
         self.sightings.append(sighting)
         if seq != NO_POSITION:
             self.by_position[log].setdefault(seq, sighting)
+
+
+def reports_user_count(command: spec.Command, reply: spec.Reply) -> bool:
+    """Return whether a reply's ``as_of`` is the number of users."""
+    return log_of(command) == DIRECTORY and type(reply) is not spec.ChatCreated and not is_rejected(reply, CLOSED)
 
 
 def reports_whole_length(call: Call) -> bool:

@@ -6,14 +6,25 @@ earlier state is stale. Any other is named by how it differs from the right one.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
-from harness.chat.oracle.commands import DIRECTORY, NEW_ID, Position, actor_of, is_rejected, is_reuse, log_of
+from harness.chat.oracle.commands import (
+    DIRECTORY,
+    FIRST_RULES,
+    NEW_ID,
+    RULES_VERSIONS,
+    Position,
+    actor_of,
+    is_rejected,
+    is_reuse,
+    log_of,
+)
 from harness.chat.oracle.evidence import Evidence
 from harness.chat.oracle.history_records import Call
 from harness.chat.oracle.requests import Request
-from harness.chat.oracle.step import State, answer, fits, missing_entry, successors
+from harness.chat.oracle.step import State, fits, missing_entry, specified_reply, successors
 from harness.chat.oracle.wording import Anomaly, describe_order, describe_reply, entry_name
 from linearizability.limits import ticking
 from linearizability.values import shorten
@@ -59,25 +70,17 @@ def explain_reply(requests: Sequence[Request], order: Sequence[Request], state: 
     return _impossible_observation(order, state, stuck)
 
 
-def _specified(state: State, request: Request) -> spec.Reply:
-    call = request.call
-    if call.is_query:
-        return answer(state.service, request)
-    stored = state.service.stored_responses(call.scope)
-    return state.service.write(call.command, request.stamps[0], spec.RULES_V7, stored).reply
-
-
 def _impossible_entry(state: State, request: Request) -> Anomaly:
     """Explain why a write cannot append the entry that a reply shows."""
     call = request.call
-    specified = _specified(state, request)
+    specified = specified_reply(state, request)
     entry = request.evidence.by_id.get(request.stamps[0])
     if entry is None:
         return _difference(request, specified)
 
     name = entry_name(entry.log, entry.seq)
     skipped_id = request.evidence.next_id(state.last_id)
-    if skipped_id < entry.entry_id and type(specified) in NEW_ID and fits(request, state.service, specified):
+    if skipped_id < entry.entry_id and type(specified) in NEW_ID and fits(request, state, specified):
         skipped = request.evidence.by_id[int(skipped_id)]
         text = f"{entry_name(skipped.log, skipped.seq)} has the id {skipped_id}, which no call can have assigned"
         return Anomaly.of("phantom-message", skipped.log, text, skipped.call)
@@ -106,33 +109,45 @@ def _impossible_observation(order: Sequence[Request], last: State, request: Requ
         if missing_entry(state, request):
             continue
 
-        reply = _specified(state, request)
-        is_right = fits(request, state.service, reply)
+        reply = specified_reply(state, request)
+        is_right = fits(request, replace(state, rules=last.rules), reply)
         if was_right and not is_right and state.appended:
             outdated_by = state.appended[-1]
         was_right = is_right
         if specified is None or all(state.service.length(log) == length or not length for log, length in lengths):
             specified = reply
 
+    if specified == call.reply and call.is_no_op and log_of(call.command) != DIRECTORY:
+        assert specified is not None
+        visible = last.service.visible_reply(call.command, specified)
+        if visible != specified and max(last.rules, request.evidence.oldest_rules) != FIRST_RULES:
+            text = f"the reply tells a non-member the length {specified.as_of}, instead of {visible.as_of}"
+            return Anomaly.of("impossible-reply", log_of(call.command), text, call)
     if outdated_by is not None and not is_reuse(call.reply):
         return _stale(request, outdated_by)
-    return _difference(request, specified or _specified(last, request))
+    return _difference(request, specified or specified_reply(last, request))
 
 
-def _states(order: Sequence[Request], last: State, request: Request) -> Iterator[State]:
-    """Yield the states on the way to ``last`` that may differ for a request."""
+def _states(order: Sequence[Request], last: State, request: Request) -> list[State]:
+    """Return the states on the way to ``last`` that may differ for a request, under the newest rules that get there."""
     log = log_of(request.call.command)
-    state = State()
-    yield state
-    for taken in ticking(order, request.evidence.tick):
-        if not taken.only_reads:
+    writes = [taken for taken in order if not taken.only_reads]
+    attempts = []
+    for rules in reversed(RULES_VERSIONS):
+        state = State(rules=rules)
+        states = [state]
+        for taken in ticking(writes, request.evidence.tick):
             following = successors(state, taken)
             if not following:
-                return
+                break
             # An order does not say which id a free write took.
             state = next((one for one in following if last.service.has_user_or_chat(one.last_id)), following[0])
             if log == DIRECTORY or log_of(taken.call.command) in (log, DIRECTORY):
-                yield state
+                states.append(state)
+        else:
+            return states
+        attempts.append(states)
+    return max(attempts, key=len)
 
 
 def _stale(request: Request, missed: Position) -> Anomaly:

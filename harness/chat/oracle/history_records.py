@@ -30,8 +30,11 @@ UNRECORDED = frozenset({"proposed_id", "page", "private"})
 """Command fields that the harness's clients do not set."""
 
 OPEN_DIRECTORY = "open_directory"
-"""A key in a ``find_user`` request, by which a history declares that other clients create users and close accounts.
-Those must not have the names that the history uses."""
+"""A key in a ``find_user`` request, by which a history declares that from then on other clients create users, close
+their accounts and close registration. Those users must not have the names that the history uses.
+
+The harness has written it since release 0.3.0, and runs only nodes of its own release. So it also rules out old
+rules."""
 
 Json: TypeAlias = dict[str, Any]
 

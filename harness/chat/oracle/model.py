@@ -2,42 +2,28 @@
 
 from __future__ import annotations
 
-import time
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
-from contextlib import suppress
 from typing import Any
 
 from harness.chat.oracle.commands import DIRECTORY, NEW_ID, QUERIES
 from harness.chat.oracle.conflicts import conflicts_of
+from harness.chat.oracle.decision import decide, possible_rules
 from harness.chat.oracle.evidence import NO_POSITION, Evidence, reports_whole_length
 from harness.chat.oracle.explanation import explain_reply
 from harness.chat.oracle.history_records import Decoder
-from harness.chat.oracle.projection import AnyText, with_equal_texts, without_guessed_logs
-from harness.chat.oracle.proposer import Proposal, propose, revise
+from harness.chat.oracle.proposer import propose, revise
 from harness.chat.oracle.requests import Request, requests_of
 from harness.chat.oracle.step import State, successors
 from harness.chat.oracle.wording import Anomaly, describe_call
 from harness.chat.replay.run_files import RECORDING_MARK
-from linearizability import Model, Operation, Result, Verdict
+from linearizability import Model, Operation, Result
 from linearizability.contracts.subclass_overrides import built_in
-from linearizability.fast_check import Contradiction, FastResult
+from linearizability.fast_check import FastResult
 from linearizability.history import History, validated
-from linearizability.limits import MAX_CONFIGURATIONS, Exhausted, Limits, gc_paused, ticking
+from linearizability.limits import gc_paused, ticking
 from linearizability.log.claims import NO_BOUND, Append, Claims, Observation
 from linearizability.model import WHOLE
-from linearizability.search.just_in_time import Search
-from linearizability.search.witness import order_error
-
-METHOD = "chain of all logs"
-"""The method of a history whose proposed order passed its replay."""
-
-SEARCH_METHOD = "search"
-
-MOVES_PER_TICK = 20
-
-MAX_CONFIGURATIONS_WITH_CONFLICT = 2_000
-"""The limit of the search if two replies conflict in any append-only log. At the limit, that conflict decides."""
 
 
 @built_in
@@ -63,19 +49,7 @@ class ChatModel(Model[State]):
     @gc_paused()
     def fast_whole(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         """Replay the order that the ids propose. If that fails, search from the end of its forced prefix."""
-        evidence = Evidence(operations, tick)
-        requests = requests_of(evidence)
-        proposal = propose(evidence, requests)
-        if proposal.furthest.stuck and (conflicts := conflicts_of(evidence)):
-            return _decide_conflict(requests, proposal, conflicts[0])
-        proposal = revise(proposal)
-        if proposal.furthest.stuck:
-            return _refute_part(requests, proposal) or _decide(requests, proposal)
-
-        order = [request.call.operation for request in proposal.furthest.order()]
-        if fault := order_error(operations, order):
-            raise Exhausted(f"the proposed order is wrong ({fault}), which is a bug in the checker")
-        return FastResult(Verdict.VALID, METHOD, order, is_replayed=True)
+        return decide(operations, tick)
 
     def check_recording(self, history: History, result: Result, deadline_s: float | None) -> Result:
         """If the history's run also stored its requests and its log, check those too."""
@@ -120,94 +94,6 @@ class ChatModel(Model[State]):
         return anomaly.name if anomaly else "unexplained"
 
 
-class _Resumed(ChatModel):
-    """The model from some state on, which also takes the inputs of a ``projection``."""
-
-    def __init__(self, state: State) -> None:
-        self._state = state
-
-    def init(self) -> State:
-        return self._state
-
-    def step(self, state: State, input: Any, output: Any) -> Iterable[State]:
-        requests = input.requests.values() if isinstance(input, AnyText) else [input]
-        return tuple([after for request in requests for after in successors(state, request)])
-
-    def is_read_only(self, input: Any) -> bool:
-        return isinstance(input, Request) and input.only_reads
-
-
-def _search(
-    proposal: Proposal, operations: Sequence[Operation], max_configurations: int = MAX_CONFIGURATIONS
-) -> Search:
-    """Search from the end of the forced prefix. Raise ``Exhausted`` at a limit."""
-    stuck = proposal.furthest.stuck
-    assert stuck is not None
-    taken = set(proposal.forced.order())
-    rest = [op for op in operations if op.input not in taken]
-    limits = Limits(time.monotonic, max_configurations=max_configurations, max_bytes=None)
-    search = Search(_Resumed(proposal.forced.state), rest, limits)
-    try:
-        while not search.run(MOVES_PER_TICK):
-            stuck.evidence.tick()
-    except Exhausted as exhausted:
-        raise Exhausted(f"{exhausted}, with {describe_call(stuck.call)} as the suspect,") from None
-    return search
-
-
-def _decide(requests: Sequence[Request], proposal: Proposal) -> FastResult:
-    search = _search(proposal, [request.operation() for request in requests])
-    return _valid(proposal, search) if search.verdict is Verdict.VALID else _explained(requests, proposal, search)
-
-
-def _decide_conflict(requests: Sequence[Request], proposal: Proposal, conflict: Anomaly) -> FastResult:
-    with suppress(Exhausted):
-        search = _search(proposal, [request.operation() for request in requests], MAX_CONFIGURATIONS_WITH_CONFLICT)
-        if search.verdict is Verdict.VALID:
-            return _valid(proposal, search)
-    return _invalid(conflict)
-
-
-def _refute_part(requests: Sequence[Request], proposal: Proposal) -> FastResult | None:
-    """Return the violation in the history's ``projection``, or None if that has none."""
-    part = without_guessed_logs(requests, proposal.furthest)
-    if part is None:
-        return None
-
-    requests = requests_of(part)
-    proposal = revise(propose(part, requests))
-    if proposal.furthest.stuck is None:
-        return None
-    search = _search(proposal, with_equal_texts(requests))
-    return _explained(requests, proposal, search) if search.verdict is Verdict.INVALID else None
-
-
-def _valid(proposal: Proposal, search: Search) -> FastResult:
-    """Return the order that a search has completed. The checker replays it from the start."""
-    return FastResult(Verdict.VALID, SEARCH_METHOD, [*map(Request.operation, proposal.forced.order()), *search.order()])
-
-
-def _explained(requests: Sequence[Request], proposal: Proposal, search: Search) -> FastResult:
-    """Explain the first reply that an exhaustive search could not."""
-    found = search.furthest()
-    assert found is not None
-    stuck: Request = found.unexplained.input
-    if stuck is proposal.furthest.stuck:
-        return _invalid(explain_reply(requests, proposal.furthest.order(), proposal.furthest.state, stuck))
-
-    by_index = {request.call.index: request for request in requests}
-    order = proposal.forced.order() + [by_index[op.index] for op in found.order]
-    state: Any = found.states[0]
-    return _invalid(explain_reply(requests, order, state, stuck))
-
-
-def _invalid(anomaly: Anomaly) -> FastResult:
-    core = tuple(call.operation for call in anomaly.calls)
-    offending = max(core, key=lambda op: op.ret or 0)
-    contradiction = Contradiction(core, anomaly.reason, anomaly.name, offending)
-    return FastResult(Verdict.INVALID, SEARCH_METHOD, contradiction=contradiction)
-
-
 def _anomaly_around(core: Sequence[Operation]) -> Anomaly | None:
     """Return the first anomaly in the history of these requests, which a search without ``fast_whole`` rejected."""
     evidence = core[0].input.evidence
@@ -215,7 +101,8 @@ def _anomaly_around(core: Sequence[Operation]) -> Anomaly | None:
         return conflicts[0]
 
     requests = requests_of(evidence)
-    sweep = revise(propose(evidence, requests)).furthest
+    sweeps = (revise(propose(evidence, requests, rules)).furthest for rules in possible_rules(evidence))
+    sweep = max(sweeps, key=lambda sweep: sweep.returned)
     return explain_reply(requests, sweep.order(), sweep.state, sweep.stuck) if sweep.stuck else None
 
 

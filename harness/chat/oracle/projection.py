@@ -25,7 +25,8 @@ def without_guessed_logs(requests: Sequence[Request], sweep: Sweep) -> Evidence 
     stuck = sweep.stuck
     assert stuck is not None
     evidence = stuck.evidence
-    guessed = [request for request in requests if request.is_free and request.not_before_ns <= stuck.call.end_ns]
+    begun = (request for request in requests if request.not_before_ns <= stuck.call.end_ns)
+    guessed = [request for request in begun if request.is_free or request.may_show_upgrade]
     if not guessed:
         return None
 

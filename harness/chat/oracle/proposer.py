@@ -5,7 +5,7 @@ Theory of operation
 The ids in replies order the writes. A *sweep* goes through the returns in time order, and applies the next write only
 while the returning call has not yet taken effect. Every other call takes effect as soon as the specification gives it
 its reply. As long as no free write (see ``requests``) can have happened, this loses no order, so that prefix is
-*forced*.
+*forced*. Under old rules, it also ends at the first call before which an upgrade would matter.
 
 After that, the sweep guesses: it fills each of the ``holes`` with the most recent free write that fits. If it gets
 stuck, it tries other writes in the last few. If that fails too, the general search takes over at the end of the forced
@@ -23,7 +23,7 @@ from functools import cached_property
 from itertools import islice
 from typing import NamedTuple
 
-from harness.chat.oracle.commands import DIRECTORY, Target, is_reuse, log_of
+from harness.chat.oracle.commands import DIRECTORY, TODAYS_RULES, Target, is_reuse, log_of
 from harness.chat.oracle.evidence import Evidence, Place
 from harness.chat.oracle.holes import Hole, schedule_holes
 from harness.chat.oracle.linked_lists import Linked, items_of, rotated, without
@@ -65,10 +65,14 @@ class Proposal(NamedTuple):
     forced: Sweep
 
 
-def propose(evidence: Evidence, requests: Sequence[Request]) -> Proposal:
-    plan = _Plan(evidence, requests)
+def propose(evidence: Evidence, requests: Sequence[Request], rules: int = TODAYS_RULES) -> Proposal:
+    """Sweep a history that begins under these rules, and keeps them for as long as they fit."""
+    plan = _Plan(evidence, requests, rules)
     forced = Sweep(plan)
-    first_choice_ns = min((request.not_before_ns for request in plan.free), default=math.inf)
+    choices = plan.free
+    if rules != TODAYS_RULES:
+        choices = choices + [request for request in requests if request.may_show_upgrade]
+    first_choice_ns = min((request.not_before_ns for request in choices), default=math.inf)
     if forced.run(until_ns=first_choice_ns) is Progress.BLOCKED:
         return Proposal(forced, forced)
 
@@ -103,8 +107,9 @@ def revise(proposal: Proposal) -> Proposal:
 class _Plan:
     """What all sweeps of one history share."""
 
-    def __init__(self, evidence: Evidence, requests: Sequence[Request]) -> None:
+    def __init__(self, evidence: Evidence, requests: Sequence[Request], rules: int) -> None:
         self.evidence = evidence
+        self.rules = rules
         self.steps = 0
         self.free = [request for request in requests if request.is_free]
 
@@ -127,7 +132,7 @@ class Sweep:
     """A prefix of an order, which explains the first ``returned`` returns."""
 
     def __init__(self, plan: _Plan) -> None:
-        self.state = State()
+        self.state = State(rules=plan.rules)
         self.returned = 0
         self.plan = plan
         self._called = 0

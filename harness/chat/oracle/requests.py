@@ -20,9 +20,11 @@ from itertools import accumulate
 
 from harness.chat.oracle.commands import (
     DIRECTORY,
+    TODAYS_RULES,
     Scope,
     Target,
     acknowledged_entry,
+    depends_on_rules,
     entry_of,
     is_ban,
     is_reuse,
@@ -56,7 +58,14 @@ class Request:
 
     @property
     def only_reads(self) -> bool:
-        return self.is_redundant or self.call.is_query or (self.call.is_no_op and not self.transaction)
+        if self.is_redundant or self.call.is_query:
+            return True
+        return self.call.is_no_op and not self.transaction and not self.may_show_upgrade
+
+    @property
+    def may_show_upgrade(self) -> bool:
+        """Whether it may be the first call under newer rules. Even a rejection then changes what can follow."""
+        return self.evidence.oldest_rules != TODAYS_RULES and depends_on_rules(self.call.command)
 
     @property
     def is_unseen_text(self) -> bool:

@@ -11,10 +11,25 @@ from dataclasses import dataclass, field
 from hashlib import blake2b
 from typing import cast
 
-from harness.chat.oracle.commands import CLOSED, DIRECTORY, NEW_ID, Position, is_rejected, log_of, rules_versions
-from harness.chat.oracle.evidence import NO_POSITION, Place, is_beyond_retention
+from harness.chat.oracle.commands import (
+    CLOSED,
+    DIRECTORY,
+    FIRST_RULES,
+    FIRST_WRITES,
+    HIDDEN_LENGTHS,
+    NEW_ID,
+    RULES_VERSIONS,
+    TODAYS_RULES,
+    Position,
+    first_rules_with,
+    is_rejected,
+    is_reuse,
+    log_of,
+)
+from harness.chat.oracle.evidence import NO_POSITION, Place, is_beyond_retention, reports_user_count
 from harness.chat.oracle.incremental_spec import Effect, Service
 from harness.chat.oracle.requests import NEXT_ID, Request
+from linearizability.limits import Exhausted
 from spec import chat as spec
 from spec.chat import service as spec_service
 
@@ -24,12 +39,13 @@ FINGERPRINT_BYTES = 16
 @dataclass(slots=True, unsafe_hash=True)
 class State:
     """A state of the specification. Within one history, ``last_id`` determines all entries that replies show, and
-    ``fingerprint`` the other entries and the stored responses."""
+    ``fingerprint`` the other entries, the stored responses, and who may join a chat."""
 
     service: Service = field(default_factory=Service, compare=False)
     last_id: int = 0
     fingerprint: int = 0
     appended: Sequence[Position] = field(default=(), compare=False)  # by the step that led here
+    rules: int = FIRST_RULES  # the oldest version that can still be in force
 
 
 def successors(state: State, request: Request) -> list[State]:
@@ -41,22 +57,58 @@ def successors(state: State, request: Request) -> list[State]:
     if type(call.reply) not in NEW_ID and missing_entry(state, request) is not None:
         return []
     if call.is_query:
-        return [state] if fits(request, service, answer(service, request)) else []
+        return [state] if fits(request, state, answer(service, request)) else []
 
     found = []
-    for effect in _attempts(state, request):
-        if not fits(request, service, effect.reply):
+    for effect, rules in _attempts(state, request):
+        upgraded = state if rules == state.rules else State(service, state.last_id, state.fingerprint, rules=rules)
+        if not fits(request, upgraded, effect.reply):
             continue
 
         changed, appended = service.after(effect)
         if not _agrees_with_replies(request, state.last_id, appended):
             continue
         if changed is service:
-            found.append(state)
+            found.append(upgraded)
         else:
             fingerprint = state.fingerprint ^ _fingerprint(request, effect, appended)
-            found.append(State(changed, changed.last_id, fingerprint, appended))
+            if request.evidence.oldest_rules != TODAYS_RULES:
+                fingerprint ^= _admission_fingerprint(effect)
+            if appended and type(call.command) not in FIRST_WRITES:
+                rules = max(rules, HIDDEN_LENGTHS)
+            found.append(State(changed, changed.last_id, fingerprint, appended, rules))
     return found
+
+
+def path_of(order: Sequence[Request], rules: int) -> list[State]:
+    """Replay an order, and return the state after each request. It backtracks to find when the rules changed."""
+    path: list[State] = []
+    untried: list[Iterator[State]] = [iter([State(rules=rules)])]
+    dead_ends = set()
+    while untried:
+        state = next(untried[-1], None)
+        if state is None:
+            untried.pop()
+            if path:
+                dead_end = path.pop()
+                dead_ends.add((len(path), dead_end))
+        elif len(path) == len(order):
+            return [*path, state][1:]
+        elif (len(path), state) not in dead_ends:
+            request = order[len(path)]
+            request.evidence.tick()
+            path.append(state)
+            untried.append(iter(successors(state, request)))
+    raise Exhausted("the order that was found failed its replay, which is a bug in the checker")
+
+
+def specified_reply(state: State, request: Request) -> spec.Reply:
+    """Return the reply under today's rules, before any length is hidden."""
+    call = request.call
+    if call.is_query:
+        return answer(state.service, request)
+    stored = state.service.stored_responses(call.scope)
+    return state.service.write(call.command, request.stamps[0], TODAYS_RULES, stored).reply
 
 
 def answer(service: Service, request: Request) -> spec.Reply:
@@ -66,7 +118,8 @@ def answer(service: Service, request: Request) -> spec.Reply:
         return service.query(command)
 
     # Only clients outside the history can have closed registration.
-    settings = spec_service.initial()._replace(is_registration_closed=not request.evidence.counts_users)
+    may_be_closed = request.call.end_ns >= request.evidence.opened_ns
+    settings = spec_service.initial()._replace(is_registration_closed=may_be_closed)
     _, reply = spec_service.apply(settings, command)
     return cast("spec.Reply", reply)
 
@@ -80,23 +133,42 @@ def missing_entry(state: State, request: Request) -> Place | None:
     return None
 
 
-def fits(request: Request, service: Service, reply: spec.Reply) -> bool:
-    """Return whether the recorded reply is the specification's. Release 0.1.0 hid no lengths, so both forms fit."""
+def fits(request: Request, state: State, reply: spec.Reply) -> bool:
+    """Return whether the recorded reply is what its caller may see of the specification's."""
     expected = request.expected
     command = request.call.command
     if expected is None:
         return True
     if type(reply) is not type(expected):
         return False
-    if reply == expected:
+    if not request.evidence.counts_users and reports_user_count(command, reply):
+        return reply._replace(as_of=expected.as_of) == expected and _fits_count(request, expected.as_of, reply.as_of)
+    if not isinstance(reply, spec.Rejected | spec.Unchanged):
+        return reply == expected
+
+    # The first release hid no lengths. Until the whole cluster is upgraded, any reply may come from one of its nodes.
+    if reply == expected and state.rules == request.evidence.oldest_rules == FIRST_RULES:
         return True
-    if not request.evidence.checks_length(command, reply):
-        return reply._replace(as_of=expected.as_of) == expected
-    return service.visible_reply(command, reply) == expected
+    return state.service.visible_reply(command, reply) == expected
 
 
-def _attempts(state: State, request: Request) -> Iterator[Effect]:
-    """Yield the effects of a write, for each value of what a history does not record."""
+def _fits_count(request: Request, reported: int, own_users: int) -> bool:
+    """Return whether a user count is possible in an open directory. Others add users, and close only those."""
+    call = request.call
+    if call.is_certain and call.end_ns < request.evidence.counted_until_ns:
+        return reported == own_users
+
+    # A retry repeats the stored response, however the directory has changed since.
+    if not request.may_expire and not is_reuse(request.expected):
+        replies = (other.call.reply for other in request.transaction if other.call.is_answered)
+        first = next((reply for reply in replies if not is_reuse(reply)), None)
+        if first is not None and first.as_of != reported:
+            return False
+    return reported >= own_users
+
+
+def _attempts(state: State, request: Request) -> Iterator[tuple[Effect, int]]:
+    """Yield the effects of a write, for each value of what a history does not record, and the rules after each."""
     service = state.service
     evidence = request.evidence
     command = request.call.command
@@ -114,9 +186,19 @@ def _attempts(state: State, request: Request) -> Iterator[Effect]:
             continue
         if stamp == NEXT_ID and request.must_append and not _is_at_hole(service, request):
             continue
-        for rules_version in rules_versions(command):
-            for responses in variants:
-                yield service.write(command, stamp, rules_version, responses)
+        for responses in variants:
+            if state.rules == TODAYS_RULES or not request.may_show_upgrade:
+                yield service.write(command, stamp, TODAYS_RULES, responses), state.rules
+                continue
+
+            # Of several versions with one effect, the oldest is enough, because the upgrade can still follow.
+            effects: list[Effect] = []
+            oldest = max(state.rules, first_rules_with(command))
+            for rules in (oldest, *[newer for newer in RULES_VERSIONS if newer > oldest]):
+                effect = service.write(command, stamp, rules, responses)
+                if effect not in effects:
+                    effects.append(effect)
+                    yield effect, rules
 
 
 def _is_at_hole(service: Service, request: Request) -> bool:
@@ -178,5 +260,30 @@ def _fingerprint(request: Request, effect: Effect, appended: Sequence[Position])
     if request.may_expire:  # then it also matters when the response was stored
         outcome = (outcome, effect.after.last_id)
 
-    text = ascii((command, outcome))
-    return int.from_bytes(blake2b(text.encode(), digest_size=FINGERPRINT_BYTES).digest())
+    return _digest((command, outcome))
+
+
+def _admission_fingerprint(effect: Effect) -> int:
+    """Return a hash of the rights to join that a write gave or took, which depend on the version of the rules.
+
+    Giving and taking a right cancel out. So the states after an early and a late upgrade become equal again.
+    """
+    if type(effect.command) is spec.Send or log_of(effect.command) == DIRECTORY or not effect.before.chats:
+        return 0
+
+    (before,) = effect.before.chats
+    (after,) = effect.after.chats
+    changes = (
+        (before.guests or frozenset(), after.guests or frozenset()),
+        (before.invitations, after.invitations),
+        (before.replaced, after.replaced),
+    )
+    fingerprint = 0
+    for kind, (old, new) in enumerate(changes):
+        for right in () if old is new else old ^ new:
+            fingerprint ^= _digest((before.chat_id, kind, right))
+    return fingerprint
+
+
+def _digest(value: object) -> int:
+    return int.from_bytes(blake2b(ascii(value).encode(), digest_size=FINGERPRINT_BYTES).digest())

@@ -13,9 +13,10 @@ from typing import Any
 import msgspec
 
 from harness.chat.oracle.commands import REUSED
+from harness.chat.oracle.history_records import OPEN_DIRECTORY
 from harness.chat.replay.run_files import INFLUENCE_MARK
 from harness.chat.replay.specified_log import TRANSACTION_ON_CHAT, CommittedWrite, States
-from linearizability import Operation
+from linearizability import UNKNOWN, Operation
 from linearizability.history import History, by_call
 from linearizability.log.diagnosis import prefix_through
 from linearizability.report.formatting import plural
@@ -103,7 +104,15 @@ def with_chats_of_closed_users(operations: Sequence[Operation], influence: Influ
 
 def uninfluenced(operations: Sequence[Operation], influence: Influence) -> list[Operation]:
     """Return the operations that guests cannot have influenced. Lists lose only the influenced chats and users."""
-    return [_without_items(op, influence) for op in operations if not _is_influenced(op, influence)]
+    began_ns = min((op.call for op in operations), default=0)
+    kept = []
+    for op in operations:
+        if influence.names and op.input[1].get(OPEN_DIRECTORY):
+            # A guest may have registered before this lookup, or closed the user that it finds. Its declaration stays.
+            kept.append(replace(op, call=began_ns, output=UNKNOWN))
+        elif not _is_influenced(op, influence):
+            kept.append(_without_items(op, influence))
+    return kept
 
 
 def _is_influenced(op: Operation, influence: Influence) -> bool:

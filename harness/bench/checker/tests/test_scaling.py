@@ -21,7 +21,7 @@ from harness.bench.framework import BenchmarkError
 from harness.bench.histories.chat import chat_history
 from harness.bench.histories.concurrent_clients import Shape, history
 from harness.bench.histories.objects import COLLECTIONS, log_history
-from harness.chat.oracle.model import METHOD
+from harness.chat.oracle.decision import METHOD
 from linearizability import Operation, Outcome, Verdict, check
 from linearizability.models import find
 

@@ -15,53 +15,64 @@ from harness.chat.oracle.tests.plain_records import plain_command, plain_record
 from linearizability import Operation
 from spec import chat as spec
 
+FIRST_RELEASE = ("create_user", "create_chat", "join", "leave", "send")
+
 
 def is_linearizable(operations: Sequence[Operation]) -> bool:
     """Whether some order explains all replies. For a dozen operations at most."""
     ops = [op for op in operations if op.ret is not None or isinstance(plain_command(*op.input), spec.Write)]
     commands = [plain_command(*op.input) for op in ops]
-    is_open = any(op.input[1].get("open_directory") for op in operations)
+    opened = min((op.call for op in operations if op.input[1].get("open_directory")), default=None)
     must = sum(1 << i for i, op in enumerate(ops) if op.ret is not None)
     before = [sum(1 << j for j, other in enumerate(ops) if other.ret is not None and other.ret < op.call) for op in ops]
     ids = (0, *sorted(_ids(operations)))
-    seen: set[tuple[int, spec.State]] = set()
-    stack = [(0, spec.initial())]
+    seen: set[tuple[int, spec.State, int]] = set()
+    stack = [(0, spec.initial(), 0 if opened is None else spec.RULES_V7)]
     while stack:
-        done, state = stack.pop()
+        done, state, rules = stack.pop()
         if done & must == must:
             return True
-        if (done, state) in seen:
+        if (done, state, rules) in seen:
             continue
-        seen.add((done, state))
+        seen.add((done, state, rules))
         for i, op in enumerate(ops):
             if done >> i & 1 or before[i] & ~done:
                 continue
-            if is_open and op.ret is not None and _is_closed_registration(op):
-                stack.append((done | 1 << i, state))
+            is_open = opened is not None and op.ret is not None and op.ret >= opened
+            if is_open and _is_closed_registration(op):
+                stack.append((done | 1 << i, state, rules))
                 continue
             stamps = _stamps(op, ids)
             if op.input[1].get("kind") == "ban":  # the removal of a member takes the proposed id
                 stamps += tuple(stamp - 1 for stamp in stamps if stamp)
-            is_deletion = op.input[1].get("kind") == "delete"
-            rules_versions = (spec.RULES_V7, spec.RULES_V6, 0) if is_deletion else (spec.RULES_V7,)
+            is_new = op.input[0] == "decline" or op.input[1].get("kind") in ("ban", "unban")
+            oldest = max(rules, spec.RULES_V6 if is_new else 0)
+            rules_versions = [oldest, *(version for version in (spec.RULES_V6, spec.RULES_V7) if version > oldest)]
+            outcomes = set()
             for stamp, rules_version in product(stamps, rules_versions):
                 command = commands[i]
                 if isinstance(command, spec.Write):
                     command = command._replace(proposed_id=stamp)
                 after, reply = spec.apply(state, command, rules_version)
-                if op.ret is None or _is_recorded(op, is_open, reply, spec.visible_reply(after, command, reply)):
-                    stack.append((done | 1 << i, after))
+                if (after, reply) in outcomes:  # older rules did the same, and the upgrade can still follow
+                    continue
+                outcomes.add((after, reply))
+                replies = [spec.visible_reply(after, command, reply), *([] if rules_version else [reply])]
+                if op.ret is None or _is_recorded(op, is_open, *replies):
+                    is_upgraded = after.last_id > state.last_id and op.input[0] not in FIRST_RELEASE
+                    stack.append((done | 1 << i, after, max(rules_version, 2) if is_upgraded else rules_version))
     return False
 
 
 def _is_closed_registration(op: Operation) -> bool:
-    return op.input[0] == "create_user" and op.output.get("reason") == "registration-closed"
+    return op.input[0] == "create_user" and op.output.get("reason") == "registration-closed" and not op.output["as_of"]
 
 
 def _is_recorded(op: Operation, is_open: bool, *replies: spec.Reply) -> bool:
     output = op.output
     counts_users = "chat" not in op.input[1] and output["type"] != "chat_created"
-    ignored = {"as_of": output["as_of"]} if output["type"] == "users" or (is_open and counts_users) else {}
+    has_other_users = is_open and counts_users and output["as_of"] > replies[0].as_of
+    ignored = {"as_of": output["as_of"]} if has_other_users else {}
     return output in [plain_record(reply) | ignored for reply in replies]
 
 

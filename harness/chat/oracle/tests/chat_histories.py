@@ -16,7 +16,7 @@ from collections import defaultdict
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from harness.chat.oracle.commands import ABOUT, BY_NAME, DESCRIBE, name_of
+from harness.chat.oracle.commands import ABOUT, BY_NAME, DESCRIBE, FIRST_WRITES, name_of
 from harness.chat.oracle.history_records import REQUESTS, reply_record
 from harness.chat.oracle.tests.falsifications import falsifications
 from harness.chat.oracle.tests.plain_records import plain_record, plain_reply
@@ -53,7 +53,9 @@ class Mix:
     )
     manage: tuple[str, ...] = ("remove", "uninvite", *spec.ROLES)
     last_reads: bool = True
-    hides_lengths: bool = False  # from callers that may not read a chat, as nodes do since release 0.2.0
+    hides_lengths: bool = False  # from the start; otherwise the first release answers until it lacks a command
+    rules: int = spec.RULES_V7  # after the first release
+    upgrade: float = 0.0  # the chance that newer rules begin at a command
 
 
 WIDE = Mix()
@@ -120,6 +122,8 @@ class Simulator:
         self.world = _World()
         self.operations: list[Operation] = []
         self.names = 0
+        self.rules = mix.rules
+        self.hides_lengths = mix.hides_lengths
 
     def run(self) -> list[Operation]:
         """The operations, in the order of their calls."""
@@ -193,8 +197,16 @@ class Simulator:
             jitter_ms = self.random.choice([0, 0, 0, -2])
             stamp = (max(1, 1000 + now // NS_PER_MS + jitter_ms)) << spec.TIME_SHIFT
             command = command._replace(proposed_id=stamp)
-        self.state, reply = spec.apply(self.state, command)
-        return spec.visible_reply(self.state, command, reply) if self.mix.hides_lengths else reply
+        if self.mix.upgrade and self.random.random() < self.mix.upgrade:
+            self.rules = spec.RULES_V7 if self.rules else spec.RULES_V6
+        if isinstance(command, spec.Decline) or getattr(command, "kind", "") in ("ban", "unban"):
+            self.rules = max(self.rules, spec.RULES_V6)  # an older cluster does not accept it
+
+        if isinstance(command, spec.Write) and type(command) not in FIRST_WRITES:
+            self.hides_lengths = True
+
+        self.state, reply = spec.apply(self.state, command, self.rules)
+        return spec.visible_reply(self.state, command, reply) if self.hides_lengths else reply
 
     def _record(
         self, process: int, call: int, ret: int | None, command: spec.Command, reply: spec.Reply | None

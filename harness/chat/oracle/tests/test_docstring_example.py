@@ -3,7 +3,7 @@
 import re
 
 from harness.chat import oracle
-from harness.chat.oracle import model
+from harness.chat.oracle import decision
 from harness.chat.oracle.commands import DIRECTORY
 from harness.chat.oracle.evidence import Evidence
 from harness.chat.oracle.history_records import reply_record
@@ -77,6 +77,6 @@ def test_projection_refutes_the_lookup_without_the_chat(monkeypatch):
     assert sweep.stuck.call.index == 5
     assert [kept.index for kept in without_guessed_logs(requests, sweep).calls] == [1, 5]
 
-    monkeypatch.delattr(model, "_decide")  # the search of the whole history
+    monkeypatch.delattr(decision, "_search_whole")
     result = judged(history)
     assert (result.verdict, result.anomaly, [op.index for op in result.core]) == ("invalid", "stale-read", [1, 5])

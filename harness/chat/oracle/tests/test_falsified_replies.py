@@ -32,11 +32,10 @@ OPEN_TO_CHOICE = {
     spec.UserCreated: ("user_id",),
     spec.ChatCreated: ("chat_id",),
     spec.Posted: ("message_id",),
-    spec.Users: ("as_of",),
     spec.Rejected: ("as_of",),
     spec.Unchanged: ("as_of",),
 }
-"""The fields in which several values can be right: a new id, the number of users, and a length that may be hidden."""
+"""The fields in which several values can be right: a new id, and a length that may be hidden."""
 
 LOOKUP = Exchange(spec.FindUser("nobody"), spec.Users((), 0))
 
@@ -107,10 +106,10 @@ def during_the_last_calls(history, reply):
 
 
 def in_an_open_directory(history, reply):
-    """The number of users is not compared, but everything else still is."""
-    *earlier, last = operations_of([*history[:-1], history[-1]._replace(reply=reply), LOOKUP])
-    name, request = last.input
-    return [*earlier, replace(last, input=(name, request | {OPEN_DIRECTORY: True}))]
+    """The number of users may be higher, but everything else is still compared."""
+    first, *later = operations_of([LOOKUP, *history[:-1], history[-1]._replace(reply=reply)])
+    name, request = first.input
+    return [replace(first, input=(name, request | {OPEN_DIRECTORY: True})), *later]
 
 
 def lost(operation):
@@ -147,6 +146,10 @@ def test_falsified_reply_is_invalid_unless_a_history_cannot_tell(name):
             label = (command, true_reply, path, change)
             if path == OPEN_TO_CHOICE.get(type(reply)):
                 compare(operations, label)
+            elif getattr(command, "kind", "") in ("remove", "uninvite") and isinstance(reply, spec.Unchanged):
+                # The first rules did less to a non-member. The history of a run rules them out.
+                compare(operations, label)
+                assert verdict_of(in_an_open_directory(history, reply)) == "invalid", label
             else:
                 assert verdict_of(operations) == "invalid", label
 
@@ -201,7 +204,7 @@ def test_each_change_gets_the_verdict_of_the_brute_force(situation):
     verdicts = Counter()
     for history, (path, change, reply) in one_of_each_change():
         verdicts[compare(situation(history, reply), (history[-1], path, change))] += 1
-    assert verdicts["valid"] >= 1
+    assert (verdicts["valid"] == 0) is (situation is after_the_true_reply)
     assert verdicts["invalid"] >= 150
 
 

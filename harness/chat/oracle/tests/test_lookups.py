@@ -10,8 +10,8 @@ from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
 ANN, BOB, CID = {"user_id": "1", "username": "ann"}, {"user_id": "2", "username": "bob"}, {"username": "cid"}
 
 
-def users(*items):
-    return {"type": "users", "items": list(items), "as_of": 2}
+def users(*items, count=3):
+    return {"type": "users", "items": list(items), "as_of": count}
 
 
 def created(index, call, ret, user, as_of):
@@ -19,12 +19,14 @@ def created(index, call, ret, user, as_of):
     return Operation(index, 0, call, ret, request, {"type": "user_created", "user_id": user["user_id"], "as_of": as_of})
 
 
-def by_name(index, call, ret, name, *found):
-    return Operation(index, 1, call, ret, ("find_user", {"username": name}), users(*found))
+def by_name(index, call, ret, name, *found, count=3):
+    return Operation(index, 1, call, ret, ("find_user", {"username": name}), users(*found, count=count))
 
 
-def by_id(index, call, ret, ids, *found):
-    return Operation(index, 1, call, ret, ("look_up_users", {"actor": "1", "user_ids": ids.split()}), users(*found))
+def by_id(index, call, ret, ids, *found, count=3):
+    return Operation(
+        index, 1, call, ret, ("look_up_users", {"actor": "1", "user_ids": ids.split()}), users(*found, count=count)
+    )
 
 
 LOST = Operation(2, 2, 25, None, ("create_user", {"username": "cid", "txn_id": "t2"}), UNKNOWN, outcome=Outcome.UNKNOWN)
@@ -32,10 +34,10 @@ HISTORY = [
     created(0, 0, 10, ANN, 1),
     created(1, 15, 30, BOB, 2),
     LOST,
-    by_name(3, 16, 29, "bob"),  # while it is being created, both answers are right
-    by_name(4, 30, 40, "bob", BOB),
-    by_id(5, 41, 50, "2 1 7 2", ANN, BOB),
-    by_name(6, 51, 60, "cid"),
+    by_name(3, 16, 29, "bob", count=1),  # while it is being created, both answers are right
+    by_name(4, 30, 40, "bob", BOB, count=2),
+    by_id(5, 41, 50, "2 1 7 2", ANN, BOB, count=2),
+    by_name(6, 51, 60, "cid", count=2),
     by_name(7, 61, 70, "cid", CID | {"user_id": "3"}),
     by_name(8, 71, 80, "nobody"),
 ]
@@ -49,13 +51,13 @@ def test_correct_lookups_are_valid() -> None:
 @pytest.mark.parametrize(
     ("wrong", "anomaly", "core"),
     [
-        (by_name(9, 90, 99, "bob"), "stale-read", [1, 9]),
-        (by_id(9, 90, 99, "1 2", ANN), "stale-read", [1, 9]),
-        (by_name(9, 90, 99, "cid"), "stale-read", [7, 9]),
+        (by_name(9, 90, 99, "bob", count=1), "stale-read", [1, 9]),
+        (by_id(9, 90, 99, "1 2", ANN, count=1), "stale-read", [1, 9]),
+        (by_name(9, 90, 99, "cid", count=2), "time-travel", [7, 9]),
         (by_name(9, 90, 99, "bob", BOB | {"user_id": "1"}), "diverged", [0, 9]),
         (by_id(9, 90, 99, "1", ANN | {"username": "bob"}), "diverged", [0, 9]),
         (by_name(9, 90, 99, "dan", {"username": "dan", "user_id": "4"}), "phantom-message", [9]),
-        (by_name(9, 11, 14, "bob", BOB), "phantom-message", [9]),
+        (by_name(9, 11, 14, "bob", BOB, count=1), "phantom-message", [9]),
         (by_id(9, 90, 99, "1", ANN, BOB), "impossible-reply", [9]),
         (by_name(9, 90, 99, "bob", ANN), "impossible-reply", [9]),
     ],

@@ -308,6 +308,7 @@ def test_an_expired_stored_response_is_not_required(elsewhere: bool, fast: bool)
     assert last.output["type"] == "posted"
     seq, message_id = last.output["seq"] + 1, str(int(last.output["message_id"]) + 1)
     twice = replace(last, index=1000, call=1000, ret=1001)
+    assert any("had expired" in warning for warning in judged(operations).warnings)
     assert judged([*operations, twice], fast=fast).verdict is Verdict.VALID
     twice = changed(twice, seq=seq, as_of=seq, message_id=message_id)
     assert judged([*operations, twice], fast=fast).verdict is Verdict.INVALID, "the second answer has not expired"

@@ -6,7 +6,7 @@ import pytest
 
 from harness.bench.histories.chat import chat_history
 from harness.bench.histories.concurrent_clients import Shape
-from harness.chat.oracle import model
+from harness.chat.oracle import decision
 from harness.chat.oracle.evidence import Evidence
 from harness.chat.oracle.incremental_spec import Service
 from harness.chat.oracle.proposer import Sweep
@@ -37,14 +37,14 @@ def executed(monkeypatch):
 def test_every_answered_call_is_replayed_about_once(history, executed):
     (whole,) = judged(history, witness=True).partitions
     answered = {op.index for op in history if op.outcome is Outcome.OK}
-    assert whole.method == model.METHOD
+    assert whole.method == decision.METHOD
     assert answered <= {op.index for op in whole.witness}
     assert len(answered) <= len(executed) < 1.1 * len(history)
 
 
 def test_holes_are_filled_without_a_search(history):
     result = judged([op for op in history if op.input[0] != "read"])
-    assert (result.verdict, result.partitions[0].method) == ("valid", model.METHOD)
+    assert (result.verdict, result.partitions[0].method) == ("valid", decision.METHOD)
 
 
 def test_a_late_false_reply_is_found_without_searching_the_past(history, executed):

@@ -55,7 +55,7 @@ def test_correct_histories_are_valid(steps, reads, fast):
 
 
 def test_a_removal_that_leaves_the_right_to_rejoin_is_invalid():
-    *before, removal = scripted(*RACE, reads=False)
+    *before, removal = scripted((spec.Decline, 1), *RACE, reads=False)  # the decline rules out the first rules
     ignored = changed(removal, type="unchanged", as_of=removal.output["seq"] - 1)
     assert judged([*before, ignored]).verdict is Verdict.INVALID
 

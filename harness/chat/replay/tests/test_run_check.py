@@ -285,7 +285,7 @@ def test_history_outside_its_run_folder_is_searched_with_a_warning(folder, capsy
     code, printed = command_result((folder / "history.jsonl").rename(folder / "nodes" / "alone.jsonl"), capsys)
     assert code == 0
     assert "coverage" not in printed
-    assert "only this history was checked" in printed["warnings"][0]
+    assert "only this history was checked" in printed["warnings"][-1]
 
 
 def test_run_folder_gets_the_same_check_as_its_history(folder, capsys):
@@ -422,9 +422,14 @@ def test_closed_accounts_outside_the_history_leave_it_valid(tmp_path):
         await run.call("create_user", username="bob", txn_id="c")
 
     record(tmp_path, with_closed_account)
-    assert checked(tmp_path).verdict == "valid"
+    whole_run = checked(tmp_path)
+    assert (whole_run.verdict, whole_run.warnings) == ("valid", [])
 
     history = tmp_path / "history.jsonl"
+    (tmp_path / "alone").mkdir()
+    (tmp_path / "alone" / history.name).write_bytes(history.read_bytes())
+    assert checked(tmp_path / "alone").warnings[0].startswith("excused a user count")
+
     history.write_bytes(history.read_bytes().replace(b'"open_directory":true', b'"open_directory":false'))
     assert checked(tmp_path).verdict == "invalid"
 

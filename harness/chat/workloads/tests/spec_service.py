@@ -48,8 +48,9 @@ class SpecifiedService:
             fields["proposed_id"] = self._stamp
         if self._forgets_answers:
             self.state = self.state._replace(responses=())
-        self.state, reply = spec.apply(self.state, getattr(spec, type(command).__name__)(**fields))
-        made: commands.Reply = from_spec(reply)
+        specified = getattr(spec, type(command).__name__)(**fields)
+        self.state, reply = spec.apply(self.state, specified)
+        made: commands.Reply = from_spec(spec.visible_reply(self.state, specified, reply))
         return made
 
 

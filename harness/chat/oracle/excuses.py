@@ -1,0 +1,124 @@
+"""Names the replies of a valid history that are right only given something that the history does not record."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+from harness.chat.oracle.commands import CLOSED, FIRST_RULES, TODAYS_RULES, is_rejected, is_reuse
+from harness.chat.oracle.evidence import Evidence, reports_user_count
+from harness.chat.oracle.history_records import Call, call_order
+from harness.chat.oracle.requests import Request
+from harness.chat.oracle.step import State, path_of, specified_reply, successors
+from harness.chat.oracle.wording import name_call
+from linearizability.limits import ticking
+from spec import chat as spec
+
+EXCUSED = "excused "
+"""How each warning of this module begins."""
+
+USER_COUNT = "a user count that is right only if clients outside the history created users"
+CLOSED_REGISTRATION = "a refusal that is right only if a client outside the history closed registration"
+EXPIRED_RESPONSE = "a retry that is right only if its stored response had expired"
+TOLD_LENGTH = "a chat's length that was told to a non-member, as only the first release did"
+OLD_DELETION = "a moderator's deletion of a message by the owner or another moderator, as releases before 0.3.0 allowed"
+KEPT_REACTION = "a refusal to delete a reaction, which is right only in a release before 0.3.0"
+OLD_ADMISSION = "a reply about an invitation or a right to join that is right only in a release before 0.3.0"
+
+MAX_NAMED_CALLS = 3
+
+
+def warnings_of(excused: Mapping[str, Sequence[Call]]) -> tuple[str, ...]:
+    """Return a warning for each excuse that has calls."""
+    warnings = []
+    for excuse, calls in excused.items():
+        if not calls:
+            continue
+
+        names = ", ".join(map(name_call, sorted(calls, key=call_order)[:MAX_NAMED_CALLS]))
+        if len(calls) > MAX_NAMED_CALLS:
+            names += f" and {len(calls) - MAX_NAMED_CALLS:,} more"
+        warnings.append(f"{EXCUSED}{excuse} ({names})")
+    return tuple(warnings)
+
+
+def excess_counts(evidence: Evidence) -> list[Call]:
+    """Return the calls whose reply counts more users than the history can have created by then."""
+    requested_ns: dict[str, int] = {}
+    for call in ticking(evidence.calls, evidence.tick):
+        if isinstance(call.command, spec.CreateUser) and not call.is_no_op:
+            requested_ns.setdefault(call.command.username, call.operation.call)
+    times_ns = sorted(requested_ns.values())
+
+    found = []
+    for call in ticking(evidence.calls, evidence.tick):
+        reply = call.reply
+        if reply is None or not call.is_certain or not reports_user_count(call.command, reply):
+            continue
+        if reply.as_of > bisect_right(times_ns, call.end_ns):
+            found.append(call)
+    return found
+
+
+def refused_registrations(evidence: Evidence) -> list[Call]:
+    return [call for call in evidence.calls if call.is_certain and is_rejected(call.reply, CLOSED)]
+
+
+def repeated_executions(order: Sequence[Request]) -> list[Call]:
+    """Return the retries whose outcome differs from the one before, not counting a length that may be hidden."""
+    outcomes: dict[object, object] = {}
+    found = []
+    for request in order:
+        call = request.call
+        if not request.may_expire or call.reply is None or is_reuse(call.reply):
+            continue
+
+        outcome = (call.request, call.reply._replace(as_of=0))
+        if outcomes.get(call.scope, outcome) != outcome:
+            found.append(call)
+        outcomes[call.scope] = outcome
+    return found
+
+
+def by_old_rules(order: Sequence[Request], rules: int) -> dict[str, list[Call]]:
+    """Return, by excuse, the calls that today's rules do not explain in an order that is valid from ``rules`` on.
+
+    An invitation gets the same reply under all rules, and only a later reply shows the difference. So the order is
+    replayed a second time, under today's rules wherever they fit.
+    """
+    excused = defaultdict(list)
+    excused_scopes = set()
+    state = State(rules=TODAYS_RULES)
+    for request, reached in zip(order, path_of(order, rules), strict=True):
+        request.evidence.tick()
+        call = request.call
+        appends = reached.last_id > state.last_id
+        if after := _step_like(state, request, reached):
+            state = after
+            continue
+
+        is_retry = not call.is_query and call.scope in excused_scopes
+        if appends or (request.expected is not None and not is_retry):
+            excused[_old_rule(state, request, appends=appends)].append(call)
+        if request.transaction:
+            excused_scopes.add(call.scope)
+
+        if after := _step_like(replace(state, rules=FIRST_RULES), request, reached):
+            state = replace(after, rules=TODAYS_RULES)
+        elif appends:
+            state = replace(reached, rules=TODAYS_RULES)
+    return excused
+
+
+def _step_like(state: State, request: Request, reached: State) -> State | None:
+    return next((after for after in successors(state, request) if after.last_id == reached.last_id), None)
+
+
+def _old_rule(state: State, request: Request, *, appends: bool) -> str:
+    if specified_reply(state, request) == request.expected:
+        return TOLD_LENGTH
+    if isinstance(request.call.command, spec.SendAbout):
+        return OLD_DELETION if appends else KEPT_REACTION
+    return OLD_ADMISSION

@@ -1,0 +1,199 @@
+"""A reply is excused only where the history leaves room for it, and then the verdict names it."""
+
+import random
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+
+from harness.chat.oracle import excuses
+from harness.chat.oracle.commands import MANAGE
+from harness.chat.oracle.history_records import OPEN_DIRECTORY, reply_record
+from harness.chat.oracle.tests.chat_brute_force import is_linearizable
+from harness.chat.oracle.tests.chat_histories import PRIVATE, changed, perturbed, request_record, simulate
+from harness.chat.oracle.tests.chat_script import judged
+from harness.chat.replay.guests import Influence, uninfluenced
+from linearizability import UNKNOWN, Operation, Outcome
+from spec import chat as spec
+
+# Markers in a script: the release that answers from there on, or the opening of the directory.
+FIRST, V0, V6, V7, OPEN = "0.1.0", 0, spec.RULES_V6, spec.RULES_V7, "open"
+
+ANN, BEN, CY, TEA = 1, 2, 3, 4
+OPENING = (
+    *(spec.CreateUser("", name) for name in ("ann", "ben", "cy")),
+    spec.CreateChat(ANN, "", "tea"),
+    spec.Join(BEN, TEA, ""),
+    spec.Send(ANN, TEA, "", "hi"),
+)
+
+REACT = spec.SendAbout(ANN, TEA, "", "react", 3, "+1")
+PROMOTE = spec.Manage(ANN, TEA, "", "moderator", BEN)
+PEEK = spec.ReadMessages(CY, TEA, 0, 10)
+DELETE = spec.SendAbout(BEN, TEA, "", "delete", 3, "")
+UNREACT = spec.SendAbout(ANN, TEA, "", "delete", 4, "")
+CLOSE = spec.MakePrivate(ANN, TEA, "")
+INVITE = spec.Invite(BEN, TEA, "", CY)
+UNINVITE = spec.Manage(ANN, TEA, "", "uninvite", CY)
+REMOVE = spec.Manage(ANN, TEA, "", "remove", CY)
+BAN = spec.Manage(ANN, TEA, "", "ban", BEN)
+JOIN = spec.Join(CY, TEA, "")
+FIND = spec.FindUser("ann")
+LIST = spec.ListChats(ANN)
+
+
+def played(*script):
+    state = spec.initial()
+    release = V7
+    operations = []
+    for item in (*OPENING, *script):
+        if item in (FIRST, V0, V6, V7):
+            release = item
+            continue
+
+        at = len(operations)
+        command = FIND if item == OPEN else item
+        if isinstance(command, spec.Write) and not command.txn_id:
+            command = command._replace(txn_id=f"t{at}")
+        state, reply = spec.apply(state, command, V0 if release == FIRST else release)
+        if release != FIRST:
+            reply = spec.visible_reply(state, command, reply)
+
+        name, request = request_record(command)
+        if item == OPEN:
+            request[OPEN_DIRECTORY] = True
+        operations.append(Operation(at, at, 10 * at, 10 * at + 5, (name, request), reply_record(reply)))
+    return operations
+
+
+def excused(operations):
+    result = judged(operations)
+    assert result.verdict == "valid", result.reason
+    return [warning.removeprefix(excuses.EXCUSED) for warning in result.warnings if warning.startswith(excuses.EXCUSED)]
+
+
+def assert_invalid(operations):
+    for fast in (True, False):
+        assert judged(operations, fast=fast).verdict == "invalid"
+
+
+@pytest.mark.parametrize(
+    ("release", "commands", "excuse"),
+    [
+        (FIRST, [PEEK], excuses.TOLD_LENGTH),
+        (FIRST, [spec.Leave(CY, TEA, "")], excuses.TOLD_LENGTH),
+        (V6, [PROMOTE, DELETE], excuses.OLD_DELETION),
+        (V0, [REACT, UNREACT], excuses.KEPT_REACTION),
+        (V0, [INVITE, UNINVITE], excuses.OLD_ADMISSION),
+        (V0, [INVITE, CLOSE, JOIN], excuses.OLD_ADMISSION),
+        (V0, [CLOSE, INVITE, REMOVE], excuses.OLD_ADMISSION),
+        (V6, [CLOSE, INVITE, BAN, JOIN], excuses.OLD_ADMISSION),
+    ],
+)
+def test_an_old_reply_is_named_unless_the_history_rules_it_out(release, commands, excuse):
+    old = played(release, *commands)
+    assert excused(old) == [f"{excuse} ({old[-1].input[0]} #{old[-1].index})"]
+    assert judged(old, fast=False).verdict == "valid"
+    assert excused(played(*commands)) == []
+
+    assert_invalid(played(release, *commands, OPEN))
+    assert_invalid(played(REACT, PROMOTE, DELETE, release, *commands))  # only today's rules refuse that deletion
+
+
+@pytest.mark.parametrize("newer", [REACT, BAN, spec.Decline(CY, TEA, "")])
+def test_no_node_tells_a_length_once_the_cluster_is_upgraded(newer):
+    assert len(excused(played(V0, PEEK, FIRST, PEEK, V6, newer, PEEK))) == 1
+    result = judged(played(V6, newer, FIRST, PEEK))
+    assert (result.verdict, result.core_is_minimal) == ("invalid", True)
+    assert "tells a non-member the length" in result.reason
+
+
+def test_each_kind_is_named_across_two_upgrades():
+    assert excused(played(FIRST, PEEK, V0, REACT, PROMOTE, INVITE, V6, DELETE, UNREACT, V7, DELETE, UNINVITE)) == [
+        f"{excuses.TOLD_LENGTH} (read #6)",
+        f"{excuses.OLD_DELETION} (send_about #10)",
+        f"{excuses.OLD_ADMISSION} (manage #13)",
+    ]
+
+
+def test_an_upgrade_may_come_before_the_reply_that_shows_it():
+    assert excused(played(FIRST, PEEK, V7, INVITE, UNINVITE)) == [f"{excuses.TOLD_LENGTH} (read #6)"]
+
+
+def test_a_refusal_under_new_rules_does_not_rule_out_a_concurrent_old_reply():
+    *before, peek, refusal = played(FIRST, PEEK, V6, spec.Decline(CY, TEA, ""))
+    assert len(excused([*before, replace(refusal, call=peek.call - 1), peek])) == 1
+
+
+def test_a_lost_call_is_named_if_a_read_shows_its_old_effect():
+    *before, deletion, read = played(V6, PROMOTE, DELETE, spec.ReadMessages(ANN, TEA, 0, 10))
+    lost = replace(deletion, ret=None, output=UNKNOWN, outcome=Outcome.UNKNOWN)
+    assert excused([*before, lost, read]) == [f"{excuses.OLD_DELETION} (send_about #7)"]
+    assert excused([*before, lost]) == []
+
+
+@pytest.mark.parametrize("command", [FIND, LIST, spec.CreateUser("", "dan"), spec.CreateUser("", "ann")])
+def test_a_user_count_may_only_be_higher_and_only_after_the_directory_opened(command):
+    def miscounted(operations, at, error):
+        operations[at] = changed(operations[at], as_of=operations[at].output["as_of"] + error)
+        return operations
+
+    assert excused(played(OPEN, command)) == []
+    name, _ = request_record(command)
+    assert excused(miscounted(played(OPEN, command), -1, 1)) == [f"{excuses.USER_COUNT} ({name} #7)"]
+    assert_invalid(miscounted(played(OPEN, command), -1, -1))
+    assert_invalid(miscounted(played(command), -1, 1))
+
+    early = miscounted(played(command, OPEN), -2, 1)
+    assert_invalid(early)
+    assert len(excused(uninfluenced(early, Influence(names={"guest"})))) == 1
+
+
+def test_a_count_that_falls_during_a_creation_is_named():
+    *before, first, second, creation = played(OPEN, LIST, LIST, spec.CreateUser("", "dan"))
+    (warning,) = excused([*before, replace(creation, call=first.call - 1), changed(first, as_of=4), second])
+    assert warning.startswith(excuses.USER_COUNT)
+
+
+def test_the_directory_stays_open_if_a_guest_closes_the_user_of_that_lookup():
+    first, ben, cy, *_, opening = played(OPEN)
+    assert len(excused(uninfluenced([first, ben, cy, opening], Influence(names={"ann"}, closed={str(ANN)})))) == 1
+
+
+def test_a_retry_repeats_its_user_count():
+    *before, retry = played(OPEN, *[spec.CreateUser("same", "dan")] * 2)
+    assert_invalid([*before, changed(retry, as_of=5)])
+
+
+def test_closed_registration_is_named_and_has_no_count():
+    *before, opening, taken = played(OPEN, spec.CreateUser("", "ann"))
+    refusal = changed(taken, reason="registration-closed", as_of=0)
+    assert excused([*before, opening, refusal]) == [f"{excuses.CLOSED_REGISTRATION} (create_user #7)"]
+    assert_invalid([*before, opening, changed(refusal, as_of=3)])
+    assert_invalid([*before, refusal, replace(opening, call=200, ret=201)])
+
+
+def test_the_search_stops_at_the_cap_on_configurations_and_a_sweep_needs_none():
+    needs_search = played(FIRST, PEEK, V7, INVITE, *[spec.Send(ANN, TEA, "", "more")] * 20, UNINVITE)
+    assert judged(needs_search).verdict == "valid"
+    result = judged(needs_search, max_configurations=10)
+    assert result.verdict == "unknown"
+    assert "the cap of 10 configurations" in result.reason
+    assert judged(played(INVITE, UNINVITE), max_configurations=1).verdict == "valid"
+
+
+ADMISSIONS = (("make_private", 1), ("invite", 4), ("manage", 5), ("join", 2), ("send_about", 2), ("read", 1))
+UPGRADING = replace(PRIVATE, operations=8, unknown=0.15, rules=V0, upgrade=0.08, weights=ADMISSIONS, manage=MANAGE)
+
+
+@pytest.mark.long
+def test_histories_with_upgrades_get_the_verdict_of_the_brute_force():
+    verdicts = Counter()
+    for seed in range(40):
+        history = simulate(seed, UPGRADING)
+        assert judged(history).verdict == "valid", seed
+        history = perturbed(history, random.Random(seed), replies=seed % 2, times=2)
+        verdict = judged(history).verdict.value
+        assert verdict == ("valid" if is_linearizable(history) else "invalid"), seed
+        verdicts[verdict] += 1
+    assert min(verdicts["valid"], verdicts["invalid"]) >= 5
