@@ -134,7 +134,7 @@ class Result:
     """If invalid, operations of one partition that contradict each other, in call order. ``reason`` says whether they
     do so by themselves or only given all other replies."""
     core_is_minimal: bool = False
-    """Whether no operation can be removed from ``core``."""
+    """Whether it is known that no operation can be removed from ``core``."""
     anomaly: str | None = None
     """The class of the violation, if the model names it."""
     clock_error: int | None = None

@@ -174,7 +174,7 @@ def explain_by_state(model: Model[Any], before: StateBefore, violation: Violatio
     """Explain a violation by the states that the object could have had before the first impossible reply."""
     core = tuple(sorted((*before.causes, before.offending), key=by_call))
     text = model.explain(core) or _describe_state_before(model, before, violation)
-    return Finding(text, core, True, model.classify(core), before=before, core_is_of_state=True)
+    return Finding(text, core, len(core) == 1, model.classify(core), before=before, core_is_of_state=True)
 
 
 def _find_core(model: Model[Any], violation: Violation, before: StateBefore | None, limits: Limits) -> Core | None:

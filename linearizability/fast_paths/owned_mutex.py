@@ -75,7 +75,8 @@ def check(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResu
 def _two_holders(first: Operation, second: Operation, offending: Operation | None) -> FastResult:
     core = tuple(sorted((first, second), key=by_call))
     reason = f"operations {core[0].index} and {core[1].index} both acquired the mutex with no release in between"
-    return FastResult(Verdict.INVALID, METHOD, contradiction=Contradiction(core, reason, offending=offending))
+    contradiction = Contradiction(core, reason, offending=offending, is_minimal=False)
+    return FastResult(Verdict.INVALID, METHOD, contradiction=contradiction)
 
 
 def _place_holds(holds: Sequence[Hold]) -> list[Placed]:
@@ -125,7 +126,8 @@ def _refused_while_free(op: Operation, before: Hold | None) -> FastResult:
         core = sorted((before.acquire, before.release, op), key=by_call)
         why = f"it was free after operation {before.release.index} released it"
     reason = f"operation {op.index} (acquire, refused) found the mutex held, but {why}"
-    return FastResult(Verdict.INVALID, METHOD, contradiction=Contradiction(tuple(core), reason, offending=op))
+    contradiction = Contradiction(tuple(core), reason, offending=op, is_minimal=len(core) == 1)
+    return FastResult(Verdict.INVALID, METHOD, contradiction=contradiction)
 
 
 def _classify(operations: Sequence[Operation], tick: Callable[[], None]) -> MutexHistory | None:

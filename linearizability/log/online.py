@@ -166,7 +166,7 @@ class Following:
         if found is None:
             return
         assert found.verdict is Verdict.INVALID, "false alarm in the online check"
-        self.contradiction = found.contradiction or Contradiction((), "the log is not linearizable")
+        self.contradiction = found.contradiction or Contradiction((), "the log is not linearizable", is_minimal=False)
 
     def _check_all(self) -> FastResult | None:
         return check_log(sorted(self._operations.values(), key=by_call), _no_tick)

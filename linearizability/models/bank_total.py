@@ -126,6 +126,7 @@ class BankTotal(Model[None]):
             Verdict.INVALID,
             f"{self.guarantee} is violated: {first.sentence}{extent}",
             core=first.core,
+            core_is_minimal=len(first.core) == 1,
             anomaly=first.anomaly,
             offending=offending,
             counts=dict(counts),

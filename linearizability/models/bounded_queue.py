@@ -219,4 +219,4 @@ class BoundedQueueMonitor:
                 f"the queue has room for at least {at_least} by {name_operation(accepted, self._describe)}, "
                 f"and for at most {at_most} by {name_operation(refused, self._describe)}"
             )
-            self._found = Contradiction(tuple(sorted((accepted, refused), key=by_call)), text)
+            self._found = Contradiction(tuple(sorted((accepted, refused), key=by_call)), text, is_minimal=False)

@@ -109,7 +109,7 @@ class _CounterMonitor(Totals):
                 f"{name_operation(operation, self.describe)} reports that nothing was added yet, "
                 f"but {earlier} came before it"
             )
-            self._found = Contradiction((proof, operation), text)
+            self._found = Contradiction((proof, operation), text, is_minimal=False)
         super().ended(operation)
 
 

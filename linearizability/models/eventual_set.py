@@ -119,6 +119,7 @@ class EventualSet(Set):
             Verdict.INVALID,
             f"{self.guarantee} is violated: {examples[0].sentence}. {summary}",
             core=examples[0].core,
+            core_is_minimal=len(examples[0].core) == 1,
             anomaly=first.anomaly,
             offending=first.read,
             counts=counts,

@@ -82,6 +82,7 @@ class Kafka(Model[None]):
             Verdict.INVALID,
             f"{self.guarantee} is violated: {first.sentence}",
             core=first.core,
+            core_is_minimal=len(first.core) == 1,
             anomaly=first.anomaly,
             offending=max(first.core, key=lambda op: op.ret or 0),
             counts={anomaly: found.counts[anomaly] for anomaly in forbidden},

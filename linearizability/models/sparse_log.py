@@ -171,7 +171,9 @@ def _contradiction(violation: Any, appends: Sequence[Append], windows: Sequence[
     if isinstance(violation, Gap):
         op = violation.window.op
         text = f"operation {op.index} shows no message at {violation.position}, where {literal(violation.message)} is"
-        return Contradiction(in_call_order(op, first_reporter(violation.position, violation.message)), text, "gap")
+        return Contradiction(
+            in_call_order(op, first_reporter(violation.position, violation.message)), text, "gap", is_minimal=False
+        )
 
     if isinstance(violation, Flaw):
         text = f"operation {violation.op.index} got an impossible reply: {violation.words}"
@@ -186,13 +188,13 @@ def _contradiction(violation: Any, appends: Sequence[Append], windows: Sequence[
         elif violation.kind == "duplicate":
             other = first_reporter(violation.elsewhere, violation.message)
             text = f"{text}, and it is at {violation.elsewhere}"
-        return Contradiction(in_call_order(violation.op, other), text, violation.kind)
+        return Contradiction(in_call_order(violation.op, other), text, violation.kind, is_minimal=False)
 
     if isinstance(violation, BoundsConflict):
         core, anomaly, _, _ = explain_bounds_conflict(violation)
         if all(op.input[0] == "read" or type(op.output) is int for op in core):
             numbers = " and ".join(str(op.index) for op in core)
-            return Contradiction(core, f"operations {numbers}: {ANOMALIES[anomaly]}", anomaly)
+            return Contradiction(core, f"operations {numbers}: {ANOMALIES[anomaly]}", anomaly, is_minimal=False)
     return None
 
 

@@ -190,7 +190,7 @@ class LastWrites:
             f"{name_operation(between, self._describe)} completed in between, and no other write can restore that value"
         )
         operations = [op for op in (last, between, read) if op is not None]
-        return Contradiction(tuple(sorted(operations, key=by_call)), text)
+        return Contradiction(tuple(sorted(operations, key=by_call)), text, is_minimal=False)
 
 
 @gc_paused()
@@ -301,4 +301,4 @@ class StringAppends:
                 first = name_operation(earlier, self._describe)
                 second = name_operation(read, self._describe)
                 message = f"{second} does not reflect {first}, which completed earlier, and no later put explains that"
-                self._found = Contradiction((earlier, read), message)
+                self._found = Contradiction((earlier, read), message, is_minimal=False)

@@ -56,4 +56,4 @@ class LogLengths:
         before = name_operation(first, self.describe)
         after = name_operation(later, self.describe)
         text = f"{before} shows that the log had reached position {position}, but the later {after} found it shorter"
-        return Contradiction((first, later), text)
+        return Contradiction((first, later), text, is_minimal=False)

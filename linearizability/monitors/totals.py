@@ -150,4 +150,4 @@ class Totals:
             f"{name_operation(op, self.describe)} reports that {reported}, but according to {since} it was {bound}, "
             "whatever the outcome of the pending calls and of those without a reply"
         )
-        self._found = Contradiction(tuple(sorted(operations, key=by_call)), text)
+        self._found = Contradiction(tuple(sorted(operations, key=by_call)), text, is_minimal=earlier is None)

@@ -190,7 +190,7 @@ class Watcher:
         with self._timeout(len(operations)):
             verdict = self._check(self._model, operations, initial=self._initial, explain=False).verdict
         if is_settled and verdict is Verdict.INVALID:
-            self.contradiction = Contradiction((), NO_ORDER)
+            self.contradiction = Contradiction((), NO_ORDER, is_minimal=False)
         if is_settled or verdict is Verdict.VALID or not operations:
             return ""
 

@@ -148,6 +148,7 @@ def _violation(level: Level, forbidden: Mapping[Anomaly, Finding], examples: Seq
         Verdict.INVALID,
         f"{violation_headline(level, first)}; the weakest {levels}. {first.sentence.rstrip('.')}",
         core=first.core,
+        core_is_minimal=len(first.core) == 1,
         anomaly=first.anomaly,
         counts=counts,
         weakest_violated=weakest[0].name,

@@ -113,3 +113,8 @@ def test_jepsens_records_are_checked_and_explained(tmp_path, last, code):
     page = tmp_path / "report.html"
     assert main([str(tmp_path / "history.edn"), "--model", "bank-total", "--explain", "--html", str(page)]) == code
     assert "No short history" not in page.read_text()
+
+
+def test_a_core_with_a_read_for_comparison_is_not_called_minimal():
+    result = checked([10, 0], MOVE, [10, 3], initial=[10, 0])
+    assert (len(result.core), result.core_is_minimal) == (2, False)

@@ -43,7 +43,7 @@ def test_core_is_a_contradiction_and_irreducible(name: str) -> None:
         seen += 1
         (label,) = [p.label for p in result.partitions if p.verdict is Verdict.INVALID]
         part = model.partition(sorted(operations, key=lambda op: (op.call, op.index)))[label]
-        assert result.core_is_minimal
+        assert result.core_is_minimal == (len(result.core) == 1 or not result.core_is_of_state)
         assert set(result.core) <= set(part)
         core = result.core
         if "leads to" in result.reason:
