@@ -120,6 +120,12 @@ def test_an_upgrade_may_come_before_the_reply_that_shows_it():
     assert excused(played(FIRST, PEEK, V7, INVITE, UNINVITE)) == [f"{excuses.TOLD_LENGTH} (read #6)"]
 
 
+@pytest.mark.parametrize("release", [V0, V7])
+def test_the_search_remembers_under_which_rules_an_invitation_was_sent(release):
+    history = played(release, INVITE, V7, PROMOTE, DELETE, UNINVITE)
+    assert judged(history, fast=False).verdict == "valid"
+
+
 def test_a_refusal_under_new_rules_does_not_rule_out_a_concurrent_old_reply():
     *before, peek, refusal = played(FIRST, PEEK, V6, spec.Decline(CY, TEA, ""))
     assert len(excused([*before, replace(refusal, call=peek.call - 1), peek])) == 1
