@@ -181,6 +181,7 @@ class Evidence:
 
     def _try(self, at: Versioned, op: Operation) -> list[Versioned]:
         hooks = self._hooks
+        self._tick()
         try:
             following = hooks.step(at, op, hooks.shown_by(op), self._tick)
         except StepFailed:

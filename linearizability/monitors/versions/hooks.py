@@ -80,9 +80,11 @@ class VersionHooks:
         return state, self._version_of(state)
 
     def step(self, start: Versioned, op: Operation, shown: int | None, tick: Callable[[], None]) -> list[Versioned]:
-        """Return the states after ``op``, whose reply has the version ``shown``. May raise ``Mismatch``."""
+        """Return the states after ``op``, whose reply has the version ``shown``. May raise ``Mismatch``.
+
+        ``tick`` ends a generator that never stops. Between steps, the caller checks the deadline.
+        """
         state, before = start
-        tick()
         try:
             successors = self.model.step(state, op.input, op.output)
             if type(successors) not in (list, tuple):

@@ -36,6 +36,9 @@ MAX_STATES = 300_000
 
 MAX_LAST_STATES = 8
 
+CALLS_PER_TICK = 8
+"""To read the clock takes as long as a step of a simple model, so the inner loops do it only this often."""
+
 MAX_BLAMED = 3
 """The replies of one version in a contradiction."""
 
@@ -160,6 +163,7 @@ class Sweep:
 
     def _keeps(self, at: Versioned, op: Operation) -> bool:
         """Return whether a free call can leave a state unchanged."""
+        self._limits.tick()
         return any(version == at[1] for _, version in self._hooks.step(at, op, None, self._limits.tick))
 
     def _reach(self, version: int, deadline: float, possible: Sequence[_Merged]) -> Iterator[int]:
@@ -189,7 +193,9 @@ class Sweep:
         explained = merged.explained
 
         changes = []
-        for op, bit, twin in self._free:
+        for number, (op, bit, twin) in enumerate(self._free):
+            if not number % CALLS_PER_TICK:
+                tick()
             if op.call > deadline:
                 break
             if spent & bit or (twin and not spent & twin):
@@ -204,12 +210,15 @@ class Sweep:
         self._ever_explained |= explained
 
         for op in self._replies[version]:
+            tick()
             for after in step(at, op, version, tick) if op.call <= deadline else ():
                 self._makers[op.index] = op
                 if self._allows_replies(after, op):
                     self._add(after, spent, explained)
 
-        for after, bit in changes:
+        for number, (after, bit) in enumerate(changes):
+            if not number % CALLS_PER_TICK:
+                tick()
             if after[1] < version or self._allows_replies(after, None):
                 self._add(after, spent | bit, explained | bit)
 
@@ -219,6 +228,7 @@ class Sweep:
             if op is not maker and not self._hooks.step(at, op, at[1], self._limits.tick):
                 self._refusers[op.index] = op
                 return False
+            self._limits.tick()
         return True
 
     def _add(self, at: Versioned, spent: int, explained: int) -> None:
