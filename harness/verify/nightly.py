@@ -43,6 +43,7 @@ PROPERTY_TESTS = (
     "impl/http",
     "impl/api",
     "linearizability/monitors",
+    "linearizability/search",
 )
 """The packages whose property tests get fresh seeds."""
 

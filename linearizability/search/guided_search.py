@@ -159,8 +159,8 @@ class StubbornSearch(Search):
         if not super()._enter(position, mask, state, used, trail):
             return False
         if self.verdict is Verdict.UNKNOWN:
-            _, position, mask, state, used, trail = self._stack.pop()
-            self._stack.append((self._stubborn_moves(position, mask, state), position, mask, state, used, trail))
+            _, here = self._stack.pop()
+            self._stack.append((self._stubborn_moves(*here[:3]), here))
         return True
 
     def _stubborn_moves(self, position: int, mask: int, state: int) -> Iterator[Move]:

@@ -19,7 +19,7 @@ effect (a mask over slots, see ``Timeline``), the state, and the operations of u
   1969). A guess adds to its order's *debt*, and an old call adds more than a recent one. Explained returns pay the
   debt off. The search continues where the returns minus the debt are greatest. No guess is dropped.
 * **Dive.** After an outage, one reply may need dozens of guesses in a row. So a search that makes no progress spends a
-  part of its time on trying them depth first.
+  part of its time on the likely orders of the outage's calls. See ``dives``.
 * **Look ahead.** A configuration is dropped if the model proves that a pending read can never become legal. This
   costs more than it saves while the search rarely backtracks, so a search may defer it until then.
 * **Memoize.** No configuration is entered twice (Wing and Gong 1993, with Lowe's cache). One that differs from another
@@ -39,7 +39,7 @@ from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass, field
 from heapq import heappop, heappush
 from itertools import filterfalse
-from typing import Any, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from linearizability.contracts.subclass_overrides import looks_ahead
 from linearizability.history import OK, Operation, by_call
@@ -48,8 +48,14 @@ from linearizability.model import Model
 from linearizability.search.step_cache import Steps
 from linearizability.verdict import Verdict
 
-Trail: TypeAlias = "tuple[Trail | None, int]"
-"""An order as a linked list of operation indexes, last operation first."""
+if TYPE_CHECKING:
+    from linearizability.search.dives import Dives
+
+Trail: TypeAlias = "tuple[Trail | None, int, Configuration | None]"
+"""An order as a linked list, last operation first. An entry has a place and, for a branch, the configuration before."""
+
+Configuration: TypeAlias = "tuple[int, int, int, int, Trail | None]"
+"""A return number, a mask, a state and the used unknown operations, with the order that led there."""
 
 UNLIMITED_MOVES = 1 << 62
 """More moves than any search can make."""
@@ -76,8 +82,10 @@ MAX_CARRIED_DEBT = 48
 """The debt that remains of a chain of guesses, however long, once it has explained a return."""
 
 FIRST_DIVE = 128
-DIVE_SHARE = 0.25
-"""A dive begins after this many configurations without progress and at each doubling, and lasts for this share."""
+"""Dives begin after this many configurations without progress."""
+
+DIVE_DEBT = 16
+"""The debt of an order that a dive has found."""
 
 Move: TypeAlias = tuple[int, int, int, int]
 """An open operation: its slot bit, class, index, and the slots of equal operations that must go first.
@@ -88,8 +96,8 @@ This and ``Return`` are plain tuples because the search unpacks them at every st
 Return: TypeAlias = tuple[int, tuple[Move, ...], tuple[Move, ...], int]
 """A return: its operation's slot bit, the moves to branch on, the eager moves, and the unknown operations called."""
 
-Frame: TypeAlias = tuple[Iterator[Move], int, int, int, int, "Trail | None"]
-"""A stack entry: the untried moves, return number, mask, state, used unknown operations, and trail."""
+Frame: TypeAlias = tuple[Iterator[Move], Configuration]
+"""A stack entry: the untried moves of a configuration."""
 
 
 class DeadEnd(NamedTuple):
@@ -281,8 +289,9 @@ class Search:
         self.verdict = Verdict.UNKNOWN
         self.explained = 0
         self._last: Trail | None = None
-        # At the furthest return, the state, the trail and the count of configurations.
-        self._furthest: tuple[int, Trail | None, int] = (0, None, self.configurations)
+        self._furthest: Configuration | None = None
+        self._progress_at = self.configurations  # their count when ``_furthest`` was entered
+        self._dives: Dives | None = None
         self._ruled_out: WatchedRead | None = None  # the latest read that has ruled out an order
         self._stack: list[Frame] = []
         self._postponed: list[DeadEnd] = []  # a heap
@@ -324,15 +333,15 @@ class Search:
         unexplained = self.timeline.operations[self.timeline.returning[self.explained]]
         if self._ruled_out is not None and self._ruled_out.return_number > self.explained:
             unexplained = self._ruled_out.operation
-        state, trail, configurations = self._furthest
-        attempts = self.configurations - configurations
+        _, _, state, _, trail = self._furthest or (0, 0, 0, 0, None)
+        attempts = self.configurations - self._progress_at
         return Furthest(self._order_of(trail), (self.steps.states[state],), unexplained, attempts)
 
     def _order_of(self, trail: Trail | None) -> list[Operation]:
         operations = self.timeline.operations
         order = []
         while trail is not None:
-            trail, place = trail
+            trail, place, _ = trail
             order.append(operations[place])
         order.reverse()
         return order
@@ -341,7 +350,7 @@ class Search:
         """Free what only searching and ``order`` need, so that the next partition reuses the memory."""
         self.timeline.returns.clear()
         self._last = None
-        self._furthest = (0, None, self.configurations)
+        self._furthest = None
         self._lookahead = None
 
     def locate(self) -> None:
@@ -386,12 +395,15 @@ class Search:
         while (stack or postponed) and self.verdict is undecided:
             if moves <= 0:
                 return False
-            if postponed and (not stack or (-postponed[0].priority >= stack[-1][1] and not self._is_diving())):
+            if postponed and (not stack or -postponed[0].priority >= stack[-1][1][0]):
                 moves -= 1
                 self._guess()
+                if self.configurations - self._progress_at >= FIRST_DIVE:
+                    moves -= self._dive()
                 continue
 
-            untried, position, mask, state, used, trail = stack[-1]
+            untried, here = stack[-1]
+            position, mask, state, used, trail = here
             for slot_bit, class_number, place, before in untried:
                 if mask & slot_bit or (before and before & ~mask):
                     continue
@@ -401,7 +413,7 @@ class Search:
                     successors = compute(class_number, state)
                 is_new = False
                 for successor in successors:
-                    is_new |= enter(position, mask | slot_bit, successor, used, (trail, place))
+                    is_new |= enter(position, mask | slot_bit, successor, used, (trail, place, here))
                 if is_new:
                     break
             else:
@@ -411,7 +423,7 @@ class Search:
                     self._count_dead_end()
                 if not is_certain:
                     moves -= 1
-                    self._use_uncertain(position, mask, state, used, trail)
+                    self._use_uncertain(here)
 
         if self.verdict is Verdict.UNKNOWN:
             self.verdict = Verdict.INVALID
@@ -419,6 +431,9 @@ class Search:
         postponed.clear()
         self._debts.clear()
         self._seen.clear()
+        if self._dives is not None:
+            self._dives.end()
+            self._dives = None
         return True
 
     def _count_dead_end(self) -> None:
@@ -454,15 +469,17 @@ class Search:
                         successors = self.steps.compute(class_number, state)
                     if successors:
                         mask |= slot_bit
-                        trail = (trail, place)
+                        trail = (trail, place, None)
             if not mask & return_bit:
                 break
             mask -= return_bit
             position += 1
 
-        if position > self.explained:
+        here = (position, mask, state, used, trail)
+        if position > self.explained or self._furthest is None:
             self.explained = position
-            self._furthest = (state, trail, self.configurations)
+            self._furthest = here
+            self._progress_at = self.configurations
         key = (mask << FIELD_BITS | state) << FIELD_BITS | position
         before = self._seen.get(key)
         if before is None:
@@ -471,7 +488,7 @@ class Search:
             return False
         self.configurations += 1
         self.limits.count_configuration()
-        self._stack.append((iter(moves), position, mask, state, used, trail))
+        self._stack.append((iter(moves), here))
         return True
 
     def _on_complete(self, mask: int, state: int, used: int, trail: Trail | None) -> bool:
@@ -481,9 +498,10 @@ class Search:
         self._last = trail
         return True
 
-    def _use_uncertain(self, position: int, mask: int, state: int, used: int, trail: Trail | None) -> None:
+    def _use_uncertain(self, here: Configuration) -> None:
         """Branch on the operations of unknown outcome: skip the one that returns now, if any, and schedule those that
         never return."""
+        position, mask, state, used, trail = here
         timeline = self.timeline
         if timeline.returning[position] in timeline.expiring:
             self._enter(position + 1, mask, state, used, trail)
@@ -493,16 +511,28 @@ class Search:
         debt, since = self._debts.get(used, (0.0, position))
         if position > since:
             debt = min(debt, MAX_CARRIED_DEBT) * 0.5 ** ((position - since) / DEBT_HALF_LIFE)
-        guesses = self._guesses(position, mask, state, used, trail)
-        if not self._is_diving():
-            self._postpone(position, debt, 0, guesses)
-            return
-        for tried, guessed in enumerate(guesses):
-            self._debts[guessed] = (debt + _cost_of_guess(tried), position)
+        self._postpone(position, debt, 0, self._guesses(here))
 
-    def _is_diving(self) -> bool:
-        attempts = self.configurations - self._furthest[2]
-        return attempts >= FIRST_DIVE and attempts < (1 + DIVE_SHARE) * (1 << (attempts.bit_length() - 1))
+    def _dive(self) -> int:
+        """Give the dives a turn, and enter what they find. Return the number of configurations that this took."""
+        if self._furthest is None or self.verdict is not Verdict.UNKNOWN:
+            return 0
+        if self._dives is None:
+            from linearizability.search.dives import Dives
+
+            self._dives = Dives(self.timeline, self.steps, self._until, self._count_configuration)
+
+        before = self.configurations
+        found = self._dives.take_turn(self._furthest, before - self._progress_at, self._lookahead)
+        for position, mask, state, used, trail in found:
+            is_whole_chain = used == found[-1][3]
+            self._debts.setdefault(used, (DIVE_DEBT if is_whole_chain else MAX_CARRIED_DEBT, position))
+            self._enter(position, mask, state, used, trail)
+        return self.configurations - before
+
+    def _count_configuration(self) -> None:
+        self.configurations += 1
+        self.limits.count_configuration()
 
     def _postpone(self, position: int, debt: float, tried: int, guesses: Iterator[int]) -> None:
         self._postponements += 1
@@ -517,9 +547,10 @@ class Search:
             self._debts[used] = (debt + _cost_of_guess(tried), position)
             self._postpone(position, debt, tried + 1, guesses)
 
-    def _guesses(self, position: int, mask: int, state: int, used: int, trail: Trail | None) -> Iterator[int]:
+    def _guesses(self, here: Configuration) -> Iterator[int]:
         """Enter the result of each unknown operation that is worth applying, the most recent first. After each, yield
         the unknown operations used."""
+        position, mask, state, used, trail = here
         timeline = self.timeline
         spare = timeline.returns[position][3] & ~used
         is_useful = {state: False}  # by the state that an operation leads to
@@ -534,7 +565,7 @@ class Search:
                 if is_useful[changed] and self._may_be_next(position, mask, state, changed, spare, class_number):
                     first = equal & -equal
                     place = timeline.unknown[first.bit_length() - 1]
-                    self._enter(position, mask, changed, used | first, (trail, place))
+                    self._enter(position, mask, changed, used | first, (trail, place, here))
                     yield used | first
 
     def _may_be_next(self, position: int, mask: int, state: int, changed: int, spare: int, unknown: int) -> bool:

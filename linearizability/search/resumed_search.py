@@ -132,6 +132,10 @@ class ResumedSearch(Search):
         if len(self._arrived) > 1 or any(len(group) > 1 for group in self._arrived.values()):
             self._drop_dominated()
 
+    def _dive(self) -> int:
+        """Dive only for one order. To collect all configurations, the search must visit each of them anyway."""
+        return super()._dive() if self._up_to is None else 0
+
     def _on_complete(self, mask: int, state: int, used: int, trail: Trail | None) -> bool:
         if self._up_to is None:
             return super()._on_complete(mask, state, used, trail)

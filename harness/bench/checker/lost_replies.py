@@ -1,6 +1,6 @@
 """Benchmarks the search on models of one's own, for histories in which some calls have no reply.
 
-Each figure counts the seeds that are decided within ``DEADLINE_S`` of CPU time, without an explanation.
+Each figure counts the histories that are decided within ``DEADLINE_S`` of CPU time, without an explanation.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from itertools import product
 from typing import Any
 
 from harness.bench.framework import BenchmarkError, Figure, Log
+from harness.bench.histories import outages
 from harness.bench.histories.concurrent_clients import Shape, history
 from harness.bench.histories.own_models import MODELS, Server, with_stale_read, with_wrong_contents
 from linearizability import Model, Operation, Result, Verdict, check
@@ -33,6 +34,12 @@ DEADLINE_S = 2.0
 
 TARGET_SHARE = 0.95
 MAX_TARGET_PERCENTAGE = 3
+
+OUTAGE_SIZES = (4, 8, 16, 32, 64)
+CALLS_AROUND_OUTAGE = (0, 100)
+
+REFERENCE_DEADLINE_S = 1.0
+"""An outage that the reference engine decides in this time must be decided in ``DEADLINE_S``."""
 
 
 def figures(*, quick: bool, log: Log) -> Iterator[Figure]:
@@ -57,9 +64,36 @@ def figures(*, quick: bool, log: Log) -> Iterator[Figure]:
             results = [_check(models.with_versions(), operations, Verdict.INVALID) for operations in incorrect]
             yield _figure(f"{title}, {violation}, with versions", results, VERSIONS_TARGET_SHARE)
 
+    yield from _outage_figures(OUTAGE_SIZES[:1] if quick else OUTAGE_SIZES, log)
+
+
+def _outage_figures(sizes: Sequence[int], log: Log) -> Iterator[Figure]:
+    """Yield the decided share for each model and effect, and how many more the reference engine decides."""
+    missed = 0
+    for (name, model), effect in product(outages.MODELS.items(), outages.EFFECTS):
+        title = f"{name}, outage, {effect}"
+        log(f"checking lost replies: {title}")
+        results = []
+        undecided = []
+        for size, around in product(sizes, CALLS_AROUND_OUTAGE):
+            operations = outages.with_outage(model(), size, effect, Shape(around, CLIENTS, 0, seed=size))
+            results.append(_check(model(), operations, Verdict.VALID))
+            if not results[-1].is_complete:
+                undecided.append(f"{size} {'among others' if around else 'alone'}")
+                reference = _run(model(), operations, deadline_s=REFERENCE_DEADLINE_S, engine="wing-gong-lowe")
+                missed += reference.is_complete
+        yield _figure(title, results, remark=f"; not {', '.join(undecided)}" if undecided else "")
+
+    yield Figure("outages that only wing-gong-lowe decides", missed, "histories", "at most", 0)
+
+
+def _run(model: Model[Any], operations: Sequence[Operation], **options: Any) -> Result:
+    # A lone outage of which nothing took effect tests nothing, but the search must still decide it.
+    return check(model, operations, clock=time.process_time, explain=False, allow_vacuous=True, **options)
+
 
 def _check(model: Model[Any], operations: Sequence[Operation], expected: Verdict) -> Result:
-    result = check(model, operations, deadline_s=DEADLINE_S, clock=time.process_time, explain=False)
+    result = _run(model, operations, deadline_s=DEADLINE_S)
     if result.is_complete and result.verdict is not expected:
         raise BenchmarkError(f"{result.model}: expected {expected}, but got {result.verdict}: {result.reason}")
     return result

@@ -22,8 +22,8 @@ STALE_READS = 20
 """A stale read repeats the reply that this many reads have followed."""
 
 
-class Versioned(Model[Any]):
-    """A deterministic object. Its state and each of its replies start with a version, which every change increments."""
+class Deterministic(Model[Any]):
+    """An object with one possible reply to each request. Its replies are tuples."""
 
     @abstractmethod
     def request(self, state: Any, rng: Random) -> Request:
@@ -36,6 +36,10 @@ class Versioned(Model[Any]):
     def step(self, state: Any, input: Any, output: Any) -> list[Any]:
         after, reply = self.execute(state, *input)
         return [after] if output is UNKNOWN or tuple(output) == reply else []
+
+
+class Versioned(Deterministic):
+    """Its state and each of its replies start with a version, which every change increments."""
 
 
 class Stream(Versioned):
@@ -137,7 +141,7 @@ MODELS = {
 class Server(Subject):
     """Executes calls as ``model`` specifies. Any of them may lose its reply."""
 
-    def __init__(self, model: Versioned) -> None:
+    def __init__(self, model: Deterministic) -> None:
         self._model = model
         self._state = model.init()
 

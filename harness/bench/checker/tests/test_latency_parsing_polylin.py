@@ -107,3 +107,5 @@ def test_lost_replies_are_measured_for_both_models():
     assert found["stream, 1% lost, correct: decided"]["bound"] == 0.95
     assert "store, 1% lost, stale read, with hooks: decided" in found
     assert found["store, 1% lost, wrong contents, with versions: decided"]["bound"] == 0.9
+    assert found["list, outage, some shuffled: decided"]["value"] == 1
+    assert found["outages that only wing-gong-lowe decides"]["met"]
