@@ -145,7 +145,7 @@ class Dive:
     def _branches(
         self, position: int, mask: int, state: int, used: int, trail: Trail | None, rest: tuple[Lost, ...], jumps: float
     ) -> Iterator[Branch]:
-        """Yield what may follow a configuration. Open updates precede the lost calls if they were sent before them."""
+        """Yield what may follow a configuration: the updates that go before the lost calls, those, and the rest."""
         here, updates = self._settle(position, mask, state, used, trail)
         position, mask, _, _, trail = here
         if self._lookahead is not None and self._lookahead.hopeless_read(position, mask, state, used):
@@ -155,7 +155,7 @@ class Dive:
         if position == self._until:
             return
 
-        while updates and rest and updates[0][1] < rest[0][2]:
+        while updates and rest and (self.plan.is_late or updates[0][1] < rest[0][2]):
             slot_bit, place, changed = updates.pop(0)
             yield position, mask | slot_bit, changed, used, (trail, place, here), rest, jumps
 

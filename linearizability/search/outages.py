@@ -55,7 +55,7 @@ ONE_GAP = Freedom(1)
 SUBSEQUENCE = Freedom(math.inf)
 ANY_ORDER = Freedom(math.inf, reorders=True)
 
-WEIGHTS = {WHOLE: 4.0, PREFIX: 2.0, ONE_GAP: 0.25, SUBSEQUENCE: 1.0, ANY_ORDER: 1.0}
+WEIGHTS = {WHOLE: 4.0, PREFIX: 2.0, ONE_GAP: 1.0, SUBSEQUENCE: 1.0, ANY_ORDER: 1.0}
 
 
 class Plan(NamedTuple):
@@ -65,6 +65,7 @@ class Plan(NamedTuple):
     calls: tuple[Lost, ...]
     freedom: Freedom
     weight: float
+    is_late: bool  # answered updates go first, even if they were sent after the lost calls
 
 
 def plans(timeline: Timeline, furthest: Configuration, attempts: int) -> Iterator[Plan]:
@@ -78,14 +79,14 @@ def plans(timeline: Timeline, furthest: Configuration, attempts: int) -> Iterato
         early = _before_outage(path, outage, _first_return(timeline, outage.start))
         late = next((each for each in path if not each[3] >> outage.start), furthest)
         weight = EARLIER_START_WEIGHT**rank
-        for origin, share in ((early, weight), (late, weight * LATE_WEIGHT)):
+        for origin, share, is_late in ((early, weight, False), (late, weight * LATE_WEIGHT, True)):
             spare = (number for number in outage if not origin[3] >> number & 1)
             sent = tuple((1 << n, timeline.unknown_classes[n], timeline.unknown[n]) for n in spare)
             for freedom, calls in product(WEIGHTS, (sent, sent[::-1])):
-                yield Plan(origin, calls, freedom, share * WEIGHTS[freedom])
+                yield Plan(origin, calls, freedom, share * WEIGHTS[freedom], is_late)
             mentioned = _as_mentioned(timeline, sent, late[0], attempts)  # perhaps none, which is likely too
             for freedom in (WHOLE, PREFIX) if mentioned else (WHOLE,):
-                yield Plan(origin, mentioned, freedom, share * WEIGHTS[freedom])
+                yield Plan(origin, mentioned, freedom, share * WEIGHTS[freedom], is_late)
 
 
 def ancestors(configuration: Configuration) -> Iterator[Configuration]:
