@@ -55,7 +55,7 @@ ONE_GAP = Freedom(1)
 SUBSEQUENCE = Freedom(math.inf)
 ANY_ORDER = Freedom(math.inf, reorders=True)
 
-WEIGHTS = {WHOLE: 4.0, PREFIX: 2.0, ONE_GAP: 1.0, SUBSEQUENCE: 1.0, ANY_ORDER: 1.0}
+WEIGHTS = {WHOLE: 4.0, PREFIX: 2.0, ONE_GAP: 0.25, SUBSEQUENCE: 1.0, ANY_ORDER: 1.0}
 
 
 class Plan(NamedTuple):

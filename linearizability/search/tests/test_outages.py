@@ -106,12 +106,20 @@ def test_a_backlog_may_be_applied_long_after_the_outage():
 
 def test_a_dive_applies_no_call_before_it_was_sent():
     script = Script(List())
+    script.apply(range(5))
+    script.call("add", 9)
     script.lose(range(5))
-    script.apply(range(6))
     script.call()
-    script.lose([5])
-    script.call()
-    assert script.verdict(3000) == "invalid"
+    assert script.verdict(10_000) == "invalid"
+
+
+def test_a_call_that_a_dive_has_applied_is_used_up():
+    script = Script(List())
+    script.lose(range(6))
+    for values in (range(6), [5]):
+        script.apply(values)
+        script.call()
+    assert script.verdict(20_000) == "invalid"
 
 
 @pytest.fixture
