@@ -10,7 +10,8 @@ Theory of operation
 1. ``history_records`` decodes the calls, and ``evidence`` collects the ids and lengths that their replies show.
 2. ``requests`` turns those into hints: the id of each write, and when a write without a reply can have happened.
 3. ``proposer`` follows the hints in linear time. Each ``step`` runs the specification (``incremental_spec``).
-4. If that order fails, ``decision`` runs the general search, with the same step. It tries a ``projection`` first.
+4. If that order fails, ``decision`` runs the general search, with the same step. It first tries to refute a
+   ``relaxation`` and a ``projection``.
 5. ``conflicts`` and ``explanation`` name the violation.
 
 Hints can only rule orders out. They assume that logs grow at their end with rising ids, that a transaction has one

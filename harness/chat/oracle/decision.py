@@ -14,8 +14,10 @@ from harness.chat.oracle.explanation import explain_reply
 from harness.chat.oracle.history_records import Call
 from harness.chat.oracle.projection import AnyText, with_equal_texts, without_guessed_logs
 from harness.chat.oracle.proposer import Proposal, propose, revise
+from harness.chat.oracle.relaxation import upgrades_shown
 from harness.chat.oracle.requests import Request, requests_of
-from harness.chat.oracle.step import State, path_of, successors
+from harness.chat.oracle.state import State
+from harness.chat.oracle.step import path_of, successors
 from harness.chat.oracle.wording import Anomaly, describe_call
 from linearizability import Model, Operation, Verdict
 from linearizability.contracts.subclass_overrides import built_in
@@ -98,7 +100,28 @@ def _find_order(evidence: Evidence) -> _Order | Anomaly:
     proposal = Proposal(furthest, proposals[-1].forced)
     if not furthest.stuck:
         return _swept(proposal)
-    return _refute_part(requests, proposal) or _search_whole(requests, proposal, limits_of(evidence.tick))
+    if spec.RULES_V6 in older_rules and (anomaly := refute_relaxed(evidence)):
+        return anomaly
+    return _refute_part(requests, proposal) or _search_whole(requests, proposal)
+
+
+def refute_relaxed(evidence: Evidence) -> Anomaly | None:
+    """Return the violation in the history's ``relaxation``, or None if that has none."""
+    relaxed = evidence.relaxed({})
+    requests = requests_of(relaxed)
+    proposal = revise(propose(relaxed, requests, FIRST_RULES))
+
+    # Old rules explain every reply so far, but a refusal may show that they had ended.
+    if not proposal.furthest.stuck:
+        forced = proposal.forced.order()
+        relaxed = evidence.relaxed(upgrades_shown(relaxed, zip(forced, path_of(forced, FIRST_RULES), strict=True)))
+        requests = requests_of(relaxed)
+        proposal = revise(propose(relaxed, requests, FIRST_RULES))
+    if not proposal.furthest.stuck:
+        return None
+
+    found = _refute_part(requests, proposal) or _search_whole(requests, proposal)
+    return found if isinstance(found, Anomaly) else None
 
 
 def _is_stuck_under_all_rules(requests: Sequence[Request], proposal: Proposal) -> bool:
@@ -114,7 +137,8 @@ def _is_stuck_under_all_rules(requests: Sequence[Request], proposal: Proposal) -
     return all(request in taken or reports_whole_length(request.call) for request in begun)
 
 
-def _search_whole(requests: Sequence[Request], proposal: Proposal, limits: Limits) -> _Order | Anomaly:
+def _search_whole(requests: Sequence[Request], proposal: Proposal) -> _Order | Anomaly:
+    limits = limits_of(proposal.furthest.plan.evidence.tick)
     search = _search(proposal, [request.operation() for request in requests], limits)
     return _completed(proposal, search) if search.verdict is Verdict.VALID else _explained(requests, proposal, search)
 

@@ -9,7 +9,8 @@ from __future__ import annotations
 import math
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from copy import copy
 from functools import cached_property
 from itertools import accumulate
 from typing import NamedTuple, TypeAlias
@@ -69,6 +70,8 @@ class Evidence:
         lookups = (call.operation for call in self.calls if type(call.command) is spec.FindUser)
         self.opened_ns = min((op.call for op in lookups if op.input[1].get(OPEN_DIRECTORY)), default=math.inf)
         self.oldest_rules = FIRST_RULES if self.opened_ns == math.inf else TODAYS_RULES
+        self.is_relaxed = False  # whether its requests take the steps of ``relaxation``
+        self.upgraded_ns: Mapping[int, float] = {}  # if so, by when each version of the rules had begun
 
         self.counted_until_ns = self.opened_ns  # until then, the directory has only the history's users
         if counts_users is not None:
@@ -155,6 +158,12 @@ class Evidence:
         else:
             self.lengths[call] = ((entry.log, entry.seq),)
             self._add(Sighting(*entry, scope, call))
+
+    def relaxed(self, upgraded_ns: Mapping[int, float]) -> Evidence:
+        other = copy(self)
+        other.is_relaxed = True
+        other.upgraded_ns = upgraded_ns
+        return other
 
     def _reported_lengths(self, call: Call, reply: spec.Reply) -> Lengths:
         if is_rejected(reply, CLOSED):

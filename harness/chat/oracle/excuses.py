@@ -11,7 +11,8 @@ from harness.chat.oracle.commands import CLOSED, FIRST_RULES, TODAYS_RULES, is_r
 from harness.chat.oracle.evidence import Evidence, reports_user_count
 from harness.chat.oracle.history_records import Call, call_order
 from harness.chat.oracle.requests import Request
-from harness.chat.oracle.step import State, path_of, specified_reply, successors
+from harness.chat.oracle.state import State
+from harness.chat.oracle.step import path_of, specified_reply, successors
 from harness.chat.oracle.wording import name_call
 from linearizability.limits import ticking
 from spec import chat as spec

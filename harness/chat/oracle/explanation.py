@@ -24,7 +24,8 @@ from harness.chat.oracle.commands import (
 from harness.chat.oracle.evidence import Evidence
 from harness.chat.oracle.history_records import Call
 from harness.chat.oracle.requests import Request
-from harness.chat.oracle.step import State, fits, missing_entry, specified_reply, successors
+from harness.chat.oracle.state import State
+from harness.chat.oracle.step import fits, missing_entry, specified_reply, successors
 from harness.chat.oracle.wording import Anomaly, describe_order, describe_reply, entry_name
 from linearizability.limits import ticking
 from linearizability.values import shorten

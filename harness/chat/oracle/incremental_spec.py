@@ -8,11 +8,11 @@ comes from the specification. The tests compare both with those on its whole sta
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeAlias
 
-from harness.chat.oracle.commands import DIRECTORY, Position, Scope
+from harness.chat.oracle.commands import DIRECTORY, FIRST_RULES, Position, Scope
 from harness.chat.oracle.linked_lists import Linked, items_of
 from harness.chat.oracle.versions import Version
 from spec import chat as spec
@@ -64,6 +64,18 @@ class _Users(tuple[spec.User, ...]):
         return self.total
 
 
+class Right(NamedTuple):
+    """One user's right to join one chat. Invitations are given by their senders."""
+
+    is_guest: bool = False
+    pending: tuple[int, ...] = ()
+    replaced: tuple[int, ...] = ()
+
+
+Rights: TypeAlias = Mapping[Right, int]
+"""The rights that a user may have, each with the oldest rules that can then be in force."""
+
+
 @dataclass(slots=True)
 class _Tables:
     users: dict[int | str, spec.User] = field(default_factory=dict)  # by id, and also by name
@@ -74,6 +86,7 @@ class _Tables:
     chats_of: dict[int, frozenset[int]] = field(default_factory=dict)  # by member
     about_message: dict[tuple[int, int], Linked[int]] = field(default_factory=dict)  # by chat and position
     about_user: dict[tuple[int, int], Linked[spec.Message]] = field(default_factory=dict)  # by chat and user
+    possible_rights: dict[int, dict[int, Rights]] = field(default_factory=lambda: defaultdict(dict))  # likewise
 
 
 class Effect(NamedTuple):
@@ -103,6 +116,10 @@ class Service:
     def has_user_or_chat(self, entry_id: int) -> bool:
         self._version.open()
         return entry_id in self._tables.users or entry_id in self._tables.chats
+
+    def chat(self, chat_id: int) -> spec.Chat | None:
+        self._version.open()
+        return self._tables.chats.get(chat_id)
 
     def chats(self) -> list[spec.Chat]:
         """Return all chats, each with only its last message."""
@@ -137,6 +154,43 @@ class Service:
             return reply
         messages: Any = _MessagesOfUser(self._tables.about_user.get((chat.chat_id, command.actor)))
         return spec.visible_reply(spec.State(chats=(chat._replace(messages=messages),)), command, reply)
+
+    # --- rights to join, for ``relaxation`` --------------------------------------------------------------------
+
+    def right_of(self, chat_id: int, user: int) -> Right:
+        self._version.open()
+        chat = self._tables.chats[chat_id]
+        pending = tuple(inviter for invitee, inviter in chat.invitations if invitee == user)
+        replaced = sorted(inviter for invitee, inviter in chat.replaced if invitee == user)
+        return Right(user in (chat.guests or ()), pending, tuple(replaced))
+
+    def with_only_right(self, chat: spec.Chat, user: int, right: Right) -> Service:
+        """Return the state in which a user has this right to join a chat, and nobody else has any."""
+        if chat.guests is not None:
+            chat = chat._replace(guests=frozenset([user] if right.is_guest else []))
+        chat = chat._replace(
+            invitations=frozenset((user, inviter) for inviter in right.pending),
+            replaced=frozenset((user, inviter) for inviter in right.replaced),
+        )
+
+        changed = Service(self._tables, self._version.begin(), self.last_id)
+        self._version.put(self._tables.chats, chat.chat_id, chat)
+        return changed
+
+    def possible_rights(self, chat_id: int, user: int) -> Rights:
+        self._version.open()
+        return self._tables.possible_rights[chat_id].get(user, {Right(): FIRST_RULES})
+
+    def possible_invitees(self, chat_id: int, inviter: int) -> list[int]:
+        self._version.open()
+        by_user = self._tables.possible_rights[chat_id]
+        return sorted(user for user in by_user if any(inviter in one.pending + one.replaced for one in by_user[user]))
+
+    def with_possible_rights(self, chat_id: int, by_user: Mapping[int, Rights]) -> Service:
+        changed = Service(self._tables, self._version.begin(), self.last_id)
+        for user, rights in by_user.items():
+            self._version.put(self._tables.possible_rights[chat_id], user, rights)
+        return changed
 
     # --- the part of the state that a command sees -------------------------------------------------------------
 

@@ -10,18 +10,20 @@ from harness.chat.oracle.commands import DIRECTORY, NEW_ID, QUERIES
 from harness.chat.oracle.conflicts import conflicts_of
 from harness.chat.oracle.decision import decide, possible_rules
 from harness.chat.oracle.evidence import NO_POSITION, Evidence, reports_whole_length
+from harness.chat.oracle.excuses import EXCUSED
 from harness.chat.oracle.explanation import explain_reply
 from harness.chat.oracle.history_records import Decoder
 from harness.chat.oracle.proposer import propose, revise
 from harness.chat.oracle.requests import Request, requests_of
-from harness.chat.oracle.step import State, successors
+from harness.chat.oracle.state import State
+from harness.chat.oracle.step import successors
 from harness.chat.oracle.wording import Anomaly, describe_call
 from harness.chat.replay.run_files import RECORDING_MARK
 from linearizability import Model, Operation, Result
 from linearizability.contracts.subclass_overrides import built_in
 from linearizability.fast_check import FastResult
 from linearizability.history import History, validated
-from linearizability.limits import gc_paused, ticking
+from linearizability.limits import Exhausted, gc_paused, ticking
 from linearizability.log.claims import NO_BOUND, Append, Claims, Observation
 from linearizability.model import WHOLE
 
@@ -50,6 +52,13 @@ class ChatModel(Model[State]):
     def fast_whole(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         """Replay the order that the ids propose. If that fails, search from the end of its forced prefix."""
         return decide(operations, tick)
+
+    def _warnings_if_valid(self, operations: Sequence[Operation], tick: Callable[[], None]) -> tuple[str, ...]:
+        """Name the excused replies after a check without ``fast_whole``, whose order may use old rules needlessly."""
+        try:
+            return decide(operations, tick).warnings
+        except Exhausted as exhausted:
+            return (f"{EXCUSED}replies, if any, are not named: {exhausted}",)
 
     def check_recording(self, history: History, result: Result, deadline_s: float | None) -> Result:
         """If the history's run also stored its requests and its log, check those too."""

@@ -45,7 +45,8 @@ def without_guessed_logs(requests: Sequence[Request], sweep: Sweep) -> Evidence 
             omitted.add(call)
 
     kept = [_without_chats(call, chats) for call in evidence.calls if call not in omitted]
-    return Evidence(kept, evidence.tick, counts_users=False)
+    part = Evidence(kept, evidence.tick, counts_users=False)
+    return part.relaxed(evidence.upgraded_ns) if evidence.is_relaxed else part
 
 
 def _without_chats(call: Call, chats: set[int]) -> Operation:

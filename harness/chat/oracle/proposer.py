@@ -28,7 +28,8 @@ from harness.chat.oracle.evidence import Evidence, Place
 from harness.chat.oracle.holes import Hole, schedule_holes
 from harness.chat.oracle.linked_lists import Linked, items_of, rotated, without
 from harness.chat.oracle.requests import NEXT_ID, Request
-from harness.chat.oracle.step import State, missing_entry, successors
+from harness.chat.oracle.state import State
+from harness.chat.oracle.step import missing_entry, successors
 from spec import chat as spec
 
 NEW_CHATS = -2

@@ -65,6 +65,10 @@ class Request:
     @property
     def may_show_upgrade(self) -> bool:
         """Whether it may be the first call under newer rules. Even a rejection then changes what can follow."""
+        return self.depends_on_rules and not self.evidence.is_relaxed
+
+    @property
+    def depends_on_rules(self) -> bool:
         return self.evidence.oldest_rules != TODAYS_RULES and depends_on_rules(self.call.command)
 
     @property

@@ -7,8 +7,6 @@ or puts another entry in that one's place. That prunes the search, and accepts n
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
-from hashlib import blake2b
 from typing import cast
 
 from harness.chat.oracle.commands import (
@@ -28,28 +26,22 @@ from harness.chat.oracle.commands import (
 )
 from harness.chat.oracle.evidence import NO_POSITION, Place, is_beyond_retention, reports_user_count
 from harness.chat.oracle.incremental_spec import Effect, Service
+from harness.chat.oracle.relaxation import relaxed_successors, right_variants
 from harness.chat.oracle.requests import NEXT_ID, Request
+from harness.chat.oracle.state import State, digest
 from linearizability.limits import Exhausted
 from spec import chat as spec
 from spec.chat import service as spec_service
 
-FINGERPRINT_BYTES = 16
-
-
-@dataclass(slots=True, unsafe_hash=True)
-class State:
-    """A state of the specification. Within one history, ``last_id`` determines all entries that replies show, and
-    ``fingerprint`` the other entries, the stored responses, and who may join a chat."""
-
-    service: Service = field(default_factory=Service, compare=False)
-    last_id: int = 0
-    fingerprint: int = 0
-    appended: Sequence[Position] = field(default=(), compare=False)  # by the step that led here
-    rules: int = FIRST_RULES  # the oldest version that can still be in force
-
 
 def successors(state: State, request: Request) -> list[State]:
     """Return the states that can follow a request, which are none if its reply is impossible."""
+    if request.evidence.is_relaxed and not request.call.is_query:
+        return relaxed_successors(state, request, _exact_successors)
+    return _exact_successors(state, request)
+
+
+def _exact_successors(state: State, request: Request) -> list[State]:
     service = state.service
     call = request.call
 
@@ -72,7 +64,7 @@ def successors(state: State, request: Request) -> list[State]:
             found.append(upgraded)
         else:
             fingerprint = state.fingerprint ^ _fingerprint(request, effect, appended)
-            if request.evidence.oldest_rules != TODAYS_RULES:
+            if request.evidence.oldest_rules != TODAYS_RULES and not request.evidence.is_relaxed:
                 fingerprint ^= _admission_fingerprint(effect)
             if appended and type(call.command) not in FIRST_WRITES:
                 rules = max(rules, HIDDEN_LENGTHS)
@@ -107,6 +99,8 @@ def specified_reply(state: State, request: Request) -> spec.Reply:
     call = request.call
     if call.is_query:
         return answer(state.service, request)
+    if request.evidence.is_relaxed:
+        _, state = right_variants(state, call.command)[-1]
     stored = state.service.stored_responses(call.scope)
     return state.service.write(call.command, request.stamps[0], TODAYS_RULES, stored).reply
 
@@ -187,7 +181,7 @@ def _attempts(state: State, request: Request) -> Iterator[tuple[Effect, int]]:
         if stamp == NEXT_ID and request.must_append and not _is_at_hole(service, request):
             continue
         for responses in variants:
-            if state.rules == TODAYS_RULES or not request.may_show_upgrade:
+            if state.rules == TODAYS_RULES or not request.depends_on_rules:
                 yield service.write(command, stamp, TODAYS_RULES, responses), state.rules
                 continue
 
@@ -260,7 +254,7 @@ def _fingerprint(request: Request, effect: Effect, appended: Sequence[Position])
     if request.may_expire:  # then it also matters when the response was stored
         outcome = (outcome, effect.after.last_id)
 
-    return _digest((command, outcome))
+    return digest((command, outcome))
 
 
 def _admission_fingerprint(effect: Effect) -> int:
@@ -281,9 +275,5 @@ def _admission_fingerprint(effect: Effect) -> int:
     fingerprint = 0
     for kind, (old, new) in enumerate(changes):
         for right in () if old is new else old ^ new:
-            fingerprint ^= _digest((before.chat_id, kind, right))
+            fingerprint ^= digest((before.chat_id, kind, right))
     return fingerprint
-
-
-def _digest(value: object) -> int:
-    return int.from_bytes(blake2b(ascii(value).encode(), digest_size=FINGERPRINT_BYTES).digest())

@@ -8,6 +8,8 @@ import pytest
 
 from harness.chat.oracle import excuses
 from harness.chat.oracle.commands import MANAGE
+from harness.chat.oracle.decision import refute_relaxed
+from harness.chat.oracle.evidence import Evidence
 from harness.chat.oracle.history_records import OPEN_DIRECTORY, reply_record
 from harness.chat.oracle.tests.chat_brute_force import is_linearizable
 from harness.chat.oracle.tests.chat_histories import PRIVATE, changed, perturbed, request_record, simulate
@@ -66,8 +68,8 @@ def played(*script):
     return operations
 
 
-def excused(operations):
-    result = judged(operations)
+def excused(operations, **options):
+    result = judged(operations, **options)
     assert result.verdict == "valid", result.reason
     return [warning.removeprefix(excuses.EXCUSED) for warning in result.warnings if warning.startswith(excuses.EXCUSED)]
 
@@ -93,8 +95,8 @@ def assert_invalid(operations):
 def test_an_old_reply_is_named_unless_the_history_rules_it_out(release, commands, excuse):
     old = played(release, *commands)
     assert excused(old) == [f"{excuse} ({old[-1].input[0]} #{old[-1].index})"]
-    assert judged(old, fast=False).verdict == "valid"
-    assert excused(played(*commands)) == []
+    assert excused(old, fast=False) == excused(old)
+    assert excused(played(*commands)) == excused(played(*commands), fast=False) == []
 
     assert_invalid(played(release, *commands, OPEN))
     assert_invalid(played(REACT, PROMOTE, DELETE, release, *commands))  # only today's rules refuse that deletion
@@ -186,6 +188,35 @@ def test_the_search_stops_at_the_cap_on_configurations_and_a_sweep_needs_none():
     assert result.verdict == "unknown"
     assert "the cap of 10 configurations" in result.reason
     assert judged(played(INVITE, UNINVITE), max_configurations=1).verdict == "valid"
+
+
+@pytest.mark.parametrize(
+    ("ending", "false_reply"),
+    [
+        ([DELETE], spec.Rejected("not-a-member", 0)),
+        ([INVITE, JOIN], spec.Rejected("not-invited", 0)),
+        ([spec.Decline(ANN, TEA, ""), V0, INVITE, REMOVE], None),
+        ([PROMOTE, DELETE, V6, INVITE, BAN, JOIN], None),
+    ],
+)
+def test_a_violation_after_many_invitations_is_found_without_trying_each_upgrade(ending, false_reply):
+    *before, last = played(CLOSE, *[INVITE._replace(user_id=100 + n) for n in range(40)], *ending)
+    if false_reply:
+        last = replace(last, output=reply_record(false_reply))
+    result = judged([*before, last], max_configurations=20)
+    assert result.verdict == "invalid"
+    assert last.index in [op.index for op in result.core]
+
+
+def test_the_relaxation_refutes_no_correct_history():
+    old = [PEEK, DELETE, PROMOTE, CLOSE, INVITE, INVITE._replace(actor=ANN), UNINVITE, REMOVE, JOIN]
+    new = [*old, BAN, BAN, spec.Decline(CY, TEA, ""), spec.Leave(CY, TEA, "")]
+    for seed in range(150):
+        rng = random.Random(seed)
+        history = played(V0, *rng.choices(old, k=4), V6, *rng.choices(new, k=5), V7, *rng.choices(new, k=5))
+        history = [replace(op, call=max(0, op.call - rng.randrange(40))) for op in history]
+        history.sort(key=lambda op: op.call)
+        assert refute_relaxed(Evidence(history, lambda: None)) is None, seed
 
 
 ADMISSIONS = (("make_private", 1), ("invite", 4), ("manage", 5), ("join", 2), ("send_about", 2), ("read", 1))
