@@ -75,8 +75,7 @@ def check(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResu
 def _two_holders(first: Operation, second: Operation, offending: Operation | None) -> FastResult:
     core = tuple(sorted((first, second), key=by_call))
     reason = f"operations {core[0].index} and {core[1].index} both acquired the mutex with no release in between"
-    contradiction = Contradiction(core, reason, offending=offending, is_minimal=False)
-    return FastResult(Verdict.INVALID, METHOD, contradiction=contradiction)
+    return FastResult(Verdict.INVALID, METHOD, contradiction=Contradiction(core, reason, offending=offending))
 
 
 def _place_holds(holds: Sequence[Hold]) -> list[Placed]:

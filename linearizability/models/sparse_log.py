@@ -191,10 +191,10 @@ def _contradiction(violation: Any, appends: Sequence[Append], windows: Sequence[
         return Contradiction(in_call_order(violation.op, other), text, violation.kind, is_minimal=False)
 
     if isinstance(violation, BoundsConflict):
-        core, anomaly, _, _ = explain_bounds_conflict(violation)
+        core, anomaly, _, is_minimal = explain_bounds_conflict(violation)
         if all(op.input[0] == "read" or type(op.output) is int for op in core):
             numbers = " and ".join(str(op.index) for op in core)
-            return Contradiction(core, f"operations {numbers}: {ANOMALIES[anomaly]}", anomaly, is_minimal=False)
+            return Contradiction(core, f"operations {numbers}: {ANOMALIES[anomaly]}", anomaly, is_minimal=is_minimal)
     return None
 
 

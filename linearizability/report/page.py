@@ -208,7 +208,9 @@ def contradiction(model: Model[Any], view: HistoryView, result: Result, command:
     if not result.core:
         return ""
     rows = rows_of(model, result, view.origin)
-    rest = "" if result.core_is_minimal else note("This set of operations may not be minimal.")
+    rest = ""
+    if not result.core_is_minimal and not result.core_is_of_state:
+        rest += note("This set of operations may not be minimal.")
     if where := _where(model, result):
         rest += note(f"The contradiction is{where}.")
     if len(rows) > MAX_ROWS:

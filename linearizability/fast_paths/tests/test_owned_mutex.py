@@ -110,3 +110,4 @@ def test_two_holders_are_found_after_many_rounds():
     twice = Operation(100, 9, 200, 230, ("acquire", None), None)
     result = check(find("mutex"), [*rounds, *releases, twice])
     assert (result.verdict, [op.index for op in result.core]) == (Verdict.INVALID, [57, 100])
+    assert result.core_is_minimal

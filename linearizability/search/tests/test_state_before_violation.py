@@ -12,7 +12,9 @@ import pytest
 
 from linearizability import UNKNOWN, Model, Operation, Outcome, Verdict, check
 from linearizability.explaining.explanation import MAX_CORE_SIZE
+from linearizability.history import History
 from linearizability.models import find
+from linearizability.report.page import render
 from linearizability.search.witness import replay_error
 from linearizability.tests.collection_histories import KINDS, played
 from linearizability.tests.histories import SUBJECTS, draw
@@ -138,6 +140,13 @@ def test_a_lock_with_two_holders_is_explained_by_two_calls(count: int) -> None:
         "The state was produced by operation 1000000 of process 20: "
         "acquire"
     )
+
+
+def test_the_page_does_not_doubt_the_calls_that_led_to_a_state() -> None:
+    operations = rounds_of_a_lock(20)
+    result = check(find("mutex"), operations, fast=False)
+    assert result.core_is_of_state
+    assert "may not be minimal" not in render(find("mutex"), History("h", tuple(operations)), result)
 
 
 SENTENCES: dict[str, tuple[list[tuple[Any, Any]], str]] = {
