@@ -18,6 +18,7 @@ from collections.abc import Callable, Hashable, Iterator
 from itertools import takewhile
 from typing import TYPE_CHECKING, TypeAlias
 
+from linearizability.limits import Exhausted
 from linearizability.search.outages import ANY_ORDER, Lost, Plan, ancestors, plans
 
 if TYPE_CHECKING:
@@ -104,7 +105,7 @@ class Dive:
         self.plan = plan
         self.furthest = plan.origin
         self._timeline = timeline
-        self._after = steps.after
+        self._steps = steps
         self._lookahead = lookahead
         self._until = until
         self._seen: set[tuple[int, int, int]] = set()
@@ -180,6 +181,16 @@ class Dive:
             yield position, mask | slot_bit, changed, used, (trail, place, here), rest, jumps
         if self._timeline.returning[position] in self._timeline.expiring:
             yield position + 1, mask, state, used, trail, rest, jumps
+
+    def _after(self, class_number: int, state: int) -> tuple[int, ...]:
+        """Return the next states, or none if the model raises. The search reports that error if it needs the step."""
+        successors = self._steps.table[class_number].get(state)
+        try:
+            return self._steps.compute(class_number, state) if successors is None else successors
+        except Exhausted:
+            raise
+        except Exception:  # a whole backlog may exceed a capacity that the real object never reached
+            return ()
 
     def _settle(
         self, position: int, mask: int, state: int, used: int, trail: Trail | None

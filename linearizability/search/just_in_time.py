@@ -84,8 +84,8 @@ MAX_CARRIED_DEBT = 48
 FIRST_DIVE = 128
 """Dives begin after this many configurations without progress."""
 
-DIVE_DEBT = 16
-"""The debt of an order that a dive has found."""
+DIVE_DEBT = 32
+"""The debt of an order that a dive has found. With less, a wrong one keeps the search from its own likely guesses."""
 
 Move: TypeAlias = tuple[int, int, int, int]
 """An open operation: its slot bit, class, index, and the slots of equal operations that must go first.

@@ -122,6 +122,19 @@ def test_a_call_that_a_dive_has_applied_is_used_up():
     assert script.verdict(20_000) == "invalid"
 
 
+def test_a_model_may_raise_in_a_state_that_only_a_dive_reaches():
+    class Bounded(Stream):
+        def step(self, state, input, output):
+            assert state[0] < 30
+            return super().step(state, input, output)
+
+    script = Script(Bounded())
+    script.lose(range(40))
+    script.apply([30, 25])
+    script.call()
+    assert script.verdict(50_000) == "valid"
+
+
 @pytest.fixture
 def proposals(monkeypatch):
     """Make a search dive at its first guess, and return the list of the paths that dives have proposed."""
