@@ -23,6 +23,7 @@ from typing import Any
 
 from linearizability.history import OK, UNKNOWN, Operation, by_end, without_reply
 from linearizability.monitors.versions.hooks import Mismatch, StepFailed, Versioned, VersionHooks
+from linearizability.search.state_table import StateTable
 from linearizability.values import class_key
 
 MAX_REPLAYED_STATES = 16
@@ -93,7 +94,8 @@ class Evidence:
         for place, op in enumerate(order):
             states = [after for at in states for after in self._try(at, op)]
             if len(states) > 1:
-                states = list({self._hooks.key_of(at): at for at in states}.values())[-MAX_REPLAYED_STATES:]
+                table = StateTable()
+                states = list({self._hooks.number_in(table, at): at for at in states}.values())[-MAX_REPLAYED_STATES:]
             if not states:
                 return place
 

@@ -6,7 +6,7 @@ need them, and a model may have methods of these names for another purpose.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from operator import index
 from typing import Any, TypeAlias
@@ -14,8 +14,8 @@ from typing import Any, TypeAlias
 from linearizability.history import OK, UNKNOWN, Operation
 from linearizability.limits import Exhausted
 from linearizability.model import Model, name_of
-from linearizability.named_tuples import exact
-from linearizability.search.state_table import is_unchanged
+from linearizability.named_tuples import same_classes
+from linearizability.search.state_table import StateTable, is_unchanged
 from linearizability.search.step_cache import UnhashableState
 from linearizability.values import name_operation, shorten
 
@@ -108,14 +108,13 @@ class VersionHooks:
             found.append((successor, after))
         return found
 
-    def key_of(self, at: Versioned) -> Hashable:
-        """Return what identifies a state. Raise ``UnhashableState`` if it cannot be hashed."""
+    def number_in(self, table: StateTable, at: Versioned) -> int:
+        """Return the number of a state. Raise ``UnhashableState`` if it cannot be hashed."""
         state, _ = at
         try:
-            hash(state)
+            return table.number(state)
         except TypeError:
             raise UnhashableState(self.model, state) from None
-        return exact(state)
 
     def name(self, op: Operation) -> str:
         """Name an operation in a sentence, even if the model cannot describe it."""
@@ -127,7 +126,7 @@ class VersionHooks:
     def _is_kept(self, state: Any, successor: Any, op: Operation) -> bool:
         if self.model.only_reads(op.input, op.output):  # as in the search, a read may return the state in another form
             return is_unchanged(state, successor)
-        return exact(successor) == exact(state)
+        return bool(successor == state) and same_classes(state, successor)
 
     def _version_of(self, state: Any) -> int:
         try:

@@ -29,6 +29,7 @@ from linearizability.fast_check import Contradiction
 from linearizability.history import OK, Operation, by_call, by_end
 from linearizability.limits import Limits
 from linearizability.monitors.versions.hooks import PROMISE, StepFailed, Versioned, VersionHooks
+from linearizability.search.state_table import StateTable
 from linearizability.values import class_key
 
 MAX_STATES = 300_000
@@ -91,7 +92,8 @@ class Sweep:
         self._spare_bits: list[int] = []
         self._last_bit_of_class: dict[Hashable, int] = {}
 
-        self._states: dict[int, dict[Hashable, _Merged]] = {}  # by version
+        self._table = StateTable()
+        self._states: dict[int, dict[int, _Merged]] = {}  # by version, and by number in the table
         self._lowest: list[int] = []  # a heap of the same versions
         self._room = 0
         self._makers: dict[int, Operation] = {}  # by index, the replies that made a state of the current version
@@ -103,6 +105,7 @@ class Sweep:
         with suppress(StepFailed, _TooManyStates):
             yield from self._sweep()
         self._states.clear()
+        self._table = StateTable()
 
     def _sweep(self) -> Iterator[int]:
         possible = [_Merged(self._hooks.initial(), 0, 0)]
@@ -168,6 +171,7 @@ class Sweep:
 
     def _reach(self, version: int, deadline: float, possible: Sequence[_Merged]) -> Iterator[int]:
         """Fill ``_states`` with the states of ``version`` that follow from the ``possible`` ones by ``deadline``."""
+        self._table = StateTable()
         self._states = {}
         self._lowest = []
         self._makers = {}
@@ -238,7 +242,7 @@ class Sweep:
             heappush(self._lowest, version)
 
         new = _Merged(at, spent, explained)
-        merged = self._states[version].setdefault(self._hooks.key_of(at), new)
+        merged = self._states[version].setdefault(self._hooks.number_in(self._table, at), new)
         merged.spent &= spent
         merged.explained |= explained
 

@@ -1,6 +1,8 @@
 """Versions decide histories that the search cannot, on every path to a verdict, and leave other models alone."""
 
+import sys
 from dataclasses import replace
+from functools import reduce
 from random import Random
 from typing import NamedTuple
 
@@ -21,7 +23,7 @@ from linearizability.command.summary import json_summary, text_summary
 from linearizability.contracts.subclass_overrides import version_hooks
 from linearizability.model_wrappers import ModelWrapper
 from linearizability.models.keyed import Keyed
-from linearizability.monitors.versions.tests.journals import WRONG, Journal
+from linearizability.monitors.versions.tests.journals import WRONG, Journal, correct_history
 from linearizability.monitors.versions.tests.test_against_brute_force import refute, try_wrong_hooks
 from linearizability.online.follow import StopReason
 from linearizability.online.tests.recordings import Recording, lines_of
@@ -342,3 +344,21 @@ def test_a_new_step_does_not_inherit_the_promise():
     assert not version_hooks(type("Other", (mixed,), other_step)())
     assert not version_hooks(type("Other", (Journal,), other_step)())
     assert not version_hooks(type("Other", (ModelWrapper,), other_step)(Journal()))
+
+
+def test_a_state_may_be_nested_beyond_the_recursion_limit():
+    class Linked(Journal):
+        def init(self):
+            return 0, reduce(lambda rest, item: (item, rest), range(sys.getrecursionlimit()), None)
+
+        def outcomes(self, state, f, value):
+            length, items = state
+            if f == "read":
+                return [((length, items), (length,))]
+            return [((length + 1, (value, items)), (length + 1,)) for _ in range(2)]
+
+    operations = correct_history(Linked(), Random(1), 10, ("read", "append"), lost=0)
+    result = check(Linked(), operations)
+    assert (result.verdict, result.warnings) == ("valid", ())
+    found, hooks = refute(Linked(), operations)
+    assert (found, hooks.fault) == (None, "")
