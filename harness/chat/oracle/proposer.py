@@ -52,7 +52,7 @@ class Progress(enum.Enum):
 
 
 class _Guess(NamedTuple):
-    """A free write with which a sweep has filled the next position of a log."""
+    """A free write to a log, and the sweep just before it was applied or put off."""
 
     log: int
     write: Request
@@ -146,6 +146,7 @@ class Sweep:
         self._passed_holes = 0
         self._spare: dict[int, Linked[Request]] = {}  # by log, the free writes that are not in the order
         self._guesses: Linked[_Guess] = None
+        self._rejectable: Linked[_Guess] = None  # spares that could have taken their transaction id at once
         self._revised: dict[tuple[int, int], Request] = {}  # by log and length, the write to try first
 
     def copy(self) -> Sweep:
@@ -211,6 +212,8 @@ class Sweep:
         if request.is_free and request.call.is_lost:
             log = _spare_log(request)
             self._spare[log] = (request, self._spare.get(log))
+            if request.transaction and not request.must_append and self._without_entry(request):
+                self._rejectable = (_Guess(log, request, self.copy()), self._rejectable)
             return
 
         self._pending.add(request)
@@ -355,6 +358,8 @@ class Sweep:
     def revisions(self) -> Iterator[Sweep]:
         """Yield earlier sweeps that differ from this stuck one in one guess, the most recent first."""
         assert self.stuck is not None
+        yield from self._with_early_rejection(self.stuck)
+
         logs = {*self._logs_of(self.stuck), self.next_log()}
         guesses = (guess for guess in items_of(self._guesses) if guess.log in logs)
         for log, write, before in islice(guesses, MAX_REVISED_HOLES):
@@ -369,6 +374,18 @@ class Sweep:
                 if revised._append(log, spare) is Progress.MADE:
                     tried.add(_likeness(spare))
                     yield revised
+
+    def _with_early_rejection(self, reuse: Request) -> Iterator[Sweep]:
+        """Yield earlier sweeps in which a lost call was rejected at once, and so took the transaction id of ``reuse``.
+
+        A lost send by a non-member cannot be rejected later, once that user has joined.
+        """
+        for _, spare, before in items_of(self._rejectable) if is_reuse(reuse.expected) else ():
+            if spare.transaction is reuse.transaction and (after := before._without_entry(spare)):
+                revised = before.copy()
+                revised._revised = self._revised
+                revised._settle(revised._take(spare, after))
+                yield revised
 
 
 def _spare_log(request: Request) -> int:

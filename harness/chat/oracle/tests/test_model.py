@@ -101,7 +101,7 @@ def test_a_busy_chat_is_checked_in_seconds() -> None:
     assert result.operations > 3000
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("seed", range(5))
 def test_a_chat_of_thousands_of_messages(seed: int) -> None:
     result = judged(simulate(seed, replace(BUSY, operations=8000)))
