@@ -12,7 +12,7 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
-from linearizability.contracts.subclass_overrides import built_in, overrides_rules
+from linearizability.contracts.subclass_overrides import built_in, own_methods
 from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.fast_paths import unit_counter
 from linearizability.history import OK, UNKNOWN, HistoryError, Operation, rewrite
@@ -36,17 +36,17 @@ class Counter(Model[int]):
     name = "counter"
 
     def init(self) -> int:
-        return NOTHING
+        return 0 if _has_own_rules(self) else NOTHING
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         require_initial(_is_integer(as_integer(initial)), "a counter", initial, "Give an integer")
-        if initial == 0 and not self.guarantee:  # after an add of 0, ``step`` would refuse a read of null
-            return []
+        if initial == 0 and not self.guarantee and not _has_own_rules(self):
+            return []  # after an add of 0, ``step`` would refuse a read of null
         return [(("add", initial), UNKNOWN)]
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         normalized = [normalize(op) for op in operations]
-        if overrides_rules(self) and (read := next(filter(_is_null_read, normalized), None)):
+        if _has_own_rules(self) and (read := next(filter(_is_null_read, normalized), None)):
             _require_null_support(self, read)
         return {WHOLE: normalized}
 
@@ -111,6 +111,11 @@ class _CounterMonitor(Totals):
             )
             self._found = Contradiction((proof, operation), text, is_minimal=False)
         super().ended(operation)
+
+
+def _has_own_rules(model: Counter) -> bool:
+    """Return whether a user's code judges the states. It may test their type, so it gets only plain integers."""
+    return type(model) is not Counter and bool(own_methods(model, ("init", "step", "leads_to")))
 
 
 def _proves_add(op: Operation) -> bool:

@@ -116,13 +116,24 @@ def test_null_is_no_evidence_of_an_add(name):
     assert check(find(name), [*lost, read]).verdict is Verdict.UNKNOWN
 
 
-def test_a_subclass_still_computes_with_integers():
-    class Floored(Counter):
+def test_a_subclass_with_its_own_rules_sees_plain_integers():
+    class Typed(Counter):
         def step(self, state, input, output):
-            return super().step(state, input, output) if input == READ else [max(0, state + input[1])]
+            return super().step(state, input, output) if type(state) is int else []
 
-    assert check(Floored(), sequence(NULL, *adds(-1), (READ, 0)), initial=0).verdict is Verdict.VALID
-    assert check(Floored(), sequence(*adds(-1), NULL)).verdict is Verdict.INVALID
+    assert check(Typed(), sequence((READ, 0), *adds(2), (READ, 2))).verdict is Verdict.VALID
+    assert [request for request, _ in Typed().beginning(0, [])] == [("add", 0)]
+    with pytest.raises(HistoryError, match="read null"):
+        check(Typed(), sequence(NULL))
+
+
+def test_a_subclass_may_give_null_a_meaning():
+    class NullIsZero(Counter):
+        def step(self, state, input, output):
+            return super().step(state, input, 0 if output is None else output)
+
+    assert check(NullIsZero(), sequence(NULL, *adds(-1), (READ, -1)), initial=0).verdict is Verdict.VALID
+    assert check(NullIsZero(), sequence(*adds(-1), NULL)).verdict is Verdict.INVALID
 
 
 def test_a_subclass_that_knows_no_null_refuses_it():
