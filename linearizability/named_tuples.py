@@ -10,13 +10,13 @@ from __future__ import annotations
 
 import sys
 from collections import deque
-from collections.abc import Hashable, Iterable, Mapping, Set
+from collections.abc import Hashable, Iterable, Iterator, Mapping, Set
 from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from functools import lru_cache
 from gc import get_referents
-from itertools import compress
-from operator import is_not
+from itertools import chain, compress, repeat
+from operator import attrgetter, is_not
 from types import SimpleNamespace
 from typing import Any
 
@@ -24,6 +24,16 @@ SCALARS = frozenset({int, str, bool, float, bytes, type(None)})
 
 MAX_SHORT_TUPLE = 8
 """A loop over so few parts is faster than a test of all at once."""
+
+MAX_KEY_DEPTH = 100
+MAX_KEY_PARTS = 100_000
+"""A key does not list the classes of a larger value, which may have cycles, or many paths to the same parts."""
+
+MAX_PLAIN_DEPTH = 5
+MAX_PLAIN_GROWTH = 8
+"""Where ``_are_plain`` gives up: the number of levels, and the width of a level relative to the first."""
+
+_PLAIN_KINDS = SCALARS | {tuple, frozenset}
 
 _equal_tuples: Any = tuple.__eq__
 
@@ -34,27 +44,80 @@ class MarkedInt(int):
 
 def exact(value: Any) -> tuple[Hashable, Any]:
     """Return (classes, value). Two such keys are equal if the values are, with the same classes in the same places."""
-    return _classes_in(value), value
+    try:
+        return _classes_in(value, MAX_KEY_DEPTH, repeat(True, MAX_KEY_PARTS)), value
+    except _TooLarge:
+        return _UnlistedClasses(value) if has_classes(value) else None, value
 
 
-def _classes_in(value: Any) -> Any:
+class _TooLarge(Exception):
+    """A value exceeds ``MAX_KEY_DEPTH`` or ``MAX_KEY_PARTS``."""
+
+
+class _UnlistedClasses:
+    """Stands for the classes in a large value, and compares them on demand."""
+
+    def __init__(self, value: Any) -> None:
+        self.value = value
+
+    def __hash__(self) -> int:
+        return 0  # the other half of the key is the value
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, _UnlistedClasses):
+            return False
+        return self.value is other.value or (self.value == other.value and same_classes(self.value, other.value))
+
+
+def _classes_in(value: Any, depth: int, budget: Iterator[bool]) -> Any:
     """Return where a value has which named tuples, or None if it has none."""
     kind: type = type(value)
     if kind in SCALARS:
         return None
+    if not depth or not next(budget, False):
+        raise _TooLarge
+    depth -= 1
+
     if isinstance(value, tuple):
         own = None if kind is tuple else class_identity(kind)
         if SCALARS.issuperset(map(type, value)):
             return own
-        inner = tuple(map(_classes_in, value))
+        inner = tuple(map(_classes_in, value, repeat(depth), repeat(budget)))
         return (own, inner) if any(inner) else own
-    if isinstance(value, frozenset | Set):
-        return frozenset([key for key in map(exact, value) if key[0]]) or None
     if kind is MarkedInt:
         return kind
-    if not is_dataclass(kind) and isinstance(value, Mapping):
-        return frozenset([(exact(item[0]), inner) for item in value.items() if (inner := _classes_in(item))]) or None
-    return _classes_in(_compared_parts(value))
+
+    if isinstance(value, frozenset | Set):
+        places = zip(map(_classes_in, value, repeat(depth), repeat(budget)), value, strict=True)
+    elif _is_mapping(value):
+        places = zip(map(_classes_in, value.items(), repeat(depth), repeat(budget)), value, strict=True)
+    else:
+        return _classes_in(_compared_parts(value), depth, budget)
+    return frozenset([place for place in places if place[0]]) or None
+
+
+def has_classes(value: Any) -> bool:
+    """Return whether ``==`` may meet a named tuple in a value. Each part is visited once."""
+    todo = [value]
+    seen = {}  # keeps the parts alive, so that no id is reused
+    while todo:
+        value = todo.pop()
+        kind = type(value)
+        if kind in SCALARS or id(value) in seen:
+            continue
+        if kind is MarkedInt or (kind is not tuple and isinstance(value, tuple)):
+            return True
+
+        seen[id(value)] = value
+        if isinstance(value, tuple | Set):
+            todo += value
+        else:
+            todo += value.items() if _is_mapping(value) else _compared_parts(value)
+    return False
+
+
+def _is_mapping(value: Any) -> bool:
+    return isinstance(value, Mapping) and not is_dataclass(type(value))
 
 
 def _compared_parts(value: Any) -> tuple[Any, ...]:
@@ -108,9 +171,9 @@ def same_classes(one: Any, other: Any, *, is_lenient: bool = False) -> bool:
         if kind is type(other) and (kind is tuple or kind.__eq__ is _equal_tuples):
             pairs = zip(one, other)  # noqa: B905 (they are equal, and the keyword is slow)
             if len(one) > MAX_SHORT_TUPLE:
-                pairs = compress(pairs, map(is_not, one, other)) if get_referents(*one) else ()
-        elif kind is frozenset and _is_shallow(one) and _is_shallow(other):
-            continue
+                pairs = _doubtful_pairs(one, other)
+        elif kind is frozenset and type(other) is frozenset:
+            pairs = _doubtful_pairs(one, other)
         elif kind is type(other) and (names := _plain_fields(one.__class__)):
             pairs = [(getattr(one, name), getattr(other, name)) for name in names]
         elif (id(one), id(other)) in seen:
@@ -137,22 +200,49 @@ def _classes_differ(one: Any, other: Any, is_lenient: bool) -> bool:
     return bool(class_identity(kinds[0]) != class_identity(kinds[1]))
 
 
-def _is_shallow(value: Any) -> bool:
-    """Return whether a value is a frozenset of nothing but scalars and plain collections of scalars.
+def _doubtful_pairs(one: Any, other: Any) -> Iterable[tuple[Any, Any]]:
+    """Pair those parts of two equal tuples or frozensets whose classes may differ, without a loop in Python."""
+    if _are_plain(one) and _are_plain(other):
+        return ()
+
+    # Even equal sets have most of their shared elements in the same positions.
+    is_unshared = list(map(is_not, one, other))
+    left = tuple(compress(one, is_unshared))
+    right = tuple(compress(other, is_unshared))
+    if type(one) is frozenset and left != right:
+        right = tuple(map(dict(zip(right, right, strict=True)).get, left))
+
+    # Records of one class can differ only in their fields.
+    kinds: set[Any] = {*map(type, left), *map(type, right)}
+    if len(kinds) == 1:
+        (kind,) = kinds
+        if kind.__eq__ is _equal_tuples:
+            return [(tuple(chain.from_iterable(left)), tuple(chain.from_iterable(right)))]
+        if names := _plain_fields(kind):
+            return [(tuple(map(field, left)), tuple(map(field, right))) for field in map(attrgetter, names)]
+    return zip(left, right, strict=True)
+
+
+def _are_plain(parts: Any) -> bool:
+    """Return True only if all parts are scalars, or plain collections that end in scalars after a few levels.
 
     The garbage collector tells that much faster than a loop. To it, a scalar refers to nothing, whereas a named
-    tuple refers at least to its class, and that to its bases.
+    tuple refers to its class, which is part of a cycle.
     """
-    return type(value) is frozenset and not get_referents(*get_referents(*value))
+    if type(next(iter(parts), None)) not in _PLAIN_KINDS:
+        return False
+
+    max_width = MAX_PLAIN_GROWTH * len(parts)
+    for _ in range(MAX_PLAIN_DEPTH):
+        parts = get_referents(*parts)
+        if not parts or len(parts) > max_width:
+            break
+    return not parts
 
 
 def _paired_parts(one: Any, other: Any) -> Iterable[tuple[Any, Any]]:
     """Yield each part of a value with its counterpart in an equal value."""
-    if type(one) is type(other) is frozenset:
-        shared = set(map(id, one)).intersection(map(id, other))
-        elements = {each: each for each in other if id(each) not in shared}
-        yield from ((each, elements.get(each)) for each in one if id(each) not in shared)
-    elif isinstance(one, Set) and isinstance(other, Set):  # it may create its elements, so that ids mean nothing
+    if isinstance(one, Set) and isinstance(other, Set):
         elements = {each: each for each in other}
         yield from ((each, elements.get(each)) for each in one)
     elif isinstance(one, Mapping) and isinstance(other, Mapping):

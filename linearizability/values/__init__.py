@@ -23,7 +23,7 @@ from numbers import Integral, Rational
 from typing import Any, TypeVar
 
 from linearizability.history import UNKNOWN, Operation, Unknown
-from linearizability.named_tuples import exact, has_own_equality, same_classes
+from linearizability.named_tuples import has_classes, has_own_equality, same_classes
 from linearizability.values.packed_sets import PackedSet
 
 Item = TypeVar("Item")
@@ -130,13 +130,13 @@ def value_key(value: Any) -> Hashable:
         return value_key(value.value)
     if kind is Tagged:
         return (Tagged, value.tag, value_key(value.value))
+
+    compares_fields = is_dataclass(kind) and not has_own_equality(kind)
     try:
         hash(value)
     except TypeError:
-        key = (object, ByEquality(value))
-    if is_dataclass(kind) and not has_own_equality(kind) and (classes := exact(value)[0]):
-        return (object, classes, key)
-    return key
+        return (object, _ByClasses(value) if compares_fields else ByEquality(value))
+    return (object, _ByClasses(value)) if compares_fields and has_classes(value) else key
 
 
 def equal(one: Any, other: Any) -> bool:

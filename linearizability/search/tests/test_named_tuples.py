@@ -3,23 +3,24 @@
 from __future__ import annotations
 
 from collections import Counter, deque
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from random import Random
 from types import SimpleNamespace
 from typing import Any, NamedTuple
 
 import pytest
 
-from linearizability import UNKNOWN, Model, ModelError, Operation, Outcome, Verdict, check
+from linearizability import UNKNOWN, Model, ModelError, Operation, Outcome, Verdict, check, named_tuples
 from linearizability.models import find
 from linearizability.models.keyed import Keyed
-from linearizability.named_tuples import same_classes
+from linearizability.named_tuples import exact, same_classes
 from linearizability.online.incremental_check import IncrementalCheck
 from linearizability.online.tests.recordings import events
 from linearizability.search import ENGINES, state_table, witness
 from linearizability.search.state_table import distinct
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.support import no_tick, sequence
+from linearizability.values import equal
 
 
 class Free(NamedTuple):
@@ -221,3 +222,54 @@ def test_keys_keep_their_classes(shape):
     write, read = sequence((("write", 1), None), (READ, None))
     operations = [replace(write, key=wrap(Free(1))), replace(read, key=wrap(Held(1)))]
     assert check(Keyed(find("register"), "key"), operations).verdict is Verdict.VALID
+
+
+@dataclass
+class Node:
+    lock: Any
+    links: Any
+    note: Any = field(default=None, compare=False)
+
+
+class HashableNode(Node):
+    def __hash__(self):
+        return 0
+
+
+@pytest.mark.parametrize("kind", [Node, HashableNode])
+@pytest.mark.parametrize("shape", ["cyclic", "deep", "shared"])
+def test_a_value_may_be_any_graph(kind, shape):
+    graph = kind(0, [])
+    if shape == "cyclic":
+        graph.links.append(kind(1, graph))
+    for _ in range({"cyclic": 0, "deep": 3_000, "shared": 20}[shape]):
+        graph = kind(0, [graph] * 4)
+
+    for written, read in ((1, 1), (Free(1), Free(1)), (Free(1), Held(1)), ((1,), Held(1))):
+        one = kind(written, graph)
+        other = kind(read, graph, note=Held(2))
+        answers = {equal(one, other), exact(one) == exact(other)}
+        assert answers == {type(written) is type(read)}
+
+
+def test_a_register_holds_a_value_with_a_back_reference():
+    root = Node(0, [])
+    root.links.append(Node(1, root))
+    assert check(find("register"), sequence((("write", root), None), (READ, root))).verdict is Verdict.VALID
+
+
+@pytest.mark.parametrize("collection", [tuple, frozenset])
+@pytest.mark.parametrize("record", [lambda part: (0, (part, 1)), Free, Box])
+def test_records_of_one_class_are_compared_at_once(collection, record):
+    def table(last):
+        records = [*map(record, range(100)), record(last)]
+        return collection(records[::-1] if collection is frozenset and type(last) is Held else records)
+
+    assert len(list(named_tuples._doubtful_pairs(table(-1), table(-1)))) <= 1
+    assert len(distinct(map(table, [(1,), Free(1), Held(1), Held(1.0), (1.0,)]))) == 3
+
+
+def test_the_elements_of_sets_are_paired_whatever_their_order():
+    one = frozenset([Free(-1), Held(-2)])  # their hashes collide
+    assert same_classes(one, frozenset([Held(-2), Free(-1)]))
+    assert not same_classes(one, frozenset([Free(-2), Held(-1)]))
