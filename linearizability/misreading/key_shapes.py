@@ -93,6 +93,25 @@ def find_keys(operations: Sequence[Operation]) -> Keys | None:
     return _keys_beside_values(reads, updates)
 
 
+def find_keys_for_any_model(operations: Sequence[Operation]) -> Keys | None:
+    """Like ``find_keys``, but the operations may have any names. The requests must have several keys."""
+    sample = [op for op in sample_of(operations) if op.process is not INITIAL]
+    if not all(_is_pair(op.input) for op in sample):
+        return None
+
+    places: list[KeyPlace] = [*map(Field, KEY_NAMES)]
+    answered = [op for op in sample if op.output is not UNKNOWN and not isinstance(op.output, bool | None)]
+    if all(equal(_split(op.output, FIRST)[0], _split(op.input[1], FIRST)[0]) for op in answered):
+        places.append(FIRST)  # a key in this place must also be in the reply
+
+    for place in places:
+        keys = {as_key(_split(op.input[1], place)[0]) for op in sample}
+        may_be_request_ids = len(keys) == len(sample) and place.name != "key"
+        if len(keys) > 1 and as_key(None) not in keys and not may_be_request_ids:
+            return Keys(place, Evidence.POSSIBLE, sample[0], str(place.name))
+    return None
+
+
 def with_keys_moved(operations: Sequence[Operation], place: KeyPlace) -> list[Operation]:
     """Move the keys from the values to ``Operation.key``. Operations that show none are left out."""
     moved = []

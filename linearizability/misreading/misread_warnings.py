@@ -1,4 +1,4 @@
-"""Detects signs that a built-in model has misinterpreted a history.
+"""Detects signs that a model has misinterpreted a history.
 
 ``Model.partition`` rejects single operations. The signs here need the whole history or the verdict. If the verdict
 cannot be trusted, the history is rejected; otherwise the result gets a warning.
@@ -11,12 +11,19 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, cast
 
 from linearizability.causes.failing_part import COLLECTIONS
+from linearizability.contracts.subclass_overrides import own_methods
 from linearizability.formats.fields import NODE
 from linearizability.history import FAIL, OK, UNKNOWN, HistoryError, Operation
-from linearizability.misreading.key_shapes import WITHOUT_ARGUMENT, Evidence, find_keys, sample_of
+from linearizability.misreading.key_shapes import (
+    WITHOUT_ARGUMENT,
+    Evidence,
+    find_keys,
+    find_keys_for_any_model,
+    sample_of,
+)
 from linearizability.misreading.recorded_keys import KeyedUnasked
 from linearizability.misreading.unread_fields import field_warnings
-from linearizability.model import Model
+from linearizability.model import WHOLE, Model
 from linearizability.models import BUILT_IN, OTHER_GUARANTEES
 from linearizability.models.keyed import Keyed
 from linearizability.models.operation_parsing import (
@@ -54,6 +61,8 @@ def add_warnings(model: Model[Any], operations: Sequence[Operation], result: Res
         warnings.append("each 'key' was checked as a separate object. Give --partition key to confirm that")
     if result.verdict is Verdict.INVALID and isinstance(model, Keyed):
         warnings += _replies_without_key(model, operations)
+    if result.verdict is Verdict.INVALID and all(part.label == WHOLE for part in result.partitions):
+        warnings += _keys_for_own_model(model, operations)
     if result.verdict is not Verdict.UNKNOWN and not model.guarantee:
         warnings += _warnings(model, operations, result.verdict)
     return replace(result, warnings=tuple(dict.fromkeys(warnings))) if warnings else result
@@ -100,6 +109,17 @@ def missing_partition(model: Model[Any], operations: Sequence[Operation]) -> His
         f"{_request(keys.example)}: every request seems to have a key, but the model {model.name} is a single object",
         advice=keys.advice,
     )
+
+
+def _keys_for_own_model(model: Model[Any], operations: Sequence[Operation]) -> list[str]:
+    """Warn if a user's model got the requests for several keys. The verdict stands, since it may read them itself."""
+    if isinstance(model, Keyed) or "key" in model.reads_fields or not own_methods(model, ("init", "step")):
+        return []
+    keys = None if own_methods(model, ("partition",)) else find_keys_for_any_model(operations)
+    if keys is None:
+        return []
+    doubt = "every request seems to have a key, but all calls were checked as one object"
+    return [f"{doubt}. {keys.advice}, unless the model tells the keys apart"]
 
 
 def _replies_without_key(model: Keyed, operations: Sequence[Operation]) -> list[str]:

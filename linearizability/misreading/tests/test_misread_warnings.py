@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from linearizability import HistoryError, Verdict, check
+from linearizability import HistoryError, Model, Verdict, check
 from linearizability.models import find
+from linearizability.models.keyed import Keyed
 from linearizability.tests.support import sequence
 from linearizability.values import Keyword, Tagged
 
@@ -83,3 +84,34 @@ def test_a_possible_misreading_gets_a_warning(name, calls, verdict, message):
     result = check(find(name), sequence(*calls))
     assert result.verdict is verdict
     assert message in "".join(result.warnings)
+
+
+class Revisions(Model):
+    def init(self):
+        return 0
+
+    def step(self, state, input, output):
+        return [state + 1] if state + 1 == (output if type(output) is int else output[-1]) else []
+
+
+@pytest.mark.parametrize("place", ["key", "id", 0])
+def test_a_users_model_gets_a_warning_about_keys(place):
+    def history(keys, replies):
+        requests = [("bump", {place: key} if place else [key, None]) for key in keys]
+        replies = replies if place else [*zip(keys, replies, strict=True)]
+        return sequence(*zip(requests, replies, strict=True))
+
+    result = check(Revisions(), history("aba", [1, 1, 2]))
+    assert result.verdict is Verdict.INVALID
+    assert f"--partition {place} " in result.warnings[0]
+    assert check(Keyed(Revisions(), str(place)), history("aba", [1, 1, 2])).verdict is Verdict.VALID
+
+    assert not check(Revisions(), history("aba", [1, 2, 3])).warnings
+    assert not check(Revisions(), history("aaa", [1, 1, 2])).warnings
+    assert not check(Keyed(Revisions(), str(place)), history("aba", [1, 2, 3])).warnings
+
+
+def test_pairs_suggest_no_keys_if_the_replies_lack_them():
+    result = check(Revisions(), sequence(*[(("bump", [key, None]), 1) for key in "aba"]))
+    assert result.verdict is Verdict.INVALID
+    assert not result.warnings
