@@ -21,6 +21,7 @@ from linearizability.contracts.subclass_overrides import (
 from linearizability.fast_check import FastCheck, FastResult, Monitor, decided
 from linearizability.history import Operation, Order
 from linearizability.model import Accessed, Model, name_of
+from linearizability.named_tuples import SCALARS
 from linearizability.search.step_cache import reject_ok_state_pairs, validate_step_result
 from linearizability.search.witness import replay_error
 from linearizability.values import ByContent
@@ -200,7 +201,21 @@ def _hashable(state: Any) -> Hashable:
 
 
 def _copy(state: Any) -> Any:
-    return deepcopy(state.value) if type(state) is HashableState else state
+    return _deep_copy(state.value, {}) if type(state) is HashableState else state
+
+
+def _deep_copy(value: Any, copies: dict[int, Any]) -> Any:
+    """Do what ``deepcopy`` does, but several times as fast for the dicts, lists and scalars of most states."""
+    kind = type(value)
+    is_plain = kind is list or (kind is dict and SCALARS.issuperset(map(type, value)))
+    if not is_plain or id(value) in copies:
+        return deepcopy(value, copies)
+
+    copy = copies[id(value)] = value.copy()
+    for place, part in enumerate(value) if kind is list else value.items():
+        if type(part) not in SCALARS:
+            copy[place] = _deep_copy(part, copies)
+    return copy
 
 
 def fast_check_of(model: Model[Any]) -> FastCheck:
