@@ -84,6 +84,18 @@ def version_hooks(model: Model[Any]) -> list[str]:
     return [name for name in VERSION_HOOKS if _defines_for_step(model, name)]
 
 
+def ignored_version_hooks(model: Model[Any]) -> list[str]:
+    """Return those of the ``VERSION_HOOKS`` that a user has defined, but for a ``step`` that is now overridden."""
+    return [name for name in VERSION_HOOKS if _defines(model, name) and not _defines_for_step(model, name)]
+
+
+def _defines(model: Model[Any], name: str) -> bool:
+    method = getattr(type(model), name, None)
+    if not isroutine(method):
+        return False
+    return _defines(_wrapped(model), name) if method in _WRAPPER_METHODS else method is not getattr(Model, name)
+
+
 def _defines_for_step(model: Model[Any], name: str) -> bool:
     method = getattr(model, name, None) if isroutine(getattr(type(model), name, None)) else None  # not a property
     function = getattr(method, "__func__", method)

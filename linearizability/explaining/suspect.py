@@ -10,10 +10,15 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from linearizability.contracts.subclass_overrides import VERSION_HOOKS, own_methods, version_hooks
+from linearizability.contracts.subclass_overrides import (
+    VERSION_HOOKS,
+    ignored_version_hooks,
+    own_methods,
+    version_hooks,
+)
 from linearizability.explaining.explanation import format_state
 from linearizability.history import OK, Operation
-from linearizability.model import Model
+from linearizability.model import WHOLE, Model
 from linearizability.model_wrappers import HashableState
 from linearizability.search import Engine
 from linearizability.values import name_operation
@@ -39,7 +44,9 @@ HOOKS = {
 }
 
 
-def with_suspect(model: Model[Any], result: Result, operations: Sequence[Operation], search: Engine) -> Result:
+def with_suspect(
+    model: Model[Any], result: Result, operations: Sequence[Operation], search: Engine, *, has_version_fault: bool
+) -> Result:
     """Add the suspect of the partition ``operations`` to an unknown result, if its search is stuck."""
     furthest = search.furthest()
     if furthest is None or furthest.attempts < MIN_ATTEMPTS:
@@ -54,7 +61,8 @@ def with_suspect(model: Model[Any], result: Result, operations: Sequence[Operati
 
     lines = [result.progress, f"suspect, not proven wrong: the search is stuck at {named}"]
     lines += [f"the order that got furthest leads to this state: {state}" for state in states]
-    lines.append(_advice(model, [op for op in operations if op.outcome is not OK and op.call <= (suspect.ret or 0)]))
+    lost = [op for op in operations if op.outcome is not OK and op.call <= (suspect.ret or 0)]
+    lines.append(_advice(model, result, lost, has_version_fault))
     return replace(
         result,
         progress="\n".join(lines),
@@ -64,20 +72,33 @@ def with_suspect(model: Model[Any], result: Result, operations: Sequence[Operati
     )
 
 
-def _advice(model: Model[Any], lost: Sequence[Operation]) -> str:
+def _advice(model: Model[Any], result: Result, lost: Sequence[Operation], has_version_fault: bool) -> str:
     cause = "too many orders remain"
     if len(lost) > 1:
         cause += f", with {len(lost):,} earlier calls that have no reply"
 
-    implemented = own_methods(model, HOOKS)
-    missing = [text for name, text in HOOKS.items() if name not in implemented and (lost or name != "prepares")]
+    if has_version_fault:
+        return f"{cause}. Versions could rule them out: correct the method that the warning names"
+    if ignored := ignored_version_hooks(model):
+        return (
+            f"{cause}. The model overrides step, so it does not inherit {' and '.join(ignored)}. If the new step keeps "
+            "their promise, define them again beside it. Otherwise try a longer deadline"
+        )
+
+    needless = own_methods(model, HOOKS)
+    if not lost:
+        needless.append("prepares")
+    if any(part.label != WHOLE for part in result.partitions):
+        needless.append("partition")
+    missing = "; ".join(text for name, text in HOOKS.items() if name not in needless)
+
     has_own_step = bool(own_methods(model, ["step"]))
     if has_own_step and len(version_hooks(model)) < len(VERSION_HOOKS):
-        otherwise = f"add: {'; '.join(missing)}" if missing else "use fewer clients per object, or a longer deadline"
-        return f"{cause}. {VERSIONS_ADVICE}. Otherwise {otherwise}"
+        otherwise = f"add: {missing}" if missing else "fewer clients per object"
+        return f"{cause}. {VERSIONS_ADVICE}. Otherwise try a longer deadline, or {otherwise}"
     if not missing or not has_own_step:
         return f"{cause}. Use fewer clients per object, unique values, or a longer deadline"
-    return f"{cause}. To rule them out, add to the model: {'; '.join(missing)}"
+    return f"{cause}. Try a longer deadline, or add to the model: {missing}"
 
 
 def furthest_order_lines(model: Model[Any], order: Sequence[Operation], suspect: Operation) -> list[str]:
