@@ -9,7 +9,8 @@ that core's values. The writes that its replies saw (``Result.sources``) stay wi
 The candidates are the core alone, as ``Model.excerpt`` cuts it loose from the rest, and the core plus: the updates that
 mention its values, the last few updates, or all. The first that shows the same violation is minimized and
 returned. If none does within ``MAX_WORK``, the result is the entire prefix if that is short, and
-otherwise the core alone.
+otherwise the core alone. That is no option after a refutation by versions: without the updates that lead to its
+version, even a correct call is impossible.
 
 Every result has been written as JSON Lines, parsed again and found invalid, because that format cannot express
 everything (such as ok without a recorded response). Limits count work, not time, so the result is deterministic.
@@ -36,6 +37,7 @@ from linearizability.formats import jsonl
 from linearizability.history import UNKNOWN, History, Operation, Order, Outcome, Process, by_call
 from linearizability.limits import Exhausted
 from linearizability.model import INITIAL, Model
+from linearizability.monitors.versions.hooks import PROMISE
 from linearizability.report.history_view import name_of
 from linearizability.shrinking import shrink
 from linearizability.values import scalars
@@ -94,7 +96,7 @@ def reproduction(model: Model[Any], history: History, result: Result) -> Reprodu
     if not recorded or len(recorded) > MAX_OPERATIONS:
         return None
 
-    trials = _Trials(model, core, pictured, result.anomaly)
+    trials = _Trials(model, core, pictured, result.anomaly, is_by_versions=PROMISE in result.reason)
     alone: Reproduction | None = None
     with suppress(_NotJson):
         excerpt = model.excerpt(recorded, operations)
@@ -113,7 +115,7 @@ def reproduction(model: Model[Any], history: History, result: Result) -> Reprodu
             return candidate
         if prefix is not None and prefix.anomaly == result.anomaly:
             return replace(prefix, is_same=True)
-    return alone
+    return None if trials.is_by_versions else alone
 
 
 def _with_updates(trials: _Trials, recorded: list[Operation], past: list[Operation]) -> Reproduction | None:
@@ -182,11 +184,14 @@ LONE_SURROGATE = re.compile("[\ud800-\udfff]")
 class _Trials:
     """Writes, parses and checks candidate histories, within ``MAX_WORK``."""
 
-    def __init__(self, model: Model[Any], core: set[int], pictured: set[int], anomaly: str | None) -> None:
+    def __init__(
+        self, model: Model[Any], core: set[int], pictured: set[int], anomaly: str | None, *, is_by_versions: bool
+    ) -> None:
         self.model = model
         self.core = core
         self.pictured = pictured  # the core and its ``Result.sources``, which every candidate keeps
         self.anomaly = anomaly
+        self.is_by_versions = is_by_versions
         self.sources: set[int] = set()  # indices of the updates that supply the core's values
         self.left = MAX_WORK
 
@@ -219,6 +224,8 @@ class _Trials:
         # Transactions with repeated values have no class, but a few of them may have unique values, and so get one.
         anomaly = None if self.anomaly is None and result.labels else result.anomaly
         is_same = anomaly == self.anomaly and (anomaly is not None or self._is_conflict_in_core(named, parsed))
+        if self.is_by_versions and self.left <= 0:  # a check that was cut short may have missed an impossible call
+            return None
         return Reproduction(lines, len(operations), anomaly, is_renumbered, result.reason, is_same)
 
     def _is_conflict_in_core(self, named: dict[int, Operation], operations: Sequence[Operation]) -> bool:
@@ -246,6 +253,8 @@ class _Trials:
         # Versions refute histories with so many lost calls that the work lies in steps. Each of those reads the clock.
         steps = count()
         max_steps = MAX_STEPS if version_hooks(self.model) else None
+        if self.is_by_versions:
+            max_steps = max(self.left, 1)
         result = check(
             self.model,
             operations,
@@ -257,7 +266,7 @@ class _Trials:
         )
         self.left -= len(operations) + sum(part.configurations for part in result.partitions)
         if max_steps is not None:
-            self.left -= next(steps) // STEPS_PER_CONFIGURATION
+            self.left -= next(steps) // (1 if self.is_by_versions else STEPS_PER_CONFIGURATION)
         return result
 
 

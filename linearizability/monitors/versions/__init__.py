@@ -147,6 +147,8 @@ class VersionMonitor:
         self, found: Contradiction, returns: Sequence[Operation], versions: Mapping[int, int], sweep: Sweep | None
     ) -> Iterator[Contradiction | None]:
         """Yield None in each turn until the hooks are tested well enough to believe ``found``, and then yield that."""
+        self._hooks.doubt = f"not proven, because the check ended while it was testing the versions: {found.words}"
+
         last = max(found.operations, key=by_end)
         for _ in range(PATIENCE_TURNS):
             if not self._unexplained(returns).precedes(last):
@@ -161,7 +163,7 @@ class VersionMonitor:
                 yield None
             pause_turns *= 2
 
-        is_first = sweep is None and self._search.offending is last
+        is_first = self._search.offending is last and (sweep is None or sweep.last_needed <= by_end(last))
         yield replace(found, offending=last) if is_first else found
 
     def _has_evidence(self, found: Contradiction, versions: Mapping[int, int], sweep: Sweep | None) -> bool:

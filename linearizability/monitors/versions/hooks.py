@@ -11,13 +11,14 @@ from contextlib import contextmanager
 from operator import index
 from typing import Any, TypeAlias
 
+from linearizability.explaining.explanation import format_state
 from linearizability.history import OK, UNKNOWN, Operation
 from linearizability.limits import Exhausted
 from linearizability.model import Model, name_of
 from linearizability.named_tuples import same_classes
 from linearizability.search.state_table import StateTable, is_unchanged
 from linearizability.search.step_cache import UnhashableState
-from linearizability.values import name_operation, shorten
+from linearizability.values import ByContent, name_operation, shorten
 
 PROMISE = (
     "This rests on the promise of the model's reply_version and state_version: every change raises the version, and a "
@@ -123,10 +124,17 @@ class VersionHooks:
         except Exception:
             return name_operation(op, lambda op: Model.describe_operation(self.model, op))
 
+    def describe(self, states: Iterable[Versioned]) -> str:
+        """Describe states as alternatives. Return "" if the model cannot."""
+        try:
+            return " or ".join(format_state(self.model, state) for state, _ in states)
+        except Exception:
+            return ""
+
     def _is_kept(self, state: Any, successor: Any, op: Operation) -> bool:
         if self.model.only_reads(op.input, op.output):  # as in the search, a read may return the state in another form
             return is_unchanged(state, successor)
-        return bool(successor == state) and same_classes(state, successor)
+        return bool(successor == state) and (isinstance(state, ByContent) or same_classes(state, successor))
 
     def _version_of(self, state: Any) -> int:
         try:

@@ -37,6 +37,8 @@ MAX_STATES = 300_000
 
 MAX_LAST_STATES = 8
 
+MAX_SHOWN_STATES = 3
+
 CALLS_PER_TICK = 8
 """To read the clock takes as long as a step of a simple model, so the inner loops do it only this often."""
 
@@ -69,6 +71,7 @@ class Sweep:
     """Sweeps one partition, whose replies have the ``versions`` by index.
 
     ``passed`` is an instant that every order has reached. ``last_states`` are some states of the last possible version.
+    The ``contradiction`` needs no return after ``last_needed``, a key of ``by_end``.
     """
 
     def __init__(
@@ -76,6 +79,7 @@ class Sweep:
     ) -> None:
         self.contradiction: Contradiction | None = None
         self.passed = -math.inf
+        self.last_needed: tuple[float, int] = (-math.inf, 0)
         self.last_states: list[Versioned] = []
         self._hooks = hooks
         self._limits = limits
@@ -98,6 +102,7 @@ class Sweep:
         self._room = 0
         self._makers: dict[int, Operation] = {}  # by index, the replies that made a state of the current version
         self._refusers: dict[int, Operation] = {}  # and those that ruled one out
+        self._refused: defaultdict[int, dict[int, Versioned]] = defaultdict(dict)  # a few states for each of those
         self._ever_explained = 0  # the free calls that some order has explained on the way to it
 
     def run(self) -> Iterator[int]:
@@ -121,6 +126,7 @@ class Sweep:
 
             latest = max(self._replies[version], key=by_call)
             previous = [latest]
+            self.last_needed = max(self.last_needed, by_end(self._replies[version][-1]))
             self.passed = max(self.passed, latest.call)
             self._admit(self.passed)
             for free in [free for free in self._free if free.op.precedes(latest)]:
@@ -176,6 +182,7 @@ class Sweep:
         self._lowest = []
         self._makers = {}
         self._refusers = {}
+        self._refused.clear()
         self._ever_explained = 0
         self._room = min(MAX_STATES, self._limits.max_configurations - self._limits.configurations)
         for merged in possible:
@@ -231,6 +238,8 @@ class Sweep:
         for op in self._replies[at[1]]:
             if op is not maker and not self._hooks.step(at, op, at[1], self._limits.tick):
                 self._refusers[op.index] = op
+                if len(refused := self._refused[op.index]) <= MAX_SHOWN_STATES:
+                    refused[self._hooks.number_in(self._table, at)] = at
                 return False
             self._limits.tick()
         return True
@@ -256,17 +265,26 @@ class Sweep:
         if self._refusers:
             refusers = sorted(self._refusers.values(), key=by_end, reverse=True)
             blamed = {op.index: op for op in (*refusers, *self._makers.values())}
-            self._blame(list(islice(blamed.values(), MAX_BLAMED)), previous, f"at version {version}")
+            states = self._candidates(version, list(self._refused[refusers[0].index].values()))
+            self._blame(list(islice(blamed.values(), MAX_BLAMED)), previous, f"at version {version}", states)
             return
 
         # No order got this far. A free call that had to come first may have held them all up.
         first = self._replies[version][0]
         explained = self._ever_explained
         overdue = [op for op, bit, _ in self._free if op.outcome is OK and op.precedes(first) and not explained & bit]
-        self._blame([*overdue[:1], *self._replies[version]][:MAX_BLAMED], previous, f"by version {version}")
+        states = self._candidates(self.last_states[0][1], self.last_states)
+        self._blame([*overdue[:1], *self._replies[version]][:MAX_BLAMED], previous, f"by version {version}", states)
 
-    def _blame(self, replies: Sequence[Operation], previous: Sequence[Operation], when: str) -> None:
+    def _candidates(self, version: int, states: Sequence[Versioned]) -> str:
+        """Return a sentence about the ``states`` that the sweep could not rule out, or "" without a description."""
+        described = self._hooks.describe(states[:MAX_SHOWN_STATES])
+        more = ", among others" if len(states) > MAX_SHOWN_STATES else ""
+        return described and f"At version {version}, the other calls could leave {described}{more}. "
+
+    def _blame(self, replies: Sequence[Operation], previous: Sequence[Operation], when: str, states: str = "") -> None:
+        self.last_needed = max(self.last_needed, *map(by_end, replies))
         first, *others = map(self._hooks.name, replies)
         beside = f" together with {' and '.join(others)}" if others else ""
-        words = f"given the other replies, no state that is possible {when} explains {first}{beside}. {PROMISE}"
+        words = f"given the other replies, no state that is possible {when} explains {first}{beside}. {states}{PROMISE}"
         self.contradiction = Contradiction(tuple(sorted((*previous, *replies), key=by_call)), words, is_minimal=False)

@@ -1,7 +1,7 @@
 """Versions decide histories that the search cannot, on every path to a verdict, and leave other models alone."""
 
 import sys
-from dataclasses import replace
+from dataclasses import make_dataclass, replace
 from functools import reduce
 from random import Random
 from typing import NamedTuple
@@ -21,13 +21,14 @@ from harness.run.checker_process import check_in_subprocess
 from linearizability import UNKNOWN, History, Model, Operation, Outcome, check
 from linearizability.command.summary import json_summary, text_summary
 from linearizability.contracts.subclass_overrides import version_hooks
-from linearizability.model_wrappers import ModelWrapper
+from linearizability.model_wrappers import CopyingModel, ModelWrapper
 from linearizability.models.keyed import Keyed
 from linearizability.monitors.versions.tests.journals import WRONG, Journal, correct_history
 from linearizability.monitors.versions.tests.test_against_brute_force import refute, try_wrong_hooks
 from linearizability.online.follow import StopReason
 from linearizability.online.tests.recordings import Recording, lines_of
 from linearizability.recording import Recording as RecordedCalls
+from linearizability.report.minimal_history import reproduction
 from linearizability.report.page import render
 from linearizability.tests.test_documentation import code_with
 
@@ -148,7 +149,7 @@ def test_a_page_takes_a_bounded_number_of_steps(inject):
     operations, _ = inject(lossy(Stream()))
     model = Counted()
     render(model, History("h.jsonl", tuple(operations)), check(StreamWithVersions(), operations))
-    assert model.steps < 100_000
+    assert model.steps < 35_000
 
 
 @pytest.mark.long
@@ -362,3 +363,65 @@ def test_a_state_may_be_nested_beyond_the_recursion_limit():
     assert (result.verdict, result.warnings) == ("valid", ())
     found, hooks = refute(Linked(), operations)
     assert (found, hooks.fault) == (None, "")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("seed", "needs_later_reply"), [(2, False), (5, True)])
+def test_wrong_contents_are_shown_beside_the_right_ones_and_no_correct_call_is_blamed(seed, needs_later_reply):
+    model = StreamWithVersions()
+    correct = lossy(model, seed=seed)
+    operations, read = with_wrong_contents(correct)
+    right = next(op.output for op in correct if op.index == read.index)
+
+    result = check(model, operations)
+    assert str(right[1]) in result.reason.partition("the other calls could leave")[2]
+    assert result.offending is (None if needs_later_reply else read)
+    assert reproduction(model, History("h.jsonl", tuple(operations)), result) is None
+
+
+def test_a_rollback_is_named_if_the_check_ends_before_it_is_proven():
+    operations = with_outage()
+    operations[-1] = replace(operations[-1], output=operations[-3].output)
+    result = check(Journal(DIGESTS), operations, max_configurations=3000)
+    assert result.verdict == "unknown"
+    assert f"testing the versions: operation {operations[-1].index} " in result.warnings[0]
+
+
+def test_the_copy_of_a_state_shares_what_the_state_shares():
+    class Shared(Model):
+        def init(self):
+            items = []
+            return {"plain": items, "again": [items], "in a tuple": (items,)}
+
+        def step(self, state, input, output):
+            state["plain"].append(1)
+            return [state]
+
+    model = CopyingModel(Shared())
+    before = model.init()
+    (after,) = model.step(before, "append", None)
+    assert before.value == Shared().init()
+    assert after.value == {"plain": [1], "again": [[1]], "in a tuple": ([1],)}
+
+
+@pytest.mark.parametrize(
+    ("base", "methods", "advised", "not_advised"),
+    [
+        (Stream, {}, "longer deadline", "partition,"),
+        (StreamWithVersions, {"step": lambda *given: Stream.step(*given)}, "overrides step", "leads_to"),
+        (StreamWithVersions, {"reply_version": lambda *_: "1"}, "correct the method", "leads_to"),
+        (StreamWithVersions, {"reply_version": lambda *_: None}, "longer deadline", "overrides step"),
+    ],
+)
+def test_the_advice_fits_the_model(base, methods, advised, not_advised):
+    operations = [replace(op, key="a") for op in with_stale_read(lossy(Stream()))[0]]
+    advice = check(Keyed(type("Own", (base,), methods)(), "key"), operations, max_configurations=5000).progress
+    assert advised in advice
+    assert not_advised not in advice
+
+
+@pytest.mark.parametrize("name", ["reply_version", "state_version"])
+def test_a_dataclass_may_have_a_required_field_with_the_name_of_a_hook(name):
+    model = make_dataclass("Older", [name, "size"], bases=(Stream,))(1, 2)
+    result = check(ModelWrapper(model), lossy(model, 20))
+    assert (result.verdict, result.warnings) == ("valid", ())
