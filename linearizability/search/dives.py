@@ -16,14 +16,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterator
 from itertools import takewhile
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
 from linearizability.limits import Exhausted
 from linearizability.search.outages import ANY_ORDER, Lost, Plan, ancestors, plans
-
-if TYPE_CHECKING:
-    from linearizability.search.just_in_time import Configuration, Lookahead, Timeline, Trail
-    from linearizability.search.step_cache import Steps
+from linearizability.search.step_cache import Steps
+from linearizability.search.timeline import Configuration, Timeline, Trail
 
 TURN = 128
 """The moves, forward or back, that one dive makes in a row."""
@@ -32,6 +30,9 @@ SEARCH_TURN = 20
 LATER_SEARCH_TURN = 256
 LONG_DELAY = 200_000
 """What the search visits between two turns. After a long delay, a violation is likely, and no dive can prove one."""
+
+Lookahead: TypeAlias = Callable[[int, int, int, int], object]
+"""Given a configuration without its trail, returns a read that can never become legal from there, or None."""
 
 Branch: TypeAlias = "tuple[int, int, int, int, Trail | None, tuple[Lost, ...], float]"
 """A configuration, the lost calls that may follow in their preferred order, and the jumps that are left."""
@@ -149,7 +150,7 @@ class Dive:
         """Yield what may follow a configuration: the updates that go before the lost calls, those, and the rest."""
         here, updates = self._settle(position, mask, state, used, trail)
         position, mask, _, _, trail = here
-        if self._lookahead is not None and self._lookahead.hopeless_read(position, mask, state, used):
+        if self._lookahead is not None and self._lookahead(position, mask, state, used):
             return
         if position > self.furthest[0]:
             self.furthest = here

@@ -26,7 +26,8 @@ from linearizability.contracts.subclass_overrides import accesses_of
 from linearizability.history import OK, Operation, Outcome
 from linearizability.limits import Limits
 from linearizability.model import Model
-from linearizability.search.just_in_time import Furthest, Move, Search, Trail
+from linearizability.search.just_in_time import Furthest, Search
+from linearizability.search.timeline import Move, Trail
 from linearizability.verdict import Verdict
 
 if TYPE_CHECKING:

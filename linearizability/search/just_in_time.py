@@ -38,34 +38,24 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass, field
 from heapq import heappop, heappush
-from itertools import filterfalse
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from linearizability.contracts.subclass_overrides import looks_ahead
-from linearizability.history import OK, Operation, by_call
+from linearizability.history import OK, Operation
 from linearizability.limits import Limits
 from linearizability.model import Model
 from linearizability.search.step_cache import Steps
+from linearizability.search.timeline import Configuration, Move, Timeline, Trail
 from linearizability.verdict import Verdict
 
 if TYPE_CHECKING:
     from linearizability.search.dives import Dives
-
-Trail: TypeAlias = "tuple[Trail | None, int, Configuration | None]"
-"""An order as a linked list, last operation first. An entry has a place and, for a branch, the configuration before."""
-
-Configuration: TypeAlias = "tuple[int, int, int, int, Trail | None]"
-"""A return number, a mask, a state and the used unknown operations, with the order that led there."""
 
 UNLIMITED_MOVES = 1 << 62
 """More moves than any search can make."""
 
 FIELD_BITS = 40
 """The width of the return number and the state number in a configuration's integer key."""
-
-MIN_RETURNS_PER_SWEEP = 8
-MAX_RETURNS_PER_SWEEP = 128
-"""Sweeps grow as the search advances: short ones waste little if it fails early, and long ones amortize resuming."""
 
 MIN_DEAD_ENDS = 8
 RETURNS_PER_DEAD_END = 2
@@ -86,15 +76,6 @@ FIRST_DIVE = 128
 
 DIVE_DEBT = 32
 """The debt of an order that a dive has found. With less, a wrong one keeps the search from its own likely guesses."""
-
-Move: TypeAlias = tuple[int, int, int, int]
-"""An open operation: its slot bit, class, index, and the slots of equal operations that must go first.
-
-This and ``Return`` are plain tuples because the search unpacks them at every step.
-"""
-
-Return: TypeAlias = tuple[int, tuple[Move, ...], tuple[Move, ...], int]
-"""A return: its operation's slot bit, the moves to branch on, the eager moves, and the unknown operations called."""
 
 Frame: TypeAlias = tuple[Iterator[Move], Configuration]
 """A stack entry: the untried moves of a configuration."""
@@ -118,150 +99,6 @@ class Furthest(NamedTuple):
     states: tuple[Hashable, ...]
     unexplained: Operation
     attempts: int  # the configurations that were visited after it
-
-
-class Timeline:
-    """For each return of a partition, the operations that are open at that time.
-
-    The timeline sweeps the partition in time order, calls before returns at equal instants. It advances only as far as
-    the search gets, because an invalid history is often refuted long before its end.
-
-    * Each operation with a return holds the lowest free *slot* from its call to its return. So a mask over slots is as
-      wide as the concurrency, not as long as the history.
-    * An *expiring* operation has an unknown outcome and a return: it took effect by then or never, and may be skipped.
-    * An *unknown* operation has no return and may take effect at any time after its call, or never. It has a permanent
-      bit in a separate mask. Uncertain read-only operations are dropped.
-    * An *eager* operation is read-only, and the search does not branch on it.
-
-    An operation's *place* is its index in ``operations``, which are in call order. ``returning`` has the places of all
-    operations that return, in return order, and ``returns`` those returns that are prepared so far. ``expiring`` and
-    ``unknown`` have the places of such operations; entry *i* of ``unknown`` has the bit ``1 << i`` and the class
-    ``unknown_classes[i]``. ``unknown_by_class`` has the mask of each class's unknown operations. ``is_certain`` means
-    that there are none of either kind.
-    """
-
-    def __init__(self, model: Model[Any], operations: Sequence[Operation], steps: Steps) -> None:
-        calls = [op.call for op in operations]
-        if calls != sorted(calls):
-            operations = sorted(operations, key=by_call)
-            calls.sort()
-        self._unknown_updates: set[int] = set()  # the places of the unknown operations
-        self.expiring: set[int] = set()
-        ends: list[Any] = [op.ret for op in operations]  # None for those that hold no slot
-        uncertain = [place for place, op in enumerate(operations) if op.outcome is not OK]
-        for place in uncertain:
-            if model.only_reads(operations[place].input, operations[place].output):
-                ends[place] = None
-            elif ends[place] is None:
-                self._unknown_updates.add(place)
-            else:
-                self.expiring.add(place)
-        self.is_certain = not self.expiring and not self._unknown_updates
-
-        self.operations = operations
-        endless = {place for place in uncertain if ends[place] is None}
-        self.returning = sorted(filterfalse(endless.__contains__, range(len(ends))), key=ends.__getitem__)
-        self.returns: list[Return] = []
-        self.unknown: list[int] = []
-        self.unknown_classes: list[int] = []
-        self.unknown_by_class: dict[int, int] = {}
-
-        self._steps = steps
-        self._calls = [*calls, math.inf]
-        self._ends = ends
-        # The state of the sweep:
-        self._next = 0  # the place of the next call
-        self._taken = 0  # the slots in use, as a mask
-        self._open: dict[int, Move] = {}  # the open operations by place
-        self._branching: list[Move] = []  # each of them is in one of these lists, in call order
-        self._eager: list[Move] = []
-        self._open_by_class: dict[int, list[int]] = {}  # the places in ``_branching``
-
-    def prepare(self, count: int) -> None:
-        """Compute which operations are in progress at each of the first ``count`` returns, if not yet known."""
-        while len(self.returns) < count:
-            self.advance()
-
-    def advance(self) -> None:
-        """Compute which operations are in progress at each of the next few returns, and append that to ``returns``."""
-        steps = self._steps
-        operations = self.operations
-        calls = self._calls
-        ends = self._ends
-        branching = self._branching
-        eager = self._eager
-        place = self._next
-        taken = self._taken
-        opened = self._open
-        open_by_class = self._open_by_class
-        returns = self.returns
-        read_only = steps.read_only
-
-        steps.tick()
-        begin = len(returns)
-        count = min(MIN_RETURNS_PER_SWEEP + 3 * begin, MAX_RETURNS_PER_SWEEP)
-        called = (1 << len(self.unknown)) - 1
-        moves: tuple[Move, ...] | None = None  # None after a change of ``branching``
-        for returning in self.returning[begin : begin + count]:
-            # Open every operation that was called by this return. One that will return takes the lowest free slot.
-            end = ends[returning]
-            while calls[place] <= end:
-                if ends[place] is not None:
-                    class_number = steps.class_of(operations[place])
-                    slot_bit = (taken | (taken + 1)) - taken
-                    taken += slot_bit
-                    move = opened[place] = (slot_bit, class_number, place, 0)
-                    if read_only[class_number]:
-                        eager.append(move)
-                    else:
-                        branching.append(move)
-                        moves = None
-                        if class_number in open_by_class:
-                            open_by_class[class_number].append(place)
-                            self._order_equal_moves(open_by_class[class_number])
-                        else:
-                            open_by_class[class_number] = [place]
-                elif place in self._unknown_updates:
-                    class_number = steps.class_of(operations[place])
-                    own_bit = called + 1
-                    self.unknown_by_class[class_number] = self.unknown_by_class.get(class_number, 0) | own_bit
-                    called |= own_bit
-                    self.unknown.append(place)
-                    self.unknown_classes.append(class_number)
-                place += 1
-
-            if moves is None:
-                moves = tuple(branching)
-            move = opened.pop(returning)
-            slot_bit, class_number, _, _ = move
-            returns.append((slot_bit, moves, tuple(eager), called))
-            if read_only[class_number]:
-                eager.remove(move)
-            else:
-                branching.remove(move)
-                moves = None
-                equal = open_by_class.pop(class_number)
-                if len(equal) > 1:
-                    equal.remove(returning)
-                    open_by_class[class_number] = equal
-                    self._order_equal_moves(equal)
-            taken -= slot_bit
-
-        self._next = place
-        self._taken = taken
-
-    def _order_equal_moves(self, places: list[int]) -> None:
-        """Make identical ok operations take effect in return order. They are interchangeable, so this is safe."""
-        places.sort(key=self._ends.__getitem__)
-        before = 0
-        for place in places:
-            if place not in self.expiring:
-                move = self._open[place]
-                slot_bit, class_number, _, earlier = move
-                if earlier != before:
-                    changed = self._open[place] = (slot_bit, class_number, place, before)
-                    self._branching[self._branching.index(move)] = changed
-                before |= slot_bit
 
 
 class Search:
@@ -523,7 +360,8 @@ class Search:
             self._dives = Dives(self.timeline, self.steps, self._until, self._count_configuration)
 
         before = self.configurations
-        found = self._dives.take_turn(self._furthest, before - self._progress_at, self._lookahead)
+        is_hopeless = self._lookahead.hopeless_read if self._lookahead is not None else None
+        found = self._dives.take_turn(self._furthest, before - self._progress_at, is_hopeless)
         for position, mask, state, used, trail in found:
             is_whole_chain = used == found[-1][3]
             self._debts.setdefault(used, (DIVE_DEBT if is_whole_chain else MAX_CARRIED_DEBT, position))

@@ -14,10 +14,9 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator
 from itertools import islice, product
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
-if TYPE_CHECKING:
-    from linearizability.search.just_in_time import Configuration, Timeline
+from linearizability.search.timeline import Configuration, Timeline
 
 MIN_CALLS = 4
 """With fewer lost calls than this, the search itself soon tries every chain."""

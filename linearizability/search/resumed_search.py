@@ -17,7 +17,8 @@ from typing import TypeAlias
 from linearizability.history import Operation
 from linearizability.limits import Limits
 from linearizability.search.frontier import Frontier
-from linearizability.search.just_in_time import UNLIMITED_MOVES, Move, Search, Trail
+from linearizability.search.just_in_time import UNLIMITED_MOVES, Search
+from linearizability.search.timeline import Move, Trail
 from linearizability.verdict import Verdict
 
 MAX_DIFFERENCE = 3
