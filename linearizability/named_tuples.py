@@ -47,7 +47,7 @@ def exact(value: Any) -> tuple[Hashable, Any]:
     try:
         return _classes_in(value, MAX_KEY_DEPTH, repeat(True, MAX_KEY_PARTS)), value
     except _TooLarge:
-        return _UnlistedClasses(value) if has_classes(value) else None, value
+        return _UnlistedClasses(value) if _has_classes(value) else None, value
 
 
 class _TooLarge(Exception):
@@ -96,7 +96,7 @@ def _classes_in(value: Any, depth: int, budget: Iterator[bool]) -> Any:
     return frozenset([place for place in places if place[0]]) or None
 
 
-def has_classes(value: Any) -> bool:
+def _has_classes(value: Any) -> bool:
     """Return whether ``==`` may meet a named tuple in a value. Each part is visited once."""
     todo = [value]
     seen = {}  # keeps the parts alive, so that no id is reused
@@ -141,11 +141,11 @@ def _compared_fields(kind: Any) -> list[str] | None:
 @lru_cache(maxsize=1024)
 def _plain_fields(kind: Any) -> list[str] | None:
     """Return the compared fields of a dataclass with a generated ``__eq__``."""
-    is_generated = is_dataclass(kind) and "__eq__" in vars(kind) and not has_own_equality(kind)
+    is_generated = is_dataclass(kind) and "__eq__" in vars(kind) and not _has_own_equality(kind)
     return _compared_fields(kind) if is_generated else None
 
 
-def has_own_equality(kind: Any) -> bool:
+def _has_own_equality(kind: Any) -> bool:
     """Return whether somebody wrote a class's ``__eq__``. That of a dataclass is generated, and has no file."""
     code = getattr(kind.__eq__, "__code__", None)
     return code is not None and not (code.co_filename == "<string>" and is_dataclass(kind))
@@ -180,7 +180,7 @@ def same_classes(one: Any, other: Any, *, is_lenient: bool = False) -> bool:
             continue
         else:
             seen[id(one), id(other)] = one, other
-            if is_lenient and (has_own_equality(kind) or has_own_equality(type(other))):
+            if is_lenient and (_has_own_equality(kind) or _has_own_equality(type(other))):
                 continue
             pairs = filter(_are_equal, _paired_parts(one, other))  # its ``__eq__`` may ignore some parts
 
@@ -195,7 +195,7 @@ def _classes_differ(one: Any, other: Any, is_lenient: bool) -> bool:
     if not (isinstance(one, tuple) and isinstance(other, tuple)):
         return not is_lenient and MarkedInt in (type(one), type(other))
     kinds: list[type] = [type(one), type(other)]
-    if is_lenient and any(kind is tuple or has_own_equality(kind) for kind in kinds):
+    if is_lenient and any(kind is tuple or _has_own_equality(kind) for kind in kinds):
         return False
     return bool(class_identity(kinds[0]) != class_identity(kinds[1]))
 

@@ -5,7 +5,7 @@
 * Numbers are compared by value: 12 equals 12.0. NaN equals NaN. A boolean is not a number.
 * Lists and tuples (JSON arrays, EDN vectors and lists) are compared element by element. Sets and maps are unordered.
 * A keyword never equals a string, nor a set a list.
-* Other Python objects are compared with ``==``. Named tuples must also have the same type, even in a dataclass.
+* Other Python objects are compared with ``==``. Named tuples must also have the same type.
 
 ``class_key`` is stricter. It is a cache key for the arguments and states of any model, and a user's model may
 distinguish 1 from 1.0 or a list from a tuple.
@@ -16,14 +16,14 @@ from __future__ import annotations
 import json
 import math
 from collections.abc import Callable, Hashable, Iterable, Iterator
-from dataclasses import dataclass, is_dataclass
+from dataclasses import dataclass
 from decimal import Decimal
 from functools import partial
 from numbers import Integral, Rational
 from typing import Any, TypeVar
 
 from linearizability.history import UNKNOWN, Operation, Unknown
-from linearizability.named_tuples import has_classes, has_own_equality, same_classes
+from linearizability.named_tuples import same_classes
 from linearizability.values.packed_sets import PackedSet
 
 Item = TypeVar("Item")
@@ -130,13 +130,11 @@ def value_key(value: Any) -> Hashable:
         return value_key(value.value)
     if kind is Tagged:
         return (Tagged, value.tag, value_key(value.value))
-
-    compares_fields = is_dataclass(kind) and not has_own_equality(kind)
     try:
         hash(value)
     except TypeError:
-        return (object, _ByClasses(value) if compares_fields else ByEquality(value))
-    return (object, _ByClasses(value)) if compares_fields and has_classes(value) else key
+        return (object, ByEquality(value))
+    return key
 
 
 def equal(one: Any, other: Any) -> bool:
