@@ -12,6 +12,7 @@ from harness.chat.oracle.conflicts import conflicts_of
 from harness.chat.oracle.evidence import Evidence, reports_whole_length
 from harness.chat.oracle.explanation import explain_reply
 from harness.chat.oracle.history_records import Call
+from harness.chat.oracle.linked_lists import Linked, items_of
 from harness.chat.oracle.projection import AnyText, with_equal_texts, without_guessed_logs
 from harness.chat.oracle.proposer import Proposal, propose, revise
 from harness.chat.oracle.relaxation import upgrades_shown
@@ -47,6 +48,7 @@ class _Order(NamedTuple):
     requests: Sequence[Request]
     rules: int
     method: str
+    told_lengths: Linked[Request] = None  # if a sweep has noted them
 
 
 def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult:
@@ -148,7 +150,11 @@ def _excused(evidence: Evidence, order: _Order) -> dict[str, list[Call]]:
     if not evidence.counts_users:
         excused[excuses.USER_COUNT] = excuses.excess_counts(evidence) or _first_inexact_count(evidence)
         excused[excuses.CLOSED_REGISTRATION] = excuses.refused_registrations(evidence)
-    if order.rules != TODAYS_RULES:
+
+    # To find out which old rule a call needed takes two more replays. The first release had no such calls.
+    if order.told_lengths and not any(request.depends_on_rules for request in order.requests):
+        excused[excuses.TOLD_LENGTH] = [request.call for request in items_of(order.told_lengths)]
+    elif order.rules != TODAYS_RULES:
         excused.update(excuses.by_old_rules(order.requests, order.rules))
     return excused
 
@@ -240,7 +246,7 @@ def _refute_part(requests: Sequence[Request], proposal: Proposal) -> Anomaly | N
 
 
 def _swept(proposal: Proposal) -> _Order:
-    return _Order(proposal.furthest.order(), proposal.furthest.plan.rules, METHOD)
+    return _Order(proposal.furthest.order(), proposal.furthest.plan.rules, METHOD, proposal.furthest.told_lengths)
 
 
 def _completed(proposal: Proposal, search: Search) -> _Order:

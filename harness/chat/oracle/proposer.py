@@ -29,7 +29,7 @@ from harness.chat.oracle.holes import Hole, schedule_holes
 from harness.chat.oracle.linked_lists import Linked, items_of, rotated, without
 from harness.chat.oracle.requests import NEXT_ID, Request
 from harness.chat.oracle.state import State
-from harness.chat.oracle.step import missing_entry, successors
+from harness.chat.oracle.step import missing_entry, successors, tells_hidden_length
 from spec import chat as spec
 
 NEW_CHATS = -2
@@ -136,6 +136,7 @@ class Sweep:
         self.state = State(rules=plan.rules)
         self.returned = 0
         self.plan = plan
+        self.told_lengths: Linked[Request] = None  # the replies that only the first release gave
         self._called = 0
         self._order: Linked[Request] = None
 
@@ -249,6 +250,8 @@ class Sweep:
     def _take(self, request: Request, after: State) -> list[Request]:
         """Add a request to the order, and return those that may have become possible."""
         self._order = (request, self._order)
+        if self.plan.rules != TODAYS_RULES and tells_hidden_length(self.state, request):
+            self.told_lengths = (request, self.told_lengths)
         if request in self._pending:
             self._pending.remove(request)
         else:

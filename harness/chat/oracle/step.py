@@ -146,6 +146,14 @@ def fits(request: Request, state: State, reply: spec.Reply) -> bool:
     return state.service.visible_reply(command, reply) == expected
 
 
+def tells_hidden_length(state: State, request: Request) -> bool:
+    """Return whether a reply that fits this state has a length that today's release would hide from its caller."""
+    reply = request.call.reply
+    if not isinstance(reply, spec.Rejected | spec.Unchanged):
+        return False
+    return state.service.visible_reply(request.call.command, reply) != reply
+
+
 def _fits_count(request: Request, reported: int, own_users: int) -> bool:
     """Return whether a user count is possible in an open directory. Others add users, and close only those."""
     call = request.call
