@@ -255,4 +255,4 @@ def _shape(value: Any) -> Hashable:
         return dict, _shape(list(value.values()))
     if type(value) in (list, tuple):
         return frozenset(item for item in value if type(item) is bool)
-    return value if type(value) is bool else type(value)
+    return type(value), value is True
