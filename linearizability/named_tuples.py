@@ -260,9 +260,11 @@ def _are_equal(pair: tuple[Any, Any]) -> bool:
 
 @lru_cache(maxsize=1024)
 def class_identity(kind: type) -> Any:
-    """A function that calls ``namedtuple`` makes a new class each time. Those count as one class, by their name."""
+    """A function that calls ``namedtuple`` makes a new class each time. Those are told apart by name and fields."""
     members = getattr(sys.modules.get(kind.__module__), "__dict__", {}).values()
-    return kind if any(each is kind for each in members) else (kind.__module__, kind.__qualname__)
+    if any(each is kind for each in members):
+        return kind
+    return kind.__module__, kind.__qualname__, tuple(getattr(kind, "_fields", ()))
 
 
 def attributes(value: Any) -> list[str]:

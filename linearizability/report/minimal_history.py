@@ -250,7 +250,7 @@ class _Trials:
             return True
 
     def _run(self, operations: Sequence[Operation], *, explain: bool) -> Result:
-        # Versions refute histories with so many lost calls that the work lies in steps. Each of those reads the clock.
+        # A check with versions takes many steps but stores few configurations. So count its readings of the clock.
         steps = count()
         max_steps = MAX_STEPS if version_hooks(self.model) else None
         if self.is_by_versions:

@@ -360,8 +360,8 @@ class Search:
             self._dives = Dives(self.timeline, self.steps, self._until, self._count_configuration)
 
         before = self.configurations
-        is_hopeless = self._lookahead.hopeless_read if self._lookahead is not None else None
-        found = self._dives.take_turn(self._furthest, before - self._progress_at, is_hopeless)
+        hopeless_read = self._lookahead.hopeless_read if self._lookahead is not None else None
+        found = self._dives.take_turn(self._furthest, before - self._progress_at, hopeless_read)
         for position, mask, state, used, trail in found:
             is_whole_chain = used == found[-1][3]
             self._debts.setdefault(used, (DIVE_DEBT if is_whole_chain else MAX_CARRIED_DEBT, position))

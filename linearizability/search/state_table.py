@@ -49,11 +49,11 @@ def distinct(states: Iterable[Hashable]) -> list[Hashable]:
     return table.states
 
 
-def is_unchanged(before: Hashable, after: Hashable) -> bool:
-    """Return whether a step has kept the state: it is equal, and no named tuple has become another named tuple."""
+def is_unchanged(before: Hashable, after: Hashable, *, is_lenient: bool = True) -> bool:
+    """Return whether a step has kept the state: it is equal, and has the ``same_classes``."""
     if before is after:
         return True
-    return before == after and (isinstance(before, ByContent) or same_classes(before, after, is_lenient=True))
+    return before == after and (isinstance(before, ByContent) or same_classes(before, after, is_lenient=is_lenient))
 
 
 def are_unchanged(before: Collection[Hashable], after: Collection[Hashable]) -> bool:

@@ -5,7 +5,7 @@ Theory of operation
 The search never uses the two hooks, so they cannot make a history valid. They can refute one in two ways:
 
 * A *rollback*: a call shows a lower version than one that had returned before it began. Finding one takes a single
-  pass, so it may lie anywhere, even behind an outage that the search cannot get through.
+  pass, so it may be anywhere, even behind an outage that the search cannot get through.
 * The ``sweep`` finds a version that has no possible state. That may take long, so it takes turns with the search.
 
 Both rest on a user's promise. So every step here tests it (``hooks``), and a refutation counts only after an attempt to
@@ -146,7 +146,7 @@ class VersionMonitor:
     def _once_tested(
         self, found: Contradiction, returns: Sequence[Operation], versions: Mapping[int, int], sweep: Sweep | None
     ) -> Iterator[Contradiction | None]:
-        """Yield None in each turn until the hooks are tested well enough to believe ``found``, and then yield that."""
+        """Yield None in each turn until the hooks are tested well enough to trust ``found``, and then yield that."""
         self._hooks.doubt = f"not proven, because the check ended while it was testing the versions: {found.words}"
 
         last = max(found.operations, key=by_end)

@@ -1,4 +1,4 @@
-"""Tries to break the promise of the version hooks, before a refutation that rests on it is believed.
+"""Tries to break the promise of the version hooks, before a refutation that rests on it is trusted.
 
 The promise is about every step from every reachable state. So any sequence of steps is a fair test, whether or not it
 explains the history. There are three:

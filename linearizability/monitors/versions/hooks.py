@@ -15,10 +15,9 @@ from linearizability.explaining.explanation import format_state
 from linearizability.history import OK, UNKNOWN, Operation
 from linearizability.limits import Exhausted
 from linearizability.model import Model, name_of
-from linearizability.named_tuples import same_classes
 from linearizability.search.state_table import StateTable, is_unchanged
 from linearizability.search.step_cache import UnhashableState
-from linearizability.values import ByContent, name_operation, shorten
+from linearizability.values import name_operation, shorten
 
 PROMISE = (
     "This rests on the promise of the model's reply_version and state_version: every change raises the version, and a "
@@ -38,7 +37,7 @@ class StepFailed(Exception):
 
 
 class VersionHooks:
-    """The hooks during one check. ``fault`` says why they are off, and ``doubt`` why a refutation was not believed."""
+    """The hooks during one check. ``fault`` says why they are off, and ``doubt`` why a refutation was not trusted."""
 
     def __init__(self, model: Model[Any]) -> None:
         self.model = model
@@ -132,9 +131,8 @@ class VersionHooks:
             return ""
 
     def _is_kept(self, state: Any, successor: Any, op: Operation) -> bool:
-        if self.model.only_reads(op.input, op.output):  # as in the search, a read may return the state in another form
-            return is_unchanged(state, successor)
-        return bool(successor == state) and (isinstance(state, ByContent) or same_classes(state, successor))
+        # As in the search, only a read may return the state in another form.
+        return is_unchanged(state, successor, is_lenient=self.model.only_reads(op.input, op.output))
 
     def _version_of(self, state: Any) -> int:
         try:

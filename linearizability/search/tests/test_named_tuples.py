@@ -273,3 +273,9 @@ def test_the_elements_of_sets_are_paired_whatever_their_order():
     one = frozenset([Free(-1), Held(-2)])  # their hashes collide
     assert same_classes(one, frozenset([Held(-2), Free(-1)]))
     assert not same_classes(one, frozenset([Free(-2), Held(-1)]))
+
+
+def test_local_classes_of_one_name_are_the_same_only_with_the_same_fields():
+    free, free_again, held = (NamedTuple("State", [(name, int)])(1) for name in ("epoch", "epoch", "holder"))
+    assert exact(free) == exact(free_again)
+    assert exact(free) != exact(held)
