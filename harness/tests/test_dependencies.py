@@ -15,7 +15,10 @@ from harness.tests.installation import EXTRAS, REQUIRED, ROOT, distributions_for
 SETTINGS = tomllib.loads((ROOT / "pyproject.toml").read_text())
 PACKAGES = SETTINGS["tool"]["importlinter"]["root_packages"]
 
-NOT_LIBRARIES = {*sys.stdlib_module_names, *PACKAGES, "telegraft", "conftest", "hatch_build"}
+NEWER_STANDARD_MODULES = {"annotationlib"}
+"""Modules that Python 3.11 lacks, and that the code imports only in a version that has them."""
+
+NOT_LIBRARIES = {*sys.stdlib_module_names, *NEWER_STANDARD_MODULES, *PACKAGES, "telegraft", "conftest", "hatch_build"}
 
 DISTRIBUTIONS = {
     "argon2": "argon2-cffi",
