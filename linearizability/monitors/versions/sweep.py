@@ -203,14 +203,15 @@ class Sweep:
         spent = merged.spent
         explained = merged.explained
 
+        # Late in a history, most lost calls are spent or wait for a twin.
+        usable = [(op, bit) for op, bit, twin in self._free if not spent & bit and spent & twin == twin]
+
         changes = []
-        for number, (op, bit, twin) in enumerate(self._free):
+        for number, (op, bit) in enumerate(usable):
             if not number % CALLS_PER_TICK:
                 tick()
             if op.call > deadline:
                 break
-            if spent & bit or (twin and not spent & twin):
-                continue
             for after in step(at, op, None, tick):
                 if after[1] == at[1]:
                     explained |= bit
