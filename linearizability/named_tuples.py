@@ -35,6 +35,8 @@ MAX_PLAIN_GROWTH = 8
 
 _PLAIN_KINDS = SCALARS | {tuple, frozenset}
 
+_WAYS_TO_ALL_ATTRIBUTES = ("__dict__", "__slots__", "vars")
+
 _equal_tuples: Any = tuple.__eq__
 
 
@@ -273,6 +275,24 @@ def attributes(value: Any) -> list[str]:
 
 
 def compared_attributes(value: Any) -> list[str]:
-    """Return the attributes of an object that its own ``__eq__`` mentions."""
-    code = getattr(type(value).__eq__, "__code__", None)
-    return [] if code is None else [name for name in attributes(value) if name in code.co_names]
+    """Return the attributes of an object that its own ``__eq__`` mentions, also through methods and properties."""
+    names = _names_in_equality(value.__class__)
+    if not names.isdisjoint(_WAYS_TO_ALL_ATTRIBUTES):
+        return attributes(value)
+    return [name for name in attributes(value) if name in names] if names else []
+
+
+@lru_cache(maxsize=1024)
+def _names_in_equality(kind: type) -> frozenset[str]:
+    """Return the names in a class's ``__eq__``, and in the methods and properties that it may call."""
+    names: set[str] = set()
+    todo: list[Any] = [kind.__eq__]
+    while todo:
+        member = todo.pop()
+        function = member.fget if isinstance(member, property) else member
+        code = getattr(function, "__code__", None)
+        if code is not None:
+            unseen = set(code.co_names) - names
+            names |= unseen
+            todo += [vars(base).get(name) for base in kind.__mro__ for name in unseen]
+    return frozenset(names)
