@@ -40,6 +40,9 @@ class Use(NamedTuple):
         name = self.variable
         return f"bind it in line {self.function.__code__.co_firstlineno}, as in `lambda c, state, {name}={name}: ...`"
 
+    def warning(self) -> str:
+        return f"several properties read `{self.variable}` after its loop has ended; {self.advice()}"
+
     def mistake(self) -> Mistake:
         last = snapshot(_variables(self.function).get(self.variable))
         reason = f"the properties from a loop all test the last value of `{self.variable}`; {self.advice()}"
@@ -54,12 +57,14 @@ def late_binding(properties: Iterable[Property]) -> Mistake | str | None:
         listed.append(each)
         uses += _uses(each)
 
+    warning = _suspicion(listed)
     for use in uses:
         last = _variables(use.function).get(use.variable)
         if _signature(last) != _signature(use.value) and (callable(last) or last != use.value):
-            return use.mistake()
+            if use.is_target or not _look_alike(last, use.value):
+                return use.mistake()
+            warning = use.warning()
 
-    warning = _suspicion(listed)
     by_predicate: dict[Hashable, Use] = {}
     by_cell: dict[Hashable, Use] = {}
     for use in uses:
@@ -68,8 +73,16 @@ def late_binding(properties: Iterable[Property]) -> Mistake | str | None:
         if twin.function is not use.function:
             return twin.mistake()
         if use.is_target and by_cell.setdefault(place, use).function is not use.function:
-            warning = f"several properties read `{use.variable}` after its loop has ended; {use.advice()}"
+            warning = use.warning()
     return warning
+
+
+def _look_alike(one: Any, other: Any) -> bool:
+    """Return whether two objects without ``__eq__`` have the same contents. Each round may make its own helper."""
+    kind: Any = type(one)
+    if callable(one) or kind.__eq__ is not object.__eq__:
+        return False
+    return snapshot(one, uncompared=True) == snapshot(other, uncompared=True)
 
 
 def _suspicion(properties: list[Property]) -> str | None:

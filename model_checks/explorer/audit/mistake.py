@@ -48,9 +48,10 @@ def snapshot(value: Any, *, uncompared: bool = False) -> str:
             return f"{kind.__name__}.{part.name}"
         if isinstance(part, tuple | list | deque) and not hasattr(kind, "_fields"):
             items = ", ".join([text(each, outer) for each in part])
-            if isinstance(part, tuple) and len(part) == 1:
-                return f"({items},)"
-            return f"({items})" if isinstance(part, tuple) else f"[{items}]"
+            if not isinstance(part, tuple):
+                return f"[{items}]"
+            plain = f"({items},)" if len(part) == 1 else f"({items})"
+            return plain if kind is tuple else f"{kind.__name__}({plain})"
         if isinstance(part, Set):
             return "{" + ", ".join(sorted([text(each, outer) for each in part])) + "}"
         if isinstance(part, Mapping):

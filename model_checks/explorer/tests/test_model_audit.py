@@ -102,6 +102,7 @@ MISTAKES = [
     ("as equal", "def initial(c): yield 0, No(1)\ndef good(s): return s[1] == Yes(1)"),
     ("`initial` treats", "def initial(c): return {(0, Yes(1)), (0, No(1))}"),
     ("tells them apart", TALLY + "def good(s): return s.count < 5"),
+    ("tells them apart", "class Won(tuple): ...\nstep = lambda c, s, a: Won(s)\ngood = lambda s: type(s) is tuple"),
 ]
 
 
@@ -209,6 +210,7 @@ def step(c, s, a): return s[0] + 1, Move() if (s[0], a[0]) == (FAR, {stored}) el
             "uses up",
             "ids = iter([0])\nproperties = lambda c: [Always('p', '', lambda c, s: all(s[i] < 2 for i in ids))]",
         ),
+        ("after its loop", LOOP + "box = Box(); yield Always(f'p{i}', '', lambda c, s, i=i: s[i] not in box.items)"),
         ("only for a cache", BOXED + "def step(c, s, a): s[1]._hidden.append('a cache'); return s[0] + 1, s[1]"),
         ("too large", "def initial(c): yield 0, ((),) * 20_000"),
     ],
@@ -250,6 +252,22 @@ def test_violation_beyond_a_bound_warns(options):
     result = check(OVERFLOW, **options)
     assert result.verdict == "valid"
     assert "good is violated just beyond the bound size" in result.warnings[0]
+
+
+def test_state_beyond_a_bound_is_tested_once_per_level():
+    text = """
+tested = []
+def actions(c, s): return range(1000 if s[0] == FAR - 1 else 1)
+def within(c, s): return "size" if s[0] == FAR else None
+def good(s): tested.append(s); return s[0] < FAR or tested.count(s) < 100
+"""
+    assert check(text).warnings == ()
+
+
+def test_state_beyond_a_bound_need_not_be_hashable():
+    result = check(OVERFLOW + "\ndef step(c, s, a): return s[0] + 1, [] if s[0] == FAR - 1 else 0")
+    assert result.verdict == "valid"
+    assert "good is violated just beyond" in result.warnings[0]
 
 
 def test_invariant_may_raise_beyond_a_bound():
