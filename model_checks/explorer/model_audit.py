@@ -39,6 +39,7 @@ MAX_REPEATS = 20_000
 MAX_ACTION_NAMES = 50
 
 NOT_REPEATABLE = "make each choice an action of its own, and keep all that changes in the state"
+IN_PLACE = "changes a state in place; build a new one from tuples, frozen sets and frozen dataclasses"
 MERGED_CLASSES = "give each class a field with its name, or use frozen dataclasses"
 
 T = TypeVar("T")
@@ -318,8 +319,7 @@ def changed_in_place(culprit: str, earlier_text: str, state: Any) -> Mistake | N
     text = snapshot(state)
     if text == earlier_text:
         return None
-    reason = f"{culprit} changes a state in place; build a new one from tuples, frozen sets and frozen dataclasses"
-    return Mistake(reason, (f"before: {earlier_text}", f"after: {text}"), is_erratic=True)
+    return Mistake(f"{culprit} {IN_PLACE}", (f"before: {earlier_text}", f"after: {text}"), is_erratic=True)
 
 
 def _is_alike(one: Answers, other: Answers) -> bool:

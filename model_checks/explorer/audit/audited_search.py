@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from itertools import islice
+from itertools import filterfalse, islice
 from typing import Any
 
 from model_checks.counterexamples.notation import action_text
@@ -20,7 +20,7 @@ from model_checks.explorer.audit.sampler import ASYMMETRY, IMAGES_PER_ORBIT, Sam
 from model_checks.explorer.breadth_first import BreadthFirst
 from model_checks.explorer.compiled_steps import GroupedSystem
 from model_checks.explorer.direct_system import DirectSystem, ExactSystem
-from model_checks.explorer.model_audit import SURVEYED_STEPS, Audit, changed_in_place
+from model_checks.explorer.model_audit import IN_PLACE, SURVEYED_STEPS, Audit, changed_in_place
 from model_checks.explorer.named_tuples import (
     ClassesMerged,
     confusable_classes,
@@ -74,6 +74,7 @@ class AuditedSearch:
             self._confirm(search, search.path)
         elif search.violated is None and search.stopped is None:
             audit.go_deeper()
+            self._examine_stored_states(search)
         return search
 
     def _search_with_classes_apart(self, system: System) -> tuple[BaseSearch, BaseException | None]:
@@ -115,6 +116,15 @@ class AuditedSearch:
                     self.audit.examine(search.system.decode(key))
         if self._symmetry:
             self._examine_symmetry(search)
+
+    def _examine_stored_states(self, search: BaseSearch) -> None:
+        """A set cannot find a member whose hash has changed. That reveals a change in place outside the sample."""
+        if not isinstance(search, BreadthFirst) or not isinstance(search.system, DirectSystem):
+            return
+        with suppress(*MODEL_ERRORS):
+            changed = filterfalse(search.seen.__contains__, search.seen)
+            if text := min(map(snapshot, map(search.system.decode, changed)), default=""):
+                self.audit.note("erratic", Mistake(f"a step {IN_PLACE}", (f"after: {text}",), is_erratic=True))
 
     def _examine_symmetry(self, search: BaseSearch) -> None:
         samples = search.observer.samples

@@ -146,6 +146,18 @@ def test_equal_states_that_look_different_only_warn(text):
     assert "are equal in Python" in result.warnings[0]
 
 
+def test_change_in_place_shows_in_any_stored_state():
+    text = """
+class Items(list):
+    def __hash__(self): return hash(tuple(self))
+def initial(c): yield 0, Items()
+def step(c, s, a): s[1].extend([1] * (s[0] == FAR - 1)); return s[0] + 1, Items(s[1])
+"""
+    result = check(LONG + text)
+    assert (result.verdict, result.evidence) == ("unknown", ("after: (59, [1])",))
+    assert "in place" in result.reason
+
+
 def test_violation_that_replays_stays_invalid():
     result = check(LOOP + "yield Always(f'p{i}', '', lambda c, s: s[1 - i] < 2)")
     assert result.verdict == "invalid"
