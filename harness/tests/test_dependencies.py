@@ -11,12 +11,10 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
 from harness.tests.installation import EXTRAS, REQUIRED, ROOT, distributions_for
+from linearizability.tests.test_wheel import NEWER_STANDARD_MODULES
 
 SETTINGS = tomllib.loads((ROOT / "pyproject.toml").read_text())
 PACKAGES = SETTINGS["tool"]["importlinter"]["root_packages"]
-
-NEWER_STANDARD_MODULES = {"annotationlib"}
-"""Modules that Python 3.11 lacks, and that the code imports only in a version that has them."""
 
 NOT_LIBRARIES = {*sys.stdlib_module_names, *NEWER_STANDARD_MODULES, *PACKAGES, "telegraft", "conftest", "hatch_build"}
 
