@@ -15,6 +15,7 @@ does. It never enters a state twice, whichever lost calls led there, and it neve
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterator
+from functools import partial
 from itertools import takewhile
 from typing import TypeAlias
 
@@ -26,10 +27,11 @@ from linearizability.search.timeline import Configuration, Timeline, Trail
 TURN = 128
 """The moves, forward or back, that one dive makes in a row."""
 
-SEARCH_TURN = 20
-LATER_SEARCH_TURN = 256
+SEARCH_TURN = 32
+LATER_SEARCH_TURN = 512
 LONG_DELAY = 200_000
-"""What the search visits between two turns. After a long delay, a violation is likely, and no dive can prove one."""
+"""The configurations and guesses of the search between two turns. After a long delay, a violation is likely, and no
+dive can prove one."""
 
 Lookahead: TypeAlias = Callable[[int, int, int, int], object]
 """Given a configuration without its trail, returns a read that can never become legal from there, or None."""
@@ -53,9 +55,10 @@ class Dives:
         self._time_used: dict[Dive, float] = {}  # by the unfinished dives, in turns divided by weight
 
     def take_turn(self, furthest: Configuration, attempts: int, lookahead: Lookahead | None) -> list[Configuration]:
-        """Continue one dive if that is due. If it gets beyond ``furthest``, return its path from that return on.
+        """Count a guess of the search, and continue one dive if that is due.
 
-        The last steps of a dive may be wrong, so the search needs the ones before them too.
+        If the dive gets beyond ``furthest``, return its path from that return on. Its last steps may be wrong, so the
+        search needs the ones before them too.
         """
         if furthest[0] != self._stuck_at:
             self._stuck_at = furthest[0]
@@ -64,6 +67,7 @@ class Dives:
         if attempts >= self._next_planning:
             self._next_planning = 2 * attempts
             self._plan(furthest, attempts, lookahead)
+        self._next_turn -= 1  # a guess takes time even if it leads to a known configuration
         if attempts < self._next_turn or not self._time_used:
             return []
 
@@ -84,7 +88,7 @@ class Dives:
         """Replace the dives. One that is planned again continues where it was."""
         earlier = self._planned
         self._planned = {}
-        for plan in plans(self._timeline, furthest, attempts):
+        for plan in plans(self._timeline, partial(_after, self._steps), furthest, attempts):
             key = (plan.origin[:4], plan.calls, plan.freedom)
             if key not in self._planned:
                 dive = earlier.pop(key, None) or Dive(plan, self._timeline, self._steps, lookahead, self._until)
@@ -168,7 +172,7 @@ class Dive:
         for number, (bit, class_number, place) in enumerate(rest):
             if jumps_left < 0 or bit > called:
                 break
-            successors = self._after(class_number, state)
+            successors = _after(self._steps, class_number, state)
             if successors in ((), (state,)):
                 continue
             later = rest[:number] + rest[number + 1 :] if reorders else rest[number + 1 :]
@@ -182,16 +186,6 @@ class Dive:
             yield position, mask | slot_bit, changed, used, (trail, place, here), rest, jumps
         if self._timeline.returning[position] in self._timeline.expiring:
             yield position + 1, mask, state, used, trail, rest, jumps
-
-    def _after(self, class_number: int, state: int) -> tuple[int, ...]:
-        """Return the next states, or none if the model raises. The search reports that error if it needs the step."""
-        successors = self._steps.table[class_number].get(state)
-        try:
-            return self._steps.compute(class_number, state) if successors is None else successors
-        except Exhausted:
-            raise
-        except Exception:  # a whole backlog may exceed a capacity that the real object never reached
-            return ()
 
     def _settle(
         self, position: int, mask: int, state: int, used: int, trail: Trail | None
@@ -209,7 +203,7 @@ class Dive:
             for slot_bit, class_number, place, before in eager + moves:
                 if mask & slot_bit:
                     continue
-                successors = self._after(class_number, state)
+                successors = _after(self._steps, class_number, state)
                 if successors == (state,):
                     mask |= slot_bit
                     trail = (trail, place, None)
@@ -221,3 +215,14 @@ class Dive:
             position += 1
             updates.clear()
         return (position, mask, state, used, trail), updates
+
+
+def _after(steps: Steps, class_number: int, state: int) -> tuple[int, ...]:
+    """Return the next states, or none if the model raises. The search reports that error if it needs the step."""
+    successors = steps.table[class_number].get(state)
+    try:
+        return steps.compute(class_number, state) if successors is None else successors
+    except Exhausted:
+        raise
+    except Exception:  # a whole backlog may exceed a capacity that the real object never reached
+        return ()

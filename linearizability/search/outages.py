@@ -12,7 +12,7 @@ from __future__ import annotations
 import math
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Hashable, Iterable, Iterator
+from collections.abc import Callable, Hashable, Iterable, Iterator
 from itertools import islice, product
 from typing import Any, NamedTuple, TypeAlias
 
@@ -37,6 +37,9 @@ VALUES_PER_ATTEMPT = 4
 
 Lost: TypeAlias = tuple[int, int, int]
 """A lost call: its bit among the unknown operations, its class and its place."""
+
+After: TypeAlias = Callable[[int, int], tuple[int, ...]]
+"""Returns the next states for a class of operations and a state, all by number."""
 
 
 class Freedom(NamedTuple):
@@ -67,7 +70,7 @@ class Plan(NamedTuple):
     is_late: bool  # answered updates go first, even if they were sent after the lost calls
 
 
-def plans(timeline: Timeline, furthest: Configuration, attempts: int) -> Iterator[Plan]:
+def plans(timeline: Timeline, after: After, furthest: Configuration, attempts: int) -> Iterator[Plan]:
     """Yield the dives for a search that has spent ``attempts`` configurations on getting past ``furthest``.
 
     Planning takes time in proportion to ``attempts``, so a short delay stays short in a long history.
@@ -81,7 +84,11 @@ def plans(timeline: Timeline, furthest: Configuration, attempts: int) -> Iterato
         for origin, share, is_late in ((early, weight, False), (late, weight * LATE_WEIGHT, True)):
             spare = (number for number in outage if not origin[3] >> number & 1)
             sent = tuple((1 << n, timeline.unknown_classes[n], timeline.unknown[n]) for n in spare)
+            commute = _commute(after, sent, origin[2])
             for freedom, calls in product(WEIGHTS, (sent, sent[::-1])):
+                is_other_order = freedom.reorders or calls is not sent
+                if commute and freedom.jumps and is_other_order:  # the subsequences as sent reach the same states
+                    continue
                 yield Plan(origin, calls, freedom, share * WEIGHTS[freedom], is_late)
             mentioned = _as_mentioned(timeline, sent, late[0], attempts)  # perhaps none, which is likely too
             for freedom in (WHOLE, PREFIX) if mentioned else (WHOLE,):
@@ -96,6 +103,20 @@ def ancestors(configuration: Configuration) -> Iterator[Configuration]:
         trail, _, before = trail
         if before is not None:
             yield before
+
+
+def _commute(after: After, calls: tuple[Lost, ...], start: int) -> bool:
+    """Return whether the calls reach the same new state as sent and in reverse, as additions do."""
+    ends = set()
+    for order in (calls, calls[::-1]):
+        state = start
+        for _, class_number, _ in order:
+            successors = after(class_number, state)
+            if len(successors) != 1:
+                return False
+            [state] = successors
+        ends.add(state)
+    return len(ends) == 1 and start not in ends
 
 
 def _outages(timeline: Timeline, position: int, max_calls: int) -> Iterator[range]:

@@ -55,6 +55,12 @@ def test_a_part_of_a_backlog_is_found_without_trying_its_orders(effect):
     assert check(Stream(), with_outage(Stream(), 10, effect, BUSY), max_configurations=10_000).verdict == "valid"
 
 
+@pytest.mark.long
+def test_a_part_of_a_backlog_that_commutes_is_searched_in_one_order():
+    operations = with_outage(Counter(), 32, "some shuffled", Shape(0, 8, 0, seed=32))
+    assert check(Counter(), operations, max_configurations=10_000).verdict == "valid"
+
+
 @pytest.mark.parametrize("effect", ["all shuffled", "some shuffled"])
 def test_a_reply_that_lists_the_calls_gives_their_order(effect):
     assert check(List(), with_outage(List(), 64, effect, BUSY), max_configurations=3000).verdict == "valid"
