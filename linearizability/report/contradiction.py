@@ -380,7 +380,7 @@ class _Drawing:
             first = middles[0] - BAR_HEIGHT / 2
             last = middles[-1] + BAR_HEIGHT / 2
             self.parts.append(f'<path d="M{x - 8} {first:.1f} H{x} V{last:.1f} H{x - 8}" class="arrow"/>')
-            self.text(x - 8, (first + last) / 2, self.source.overlap_note, "gap", "end")
+            self.text(x, last + LINE_HEIGHT, self.source.overlap_note, "gap", "end")  # below the last end time
 
         leaving = dict.fromkeys(range(len(self.rows)), 0)
         for arrow in order:

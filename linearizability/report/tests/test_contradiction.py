@@ -8,6 +8,7 @@ from itertools import combinations
 import pytest
 
 from linearizability.report.contradiction import (
+    LINE_HEIGHT,
     MAX_ROWS,
     Contradiction,
     Precedence,
@@ -84,6 +85,14 @@ def test_concurrent_operations_are_labeled() -> None:
     rows = [row(0, 0, 10), row(1, 5, 15)]
     assert contradiction_lines(rows)[-1].startswith("All of these operations are concurrent")
     assert "all concurrent" in draw(rows)
+
+
+@pytest.mark.parametrize("count", [2, 3])
+def test_the_label_of_concurrent_operations_has_a_line_of_its_own(count) -> None:
+    drawing = draw([row(n, n, 100) for n in range(count)])
+    [label] = re.findall(r'y="([\d.]+)" class="gap"', drawing)
+    times = re.findall(r'y="([\d.]+)" class="time"', drawing)
+    assert min(abs(float(label) - float(y)) for y in times) >= LINE_HEIGHT
 
 
 def test_an_operation_without_an_end_is_open_and_marked_where_its_client_gave_up() -> None:
