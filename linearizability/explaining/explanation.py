@@ -17,6 +17,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any
 
+from linearizability.explaining.differences import hidden_difference
 from linearizability.explaining.finding import Finding, Violation, prefix_partition
 from linearizability.fast_check import Contradiction
 from linearizability.history import Operation, Outcome, by_call
@@ -261,6 +262,7 @@ def _describe_state_before(model: Model[Any], before: StateBefore, violation: Vi
             f"An order that explains the replies before it leads to this state: {format_state(model, before.reached)}; "
             "and no other order allows this reply"
         )
+    text += hidden_difference(model, before.offending, before.states[:MAX_NAMED_STATES] or [before.reached])
     text += _describe_causes(model, before)
     concurrent = _concurrent_updates(model, before, violation.operations)
     if concurrent:

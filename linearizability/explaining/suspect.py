@@ -16,6 +16,7 @@ from linearizability.contracts.subclass_overrides import (
     own_methods,
     version_hooks,
 )
+from linearizability.explaining.differences import hidden_difference
 from linearizability.explaining.explanation import format_state
 from linearizability.history import OK, Operation
 from linearizability.model import WHOLE, Model
@@ -56,11 +57,13 @@ def with_suspect(
     try:
         named = name_operation(suspect, model.describe_operation)
         states = [format_state(model, state) for state in furthest.states]
+        difference = hidden_difference(model, suspect, furthest.states)
     except Exception as error:  # the result stands
         return replace(result, progress=f"{result.progress}; the model cannot describe that: {error!r}")
 
     lines = [result.progress, f"suspect, not proven wrong: the search is stuck at {named}"]
     lines += [f"the order that got furthest leads to this state: {state}" for state in states]
+    lines += difference
     lost = [op for op in operations if op.outcome is not OK and op.call <= (suspect.ret or 0)]
     lines.append(_advice(model, result, lost, has_version_fault))
     return replace(
@@ -96,6 +99,8 @@ def _advice(model: Model[Any], result: Result, lost: Sequence[Operation], has_ve
     if has_own_step and len(version_hooks(model)) < len(VERSION_HOOKS):
         otherwise = f"add: {missing}" if missing else "fewer clients per object"
         return f"{cause}. {VERSIONS_ADVICE}. Otherwise try a longer deadline, or {otherwise}"
+    if has_own_step:
+        cause += ". The model's versions have shown no conflict so far"
     if not missing or not has_own_step:
         return f"{cause}. Use fewer clients per object, unique values, or a longer deadline"
     return f"{cause}. Try a longer deadline, or add to the model: {missing}"

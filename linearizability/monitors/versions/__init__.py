@@ -43,6 +43,9 @@ briefly. After that the sweep is more promising, but if it fails too, the two sh
 SWEEP_STEPS_AHEAD = 4_000
 """The same once the sweep has passed the reply at which the search is stuck, which is then probably correct."""
 
+MAX_PROMISING_STATES = 10_000
+"""A sweep that holds more states is probably in an outage, which only the search can pass. So they share the time."""
+
 PATIENCE_TURNS = 8
 """The turns for which a refutation waits for a stuck search to reach it, and so to test the hooks on the way."""
 
@@ -106,18 +109,20 @@ class VersionMonitor:
             return
 
         sweep = Sweep(self._hooks, self._operations, versions, self._limits)
-        steps_left = self._steps_for(sweep, returns)
-        for steps in sweep.run():
-            steps_left -= steps
-            if steps_left <= 0:
+        steps = 0
+        for more in sweep.run():
+            steps += more
+            if steps >= self._steps_for(sweep, returns):
                 yield None
-                steps_left = self._steps_for(sweep, returns)
+                steps = 0
         if sweep.contradiction is not None:
             yield from self._once_tested(sweep.contradiction, returns, versions, sweep)
 
     def _steps_for(self, sweep: Sweep, returns: Sequence[Operation]) -> int:
         if sweep.passed > by_end(self._unexplained(returns))[0]:
             return SWEEP_STEPS_AHEAD
+        if sweep.held > MAX_PROMISING_STATES:
+            return SWEEP_STEPS[-1]
         return SWEEP_STEPS[min(self._stuck_turns, len(SWEEP_STEPS) - 1)]
 
     def _unexplained(self, returns: Sequence[Operation]) -> Operation:

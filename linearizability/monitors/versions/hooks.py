@@ -53,7 +53,7 @@ class VersionHooks:
             hook, what = mismatch.args
             self.fault = (
                 f"the {hook} of model {name_of(self.model)!r} is wrong, so versions cannot be used: {what}. "
-                "Correct that method, or remove it"
+                "Correct that method, or remove reply_version and state_version"
             )
 
     def versions_of(self, operations: Iterable[Operation], tick: Callable[[], None]) -> dict[int, int]:

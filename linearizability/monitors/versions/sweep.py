@@ -25,6 +25,7 @@ from heapq import heappop, heappush
 from itertools import islice
 from typing import NamedTuple
 
+from linearizability.explaining.differences import hidden_difference
 from linearizability.fast_check import Contradiction
 from linearizability.history import OK, Operation, by_call, by_end
 from linearizability.limits import Limits
@@ -104,6 +105,11 @@ class Sweep:
         self._refusers: dict[int, Operation] = {}  # and those that ruled one out
         self._refused: defaultdict[int, dict[int, Versioned]] = defaultdict(dict)  # a few states for each of those
         self._ever_explained = 0  # the free calls that some order has explained on the way to it
+
+    @property
+    def held(self) -> int:
+        """The number of states on the way to the next shown version."""
+        return len(self._table.states)
 
     def run(self) -> Iterator[int]:
         """Yield the number of steps after each piece of work. Afterwards, ``contradiction`` may be set."""
@@ -266,7 +272,7 @@ class Sweep:
         if self._refusers:
             refusers = sorted(self._refusers.values(), key=by_end, reverse=True)
             blamed = {op.index: op for op in (*refusers, *self._makers.values())}
-            states = self._candidates(version, list(self._refused[refusers[0].index].values()))
+            states = self._candidates(version, list(self._refused[refusers[0].index].values()), refusers[0])
             self._blame(list(islice(blamed.values(), MAX_BLAMED)), previous, f"at version {version}", states)
             return
 
@@ -274,14 +280,19 @@ class Sweep:
         first = self._replies[version][0]
         explained = self._ever_explained
         overdue = [op for op, bit, _ in self._free if op.outcome is OK and op.precedes(first) and not explained & bit]
-        states = self._candidates(self.last_states[0][1], self.last_states)
+        states = self._candidates(self.last_states[0][1], self.last_states, first)
         self._blame([*overdue[:1], *self._replies[version]][:MAX_BLAMED], previous, f"by version {version}", states)
 
-    def _candidates(self, version: int, states: Sequence[Versioned]) -> str:
-        """Return a sentence about the ``states`` that the sweep could not rule out, or "" without a description."""
+    def _candidates(self, version: int, states: Sequence[Versioned], reply: Operation) -> str:
+        """Describe the ``states`` that the sweep had left for a ``reply``. Return "" if the model cannot."""
         described = self._hooks.describe(states[:MAX_SHOWN_STATES])
+        if not described:
+            return ""
+
         more = ", among others" if len(states) > MAX_SHOWN_STATES else ""
-        return described and f"At version {version}, the other calls could leave {described}{more}. "
+        sentences = [f"At version {version}, the other calls could leave {described}{more}"]
+        sentences += hidden_difference(self._hooks.model, reply, [state for state, _ in states[:MAX_SHOWN_STATES]])
+        return ". ".join(sentences) + ". "
 
     def _blame(self, replies: Sequence[Operation], previous: Sequence[Operation], when: str, states: str = "") -> None:
         self.last_needed = max(self.last_needed, *map(by_end, replies))

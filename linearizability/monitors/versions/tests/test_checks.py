@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 import pytest
 
+from harness.bench.histories import outages
 from harness.bench.histories.concurrent_clients import Shape, history
 from harness.bench.histories.own_models import (
     MODELS,
@@ -23,6 +24,7 @@ from linearizability.command.summary import json_summary, text_summary
 from linearizability.contracts.subclass_overrides import version_hooks
 from linearizability.model_wrappers import CopyingModel, ModelWrapper
 from linearizability.models.keyed import Keyed
+from linearizability.monitors.versions import TURN_MOVES
 from linearizability.monitors.versions.tests.journals import WRONG, Journal, correct_history
 from linearizability.monitors.versions.tests.test_against_brute_force import refute, try_wrong_hooks
 from linearizability.online.follow import StopReason
@@ -425,3 +427,20 @@ def test_a_dataclass_may_have_a_required_field_with_the_name_of_a_hook(name):
     model = make_dataclass("Older", [name, "size"], bases=(Stream,))(1, 2)
     result = check(ModelWrapper(model), lossy(model, 20))
     assert (result.verdict, result.warnings) == ("valid", ())
+
+
+@pytest.mark.long
+def test_a_sweep_in_an_outage_leaves_the_search_its_turns():
+    class Counted(StreamWithVersions):
+        steps = 0
+
+        def execute(self, *arguments):
+            self.steps += 1
+            return super().execute(*arguments)
+
+    operations = outages.with_outage(Stream(), 40, "some shuffled", Shape(10, 2, 0, seed=1))
+    model = Counted()
+    result = check(model, operations, clock=lambda: model.steps, deadline_s=120_000)
+    assert result.verdict == "unknown"
+    assert "versions have shown no conflict" in result.progress
+    assert result.partitions[0].configurations > 3 * TURN_MOVES
