@@ -19,6 +19,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from linearizability.named_tuples import exact
 from model_checks.counterexamples.notation import action_name, action_text
+from model_checks.explorer.audit.discarded_results import discarded_result
 from model_checks.explorer.audit.loop_variables import late_binding
 from model_checks.explorer.audit.mistake import TOO_LARGE, Mistake, snapshot
 from model_checks.explorer.audit.probe import MODEL_ERRORS, Answers, Probe, Step
@@ -101,6 +102,8 @@ class Audit:
         """Examine the properties, as the model yields them, and the states nearest to the initial ones."""
         with suppress(*MODEL_ERRORS):
             self.note("loop", late_binding(properties))
+        with suppress(*MODEL_ERRORS):
+            self.note("discarded", discarded_result(self.probe.specification))
         with suppress(*MODEL_ERRORS):
             states = self._initial_states() or known_initial  # ``initial`` may return an iterator that is used up
             initial = [state for state in states if self._bound(state) is None]

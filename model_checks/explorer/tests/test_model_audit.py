@@ -224,6 +224,8 @@ def step(c, s, a): return s[0] + 1, Move() if (s[0], a[0]) == (FAR, {stored}) el
         ),
         ("after its loop", LOOP + "box = Box(); yield Always(f'p{i}', '', lambda c, s, i=i: s[i] not in box.items)"),
         ("only for a cache", BOXED + "def step(c, s, a): s[1]._hidden.append('a cache'); return s[0] + 1, s[1]"),
+        ("discards the result of `_replace`", "def step(c, s, a): Yes(1)._replace(voter=2); return s[0] + 1, 0"),
+        ("discards the result of `replace`", "from dataclasses import replace\ndef flip(s): replace(s, phase=1)"),
         ("too large", "def initial(c): yield 0, ((),) * 20_000"),
     ],
 )
