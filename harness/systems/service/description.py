@@ -332,7 +332,10 @@ def _command_suspicions(
     for key in ("entrypoint", "command", "client"):
         if words := shell_words(content.get(key, ()), variables):
             message = f"no shell runs `{key}`, so the program gets {_some(words)} as plain text"
-            yield [key], f"{message}. Use sh -c '...' for shell syntax, or quote what is meant as an argument"
+            advice = "Use sh -c '...' for shell syntax, or quote what is meant as an argument"
+            if any(map(uses_steps, words)) and STEPS not in variables:
+                advice = "`$steps` names the log of steps only in a file with the key `protocol`"
+            yield [key], f"{message}. {advice}"
 
     node_key = "entrypoint" if service.entrypoint else "command"
     for key, words in ((node_key, service.entrypoint or service.command), ("client", client)):

@@ -45,6 +45,7 @@ def test_steps_is_a_variable_only_with_a_protocol(tmp_path, capsys):
     site = Site(1, tmp_path / "nodes/1", {}, {}, {})
     command = 'command = "true $steps ${}steps"\n'
     assert load(tmp_path, command).commands(site) == [["true", "$steps", "${}steps"]]
+    assert "only in a file with the key `protocol`" in load(tmp_path, command).warnings[0]
 
     system = load(tmp_path, PROTOCOL + command)
     assert system.commands(site) == [["true", f"{tmp_path}/steps.jsonl", "$steps"]]
