@@ -13,11 +13,10 @@ If the states are too hard to find, the model's monitor may supply the reason. T
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Any
 
-from linearizability.explaining.differences import hidden_difference
 from linearizability.explaining.finding import Finding, Violation, prefix_partition
 from linearizability.fast_check import Contradiction
 from linearizability.history import Operation, Outcome, by_call
@@ -28,7 +27,7 @@ from linearizability.search.minimal_core import Core, irreducible_core, is_contr
 from linearizability.search.overwrites import recent_past
 from linearizability.search.state_before_violation import StateBefore, locate_violation, state_before
 from linearizability.search.step_cache import UnhashableState
-from linearizability.values import shorten
+from linearizability.values import elided_difference, literal, shorten
 
 MAX_CORE_SIZE = 4
 """The most operations in an explanation; more are hard to read."""
@@ -306,3 +305,14 @@ def _concurrent_updates(model: Model[Any], before: StateBefore, operations: Sequ
 def format_state(model: Model[Any], state: Any) -> str:
     """Describe a state on one line, shortened if necessary."""
     return shorten(model.describe_state(state))
+
+
+def hidden_difference(model: Model[Any], op: Operation, states: Iterable[Any]) -> list[str]:
+    """Return a sentence about a difference in the elided middle of a reply and the most similar state, or none.
+
+    Only their descriptions are compared, so a reply that does not begin like any state gets no sentence.
+    """
+    quotes = elided_difference(literal(op.output), map(model.describe_state, states))
+    if quotes is None:
+        return []
+    return [f"At its first difference, the reply has ({quotes[0]}) instead of ({quotes[1]})"]

@@ -16,8 +16,7 @@ from linearizability.contracts.subclass_overrides import (
     own_methods,
     version_hooks,
 )
-from linearizability.explaining.differences import hidden_difference
-from linearizability.explaining.explanation import format_state
+from linearizability.explaining.explanation import format_state, hidden_difference
 from linearizability.history import OK, Operation
 from linearizability.model import WHOLE, Model
 from linearizability.model_wrappers import HashableState

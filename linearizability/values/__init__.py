@@ -31,6 +31,11 @@ Item = TypeVar("Item")
 MAX_DESCRIPTION_CHARACTERS = 160
 """Longer descriptions lose their middle, since the ends of queues, logs and strings matter most."""
 
+VISIBLE_CHARACTERS = MAX_DESCRIPTION_CHARACTERS // 4
+"""A difference this close to either end of a description is easy to see in its shortened form."""
+
+CONTEXT_CHARACTERS = 20
+
 
 def shorten(text: str) -> str:
     """Put a description on one line, and elide its middle if it is long."""
@@ -44,6 +49,31 @@ def shorten(text: str) -> str:
         first = first[: first.rindex(", ") + 1]
         last = last[last.index(", ") + 2 :]
     return f"{first} ... {last}"
+
+
+def elided_difference(text: str, others: Iterable[str]) -> tuple[str, str] | None:
+    """Quote where a description first differs from the most similar other one, if ``shorten`` may hide that place."""
+    same, other = max(((_common_length(text, each), each) for each in others), default=(0, ""))
+    length = min(len(text), len(other))
+    if length <= MAX_DESCRIPTION_CHARACTERS or not VISIBLE_CHARACTERS < same < length - VISIBLE_CHARACTERS:
+        return None
+    return _around(text, same), _around(other, same)
+
+
+def _common_length(one: str, other: str) -> int:
+    differences = (place for place, (a, b) in enumerate(zip(one, other, strict=False)) if a != b)
+    return next(differences, min(len(one), len(other)))
+
+
+def _around(text: str, place: int) -> str:
+    """Return the text near ``place`` on one line. A list is cut between its elements."""
+    before = text[place - CONTEXT_CHARACTERS : place]
+    after = text[place : place + CONTEXT_CHARACTERS]
+    if ", " in before:
+        before = before.partition(", ")[2]
+    if ", " in after:
+        after = after.rpartition(", ")[0]
+    return " ".join(f"... {before}{after} ...".split())
 
 
 def sorted_for_display(values: Iterable[Item]) -> list[Item]:

@@ -3,7 +3,7 @@
 import pytest
 
 from linearizability import UNKNOWN, Model, Operation, Outcome, check
-from linearizability.explaining.differences import hidden_difference
+from linearizability.explaining.explanation import hidden_difference
 
 RECORDS = list(range(100, 200))
 DIFFERENCE = (

@@ -25,7 +25,7 @@ from heapq import heappop, heappush
 from itertools import islice
 from typing import NamedTuple
 
-from linearizability.explaining.differences import hidden_difference
+from linearizability.explaining.explanation import hidden_difference
 from linearizability.fast_check import Contradiction
 from linearizability.history import OK, Operation, by_call, by_end
 from linearizability.limits import Limits
