@@ -99,7 +99,7 @@ def _advice(model: Model[Any], result: Result, lost: Sequence[Operation], has_ve
         otherwise = f"add: {missing}" if missing else "fewer clients per object"
         return f"{cause}. {VERSIONS_ADVICE}. Otherwise try a longer deadline, or {otherwise}"
     if has_own_step:
-        cause += ". The model's versions have shown no conflict so far"
+        cause += ". The model's versions have not decided it either"
     if not missing or not has_own_step:
         return f"{cause}. Use fewer clients per object, unique values, or a longer deadline"
     return f"{cause}. Try a longer deadline, or add to the model: {missing}"

@@ -442,5 +442,5 @@ def test_a_sweep_in_an_outage_leaves_the_search_its_turns():
     model = Counted()
     result = check(model, operations, clock=lambda: model.steps, deadline_s=120_000)
     assert result.verdict == "unknown"
-    assert "versions have shown no conflict" in result.progress
+    assert "versions have not decided" in result.progress
     assert result.partitions[0].configurations > 3 * TURN_MOVES
