@@ -46,7 +46,7 @@ spec:
                     app.kubernetes.io/name: telegraft
       containers:
         - name: telegraft
-          image: telegraft:0.8.0
+          image: telegraft:0.9.0
           args: [node, --bootstrap]
           env:
             - name: POD_NAME

@@ -52,7 +52,7 @@ healthy.request = "GET /"
 """
 
 RUNS = {
-    "chat": ("--faults kill --duration 8 --clients 2 --chats 2 --rate 5", 0),
+    "chat": ("--faults kill --duration 8 --clients 2 --chats 2 --rate 15", 0),
     "service": ("--faults pause --duration 6 --clients 3 --rate 10 --system service.toml", 1),
 }
 """By the name of its folder, the options of each run and its exit code."""
