@@ -1,5 +1,7 @@
 """Saved runs of the chat, a plug-in, an adapter and a TOML file keep their schedules, commands and screens.
 
+The runs of TOML files include tiers, ``protocol``, the bank, and the doubts and warnings about a set-up.
+
 After an intended change of wording, edit ``screen.txt`` and ``ci.txt``. The JSON files stay as they were saved.
 """
 
@@ -16,7 +18,7 @@ from harness.report.counts import totals_sentence
 from harness.report.remarks import HARNESS_RUN
 from harness.report.result import Result
 from harness.run.params import RUNS
-from harness.run.run_folder import load_params
+from harness.run.run_folder import RunFolder, load_params, load_schedule, replay_command
 from harness.run.summary import headline_text, show
 
 FOLDERS = sorted(Path(__file__).with_name("recordings").iterdir())
@@ -42,7 +44,11 @@ def test_the_parameters_are_saved_and_repeated_as_recorded(folder):
     environment = ("telegraft", "python", "system", "started")
     recorded = {key: value for key, value in read(folder / "params.json").items() if key not in environment}
     assert recorded.items() <= params.saved().items()
-    assert params.replay_command(RUNS) == read(folder / "verdict.json")["replay"]
+
+    # A recording has a schedule only if its parameters do not give it, as when tiers add their links.
+    schedule = load_schedule(folder, params) if (folder / "schedule.json").exists() else draw_schedule(params)
+    verdict = read(folder / "verdict.json")
+    assert replay_command(RunFolder(RUNS, Path(verdict["run_dir"])), params, schedule) == verdict["replay"]
 
 
 def test_the_result_knows_every_recorded_key_and_writes_it_unchanged(folder):
