@@ -11,14 +11,11 @@ import zlib
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple, Protocol
 
 import trio
 
 from harness.cluster.log_timestamps import Growth
-
-if TYPE_CHECKING:
-    from harness.cluster.node import SupervisedNode
 
 FILE = "steps.jsonl"
 
@@ -46,10 +43,23 @@ class Gap(NamedTuple):
     last_line: int
 
 
+class Writer(Protocol):
+    """A node that appends its steps, and reports its changes of state to ``step_log``."""
+
+    node_id: int
+    step_log: StepLog | None
+
+    @property
+    def state(self) -> str: ...
+
+    @property
+    def has_exited(self) -> bool: ...
+
+
 class StepLog:
     """Creates the file anew, and observes ``writers``. ``now_ns`` is the clock of the history."""
 
-    def __init__(self, path: Path, writers: Mapping[int, SupervisedNode], now_ns: Callable[[], int]) -> None:
+    def __init__(self, path: Path, writers: Mapping[int, Writer], now_ns: Callable[[], int]) -> None:
         path.unlink(missing_ok=True)
         path.write_bytes(MARK)
         self.path = path
@@ -81,7 +91,7 @@ class StepLog:
             if node.state == "up" and not node.has_exited:
                 self._running_at_ns[number] = self.lines.times[-1]
 
-    def note_state(self, node: SupervisedNode) -> None:
+    def note_state(self, node: Writer) -> None:
         """Take note of a node's new state. If the harness ends the node, this comes before the signal."""
         line = self._count_lines()
         if node.state == "up":
@@ -93,7 +103,7 @@ class StepLog:
             line = self.lines.size_at(self._running_at_ns[node.node_id] - EXIT_DELAY_NS)
         self._halted_at.setdefault(node.node_id, line)
 
-    def note_killed(self, node: SupervisedNode) -> None:
+    def note_killed(self, node: Writer) -> None:
         """Take note that all processes of a node have been sent SIGKILL."""
         if node.node_id in self._halted_at:
             self.gaps.append(Gap(node.node_id, self._halted_at.pop(node.node_id), self._count_lines()))

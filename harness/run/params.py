@@ -24,6 +24,8 @@ from harness.faults.family import Family, FaultPlan, target_names
 from harness.faults.registry import FAMILIES
 from harness.faults.schedule import FAULT_S
 from harness.faults.timeline import fault_room_s
+from harness.run.defaults import DEFAULT_CLIENTS as DEFAULT_CLIENTS
+from harness.run.defaults import RUNS as RUNS
 from harness.shape import Shape, format_parts
 from impl.cli.portable_paths import portable, working_directory
 
@@ -48,9 +50,6 @@ OPTIONAL_FAULTS = tuple(name for name in FAMILIES if name not in DEFAULT_FAULTS)
 ALL_FAULTS = "all"
 """In ``--faults``: every family that the system under test has by default."""
 
-RUNS = Path("runs")
-"""The default of ``--out``."""
-
 MIN_DURATION_S = 2.0
 """Shorter runs end before the first fault does."""
 
@@ -64,7 +63,6 @@ SYSTEM_FILES = (".py", ".toml")
 """The endings with which ``--system`` is a path: an adapter, and the description of a service."""
 
 DEFAULT_NODES = 3
-DEFAULT_CLIENTS = 8
 DEFAULT_CHATS = 4  # for the help of ``harness run``, which must not import the chat
 DEFAULT_RATE = 25.0
 

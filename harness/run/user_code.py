@@ -21,7 +21,7 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from harness.run.params import RUNS
+from harness.run.defaults import RUNS
 from harness.run.wrappers import Wrapper, is_wrapper_path, read_wrapper, write_wrapper
 from impl.cli.portable_paths import portable
 from impl.runtime.output import ERROR
