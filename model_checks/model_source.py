@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import sys
-import traceback
-from importlib.machinery import ModuleSpec, SourceFileLoader
-from importlib.util import module_from_spec
 from pathlib import Path
 from types import ModuleType
 from typing import Any
 
 from impl.cli.portable_paths import portable
+from linearizability.python_file import place_of, run_file
 from model_checks.counterexamples.notation import NotationError, Vocabulary
 from model_checks.counterexamples.path_file import MODEL_FILE, default_constants
 from model_checks.counterexamples.spec_introspection import ModelInstance
@@ -30,9 +28,7 @@ def load_model(file: Path, constants_text: str | None = None) -> ModelInstance:
 
 def describe_error(file: Path, error: BaseException) -> str:
     """Return an exception as one line, with the last line of the model file that it passed through."""
-    frames = [frame for frame in traceback.extract_tb(error.__traceback__) if frame.filename == str(file.absolute())]
-    place = f", line {frames[-1].lineno}, in {frames[-1].name}" if frames else ""
-    message = f"{file}{place}: {type(error).__name__}: {error}"
+    message = f"{file}{place_of(error, file)}: {type(error).__name__}: {error}"
 
     # Python has no exception types for the two most common mistakes. Only the hint depends on its wording.
     if "unhashable" in str(error):
@@ -46,26 +42,18 @@ def describe_error(file: Path, error: BaseException) -> str:
 
 def _run(file: Path) -> ModuleType:
     try:
-        source = file.read_bytes()  # as bytes, so that Python honors a BOM or an encoding declaration
+        source = file.read_bytes()
     except OSError as error:
         raise ExplorerError(f"{file} cannot be read: {error.strerror or error}") from None
     if b"\0" in source:
         raise ExplorerError(f"{file} is binary or UTF-16; save it as Python source in UTF-8")
 
-    loader = SourceFileLoader(MODEL_FILE, str(file.absolute()))  # tracebacks expect a module to have one
-    module = module_from_spec(ModuleSpec(MODEL_FILE, loader))
-    module.__file__ = str(file.absolute())
-    sys.modules[MODEL_FILE] = module  # dataclasses and the workers' pickles look classes up there
-    folder = str(file.resolve().parent)
-    if folder not in sys.path:
-        sys.path.append(folder)  # for the modules beside it
     try:
-        exec(compile(source, module.__file__, "exec", dont_inherit=True), vars(module))
+        return run_file(file, MODEL_FILE, file.resolve().parent)
     except SystemExit:
         raise ExplorerError(f'{file} exits when it is loaded; move that under `if __name__ == "__main__":`') from None
     except Exception as error:
         raise ExplorerError(describe_error(file, error)) from None
-    return module
 
 
 def _constants(module: ModuleType, text: str | None) -> Any:

@@ -17,6 +17,7 @@ from types import ModuleType
 import msgspec
 
 from impl.cli.portable_paths import portable
+from linearizability.python_file import run_file
 
 FOLDER = "adapters"
 
@@ -90,17 +91,8 @@ def import_module_at(file: str, name: str) -> ModuleType:
 
 def import_file(file: str, name: str) -> ModuleType:
     """Run a file as the module ``name``. Like a script, it can import the modules beside it."""
-    folder = str(Path(file).absolute().parent)
-    if "." not in name and folder not in sys.path:
-        sys.path.insert(0, folder)
-
-    module = ModuleType(name)
-    module.__file__ = file
-    module.__package__ = name.rpartition(".")[0]
-    sys.modules[name] = module  # dataclasses and pickle look classes up there
-    # Assertions are the user's checks, so they stay even under ``python -O``.
-    exec(compile(Path(file).read_bytes(), file, "exec", dont_inherit=True, optimize=0), vars(module))
-    return module
+    folder = None if "." in name else Path(file).absolute().parent
+    return run_file(file, name, folder, as_script=True)
 
 
 def _source_of(module: str) -> str:

@@ -182,7 +182,7 @@ class SystemParams(Params):
         params = self.model_copy(update={"adapter": file or self.adapter, "options": options})
         if list(_tiers(params.adapter).items()) != list(self.tiers.items()):
             raise SystemUnusable(f"the tiers of {params.adapter} have changed, so the run's faults do not fit them")
-        if self.checker is None or ".py:" not in self.checker.model:
+        if self.checker is None or not (".py:" in self.checker.model or self.checker.model.endswith(".py")):
             return params
 
         system = create(params.adapter, params.model, params.all_options)

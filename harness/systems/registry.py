@@ -13,11 +13,12 @@ from difflib import get_close_matches
 from importlib.metadata import EntryPoint, entry_points
 from pathlib import Path
 
-from harness.run.adapter_error import AdapterError, call_method, is_interruption
+from harness.run.adapter_error import MODULE, AdapterError, call_method, is_interruption
 from harness.run.params import SYSTEM_FILES
-from harness.systems import attributes, python_file
+from harness.systems import attributes
 from harness.systems.adapter_calls import describe_error
 from harness.systems.system import System
+from linearizability.python_file import Neighbors, run_file, subclasses_in
 
 GROUP = "telegraft.systems"
 
@@ -37,6 +38,8 @@ BUILT_IN = {
     "valkey": "harness.systems.adapters.redis:Valkey",
     "zookeeper": "harness.systems.adapters.zookeeper:ZooKeeper",
 }
+
+_NEIGHBORS = Neighbors()  # an adapter is often named after the library that it imports
 
 
 class SystemUnusable(ValueError):
@@ -118,9 +121,10 @@ def _from_description(path: Path) -> type[System]:
 
 def _from_file(path: Path) -> type[System]:
     with reporting_errors(f"{path} cannot be loaded"):
-        module = python_file.execute(path)
+        _NEIGHBORS.add(path)
+        module = run_file(path, MODULE + path.stem)
 
-    adapters: list[type[System]] = python_file.subclasses_in(module, System)
+    adapters: list[type[System]] = subclasses_in(module, System)
     if len(adapters) != 1:
         listed = ", ".join(cls.__name__ for cls in adapters) or "none"
         raise SystemUnusable(f"{path} needs one subclass of telegraft.harness.systems.System, and has {listed}")

@@ -43,7 +43,9 @@ class Option(NamedTuple):
 
 _MODELS = ", ".join([*models.BUILT_IN, *models.OTHER_GUARANTEES])
 _FORMATS = ", ".join(formats.FORMATS)
-_MODEL_HELP = f"The model, chosen by default if it is evident: {_MODELS}, one from a plug-in, or FILE.py:CLASS."
+_MODEL_HELP = (
+    f"The model, chosen by default if it is evident: {_MODELS}, one from a plug-in, FILE.py, or FILE.py:CLASS."
+)
 _AVAILABILITY_HELP = "Require successful operations: some (one of each type), also a share from 0 to 1, total, or none."
 
 OPTIONS = (

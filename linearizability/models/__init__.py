@@ -1,14 +1,12 @@
 """Looks up models by name: the built-in ones, then those in the entry-point group ``linearizability.models``.
 
-A name of the form ``FILE.py:NAME`` or ``MODULE:NAME`` selects a model that is not installed as an entry point.
+A name of the form ``FILE.py``, ``FILE.py:NAME`` or ``MODULE:NAME`` selects a model that has no entry point.
 """
 
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Callable
-from importlib.util import module_from_spec, spec_from_file_location
 from typing import TYPE_CHECKING, Any, Literal
 
 from linearizability.lazy_imports import LazyTable, load, submodule
@@ -100,18 +98,23 @@ def find(name: str, *, replies: ReplyMeaning | Literal[""] = "", level: LevelNam
     for table in (BUILT_IN, OTHER_GUARANTEES):
         if name in table:
             return table[name]()
+
+    from linearizability.python_file import place_of
+
     external = None if ".py:" in name else _external().get(name)
-    if external is None and ":" not in name:
+    file, _, attribute = (name, "", "") if name.endswith(".py") else name.rpartition(":")
+    if external is None and not file:
         raise ModelError(f"unknown model {name!r}. Known models: {', '.join(names())}")
     source = name if external is None else external.value
     try:
-        model = (_load(name) if external is None else external.load())()
-    except Exception as error:
+        model = (_load(file, attribute) if external is None else external.load())()
+    except (Exception, SystemExit) as error:  # an exit code would pass for a verdict
         remedy = (
             "Correct the name or its source" if external is None else "Fix or reinstall the package that provides it"
         )
         raise ModelError(
-            f"model {name!r} could not be loaded from {source}: {type(error).__name__}: {error}. {remedy}"
+            f"model {name!r} could not be loaded from {source}{place_of(error, file)}: "
+            f"{type(error).__name__}: {error}. {remedy}"
         ) from error
     if not isinstance(model, Model):
         raise ModelError(f"model {name!r}: {source} returned {type(model).__name__}, which is not a Model")
@@ -119,19 +122,17 @@ def find(name: str, *, replies: ReplyMeaning | Literal[""] = "", level: LevelNam
     return model
 
 
-def _load(reference: str) -> Any:
-    """Return the object ``FILE.py:NAME`` or ``MODULE:NAME``."""
-    file, _, name = reference.rpartition(":")
-    spec = spec_from_file_location(f"_model_file_{file.encode().hex()}", file) if file.endswith(".py") else None
-    if spec is None or spec.loader is None:
-        from pkgutil import resolve_name
+def _load(file: str, name: str) -> Any:
+    """Return the object ``name`` of a file or a module. A file's default is its only model."""
+    from pkgutil import resolve_name
 
-        return resolve_name(reference)
-    module = sys.modules[spec.name] = module_from_spec(spec)  # dataclasses look their module up by name
-    folder = os.path.dirname(os.path.abspath(file))
-    if folder not in sys.path:  # for the files beside it, which must not hide installed modules
-        sys.path.append(folder)
-    spec.loader.exec_module(module)
+    from linearizability.python_file import only_subclass, run_file
+
+    if not file.endswith(".py"):
+        return resolve_name(f"{file}:{name}")
+    module = run_file(file, f"_model_file_{file.encode().hex()}", os.path.dirname(os.path.abspath(file)))
+    if not name:
+        return only_subclass(module, Model, "linearizability", LookupError)
     if not hasattr(module, name):
         raise AttributeError(f"{file} does not define {name!r}")  # Python would print the generated module name
     return getattr(module, name)

@@ -236,3 +236,19 @@ def test_a_model_is_found_by_its_file_or_module(tmp_path: Path) -> None:
     for name in (f"{file}:Other", f"{tmp_path}/none.py:Mine", "no such:thing"):
         with pytest.raises(ModelError, match="could not be loaded"):
             find(name)
+
+
+def test_a_file_alone_selects_its_only_complete_model(tmp_path: Path) -> None:
+    file = tmp_path / "mine.py"
+    source = "from linearizability.models import Counter, Model\n"
+    file.write_text(source)
+    with pytest.raises(ModelError, match=r"defines no subclass of linearizability\.Model"):
+        find(str(file))
+
+    source += "class Base(Model): pass\nclass Mine(Counter): pass\nAlias = Mine\n"
+    file.write_text(source)
+    assert type(find(str(file))).__name__ == "Mine"
+
+    file.write_text(source + "class Fast(Mine): pass\n")
+    with pytest.raises(ModelError, match=r"Mine, Fast\. Select one, as in .*mine\.py:Fast"):
+        find(str(file))

@@ -5,22 +5,21 @@ The run keeps that text as the name of its model. It is relative to the TOML fil
 
 from __future__ import annotations
 
-import inspect
 import re
-import sys
 from pathlib import Path
 from types import ModuleType
 
-from harness.run.adapter_error import is_interruption, locate, summarize
+from harness.run.adapter_error import MODULE, is_interruption, locate, summarize
 from harness.run.workload import Workload
-from harness.systems import attributes, python_file
+from harness.systems import attributes
 from harness.systems.service.protocol_file import protocol_path
 from harness.systems.service.variables import substitute
 from impl.runtime.config import ConfigError, read_toml_text
+from linearizability.python_file import only_subclass, run_file, subclasses_in
 
 REFERENCE = re.compile(r"(?P<file>[^\0]+\.py)(?::(?P<name>\w+))?")
 
-BASE = "telegraft.harness.systems.Workload"
+PACKAGE = "telegraft.harness.systems"
 
 
 class WorkloadUnusable(Exception):
@@ -56,11 +55,9 @@ def load_workload(model: str, folder: Path, reserved: tuple[str, ...]) -> type[W
     path = _path(reference, folder)
     if not path.is_file():
         raise WorkloadUnusable(f"{path} does not exist. The path is relative to the TOML file")
-    if str(path.parent) not in sys.path:  # last, so that the files beside it hide no installed module
-        sys.path.append(str(path.parent))
 
     try:
-        found = _select(python_file.execute(path), path.name, reference["name"])
+        found = _select(run_file(path, MODULE + path.stem, path.parent), path.name, reference["name"])
         _check(found(), reserved)
     except BaseException as error:
         if isinstance(error, WorkloadUnusable) or is_interruption(error):
@@ -70,20 +67,14 @@ def load_workload(model: str, folder: Path, reserved: tuple[str, ...]) -> type[W
 
 
 def _select(module: ModuleType, file: str, name: str | None) -> type[Workload]:
-    defined: list[type[Workload]] = python_file.subclasses_in(module, Workload)
-    candidates = [cls for cls in defined if not inspect.isabstract(cls)] or defined
-    listed = ", ".join(cls.__name__ for cls in candidates) or "none"
-    if name:
-        named = getattr(module, name, None)
-        if not (isinstance(named, type) and issubclass(named, Workload)):
-            raise WorkloadUnusable(f"{name} is not a subclass of {BASE} in {file}, which has {listed}")
-        return named
+    if not name:
+        return only_subclass(module, Workload, PACKAGE, WorkloadUnusable)
 
-    if not candidates:
-        raise WorkloadUnusable(f"{file} defines no subclass of {BASE}")
-    if len(candidates) > 1:
-        raise WorkloadUnusable(f"{file} has the workloads {listed}. Select one, as in {file}:{candidates[-1].__name__}")
-    return candidates[0]
+    named = getattr(module, name, None)
+    if not (isinstance(named, type) and issubclass(named, Workload)):
+        listed = ", ".join(cls.__name__ for cls in subclasses_in(module, Workload)) or "none"
+        raise WorkloadUnusable(f"{name} is not a subclass of {PACKAGE}.Workload in {file}, which has {listed}")
+    return named
 
 
 def _check(workload: Workload, reserved: tuple[str, ...]) -> None:
