@@ -1,7 +1,7 @@
 """Decides when a node that has exited by itself starts again.
 
 Many programs exit when they lose their database, and rely on a supervisor. While faults last, that may happen any
-number of times. Afterward, ``harness.systems.crash_loops`` sets a limit, beyond which an exit is an ordinary crash.
+number of times. Afterward, the run's check ``crash_loops`` sets a limit, beyond which an exit is an ordinary crash.
 """
 
 from __future__ import annotations

@@ -63,7 +63,7 @@ class DamageFamily(NodeFamily):
                 node.may_exit = True
                 done.append(f"{node.label}: {damage}")
         if not done:
-            raise FaultMissed("no file has any data; check `data_files` of the adapter")
+            raise FaultMissed("no file in the node's folder has any data, or `data_files` matches none")
 
         # The nodes run for the rest of the fault. Otherwise they would barely rejoin before the next damage, and might
         # fall so far behind that a snapshot replaces the damaged files. Schedules from before 0.6 keep their downtime.

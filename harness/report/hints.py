@@ -79,7 +79,7 @@ class StartupNamesLost(Hint, code="startup-names-lost"):
         return (
             f"Names or contents from the first start were never synced, and were lost: {', '.join(self.paths)}. "
             f"That may be the cause. To look past it, use an even seed{command.redirect('--seed')}, or set "
-            "keeps_startup_names in the adapter."
+            "`keeps_startup_names`."
         )
 
 
@@ -110,7 +110,7 @@ class AdapterWorks(Hint, code="adapter-works"):
 class NoLeaderFound(Hint, code="no-leader-found"):
     """In a smoke test, the adapter never named a leader."""
 
-    template = "{detail}. If your service has no leader, set has_leader = False in the adapter"
+    template = "{detail}. If your service has no leader, set `has_leader` to false"
     detail: str
 
 

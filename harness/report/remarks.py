@@ -1,7 +1,6 @@
-"""Defines what a doubt and a hint have in common: a code, fields, and a sentence that is made for a command.
+"""Defines what doubts, warnings and hints have in common: a code, fields, and a sentence that is made for a command.
 
-To add one, define it in ``doubts.py`` or ``hints.py``. Its docstring becomes its row in the manual. A run raises a
-doubt with ``Run.add_doubt``.
+To add one, define it in ``doubts.py``, ``warnings.py`` or ``hints.py``. Its docstring becomes its row in the manual.
 """
 
 from __future__ import annotations
@@ -29,11 +28,11 @@ HARNESS_RUN = Command(None)
 NO_COMMAND = Command(())
 
 KINDS: dict[str, type[Remark]] = {}
-"""Each doubt and hint by its code, in the order of their definitions."""
+"""Each remark by its code, in the order of their definitions."""
 
 
 class Remark(BaseModel):
-    """A doubt or a hint. Its sentence is ``template`` with the fields filled in, unless it overrides ``sentence``."""
+    """Its sentence is ``template`` with the fields filled in, unless it overrides ``sentence``."""
 
     model_config = ConfigDict(frozen=True, defer_build=True)
 
@@ -53,6 +52,14 @@ class Remark(BaseModel):
 
 class Doubt(Remark):
     """A reason why a run cannot be valid."""
+
+
+class Suspicion(Remark):
+    """A warning: something that may be wrong with the set-up, and does not change the verdict."""
+
+
+class PossibleCause(Suspicion):
+    """A warning that is shown only if the history has a violation that no mistake explains."""
 
 
 class Hint(Remark):

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Self
 
 from pydantic import model_validator
 
-from harness.report import doubts, hints
-from harness.report.remarks import Command, Hint
+from harness.report import doubts, hints, warnings
+from harness.report.remarks import HARNESS_RUN, Command, Hint, Suspicion
 from harness.report.result_keys import CommonKeys, PowerLossKeys, ReportKeys, ScenarioKeys, SystemKeys
 
 FAILED_RESTART = "failed-restart"
@@ -58,6 +58,12 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
             yield hints.StartupNamesLost(paths=self.startup_names_lost)
         if self.unsynced_writes_lost and self.beyond_ext4 is not None:  # which early releases did not record
             yield hints.FilesLost(files=self.files_lost, beyond_ext4=self.beyond_ext4)
+
+    def code_warnings(self, known: Iterable[Suspicion]) -> None:
+        """Give each of ``warnings`` its code. A user's ``Run`` may have added or removed some."""
+        if "warnings" in self.model_fields_set:
+            coded = {warning.sentence(HARNESS_RUN): warning for warning in known}
+            self.coded_warnings = [coded.get(text) or warnings.OtherWarning(detail=text) for text in self.warnings]
 
     def hint_sentences(self, command: Command, *kinds: type[Hint]) -> list[str]:
         """Return the sentences of the hints of these kinds."""

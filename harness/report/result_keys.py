@@ -11,7 +11,7 @@ from typing import Annotated, Any, Literal, Self, TypeAlias
 import msgspec
 from pydantic import BaseModel, ConfigDict, Field, ModelWrapValidatorHandler, ValidationError, model_validator
 
-from harness.report.remarks import CODED, Doubt, Hint
+from harness.report.remarks import CODED, Doubt, Hint, Suspicion
 from linearizability.verdict import Case, Dependency
 
 VerdictName: TypeAlias = Literal["valid", "invalid", "unknown"]
@@ -317,6 +317,8 @@ class SystemKeys(Keys):
     """One occurrence of each further class of anomaly."""
     warnings: list[str] = []
     """Suspicions that do not change the verdict. Any run with power loss has this key."""
+    coded_warnings: list[Annotated[Suspicion, *CODED]] = []
+    """The same warnings in the same order, each with its [code and fields](#warnings)."""
 
 
 class UnjudgedFile(Keys):

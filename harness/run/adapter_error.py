@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 import trio
 
+from harness.run.words import Words, words_of
 from harness.run.workload import Workload
 from impl.runtime.output import leaf_exceptions
 
@@ -98,13 +99,17 @@ def _adapter_frames(error: BaseException, module: str | None) -> list[tuple[Code
 
 
 def _name(method: object) -> str:
-    owner = "workload" if isinstance(getattr(method, "__self__", None), Workload) else "adapter"
-    return f"`{getattr(method, '__name__', method)}` of the {owner}"
+    return _words(method).of(str(getattr(method, "__name__", method)))
+
+
+def _words(method: object) -> Words:
+    owner = getattr(getattr(method, "__wrapped__", method), "__self__", None)
+    return Words("the workload") if isinstance(owner, Workload) else words_of(owner)
 
 
 def _definition(method: object) -> str:
     code = getattr(getattr(method, "__wrapped__", method), "__code__", None)
-    return _location(code, code.co_firstlineno) if code else ""
+    return _location(code, code.co_firstlineno) if code and code.co_name not in _words(method).terms else ""
 
 
 def _location(code: CodeType, line: int) -> str:

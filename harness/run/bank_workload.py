@@ -9,8 +9,7 @@ import random
 from contextlib import suppress
 from typing import Any
 
-from harness.run.params import MAX_CLIENTS
-from harness.run.workload import Client, Request, Workload
+from harness.run.workload import BuiltInWorkload, Client, Request
 from harness.shape import ShapeRanges
 
 BANK_TOTAL = "bank-total"
@@ -33,13 +32,15 @@ OVERDRAFT_SHARE = 0.1
 READ = Request("read")
 
 
-class Transfers(Workload):
+class Transfers(BuiltInWorkload):
     """``Client.pool.seen`` has the accounts in use, each with the whole part of the balance that was read last."""
 
     operations = ("read", "transfer")
     model = BANK_TOTAL
     partition_by = ""
-    max_clients = MAX_CLIENTS
+
+    def run_checks(self) -> list[str]:
+        return ["harness.systems.checks.bank:Bank"]
 
     def shape_ranges(self) -> ShapeRanges:
         return {"keys": (MIN_ACCOUNTS, 4, 8, 16), "read_percent": (15, 30, 60)}

@@ -14,8 +14,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from harness.run.bank_workload import BANK_TOTAL, Transfers
-from harness.run.params import MAX_CLIENTS
-from harness.run.workload import Client, Request, Workload
+from harness.run.workload import BuiltInWorkload, Client, Request, Workload
 from harness.shape import ShapeRanges
 
 KEYS = 4
@@ -61,6 +60,10 @@ TRANSACTION_SHAPES: ShapeRanges = {
 
 KEY_PARTS = ("keys", "skew", "key_updates")
 
+# A user's subclass gets none of these, because its keys and values may mean something else.
+KEY_CHECKS = ["harness.systems.checks.initial_data:EmptyKeys", "harness.systems.checks.health_check:HealthCheck"]
+VALUE_CHECKS = [*KEY_CHECKS, "harness.systems.checks.read_values:WrittenValues"]
+
 
 def _overrides(workload: Workload, base: type[Workload], name: str) -> bool:
     """Return whether the instance, or a class that precedes ``base``, sets this attribute."""
@@ -69,7 +72,7 @@ def _overrides(workload: Workload, base: type[Workload], name: str) -> bool:
 
 
 @dataclass
-class Mix(Workload):
+class Mix(BuiltInWorkload):
     """A random mix of reads, updates and compare-and-sets of single keys."""
 
     weights: Mapping[str, int]  # percentages, in this order: read, update, optional cas
@@ -83,12 +86,14 @@ class Mix(Workload):
     mismatch_share: float = 0.0  # the share of compares that expect a value other than the last one seen
     reads_back: bool = False  # a client reads a key after each of its acknowledged updates and compares
 
-    max_clients = MAX_CLIENTS
-
     def __post_init__(self) -> None:
         self.operations = tuple(self.weights)
         self.read, self.update = self.operations[:2]
         self.partition_by = "" if self.model == "kv" else "key"
+
+    def run_checks(self) -> Iterable[str]:
+        checks = KEY_CHECKS if self.increments else VALUE_CHECKS
+        return checks if type(self) is Mix else ()
 
     def shape_ranges(self) -> ShapeRanges:
         if self.read_removes:
@@ -164,6 +169,10 @@ class DigitCounter(Mix):
     excuse a doubled one. With lasting keys, the check would have to try the subsets of dozens of such adds.
     """
 
+    def run_checks(self) -> Iterable[str]:
+        checks = [*VALUE_CHECKS, "harness.systems.checks.counter_digits:CounterDigits"]
+        return checks if type(self) is DigitCounter else ()
+
     def generate(self, client: Client) -> Request:
         [f] = client.rng.choices(self.operations, self._shaped_weights(client))
         return self.read_request(self._key(client)) if f == self.read else self._next_add(client)
@@ -184,7 +193,7 @@ class DigitCounter(Mix):
         return client.pool.choose(client.rng, self.keys, 0, COUNTER_DIGITS)
 
 
-class ListAppend(Workload):
+class ListAppend(BuiltInWorkload):
     """Transactions of a few steps, each of which reads a list or appends a unique element to it."""
 
     operations = ("txn",)
@@ -194,7 +203,9 @@ class ListAppend(Workload):
 
     keys = 8
     max_steps = 4
-    max_clients = MAX_CLIENTS
+
+    def run_checks(self) -> Iterable[str]:
+        return KEY_CHECKS if type(self) is ListAppend else ()
 
     def shape_ranges(self) -> ShapeRanges:
         fixed = {name for name in ("keys", "max_steps") if _overrides(self, ListAppend, name)}

@@ -18,7 +18,7 @@ import msgspec
 import trio
 
 from impl.runtime.supervisor import TimeLimit
-from linearizability.verdict import Case, Dependency
+from linearizability.verdict import AnomalyExample, Case, Dependency
 
 if TYPE_CHECKING:
     from linearizability import Model, Operation
@@ -64,6 +64,7 @@ class HistoryCheck(msgspec.Struct):
     labels: dict[int, str] = {}
     sources: list[int] = []  # the recorded writes outside ``core`` that its replies saw
     is_unreadable: bool = False
+    others: list[HistoryCheck] = []  # what to report instead if this violation is excused: one of each other class
 
 
 Check = TypeVar("Check", bound=HistoryCheck)
@@ -187,7 +188,28 @@ def check_history(
             recording = HistoryView(recorded)
             context = faults_at(recording.faults, calls, recording.origin)
             history_check.active_faults, history_check.fault_context = context
+            history_check.others = [
+                _instead(history_check, example, faults_at(recording.faults, example.core, recording.origin))
+                for example in further_examples(result)
+                if example.core and not example.is_allowed
+            ]
     return history_check
+
+
+def _instead(check: HistoryCheck, example: AnomalyExample, faults: tuple[list[str], str]) -> HistoryCheck:
+    return msgspec.structs.replace(
+        check,
+        reason=f"{check.guarantee or 'the model'} is violated: {example.sentence}",
+        anomaly=example.anomaly,
+        core=[operation.index for operation in example.core],
+        cycle=list(example.cycle),
+        cases=list(example.cases),
+        labels=dict(example.labels),
+        violations={example.anomaly: 1} | check.violations,
+        examples=[other for other in check.examples if other["anomaly"] != example.anomaly],
+        active_faults=faults[0],
+        fault_context=faults[1],
+    )
 
 
 if __name__ == "__main__":

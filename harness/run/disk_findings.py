@@ -10,7 +10,10 @@ from harness.cluster.topology import NO_TIERS, node_label
 from harness.cluster.tracer.lost_files import DATA_DROPPED, DATA_LOST
 from harness.cluster.tracer.messages import LostFile
 from harness.cluster.tracer.traced_disk import TracedDisk
-from harness.report.result_keys import PowerLossKeys, SystemKeys, UnjudgedFile
+from harness.report.remarks import HARNESS_RUN, Suspicion
+from harness.report.result_keys import PowerLossKeys, UnjudgedFile
+from harness.report.warnings import StartupNamesKept
+from harness.run.words import ADAPTER, Words
 from linearizability.report.formatting import plural, visible
 
 FILES_NAMED = 3
@@ -21,7 +24,11 @@ LOSSES_NOTED = 100
 
 
 def problems(
-    disks: Mapping[int, TracedDisk], names: Mapping[int, str] = NO_TIERS.names, *, has_operations: bool
+    disks: Mapping[int, TracedDisk],
+    names: Mapping[int, str] = NO_TIERS.names,
+    *,
+    has_operations: bool,
+    words: Words = ADAPTER,
 ) -> list[str]:
     """Describe why syncs could not be tracked on some node, or why a power loss could have missed a lost write."""
     disks = {number: disk for number, disk in disks.items() if not disk.settings.only_aims}
@@ -35,16 +42,15 @@ def problems(
         more = f" and {len(hiding) - FILES_NAMED} more files" if len(hiding) > FILES_NAMED else ""
         found.append(
             f"a power loss could not roll back {', '.join(named)}{more}, which could hide a lost write. Keep the "
-            "nodes' data in `volumes` or an adapter's `site.directory`, and list files that hold no data in "
-            "`scratch_files`"
+            f"nodes' data in {words.data_folder}, and list files that hold no data in `scratch_files`"
         )
 
     tracked = [disk for disk in disks.values() if disk.settings.loses_unsynced]
     if found or not tracked or not has_operations or any(disk.status.has_seen_writes for disk in tracked):
         return found
     return [
-        f"{tracked[0].feature} had no effect: no write to a file in `site.directory` was seen on any node. "
-        "Keep the nodes' data there, or in the `volumes` of a TOML file"
+        f"{tracked[0].feature} had no effect: no write to a file in {words.data_folder} was seen on any node. "
+        "Keep the nodes' data there"
     ]
 
 
@@ -58,7 +64,7 @@ def power_loss_record(disks: Mapping[int, TracedDisk]) -> dict[str, Any]:
         startup_names_lost=_startup_names_lost(disks),
         unjudged_files=_unjudged_files(disks),
     )
-    return keys.record() | SystemKeys(warnings=_spared_names_warning(disks)).record()
+    return keys.record() | {"warnings": [warning.sentence(HARNESS_RUN) for warning in warnings(disks)]}
 
 
 def lost_files(disk: TracedDisk) -> list[LostFile]:
@@ -139,17 +145,13 @@ def _startup_names_lost(disks: Mapping[int, TracedDisk]) -> list[str]:
     return list(dict.fromkeys(map(printable, paths)))[:LOST_FILES_NAMED]
 
 
-def _spared_names_warning(disks: Mapping[int, TracedDisk]) -> list[str]:
+def warnings(disks: Mapping[int, TracedDisk]) -> list[Suspicion]:
     paths = {path for disk in disks.values() for loss in disk.status.losses for path in loss.spared_names}
     if not paths:
         return []
     named = ", ".join(map(printable, sorted(paths)[:FILES_NAMED]))
     more = f" and {len(paths) - FILES_NAMED:,} more" if len(paths) > FILES_NAMED else ""
-    message = (
-        "these names or contents from the first start were not synced before a power loss, but this run kept them: "
-        f"{named}{more}. A run with an odd seed loses them, unless the adapter sets keeps_startup_names"
-    )
-    return [message]
+    return [StartupNamesKept(detail=named + more)]
 
 
 def _unjudged_files(disks: Mapping[int, TracedDisk]) -> list[UnjudgedFile]:

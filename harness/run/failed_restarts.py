@@ -129,7 +129,7 @@ class RestartCheck:
             label = failure.node.label
             folder = short_name(failure.node.node_id, names)
             if control_in and (excuse := await self._excuse(failure, control_in / folder)):
-                self.notes.append(f"{label} {excuse}, so the cause may be its command or the adapter")
+                self.notes.append(f"{label} {excuse}, so the cause may be its command or the set-up")
                 continue
             if not failure.lost:
                 self.found.append(f"{label} cannot restart after kill -9. Its error: {failure.error}")

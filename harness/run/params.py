@@ -25,6 +25,7 @@ from harness.faults.registry import FAMILIES
 from harness.faults.schedule import FAULT_S
 from harness.faults.timeline import fault_room_s
 from harness.run.defaults import DEFAULT_CLIENTS as DEFAULT_CLIENTS
+from harness.run.defaults import MAX_CLIENTS as MAX_CLIENTS
 from harness.run.defaults import RUNS as RUNS
 from harness.shape import Shape, format_parts
 from impl.cli.portable_paths import portable, working_directory
@@ -66,8 +67,6 @@ DEFAULT_NODES = 3
 DEFAULT_CHATS = 4  # for the help of ``harness run``, which must not import the chat
 DEFAULT_RATE = 25.0
 
-MAX_CLIENTS = 64
-"""Each client keeps a connection per node; more clients would starve the nodes on one machine."""
 
 OPERATION_TIMEOUT_S = 2.5
 MAX_OPERATION_TIMEOUT_S = 60.0

@@ -72,7 +72,7 @@ class RateMonitor:
         limited_s = sum(interval.seconds for interval in self.intervals if interval.is_limited(self._requested_per_s))
         message = (
             f"the harness, not the system, limited the rate to {reached_per_s:,.0f} of the requested "
-            f"{self._requested_per_s:,.0f} operations per second: its process, which runs the adapter and the proxies, "
+            f"{self._requested_per_s:,.0f} operations per second: its process, which runs the clients and the proxies, "
             f"was saturated for {limited_s:.0f} of {seconds:.0f} s"
         )
         return Rate(

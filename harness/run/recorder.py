@@ -94,6 +94,11 @@ class Recorder:
         return sum(tally.ok for tally in self.tallies.values())
 
     @property
+    def never_succeeded(self) -> list[str]:
+        """The operation types that were attempted but never succeeded."""
+        return [kind for kind, tally in self.tallies.items() if tally.completed and not tally.ok]
+
+    @property
     def records(self) -> int:
         """The length of the history so far."""
         return self._next_index

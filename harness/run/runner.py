@@ -64,6 +64,7 @@ from harness.run.recorder import Recorder
 from harness.run.run_folder import RunFolder, create, replay_command, save_schedule
 from harness.run.summary import headline
 from harness.run.verdict import MIN_SUCCEEDED, MIN_UPDATES, Findings, result_of
+from harness.run.words import ADAPTER, Words
 from impl.runtime import event_loop
 from impl.runtime.output import EXIT_INTERRUPTED, leaf_exceptions
 from impl.runtime.shutdown import termination_signals
@@ -165,6 +166,7 @@ def _conclude(running: Run[Any], history_check: HistoryCheck, command: Command, 
     result = result_of(
         params, findings, command, run_dir=str(folder.path), replay=replay, duration_s=running.duration_s, extras=extras
     )
+    result.code_warnings(findings.warnings)
     result.command_lines = running.command_lines()
     result.headline = headline(result, command)
     folder.write_json(folder.verdict, result.record())
@@ -291,6 +293,10 @@ class Run(ABC, Generic[C]):
     def _traced_disks(self) -> dict[int, TracedDisk]:
         nodes = self.cluster.nodes if self.cluster else {}
         return {number: node.traced_disk for number, node in nodes.items() if node.traced_disk is not None}
+
+    @property
+    def _message_words(self) -> Words:
+        return ADAPTER
 
     def _label(self, node: int) -> str:
         return node_label(node, self.params.topology.names)
@@ -535,7 +541,9 @@ class Run(ABC, Generic[C]):
         fired = dict.fromkeys(self.params.faults, 0) | {name: sum(row.values()) for name, row in outcomes.items()}
         nemesis_problems = self.nemesis.problems if self.nemesis is not None else []
         names = self.params.topology.names
-        disk_problems = disk_findings.problems(self._traced_disks, names, has_operations=bool(self.recorder.tallies))
+        disk_problems = disk_findings.problems(
+            self._traced_disks, names, has_operations=bool(self.recorder.tallies), words=self._message_words
+        )
         nemesis_notes = self.nemesis.notes if self.nemesis is not None else []
         loss_notes = disk_findings.loss_notes(self._traced_disks, self.recorder.started_ns, names)
         findings = Findings(
@@ -555,6 +563,7 @@ class Run(ABC, Generic[C]):
             all_exited=self.all_exited,
             crashes=self.crashes,
             problems=list(self.problems),
+            warnings=disk_findings.warnings(self._traced_disks),
             liveness=disk_findings.with_lost_files(self.liveness, self._traced_disks, names),
             interrupted=self.interrupted,
             obstacle=self.obstacle,

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from harness.run.params import DEFAULT_CLIENTS
+from harness.run.defaults import DEFAULT_CLIENTS, MAX_CLIENTS
 from harness.shape import KeyPool, Shape, ShapeRanges
 
 if TYPE_CHECKING:
@@ -131,3 +131,13 @@ class Workload(ABC):
     def update_request(self, client: Client, key: str) -> Request:
         """Return an operation that changes this key, which is not in use, to test that a node makes progress."""
         return self.generate(client)
+
+
+class BuiltInWorkload(Workload):
+    """A workload whose meaning the harness knows. Its clients hold nothing, such as a lock, between operations."""
+
+    max_clients = MAX_CLIENTS
+
+    @abstractmethod
+    def run_checks(self) -> Iterable[str]:
+        """Name the checks that it adds to a run with ``--system``, as ``module:class``, so only that imports them."""

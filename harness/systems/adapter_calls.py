@@ -30,6 +30,7 @@ from harness.run.adapter_error import (
 from harness.run.params import OPERATION_TIMEOUT_S
 from harness.run.recorded_calls import Completion
 from harness.run.recorder import EndType, Value
+from harness.run.words import words_of
 from harness.run.workload import FINAL_READ, READS, Request
 from harness.systems.system import Aborted, NotConnected, NotDone, Site, System
 
@@ -43,8 +44,6 @@ FAILOVER_SHARE = 0.4
 
 CLOSE_SHARE = 0.2
 """The share of the operation timeout for which a client waits for ``close``."""
-
-TIMEOUT_ADVICE = "if it needs longer, raise `operation_timeout_s` of the adapter"
 
 
 class AdaptiveLimit:
@@ -265,13 +264,16 @@ class SystemCaller:
             is_certain = isinstance(error, NotDone) or not client.has_sent
             outcome = "fail" if is_certain or f in self._reads else "info"  # a failed read has no effect either way
             value["error"] = "not done" if is_certain else "unknown"
+            terms = words_of(self._system).terms
             timed_out = f"timed out after {timeout_s:.3g} s"
             value["method"] = "ask" if client.has_sent and not isinstance(error, NotConnected) else "connect"
             value["timed_out"] = limit.cancelled_caught if client.has_sent else not client.problem
             if not client.has_sent:
-                value["detail"] = "no connection: " + (client.problem or f"`connect` {timed_out}")
+                value["detail"] = "no connection: " + (
+                    client.problem or f"{terms.get('connect', '`connect`')} {timed_out}"
+                )
             elif limit.cancelled_caught:
-                value["detail"] = f"`ask` {timed_out}"
+                value["detail"] = f"{terms.get('ask', '`ask`')} {timed_out}"
             else:
                 value["detail"] = describe_error(error, self._system.ask, MAX_ERROR_CHARS)
         else:

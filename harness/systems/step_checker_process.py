@@ -19,8 +19,8 @@ import msgspec
 from harness.cluster.log_timestamps import Growth
 from harness.report.recorded_run import short_text
 from harness.report.result_keys import ShownStep
+from harness.systems.checks.steps import StepCheck, StepRequest
 from harness.systems.service.protocol_file import load_protocol
-from harness.systems.step_check import StepCheck, StepRequest
 from linearizability.formats import jsonl
 from linearizability.report.formatting import plural, visible
 from linearizability.report.headline import faults_during

@@ -1,4 +1,4 @@
-"""Runs a generic workload against any ``System``, and checks that its traffic went through the proxies.
+"""Runs a generic workload against any ``System``, with the checks in ``harness.systems.checks``.
 
 The system must be healthy before clients begin, and again after the last fault. If it does not recover, clients still
 read what they can, because a lost write is a violation with or without progress.
@@ -10,30 +10,23 @@ import json
 import math
 import shutil
 import time
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, closing, contextmanager, suppress
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from functools import cached_property, partial
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 
-import msgspec
 import trio
 
 from harness.cluster.node import NodeState, SupervisedNode
-from harness.cluster.restart_policy import RestartPolicy
-from harness.cluster.step_log import StepLog
-from harness.faults.activity import wait_until
 from harness.faults.family import Family, FaultMissed, Target
-from harness.faults.tier_links import TierLink, used_links
-from harness.report.doubts import ProxiesBypassed, StillCatchingUp, TiersUnused
-from harness.report.hints import TierFaultsLeftOut
-from harness.report.remarks import DoubtText
+from harness.report.remarks import HARNESS_RUN
 from harness.report.result_keys import Example, SystemDescription, SystemKeys
-from harness.run.adapter_error import call_method, describe_method, wrong_result
-from harness.run.backlog import Backlog, Shortfall
-from harness.run.bank_workload import Transfers
-from harness.run.built_in_workloads import DigitCounter, ListAppend, Mix
+from harness.report.warnings import AboutHistory
+from harness.run.adapter_error import call_method, wrong_result
+from harness.run.backlog import Backlog
+from harness.run.built_in_workloads import Mix
 from harness.run.checker_process import HistoryCheck
 from harness.run.client_log import logging_to
 from harness.run.failed_restarts import LINES_SEARCHED, error_line
@@ -43,38 +36,25 @@ from harness.run.params import DEFAULT_CLIENTS, Params
 from harness.run.recorded_calls import PINNED_WRITERS, Caller, SetUpFailed
 from harness.run.runner import Run
 from harness.run.verdict import Findings
-from harness.run.workload import Workload
-from harness.systems import registry, step_check, tier_findings
+from harness.run.words import Words, words_of
+from harness.run.workload import BuiltInWorkload, Workload
+from harness.systems import registry
 from harness.systems.adapter_calls import (
     FAILOVER_SHARE,
-    TIMEOUT_ADVICE,
     AdaptiveLimit,
     SystemCaller,
     call_adapter,
     describe_error,
 )
-from harness.systems.adapter_check import (
-    data_survives,
-    describe_failures,
-    evaluate_smoke_test,
-    never_succeeded,
-)
-from harness.systems.bypass_detection import udp_socket
+from harness.systems.canary import data_survives
+from harness.systems.checks.check import Check, Context
+from harness.systems.checks.merge import Comment, merge
+from harness.systems.checks.registry import checks_of
 from harness.systems.cluster import SystemCluster, prepare
-from harness.systems.counter_digits import describe_miscount
-from harness.systems.crash_loops import CrashLoopCheck
 from harness.systems.damaged_leader import needs_promotion, promote_damaged_node
-from harness.systems.late_updates import UNSETTLED, without_late_updates
+from harness.systems.history_calls import contradiction_lines
 from harness.systems.params import SystemParams
-from harness.systems.paused_calls import PausedCalls
-from harness.systems.service.adapter import DescribedService, file_warnings
-from harness.systems.service.description import HEALTHY
-from harness.systems.service.node_program import steps_file
-from harness.systems.set_up_check import Conclusion, SetUpCheck
-from harness.systems.shared_proxies import SharedProxies
-from harness.systems.signal_reach import ReachCheck
 from harness.systems.system import Site, System
-from harness.systems.violation_text import LostWrites, can_lose_writes, contradiction_lines, lost_writes
 from linearizability.explaining.explanation import MAX_CORE_SIZE
 from linearizability.report.contradiction import MAX_ROWS
 
@@ -83,21 +63,17 @@ HEALTH_CHECK_TIMEOUTS = 2
 
 POLL_S = 0.3
 
-PATIENCE_ADVICE = "if it needs longer, raise `patience_s` of the adapter"
 
 STATUS_INTERVAL_S = 5.0
 """Minimum interval between status lines while waiting for the system to become healthy."""
 
 LEADER_POLL_S = 0.3
-LEADER_TIMED_OUT = f"`leader` of the adapter timed out; {TIMEOUT_ADVICE}"
 
 CLOSING_S = 20.0
 """The time that a run needs after its faults: for the recovery, the final reads and the check."""
 
 BACKLOG_SHARE = 0.2
 """The most of its remaining time that a run sets aside to wait for missing adds."""
-
-BYPASSES_SHOWN = 6
 
 
 class SystemObserver(StatusObserver):
@@ -111,7 +87,8 @@ class SystemObserver(StatusObserver):
         self._system = system
         self._time_scale = run.time_scale
         self._timeout_s = run.params.operation_timeout_s * run.time_scale
-        self.problem = LEADER_TIMED_OUT
+        words = words_of(system)
+        self.problem = self._timed_out = f"{words.of('leader')} timed out; {words.longer('operation_timeout_s')}"
         """The outcome of the last ``leader`` call, to explain why no leader was found."""
 
     async def run(self) -> None:
@@ -120,7 +97,9 @@ class SystemObserver(StatusObserver):
             found = None
             with limit.attempt(FAILOVER_SHARE * self._timeout_s, len(self.views) * self._timeout_s) as asking:
                 found, error = await _query(self._system.leader, self._cluster.sites)
-            self.problem = LEADER_TIMED_OUT if asking.cancelled_caught else _describe_call("leader", found, error)
+            self.problem = (
+                self._timed_out if asking.cancelled_caught else _describe_call(self._system, "leader", found, error)
+            )
             try:
                 is_node = found in self.views
             except TypeError:
@@ -142,13 +121,10 @@ async def _query(question: Callable[[Any], Any], where: Site | dict[int, Site]) 
         return None, error
 
 
-def _describe_call(function: str, answer: Any, error: Exception | None) -> str:
-    """Return a sentence that says what the adapter's ``function`` returned, or with which error it failed."""
-    return f"`{function}` of the adapter {_describe_end(answer, error)}"
-
-
-def _describe_end(answer: Any, error: Exception | None) -> str:
-    return f"returned {answer!r}" if error is None else f"failed: {describe_error(error)}"
+def _describe_call(system: System, method: str, answer: Any, error: Exception | None) -> str:
+    """Return a sentence that says what a method of the system returned, or with which error it failed."""
+    end = f"returned {answer!r}" if error is None else f"failed: {describe_error(error)}"
+    return f"{words_of(system).of(method)} {end}"
 
 
 def _log_tails(cluster: SystemCluster) -> str:
@@ -172,17 +148,11 @@ class SystemRun(Run[SystemCluster]):
     """A fault-injection run of the generic workload (``KeyedWorkload``) against a system, through its adapter."""
 
     params: SystemParams
-    _was_set_up_again = _has_read_everything = False
-    _shortfall: Shortfall | None = None
+    _was_set_up_again = False
     _version = ""
     _has_disk_faults = False
     _shown_obstacle = ""
     _quiet_until_s = 0.0  # no obstacle is shown before then
-    _reach: Mapping[int, ReachCheck] = {}
-    _set_up_check: SetUpCheck | None = None  # once the cluster is ready for the workload
-    _used_links: tuple[TierLink, ...] = ()
-    _step_log: StepLog | None = None  # with a ``protocol``
-    _step_check: step_check.StepCheck | None = None
     _promotion_note = ""
     _scheduled_leader_changes = 0  # those before the promotion
 
@@ -203,19 +173,19 @@ class SystemRun(Run[SystemCluster]):
         return SystemKeys(has_leader=self.params.has_leader, pinned_writers=PINNED_WRITERS)
 
     @cached_property
-    def _paused_calls(self) -> PausedCalls:
-        return PausedCalls()
-
-    @cached_property
-    def _crash_loops(self) -> CrashLoopCheck:
-        return CrashLoopCheck()
+    def _check_context(self) -> Context:
+        context = Context(self, self.system, self.params)
+        for kind in checks_of(self.system):
+            context.need(kind)
+        return context
 
     @property
-    def _restart_policies(self) -> dict[str, RestartPolicy]:
-        """Those of the nodes with ``restart``, by host name."""
-        nodes = self.cluster.nodes if self.cluster else {}
-        host_name = self.params.topology.host_name
-        return {host_name(number): node.restart_policy for number, node in nodes.items() if node.restart_policy}
+    def _run_checks(self) -> list[Check]:
+        return list(self._check_context.checks.values())
+
+    @property
+    def _message_words(self) -> Words:
+        return words_of(self.system)
 
     @property
     def cluster_options(self) -> dict[str, Any]:
@@ -232,6 +202,7 @@ class SystemRun(Run[SystemCluster]):
             self.resources.enter_context(logging_to(self.folder.client_log))
         else:  # a port was taken, and the files of that attempt may hold its addresses
             self._cluster_resources.close()
+            del self._check_context
             (self.folder.path / "nodes").rename(self.folder.path / "nodes-first-attempt")
             for site in self.cluster.sites.values():
                 if site.trace is not None:
@@ -241,17 +212,14 @@ class SystemRun(Run[SystemCluster]):
         )
         for node in cluster.nodes.values():
             node.on_restart = partial(self._note_restart, node)
-        if isinstance(self.system, DescribedService) and self.system.protocol:
-            sites = [site for site in cluster.all_sites.values() if self.system.program_of(site).logs_steps]
-            writers = {site.node: cluster.nodes[site.node] for site in sites}
-            self._step_log = StepLog(steps_file(sites[0]), writers, self.recorder.now_ns)
-            self._cluster_resources.callback(self._step_log.close)
+        for check in self._run_checks:
+            check.before_start(cluster, self._cluster_resources)
         return cluster
 
     async def _watch_logs(self, cluster: SystemCluster) -> None:
         async with trio.open_nursery() as nursery:
-            if self._step_log:
-                nursery.start_soon(self._step_log.watch)
+            for check in self._run_checks:
+                nursery.start_soon(check.while_running)
             await super()._watch_logs(cluster)
 
     def _note_restart(self, node: SupervisedNode, exit_summary: str) -> None:
@@ -270,38 +238,24 @@ class SystemRun(Run[SystemCluster]):
     def supports(self, family: Family) -> bool:
         return super().supports(family) and (family.requires != "disk" or self._has_disk_faults)
 
-    def _reach_check(self, cluster: SystemCluster, number: int) -> ReachCheck:
-        check = ReachCheck(
-            cluster.nodes[number],
-            cluster.listen_addresses(number),
-            with_udp=bool(self.system.udp_ports),
-            own_network=self.system.own_network,
-        )
-        check.note_healthy(cluster.all_sites[number].directory)
-        return check
-
     def _node_changed(self, node: SupervisedNode, state: NodeState) -> None:
         super()._node_changed(node, state)
-        self._paused_calls.node_changed(node.node_id, state)
-        check = self._reach.get(node.node_id)
-        if check and (unreached := check.state_changed()):
-            self.recorder.ledger.not_reached(node.node_id, unreached, is_pause=state == "paused")
+        for check in self._run_checks:
+            check.node_changed(node)
 
     def fault_target(self, cluster: SystemCluster, observer: StatusObserver) -> Target:
         return replace(super().fault_target(cluster, observer), call_adapter=partial(self._call_fault_method, cluster))
 
     async def inject_faults(self, cluster: SystemCluster, observer: StatusObserver) -> None:
-        topology = self.params.topology
         cluster.links.replies_before_workload = cluster.links.reply_bytes()
-        if topology.tiers and self.schedule.faults:  # the front may be healthy while a tier is still installing itself
-            target = self.fault_target(cluster, observer)
-            await wait_until(lambda: not tier_findings.unused_tiers(cluster.links, topology), target)
+        for check in self._run_checks:
+            await check.before_faults()
         with trio.move_on_after(self._time_for_faults_s()) as limit:
             await super().inject_faults(cluster, observer)
         if limit.cancelled_caught:
             self.display.expect_delay(CLOSING_S)  # a busy machine may need longer, and only the verdict is missing
-        self._used_links = tuple(used_links(cluster.links, topology))  # before the next health check
-        await self._crash_loops.run(cluster)  # the clients go on, because a node may exit only under load
+        for check in self._run_checks:
+            await check.after_faults()
 
     def _time_for_faults_s(self) -> float:
         """A schedule for tiers waits for their restarts, so a campaign cannot foresee its length.
@@ -316,13 +270,14 @@ class SystemRun(Run[SystemCluster]):
 
     async def _call_fault_method(self, cluster: SystemCluster, method: str, node: int, poll: bool) -> Any:
         """Call a method of an ``AdapterFault``; with ``poll``, until it returns true. Raises ``FaultMissed``."""
-        last = f"`{method}` of the adapter did not finish within {self.system.patience_s:g} s; {PATIENCE_ADVICE}"
+        words = self._message_words
+        last = f"{words.of(method)} did not finish within {self.system.patience_s:g} s; {words.longer('patience_s')}"
         with self.machine.move_on_after(self.system.patience_s):
             while True:
                 answer, error = await _query(getattr(self.system, method), cluster.sites[node])
                 if error is None and (answer or not poll):
                     return answer
-                last = _describe_call(method, answer, error)
+                last = _describe_call(self.system, method, answer, error)
                 if not poll or (cluster.nodes[node].crashed and not cluster.nodes[node].may_exit):
                     break
                 await trio.sleep(POLL_S)
@@ -333,29 +288,32 @@ class SystemRun(Run[SystemCluster]):
         if self.system.set_up_first:
             await self._set_up(cluster, retry=True)
         if why := await self._wait_until_healthy(cluster, at_start=True):
-            await self._crash_loops.run(cluster)
+            for check in self._run_checks:
+                await check.after_failed_start()
             raise SetUpFailed(f"the cluster did not become healthy{why}; {_log_tails(cluster)}")
         if not self.system.set_up_first:
             await self._set_up(cluster)
-        self._reach = {number: self._reach_check(cluster, number) for number in cluster.nodes}
-        set_up = SetUpCheck(self.system, self.params, cluster, self.recorder, params.operation_timeout_s)
-        self._set_up_check = set_up
-        with closing(set_up):
-            await set_up.before_workload()
+
+        with ExitStack() as until_final_reads:
+            for check in self._run_checks:
+                await check.before_workload(params.operation_timeout_s, until_final_reads)
             async with trio.open_nursery() as watching:
-                watching.start_soon(set_up.watch)
-                await self._run_workload(cluster, params, set_up)
+                for check in self._run_checks:
+                    watching.start_soon(check.during_workload)
+                await self._run_workload(cluster, params)
                 watching.cancel_scope.cancel()
 
-    async def _run_workload(self, cluster: SystemCluster, params: Params, set_up: SetUpCheck) -> None:
+    async def _run_workload(self, cluster: SystemCluster, params: Params) -> None:
         generator = self.system.workload()
         callers: list[SystemCaller] = []
 
         def caller_of(lane: int) -> Caller:
             callers.append(SystemCaller(self.system, cluster.sites, lane, generator.reads))
-            return self._paused_calls.watching(callers[-1], generator.reads)
+            caller: Caller = callers[-1]
+            for check in self._run_checks:
+                caller = check.watching(caller, generator.reads)
+            return caller
 
-        first_generation = set_up.initial.first_generation
         workload = KeyedWorkload(
             params,
             self.recorder,
@@ -364,26 +322,25 @@ class SystemRun(Run[SystemCluster]):
             self.machine.move_on_after,
             PINNED_WRITERS,
             self._backlog_wait(generator),
-            first_generation,
+            self._check_context.first_generation,
         )
         try:
             await self.work(workload, cluster)
-            if self.params.is_smoke_test and never_succeeded(self.recorder.tallies):
+            if self.params.is_smoke_test and self.recorder.never_succeeded:
                 return  # the smoke test has already failed
 
             # The clients that a campaign has added may hold the last connections that the system allows. In a user's
             # workload they stay connected, because closing may release a lock.
-            if isinstance(generator, Mix | ListAppend | Transfers):
+            if isinstance(generator, BuiltInWorkload):
                 await _close(callers[DEFAULT_CLIENTS : params.clients])
-            health_check_index = self.recorder.records
+            self._check_context.recovery_index = self.recorder.records
             await self._check_recovery(workload, cluster)
             await self._read_under_damaged_leader(workload, cluster)
-            await self._crash_loops.run(cluster)
         finally:
             with trio.CancelScope(shield=True):
                 await _close(callers)
-        if not self.liveness:
-            await set_up.after_final_reads(health_check_index, self.machine.move_on_after)
+        for check in self._run_checks:
+            await check.after_final_reads()
 
     def _backlog_wait(self, generator: Workload) -> BacklogWait | None:
         """Return the wait for missing adds, if the workload is a built-in one for an eventually consistent system."""
@@ -421,12 +378,14 @@ class SystemRun(Run[SystemCluster]):
 
     async def _set_up(self, cluster: SystemCluster, *, retry: bool = False) -> None:
         """Call the adapter's ``set_up``; with ``retry``, until it succeeds or a node exits. Raises ``SetUpFailed``."""
-        last = f"; {PATIENCE_ADVICE}"
+        last = f"; {self._message_words.longer('patience_s')}"
         with self._waiting("`set_up` of the adapter has not returned", quiet_s=0):
             while error := (await _query(self.system.set_up, cluster.sites))[1]:
-                self._note_obstacle(_describe_call("set_up", None, error), "trying again: " if retry else "")
+                self._note_obstacle(
+                    _describe_call(self.system, "set_up", None, error), "trying again: " if retry else ""
+                )
                 if not retry or any(node.crashed for node in cluster.nodes.values()):
-                    raise SetUpFailed(_describe_call("set_up", None, error)) from error
+                    raise SetUpFailed(_describe_call(self.system, "set_up", None, error)) from error
                 last = f". Its last attempt failed: {describe_error(error)}; {_log_tails(cluster)}"
                 await trio.sleep(POLL_S)
             return
@@ -435,7 +394,9 @@ class SystemRun(Run[SystemCluster]):
     async def _check_recovery(self, workload: KeyedWorkload, cluster: SystemCluster) -> None:
         """Wait for the cluster to serve clients again and read every key. If it does not, look for lost data."""
         succeeded = self.recorder.operations_succeeded
-        self._has_read_everything = False  # this runs again after a promotion, and its reads are then the last
+        context = self._check_context
+        context.has_read_everything = False  # this runs again after a promotion, and its reads are then the last
+        context.shortfall = None
         self.enter(f"{'healed; ' if self.params.faults else ''}waiting for a healthy cluster")
         if why := await self._wait_until_healthy(cluster):
             self.liveness = f"the cluster did not recover{why}"
@@ -444,8 +405,8 @@ class SystemRun(Run[SystemCluster]):
         self.enter("reading every key through each node")
         if not self.liveness:
             self.liveness = await workload.read_everything()
-            self._has_read_everything = not self.liveness
-            self._shortfall = workload.shortfall
+            context.has_read_everything = not self.liveness
+            context.shortfall = None if self.liveness else workload.shortfall
             return
         await workload.read_remaining_keys()
         all_up = all(node.state == "up" for node in cluster.nodes.values())
@@ -493,7 +454,7 @@ class SystemRun(Run[SystemCluster]):
 
         Give up early if a node has crashed, or if ``is_healthy`` raises ``NotImplementedError`` at the start.
         """
-        check = f"`{HEALTHY}`" if isinstance(self.system, DescribedService) else "`is_healthy` of the adapter"
+        check = self._message_words.of("is_healthy")
         timed_out = f"{check} timed out"
         message = timed_out
         limit = AdaptiveLimit()
@@ -507,7 +468,7 @@ class SystemRun(Run[SystemCluster]):
                     answer, error = await _query(self.system.is_healthy, sites)
                 if answer:
                     return ""
-                message = f"{check} {_describe_end(answer, error)}"
+                message = _describe_call(self.system, "is_healthy", answer, error)
                 if asking.cancelled_caught:
                     message = timed_out
                 if at_start and isinstance(error, NotImplementedError):
@@ -517,182 +478,52 @@ class SystemRun(Run[SystemCluster]):
                     return f": {' and '.join(ended)} exited unexpectedly"
                 self._note_obstacle(message, f"after {trio.current_time() - began_s:.0f} s: ")
                 await trio.sleep(POLL_S)
-        advice = f"; {PATIENCE_ADVICE}" if message == timed_out else ""
+        advice = f"; {self._message_words.longer('patience_s')}" if message == timed_out else ""
         return f" within {self.system.patience_s:g} s. {message}{advice}"
 
     async def check(self) -> HistoryCheck:
-        found = self._set_up_check.check_options if self._set_up_check else {}
-        history_check = await self._check_with({**self.params.check_options, **found})
-        if self._step_log and isinstance(self.system, DescribedService) and self.system.protocol:
-            self._step_check = await self._check_steps(self.system.protocol, self._step_log)
-        return history_check
-
-    async def _check_steps(self, model: Path, log: StepLog) -> step_check.StepCheck:
-        assert self.cluster is not None
-        self.enter("checking the steps")
-        deadline_s = max(self.check_deadline_s, self.duration_s)
-        with trio.CancelScope() as self._scope:
-            return await step_check.check_steps(
-                model, log, self.cluster, self.folder.history, deadline_s, self.machine.move_on_after
-            )
-        return step_check.StepCheck("unknown", "the check was interrupted")
+        history = await self._check_with({**self.params.check_options, **self._check_context.check_options})
+        for check in self._run_checks:
+            with trio.CancelScope() as self._scope:
+                await check.after_stop()
+        return history
 
     def findings(self, history_check: HistoryCheck) -> Findings:
-        set_up = Conclusion(history_check, [], [])
-        if self._set_up_check:
-            set_up = self._set_up_check.conclude(history_check, self.folder.history)
-        history_check = self._with_miscount(set_up.history_check)
+        found = [finding for check in self._run_checks for finding in check.judge(history_check)]
+        found += [AboutHistory(detail=text) for text in history_check.warnings]
+        if self._was_set_up_again and history_check.verdict == "invalid":
+            note = "after the faults no operation succeeded, so `set_up` was run again before the final reads"
+            found.append(Comment(after=f" ({note})"))
+        findings = merge(super().findings(history_check), found)
 
-        shortfall = self._shortfall if history_check.verdict == "invalid" and self._has_read_everything else None
-        unsettled = self._why_unsettled() if history_check.verdict == "invalid" else ""
-        after_wait = f" after a wait of {shortfall.waited_s:.0f} s" if shortfall and shortfall.waited_s >= 1 else ""
-        if unsettled:
-            reason = f"the last reads lack acknowledged writes, but {unsettled}, so they may be stale"
-            history_check = without_late_updates(history_check, self.folder.history, reason)
-        elif after_wait and history_check.anomaly in UNSETTLED and not can_lose_writes(self.params):
-            history_check = msgspec.structs.replace(history_check, reason=f"{history_check.reason},{after_wait}")
-        if history_check.is_unreadable:
-            reason = f"{history_check.reason}. The replies come from {describe_method(self.system.ask)}"
-            history_check = msgspec.structs.replace(history_check, reason=reason)
-
-        for node in self._paused_calls.silenced_nodes():
-            self.recorder.ledger.pauses_reached(node)
-
-        findings = super().findings(history_check)
-        findings.problems[:0] = map(DoubtText.of, set_up.doubts)  # they may be the cause of the others
-        tier_warnings = self._add_tier_findings(findings)
         if self._promotion_note:
             findings.fault_notes.append(self._promotion_note)
             findings.leader_changes = self._scheduled_leader_changes  # later ones do not show that a fault worked
-        if self.cluster is not None:
-            findings.add_doubts(
-                [ProxiesBypassed(detail=text) for text in self._bypass_problems(self.cluster, findings)]
-            )
-        if ineffective := never_succeeded(findings.operations):
-            is_described = isinstance(self.system, DescribedService)
-            findings.add_doubts(describe_failures(self.folder.history, ineffective, is_described=is_described))
         findings.leader_problem = self._leader_problem() if findings.operations else ""
-        keys = self._keys
-        if self._step_check:
-            keys.protocol = step_check.add_to_findings(self._step_check, findings, set_up.doubts)
-        if self.params.is_smoke_test and not findings.interrupted:
-            keys.adapter = evaluate_smoke_test(self.params, self.system, findings, self.folder.root)
-        # After the smoke test, since it is no fault of the adapter.
-        if shortfall and shortfall.was_gaining and history_check.verdict == "unknown":
-            findings.add_doubts([StillCatchingUp(waited_s=round(shortfall.waited_s, 1))])
 
-        if history_check.verdict == "invalid":
-            is_certain = can_lose_writes(self.params) and not unsettled
-            lost = lost_writes(self.folder.history, self.params, after_wait) if is_certain else LostWrites()
-            keys.lost = lost.sentence
-            findings.lost = "" if lost.follows(history_check) else lost.sentence
-            keys.faults_at_loss = list(lost.faults)
-            if self._was_set_up_again:
-                note = "after the faults no operation succeeded, so `set_up` was run again before the final reads"
-                findings.history_check = msgspec.structs.replace(
-                    history_check, reason=f"{history_check.reason} ({note})"
-                )
-            shown = history_check.core[: MAX_ROWS if history_check.labels else MAX_CORE_SIZE]
-            keys.contradiction = contradiction_lines(self.folder.history, shown, history_check.labels)
-        if history_check.guarantee or history_check.labels:
-            keys.guarantee = history_check.guarantee
-            keys.cycle = history_check.cycle
-            keys.cases = history_check.cases
-            keys.labels = history_check.labels
-            keys.examples = [Example.model_validate(example) for example in history_check.examples]
-        step_warnings = self._step_check.warnings if self._step_check else []
-        if warnings := tier_warnings + set_up.warnings + history_check.warnings + step_warnings:
-            keys.warnings = warnings
+        for check in self._run_checks:
+            check.describe(findings, self._keys)
+        self._describe_history(findings.history_check, self._keys)
+        if findings.warnings:
+            self._keys.warnings = [warning.sentence(HARNESS_RUN) for warning in findings.warnings]
         return findings
 
-    def _add_tier_findings(self, findings: Findings) -> list[str]:
-        """Add what the faults have not tested in a system with tiers, and return any warnings."""
-        params = self.params
-        if not params.tiers or self.cluster is None or not self.recorder.operations_succeeded:
-            return []
-        links = self.cluster.links
-        if self.nemesis is not None and params.schedule is None:
-            outcome = self.recorder.ledger.outcome
-            tested = [plan for plan, entry in self.nemesis.started.items() if outcome(entry) == "tested"]
-            if faults := list(tier_findings.left_out(params, self._used_links, tested)):
-                findings.hints.append(TierFaultsLeftOut(faults=faults))
-
-        unused = TiersUnused(tiers=tier_findings.unused_tiers(links, params.topology))
-        is_all_in_vain = any(set(unused.tiers).issuperset(names) for names in (params.tiers, params.targets) if names)
-        if params.faults and is_all_in_vain and findings.history_check.verdict != "invalid":
-            findings.add_doubts([unused])
-            return []
-        return [DoubtText.of(unused)] if unused.tiers else []
-
-    def _with_miscount(self, check: HistoryCheck) -> HistoryCheck:
-        """Begin the reason for a violation of the built-in counter with the add that was missed or repeated."""
-        if check.verdict != "invalid" or type(self.system.workload()) is not DigitCounter:
-            return check
-        miscount = describe_miscount(self.folder.history, check.core)
-        return msgspec.structs.replace(check, reason=f"{miscount}, so {check.reason}") if miscount else check
-
-    def _why_unsettled(self) -> str:
-        """Return why the writes that an eventually consistent system lacks at the end may only be late, or ""."""
-        if not self._has_read_everything:
-            return "the final reads did not finish" if self.system.workload().settle_s else ""
-        if self.system.workload().settle_s and (absent := self._absent_workers()):
-            return f"{' and '.join(absent)} did not work"
-        return "the reads were still gaining" if self._shortfall and self._shortfall.was_gaining else ""
-
-    def _absent_workers(self) -> list[str]:
-        """Name the nodes and tiers for which jobs may still be waiting in a queue."""
-        if not self.params.tiers or self.cluster is None:
-            return []
-        topology = self.params.topology
-        nodes = self.cluster.nodes
-        names = topology.names
-        absent = [name for number, name in names.items() if nodes[number].crashed and not nodes[number].may_exit]
-        if self._shortfall and self._shortfall.is_total:
-            absent += [name for name, policy in self._restart_policies.items() if not policy.is_steady]
-            absent += tier_findings.unused_tiers(self.cluster.links, topology)
-        return list(dict.fromkeys(absent))
+    def _describe_history(self, history: HistoryCheck, keys: SystemKeys) -> None:
+        if history.verdict == "invalid":
+            shown = history.core[: MAX_ROWS if history.labels else MAX_CORE_SIZE]
+            keys.contradiction = contradiction_lines(self.folder.history, shown, history.labels)
+        if history.guarantee or history.labels:
+            keys.guarantee = history.guarantee
+            keys.cycle = history.cycle
+            keys.cases = history.cases
+            keys.labels = history.labels
+            keys.examples = [Example.model_validate(example) for example in history.examples]
 
     def _leader_problem(self) -> str:
         """Return why the adapter never named a leader, or "" if it did or need not."""
         if self.params.has_leader and isinstance(self.observer, SystemObserver) and not self.observer.leaders:
             return self.observer.problem
         return ""
-
-    def _bypasses(self, cluster: SystemCluster, links: SharedProxies) -> list[str]:
-        """Name each flow outside the proxies, except those to the ports that the adapter declares as ``uncut``."""
-        uncut = set(self.system.uncut)
-        for site in cluster.sites.values():
-            uncut.update(udp_socket(port) for name, port in site.bind.items() if name in self.system.uncut)
-        flows = [flow for flow in links.bypasses if flow.socket not in uncut]
-
-        # A flow from an unknown source adds nothing if a known one goes to the same socket.
-        attributed = {(flow.target, flow.socket) for flow in flows if flow.source}
-        return sorted(str(flow) for flow in flows if flow.source or (flow.target, flow.socket) not in attributed)
-
-    def _bypass_problems(self, cluster: SystemCluster, findings: Findings) -> Iterator[str]:
-        """Describe the traffic that bypassed the proxies."""
-        links = cluster.links
-        advice = "Configure each node with its peers' `advertise` ports, and never publish the `bind` ports"
-        named = [] if self.system.own_network else self._bypasses(cluster, cast("SharedProxies", links))
-        is_one_cluster = self.params.nodes > 1 and not self.params.tiers  # with tiers, each fault checks its own links
-        if named:
-            more = f" and {len(named) - BYPASSES_SHOWN} more" if len(named) > BYPASSES_SHOWN else ""
-            yield (
-                f"traffic bypassed the proxies, so partitions did not affect it: "
-                f"{', '.join(named[:BYPASSES_SHOWN])}{more}. Only TCP to the ports in `ports` and UDP to those in "
-                f"`udp_ports` can be cut. {advice}. List a port that carries no data in `ports` and in `uncut`"
-            )
-        elif findings.faults.get("partition") and is_one_cluster and not links.has_blocked_peer_traffic:
-            if self.system.own_network:
-                yield "no partition blocked any traffic. Check that the nodes form a cluster, and share no files"
-            else:
-                yield f"no partition blocked any traffic, so the nodes bypass the proxies. {advice}"
-
-        if any(tally.ok for tally in findings.operations.values()) and not links.has_client_traffic:
-            yield (
-                "clients bypassed the proxies, so client-link faults did not affect them. Make `connect` use the "
-                "ports in `advertise`, at `advertise_host`"
-            )
 
     def verdict_extras(self) -> dict[str, Any]:
         keys = self._keys.model_copy()
@@ -705,11 +536,8 @@ class SystemRun(Run[SystemCluster]):
         )
         if names := self.params.topology.names:
             keys.node_names = names
-        if restarts := {name: policy.exits for name, policy in self._restart_policies.items()}:
+        nodes = self.cluster.nodes if self.cluster else {}
+        policies = {self.params.topology.host_name(number): node.restart_policy for number, node in nodes.items()}
+        if restarts := {name: policy.exits for name, policy in policies.items() if policy}:
             keys.restarts = restarts
-        if warnings := file_warnings(type(self.system)):
-            keys.warnings = warnings + keys.warnings
-        extras = super().verdict_extras()
-        if self.params.loses_power:  # which has warnings of its own
-            keys.warnings = SystemKeys.model_validate(extras).warnings + keys.warnings
-        return extras | keys.record()
+        return super().verdict_extras() | keys.record()

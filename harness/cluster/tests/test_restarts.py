@@ -8,7 +8,8 @@ import trio
 
 from harness.cluster.node import SupervisedCluster, SupervisedNode
 from harness.cluster.restart_policy import RestartPolicy
-from harness.systems.crash_loops import CrashLoopCheck
+from harness.systems.checks.crash_loops import CrashLoops
+from harness.systems.checks.tests.support import check_of
 
 SERVER = "trap 'sleep 0.1; echo flushed; exit 3' TERM; sleep 60 >&2 & echo ready; wait"
 
@@ -44,7 +45,7 @@ async def test_only_a_node_that_does_not_stay_up_is_given_up(autojump_clock, nur
 
     nursery.start_soon(run)
     await trio.sleep(30)
-    await CrashLoopCheck().run(SimpleNamespace(nodes={1: node}, links=links))
+    await check_of(CrashLoops, SimpleNamespace(nodes={1: node}, links=links)).after_faults()
     await trio.sleep(30)
     assert node.crashed == loops
 

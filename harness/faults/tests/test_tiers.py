@@ -15,8 +15,8 @@ from harness.faults.schedule_file import InvalidSchedule, read_schedule
 from harness.faults.tests.support import cut_pairs, plan, state, system, target
 from harness.faults.tier_links import link_of, used_links, with_link
 from harness.run.recorder import Recorder
+from harness.systems.checks.tiers import left_out, unused_tiers
 from harness.systems.params import TIER_FAULTS
-from harness.systems.tier_findings import left_out, unused_tiers
 
 TIERS = {"db": 3, "cache": 1, "worker": 2}
 TOPOLOGY = Topology(2, TIERS)  # db is 3 to 5, the cache 6, and the workers are 7 and 8

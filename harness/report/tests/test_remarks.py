@@ -1,4 +1,4 @@
-"""Every doubt and hint can be stored and read, and its advice suits each command that may show it."""
+"""Every doubt, warning and hint can be stored and read, and its advice suits each command that may show it."""
 
 import itertools
 import re
@@ -8,7 +8,7 @@ import pytest
 import typer.main
 
 from harness.report.hints import FaultsNotTried, TryAgain
-from harness.report.remarks import HARNESS_RUN, KINDS, Command, Doubt, Hint, Remark
+from harness.report.remarks import HARNESS_RUN, KINDS, Command, Doubt, Hint, Remark, Suspicion
 from harness.report.result import Result
 from impl.cli.app import build
 
@@ -72,6 +72,8 @@ def test_advice_to_choose_faults_says_that_they_replace_a_schedule(options):
 @pytest.mark.parametrize("code", KINDS)
 def test_a_remark_is_read_as_it_was_written(code):
     key = "coded_doubts" if issubclass(KINDS[code], Doubt) else "coded_hints"
+    if issubclass(KINDS[code], Suspicion):
+        key = "coded_warnings"
     remarks = list(examples(KINDS[code]))
     record = Result(verdict="unknown", **{key: remarks}).record()
     assert {entry["code"] for entry in record[key]} == {code}

@@ -112,7 +112,9 @@ async def killed_at_once(tmp_path, model, *, down_ms=300, **settings):
     run = system_run(system, tmp_path, io.BytesIO(), faults=("kill",), schedule=schedule, **shape)
     run.time_scale = 1
     run.observer = SimpleNamespace(leader=lambda: 1, leader_changes=0, split_terms=[])
+    run.cluster = cluster
     await run.run_clients(cluster, run.params)
+    run.cluster = None  # its links have carried nothing
     return verdict_record(run.params, run.findings(VALID), run_dir="x", replay="y", duration_s=2)
 
 

@@ -20,6 +20,7 @@ from harness.run.adapter_error import AdapterError
 from harness.run.built_in_workloads import WORKLOADS
 from harness.run.params import DEFAULT_CLIENTS
 from harness.run.recorded_calls import PINNED_WRITERS
+from harness.run.words import Words
 from harness.run.workload import Workload
 from harness.systems.adapter_calls import FAILOVER_SHARE
 from harness.systems.service.client_program import ClientProgram, ProgramSettings
@@ -59,10 +60,26 @@ def adapter_for(file: Path) -> type[DescribedService]:
         "warnings": tuple(warnings),
         "folder": file.resolve().parent,
         "name": file.stem,
+        "_message_words": _words(file, description),
         "models": tuple(dict.fromkeys(models)),
         "has_leader": can_name_leader and description.has_leader is not False,
     }
     return type(DescribedService.__name__, (DescribedService,), attributes)
+
+
+def _words(file: Path, description: Description) -> Words:
+    return Words(
+        name=f"the file {file.name}",
+        data_folder="their working directories or `volumes`",
+        address_advice="The client must use the address in its variable HOST",
+        terms={
+            "ask": "the client program" if description.client else "the request in [http]",
+            "commands": f"`command` in {file.name}",
+            "connect": "connecting to `port`",
+            "is_healthy": f"`{HEALTHY}`",
+            "leader": f"`{LEADER}`",
+        },
+    )
 
 
 class DescribedService(System):

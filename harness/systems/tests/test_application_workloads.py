@@ -10,9 +10,10 @@ import trio
 from harness.run.built_in_workloads import WORKLOADS
 from harness.run.checker_process import check_history
 from harness.run.recorded_calls import SetUpFailed
-from harness.systems import Client, read_values
-from harness.systems.counter_digits import describe_miscount
-from harness.systems.opening_balances import wait_for_accounts
+from harness.systems import Client
+from harness.systems.checks import read_values
+from harness.systems.checks.bank import wait_for_accounts
+from harness.systems.checks.counter_digits import describe_miscount
 from harness.systems.tests.scripted_system import SITES
 from harness.systems.tests.test_shaped_workloads import Store, records, work
 from linearizability.online.tests.recordings import lines_of

@@ -57,7 +57,9 @@ async def test_leaders_restart_until_the_damaged_node_leads(
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(run.observer.run)
+        run.cluster = cluster
         await run.run_clients(cluster, run.params)
+        run.cluster = None  # its links have carried nothing
         nursery.cancel_scope.cancel()
 
     run.folder.history.write_bytes(history.getvalue())

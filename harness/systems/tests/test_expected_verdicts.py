@@ -16,10 +16,10 @@ from harness.run.run_folder import create
 from harness.run.tests.records import show, verdict_record
 from harness.systems import expected_verdicts, registry
 from harness.systems.adapter_calls import SystemCaller
+from harness.systems.checks.lost_writes import lost_writes
 from harness.systems.params import params_for
 from harness.systems.system_run import SystemRun
 from harness.systems.tests.scripted_system import SITES, Scripted
-from harness.systems.violation_text import lost_writes
 
 
 def recorded(stream, steps):

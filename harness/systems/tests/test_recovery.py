@@ -113,14 +113,14 @@ async def test_run_is_valid_only_if_each_step_of_the_recovery_succeeds(damage, o
 async def test_final_reads_no_longer_count_if_a_second_recovery_fails(tmp_path, autojump_clock, monkeypatch):
     async def recover_twice(self, workload, cluster, recover=SystemRun._check_recovery):
         await recover(self, workload, cluster)
-        assert self._has_read_everything
+        assert self._check_context.has_read_everything
         self.system.is_healthy_again = False
         await recover(self, workload, cluster)
 
     monkeypatch.setattr(SystemRun, "_check_recovery", recover_twice)
     run = await damaged_run(Table(), {}, tmp_path)
     assert "did not recover" in run.liveness
-    assert not run._has_read_everything
+    assert not run._check_context.has_read_everything
 
 
 class Creating(Table):

@@ -199,6 +199,7 @@ async def test_store_that_limits_its_connections_is_read_to_the_end(clients, lim
     run.work = work_briefly
     cluster = SimpleNamespace(sites=SITES, all_sites=SITES, serving=set(SITES), nodes={}, links=Links({}))
     run._read_under_damaged_leader = AsyncMock()
+    run.cluster = cluster
     await run.run_clients(cluster, run.params)
 
     assert len(store.rows) > FEW_KEYS

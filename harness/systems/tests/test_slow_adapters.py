@@ -15,8 +15,9 @@ from harness.run.keyed_workload import KeyedWorkload
 from harness.run.recorded_calls import RecordedCaller
 from harness.run.recorder import Recorder
 from harness.run.run_folder import create, load_params
+from harness.run.words import ADAPTER
 from harness.systems.adapter_calls import SystemCaller
-from harness.systems.adapter_check import describe_failures
+from harness.systems.checks.failed_calls import describe_failures
 from harness.systems.params import params_for
 from harness.systems.tests.scripted_system import SITES, SMALL
 from harness.systems.tests.table_system import Table, system_run
@@ -81,7 +82,7 @@ async def test_a_client_leaves_a_silent_node_within_one_operation(autojump_clock
 async def test_a_call_that_never_succeeds_is_reported_with_its_remedy(system, advice, tmp_path, autojump_clock):
     with (tmp_path / "history").open("wb") as history:
         await read(RecordedCaller(SystemCaller(system, SITES, 0), Recorder(history, lanes=1), 0))
-    assert advice in next(describe_failures(tmp_path / "history", ["read"])).sentence(HARNESS_RUN)
+    assert advice in next(describe_failures(tmp_path / "history", ["read"], ADAPTER)).sentence(HARNESS_RUN)
 
 
 async def test_a_slow_health_check_and_a_slow_leader_query_get_their_answers(tmp_path, autojump_clock):

@@ -38,6 +38,7 @@ from harness.run.user_code import CodeFinder
 from harness.simulation.core.seed_search import seeds_from
 from harness.systems import NotDone, System, socket_owners
 from harness.systems.adapter_calls import SystemCaller, call_adapter
+from harness.systems.checks.lost_writes import lost_writes
 from harness.systems.cluster import prepare
 from harness.systems.params import SystemParams, params_for
 from harness.systems.registry import SystemUnusable, load
@@ -46,7 +47,6 @@ from harness.systems.shared_proxies import SharedProxies
 from harness.systems.system import HOST, Site
 from harness.systems.system_run import SystemRun
 from harness.systems.tests.scripted_system import PATIENCE_S, SITES, SMALL, Scripted
-from harness.systems.violation_text import lost_writes
 from impl.chat.commands.replies import ChatCreated, Message, Messages
 from impl.cli.portable_paths import portable
 from impl.client import errors
@@ -299,7 +299,10 @@ def test_an_operation_that_never_succeeds_is_reported_with_its_most_common_error
     for detail in ("no connection", "KeyError: 1", "KeyError: 2"):
         ask(run, "write", "fail", detail=detail)
     found = run.findings(RIGHT)
-    assert found.problems == ["no write succeeded: 2 of 3 ended with KeyError: 1; it came from `ask` of the adapter"]
+    assert found.problems == [
+        "no write succeeded: 2 of 3 ended with KeyError: 1; "
+        "it came from `ask` of the adapter, so check that and the nodes' logs"
+    ]
     assert doubt_of(found.problems[0]).code == "never-succeeded"
     told = run.verdict_extras()["adapter"]
     assert (told["works"], told["headline"], told["go_on"]) == (False, "the adapter does not work yet", "")

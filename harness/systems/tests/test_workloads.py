@@ -28,11 +28,12 @@ from harness.run.tests.conclusion import concluded
 from harness.systems import NotDone, Request, System, Workload, expected_verdicts
 from harness.systems.adapter_calls import SystemCaller
 from harness.systems.adapters.postgresql import PostgreSQL
+from harness.systems.checks.lost_writes import lost_writes
+from harness.systems.history_calls import contradiction_lines
 from harness.systems.params import params_for
 from harness.systems.registry import BUILT_IN, SystemUnusable, load, misspellings
 from harness.systems.tests.scripted_system import PATIENCE_S, SITES
 from harness.systems.tests.table_system import Table, system_run
-from harness.systems.violation_text import contradiction_lines, lost_writes
 
 OWN = Path(__file__).with_name("small_workload.py")
 
@@ -290,7 +291,7 @@ def test_stale_read_without_final_reads_is_not_a_violation(tmp_path):
     history_of(run.folder.history, [("add", 1, 1), ("read", [], 2)])
     checked = check_history(run.folder.history, 60, "eventual-set", "key")
     assert run.findings(checked).history_check.verdict == "unknown"
-    run._has_read_everything = True
+    run._check_context.has_read_everything = True
     assert run.findings(checked).history_check.verdict == "invalid"
 
 
@@ -328,7 +329,7 @@ def test_diverged_replicas_are_named_whichever_was_read_last(reads, output, orde
 )
 def test_a_loss_leads_the_verdict_only_if_no_other_violation_came_first(model, early_read, anomaly, tmp_path):
     run = system_run(Table(model), tmp_path, io.BytesIO(), model=model)
-    run._has_read_everything = True
+    run._check_context.has_read_everything = True
     history_of(run.folder.history, [ADDS[0], ("read", early_read, 1), *ADDS[1:], ("read", [1, 3], 1)])
     _, record = concluded(run, check_history(run.folder.history, 60, model, "key"))
     title, *lines = record["headline"]

@@ -1,4 +1,4 @@
-"""The tables of a run's verdict.json, from the fields of ``Result`` and the definitions of doubts and hints."""
+"""The tables of a run's verdict.json, from the fields of ``Result`` and the definitions of its remarks."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any, get_args, get_origin
 
 from harness.report import result_keys as keys
-from harness.report.remarks import KINDS, Doubt, Hint, Remark
+from harness.report.remarks import KINDS, Doubt, Hint, Remark, Suspicion
 from harness.report.result import Result
 from harness.tools.public_surface.json_keys import keys_of_type
 from harness.tools.reference.declarations import attributes, docstring
@@ -20,10 +20,12 @@ HEADINGS: dict[type, str] = {
     keys.ReportKeys: "The report",
 }
 
+REMARKS = (("Doubts", Doubt, "coded_doubts"), ("Warnings", Suspicion, "coded_warnings"), ("Hints", Hint, "coded_hints"))
+
 
 def blocks() -> Iterator[str]:
     types = {item.split()[-1]: json_types for item, json_types in keys_of_type("", Result)}
-    for heading, base, key in (("Doubts", Doubt, "coded_doubts"), ("Hints", Hint, "coded_hints")):
+    for heading, base, key in REMARKS:
         kinds = [kind for kind in KINDS.values() if issubclass(kind, base)]
         yield f"## {heading}"
         yield table(("code", "fields", "meaning"), (_remark_row(kind, f".{key}[]", types) for kind in kinds))

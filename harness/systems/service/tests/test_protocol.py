@@ -15,8 +15,11 @@ from harness.cluster.node import SupervisedCluster, SupervisedNode
 from harness.cluster.step_log import Gap, StepLog
 from harness.report.doubts import DataFileShared
 from harness.run.checker_process import HistoryCheck
-from harness.run.verdict import Findings, decide
-from harness.systems import step_check, step_checker_process
+from harness.run.verdict import decide
+from harness.systems import step_checker_process
+from harness.systems.checks import steps as step_check
+from harness.systems.checks.merge import Excuse
+from harness.systems.checks.tests.support import check_of, merged
 from harness.systems.service.adapter import adapter_for
 from harness.systems.system import Site
 from impl.runtime.config import ConfigError
@@ -199,6 +202,13 @@ async def test_log_that_was_not_only_appended_to_is_unknown(tmp_path, script, da
     assert damage in check.reason
 
 
+def finished(result):
+    check = check_of(step_check.Steps)
+    check._log = "a log"
+    check._result = result
+    return check
+
+
 def checked(folder, actions, gaps=(), model=MODEL):
     """Line n is written before second n, and a fault begins in the second second."""
     fault = {"phase": "start", "nodes": [1], "description": "pause node 1"}
@@ -227,8 +237,7 @@ def checked(folder, actions, gaps=(), model=MODEL):
 def test_steps_decide_unless_the_history_is_invalid(tmp_path, actions, gaps, verdict, words):
     check = checked(tmp_path, actions, gaps)
     for history, expected, reason in (("valid", verdict, words), ("invalid", "invalid", "the history")):
-        findings = Findings(HistoryCheck(history, "the history"), {}, {}, 0)
-        step_check.add_to_findings(check, findings, [])
+        findings = merged(finished(check), HistoryCheck(history, "the history"))
         assert decide(findings, [])[0] == expected
         assert reason in decide(findings, [])[1]
 
@@ -253,6 +262,6 @@ def test_mistake_in_the_model_is_unknown_with_its_evidence(tmp_path):
 
 
 def test_shared_data_file_sets_an_impossible_step_aside(tmp_path):
-    findings = Findings(HistoryCheck("valid", ""), {}, {}, 0)
-    step_check.add_to_findings(checked(tmp_path, ["Reply"]), findings, [DataFileShared(paths=["db"], nodes=[1, 2])])
+    excuse = Excuse(DataFileShared(paths=["db"], nodes=[1, 2]), only=["impossible-step"])
+    findings = merged(finished(checked(tmp_path, ["Reply"])), HistoryCheck("valid", ""), excuse)
     assert decide(findings, [])[0] == "unknown"

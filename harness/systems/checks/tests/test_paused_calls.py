@@ -10,6 +10,7 @@ from harness.faults.nemesis import Nemesis
 from harness.faults.schedule import Schedule
 from harness.faults.tests.support import plan, target
 from harness.run.recorded_calls import Completion
+from harness.systems.checks.signal_reach import SignalReach
 from harness.systems.paused_calls import PausedCalls
 from harness.systems.tests.table_system import VALID, Table, system_run
 
@@ -60,7 +61,8 @@ async def test_node_is_silenced_if_calls_stall_and_no_update_is_served(pauses, i
 )
 async def test_pause_behind_a_gateway_is_tested_if_it_stalls_calls(lasts_s, doubt, outcome, tmp_path, autojump_clock):
     run = system_run(Table(), tmp_path, io.BytesIO())
-    caller = run._paused_calls.watching(Scripted(), reads=())
+    check = run._check_context.checks[SignalReach]
+    caller = check.watching(Scripted(), reads=())
     faulted = target()
     node = faulted.cluster.nodes[2]
 
@@ -71,7 +73,7 @@ async def test_pause_behind_a_gateway_is_tested_if_it_stalls_calls(lasts_s, doub
             nursery.start_soon(call_later, caller, 2, "write", 0.6 * pause.duration_ms / 1000, lasts_s, "ok")
             return Unreached("the reason", doubt)
 
-    run._reach = {2: Gateway()}
+    check._nodes = {2: Gateway()}
     node.on_state_change = lambda state: run._node_changed(node, state)
     pause = plan("pause", "one")
     ledger = run.recorder.ledger
@@ -80,4 +82,5 @@ async def test_pause_behind_a_gateway_is_tested_if_it_stalls_calls(lasts_s, doub
         await Nemesis(Schedule(seed=1, duration_s=5, faults=(pause,)), faulted, run.recorder).run()
     ledger.acknowledge([("read", "x")], ledger.tick())
 
+    await check.after_stop()
     assert run.findings(VALID).count("pause", outcome) == 1

@@ -1,8 +1,9 @@
-"""Has the steps of a run checked against the model that ``protocol`` names, and adds the outcome to the findings."""
+"""Has the steps of a run checked against the model that ``protocol`` names."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
@@ -10,14 +11,15 @@ import msgspec
 
 from harness.cluster.log_timestamps import Growth
 from harness.cluster.step_log import FILE, Gap, StepLog
-from harness.report.doubts import DataFileOfOtherRun, DataFileShared, StepsUndecided
-from harness.report.remarks import Doubt
+from harness.report import doubts, warnings
 from harness.report.result import IMPOSSIBLE_STEP
-from harness.report.result_keys import ProtocolOutcome, ShownStep
+from harness.report.result_keys import ProtocolOutcome, ShownStep, SystemKeys
 from harness.run.checker_process import HistoryCheck, run_checker
 from harness.run.verdict import Findings
+from harness.systems.checks.check import Found, ServiceCheck
+from harness.systems.checks.merge import Violation
 from harness.systems.cluster import SystemCluster
-from harness.systems.service.node_program import number_in_tier
+from harness.systems.service.node_program import number_in_tier, steps_file
 from harness.systems.system import Site
 from impl.runtime.supervisor import TimeLimit
 
@@ -75,32 +77,60 @@ def identities_of(writers: Sequence[Site]) -> dict[int, list[int | str]]:
     return identities
 
 
-def add_to_findings(check: StepCheck, findings: Findings, set_up_doubts: Sequence[Doubt]) -> ProtocolOutcome:
-    """Let the check count toward the run's verdict, and return its key of verdict.json."""
-    has_foreign_data = any(isinstance(doubt, DataFileShared | DataFileOfOtherRun) for doubt in set_up_doubts)
-    if check.verdict == "invalid" and has_foreign_data:
-        check = msgspec.structs.replace(
-            check, verdict="unknown", reason=f"the set-up may explain the step {check.reason}"
-        )
+class Steps(ServiceCheck):
+    _log: StepLog | None = None  # with a ``protocol``
+    _result = StepCheck("unknown", "the check was interrupted")
 
-    if check.verdict == "valid":
-        findings.also_covered = check.reason
-    elif check.verdict == "unknown":
-        findings.add_doubts([StepsUndecided(detail="\n  ".join([check.reason, *check.evidence]))])
-    else:
-        findings.workload_violations[IMPOSSIBLE_STEP] = check.reason
-        if findings.history_check.verdict != "invalid":
-            findings.history_check = msgspec.structs.replace(
-                findings.history_check,
-                evidence=check.evidence,
-                active_faults=check.active_faults,
-                fault_context=check.fault_context,
+    def before_start(self, cluster: SystemCluster, until_end: ExitStack) -> None:
+        if self.system.protocol:
+            sites = [site for site in cluster.all_sites.values() if self.system.program_of(site).logs_steps]
+            writers = {site.node: cluster.nodes[site.node] for site in sites}
+            self._log = until_end.enter_context(
+                closing(StepLog(steps_file(sites[0]), writers, self.run.recorder.now_ns))
             )
-    return ProtocolOutcome(
-        verdict=check.verdict,
-        reason=check.reason,
-        steps=check.steps,
-        line=check.line,
-        last_steps=[ShownStep.model_validate(step) for step in check.last_steps],
-        details=check.details,
-    )
+
+    async def while_running(self) -> None:
+        if self._log:
+            await self._log.watch()
+
+    async def after_stop(self) -> None:
+        if self._log and self.system.protocol:
+            run = self.run
+            run.enter("checking the steps")
+            deadline_s = max(run.check_deadline_s, run.duration_s)
+            self._result = await check_steps(
+                self.system.protocol, self._log, self.cluster, run.folder.history, deadline_s, run.machine.move_on_after
+            )
+
+    def judge(self, history: HistoryCheck) -> Found:
+        check = self._result
+        yield from (warnings.AboutSteps(detail=text) for text in check.warnings)
+        if check.verdict == "invalid":
+            yield Violation(msgspec.structs.replace(check, anomaly=IMPOSSIBLE_STEP), _undecided(_excused(check)))
+        elif check.verdict == "unknown" and self._log:
+            yield _undecided(check)
+
+    def describe(self, findings: Findings, keys: SystemKeys) -> None:
+        check = self._result
+        if check.verdict == "valid":
+            findings.also_covered = check.reason
+        elif check.verdict == "invalid" and IMPOSSIBLE_STEP not in findings.workload_violations:
+            check = _excused(check)
+
+        if self._log:
+            keys.protocol = ProtocolOutcome(
+                verdict=check.verdict,
+                reason=check.reason,
+                steps=check.steps,
+                line=check.line,
+                last_steps=[ShownStep.model_validate(step) for step in check.last_steps],
+                details=check.details,
+            )
+
+
+def _excused(check: StepCheck) -> StepCheck:
+    return msgspec.structs.replace(check, verdict="unknown", reason=f"the set-up may explain the step {check.reason}")
+
+
+def _undecided(check: StepCheck) -> doubts.StepsUndecided:
+    return doubts.StepsUndecided(detail="\n  ".join([check.reason, *check.evidence]))

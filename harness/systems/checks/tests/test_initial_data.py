@@ -9,7 +9,7 @@ import pytest
 from harness.run.built_in_workloads import WORKLOADS
 from harness.run.workload import Client
 from harness.shape import KeyPool, Shape
-from harness.systems.initial_data import InitialData, KeyReader, examine
+from harness.systems.checks.initial_data import InitialData, KeyReader, examine
 from harness.systems.service.replies import typed_reply
 from harness.systems.service.tests.line_store import Store
 from harness.systems.tests.scripted_system import SITES, Scripted

@@ -1,11 +1,15 @@
-"""Notices reads that return only one page of a set or of a bank, which looks like lost writes or lost money."""
+"""Notices reads that return only one page of a set, which looks like lost writes."""
 
 from __future__ import annotations
 
 from collections import Counter
 from pathlib import Path
 
-from harness.systems.read_values import recorded_calls
+from harness.report import doubts
+from harness.run.checker_process import HistoryCheck
+from harness.systems.checks.check import Found, ServiceCheck
+from harness.systems.checks.merge import NEVER_LOSSES, Excuse
+from harness.systems.history_calls import recorded_calls
 
 MIN_PAGE_SIZE = 5
 
@@ -27,8 +31,9 @@ def page_size_of_sets(history: Path) -> int | None:
     return largest if largest >= MIN_PAGE_SIZE and len(beyond_page) > 1 and are_pages_full else None
 
 
-def page_size_of_bank(history: Path) -> int | None:
-    """For a bank in which new accounts have appeared, return their number if it is the same in every read."""
-    replies = (reply for _, request, reply in recorded_calls(history) if request.f != "transfer")
-    sizes = {len(reply) for reply in replies if isinstance(reply, list | dict)}
-    return sizes.pop() if len(sizes) == 1 else None
+class PagedReads(ServiceCheck):
+    def judge(self, history: HistoryCheck) -> Found:
+        is_set = self.params.model in ("set", "eventual-set")
+        if is_set and history.verdict == "invalid" and (size := page_size_of_sets(self.run.folder.history)):
+            yield doubts.ReadsPaged(size=size)
+            yield Excuse(doubts.ReadsPaged(size=size), never=NEVER_LOSSES)

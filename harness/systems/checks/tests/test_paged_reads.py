@@ -5,7 +5,8 @@ import json
 import pytest
 
 from harness.run.workload import Request
-from harness.systems.paged_reads import page_size_of_bank, page_size_of_sets
+from harness.systems.checks.bank import page_size_of_bank
+from harness.systems.checks.paged_reads import page_size_of_sets
 
 
 def history(folder, calls):

@@ -15,8 +15,7 @@ import re
 import stat
 import zlib
 from collections import defaultdict
-from collections.abc import Sequence
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
@@ -25,9 +24,16 @@ import trio
 from harness.cluster.open_files import open_files, shared_mappings
 from harness.cluster.tracer.file_tree import Inotify
 from harness.cluster.tracer.outside_files import CACHES, READ_ONCE
+from harness.faults.ledger import Unreached
+from harness.report import doubts, warnings
+from harness.report.result import IMPOSSIBLE_STEP
+from harness.run.checker_process import HistoryCheck
+from harness.run.disk_findings import FILES_NAMED, printable
 from harness.systems import socket_owners
-from harness.systems.cluster import SystemCluster
+from harness.systems.checks.check import Check, Context, Found
+from harness.systems.checks.merge import Excuse
 from harness.systems.other_runs import OtherRuns
+from harness.systems.service.adapter import scratch_patterns
 
 POLL_S = 0.2
 
@@ -42,6 +48,9 @@ MAX_WATCHED = 256
 
 HEAD_BYTES = 64 * 1024
 """How much of a mapped file is compared, since a write to memory need not change the file's time."""
+
+MIN_REPLICATION_BYTES = 10
+"""The least that a peer must be sent to learn the key and the value of an update."""
 
 NO_DATA = (*CACHES, "*.pyc", "*.pyc.*", "/proc/*", "/sys/*", "/var/log/*", "*.pid")
 
@@ -71,29 +80,30 @@ class _SharedFile:
         return self.polls_with_read > (self.polls_with_change / 2 if LOG_NAME.search(path) else 0)
 
 
-class SharedFiles:
-    """Watches the files of this machine that the nodes of ``cluster`` write. ``scratch`` has patterns to ignore."""
-
-    def __init__(self, cluster: SystemCluster, scratch: Sequence[str], other_runs: OtherRuns) -> None:
-        self._cluster = cluster
-        self._other_runs = other_runs
+class DataFiles(Check):
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
         self._claimed: set[str] = set()  # the written paths outside the nodes' directories
-        self._ignored = (*NO_DATA, *scratch)
         self._writers: defaultdict[str, set[int]] = defaultdict(set)
         self._mapped: set[str] = set()
         self._shared: dict[str, _SharedFile] = {}
         self._followed: set[str] = set()
         self._starts = 0
         self._polls_with_read = 0
+        self._problem = ""  # why the files could not be watched
 
-        self.problem = ""
-        """Why the files could not be watched."""
         self.outside: dict[str, int] = {}
         """The files outside its directory that a node had open for reading and writing, each with such a node."""
 
+    async def before_workload(self, timeout_s: float, until_final_reads: ExitStack) -> None:
+        self.other_runs = until_final_reads.enter_context(closing(OtherRuns(self.params.user_file)))
+        sites = self.cluster.all_sites.values()
+        self.scratch = [pattern for site in sites for pattern in scratch_patterns(self.system, site)]
+        await trio.to_thread.run_sync(self.scan)
+
     def scan(self) -> None:
         """Note the files that the nodes have open now."""
-        for number, node in self._cluster.nodes.items():
+        for number, node in self.cluster.nodes.items():
             pids = node.all_pids()
             mappings = shared_mappings(pids)
             self._mapped.update(mappings)
@@ -107,14 +117,14 @@ class SharedFiles:
 
     def _note_writer(self, number: int, path: str) -> None:
         """Note that a node writes a file, unless only that node sees it, or it is known to hold no data."""
-        machine = self._cluster.nodes[number].machine
+        machine = self.cluster.nodes[number].machine
         if machine is not None and not machine.root.is_host_file(path):
             return
-        if path.endswith(" (deleted)") or any(fnmatchcase(path, pattern) for pattern in self._ignored):
+        if path.endswith(" (deleted)") or any(fnmatchcase(path, pattern) for pattern in (*NO_DATA, *self.scratch)):
             return
 
         self._add_writer(path, number)
-        is_outside = not path.startswith((f"{self._cluster.all_sites[number].directory}/", "/dev/"))
+        is_outside = not path.startswith((f"{self.cluster.all_sites[number].directory}/", "/dev/"))
         if is_outside and len(self._claimed) < MAX_WATCHED:
             self._claimed.add(path)
 
@@ -123,12 +133,11 @@ class SharedFiles:
         if len(self._writers[path]) > 1 and len(self._shared) < MAX_WATCHED:
             self._shared.setdefault(path, _SharedFile())
 
-    async def watch(self) -> None:
-        """Follow the files while the workload runs, until canceled."""
+    async def during_workload(self) -> None:
         try:
             reads = Inotify()
         except OSError as error:
-            self.problem = str(error)
+            self._problem = str(error)
             return
 
         with closing(reads):
@@ -141,14 +150,14 @@ class SharedFiles:
                 await trio.to_thread.run_sync(self.poll, reads)
 
     def _count_starts(self) -> int:
-        return sum(node.starts for node in self._cluster.nodes.values())
+        return sum(node.starts for node in self.cluster.nodes.values())
 
     def poll(self, reads: Inotify) -> None:
-        for number, node in self._cluster.nodes.items():
+        for number, node in self.cluster.nodes.items():
             for path in node.traced_disk.take_written() if node.traced_disk else ():
                 self._note_writer(number, path)
         for path in self._claimed:
-            if self._other_runs.claim(path):
+            if self.other_runs.claim(path):
                 self._add_writer(path, OTHER_RUN)
 
         new_starts = self._count_starts() - self._starts
@@ -174,6 +183,52 @@ class SharedFiles:
         if sum(changes.values()) < MIN_CHANGES:
             return {}
         return {path: self._writers[path] for path in sorted(changes)}
+
+    @property
+    def shared(self) -> doubts.DataFileShared | None:
+        """The data files that several nodes of this run write, if there are any."""
+        files = {path: ours for path, writers in self.data_files().items() if len(ours := writers - {OTHER_RUN}) > 1}
+        paths = [printable(path) for path in files][:FILES_NAMED]
+        nodes = sorted(set().union(*files.values()))
+        return doubts.DataFileShared(paths=paths, nodes=nodes, node_names=self.params.topology.names) if files else None
+
+    @property
+    def faults_between_nodes(self) -> set[str]:
+        started = {entry.family for entry in self.run.recorder.ledger.entries}
+        return {name for name in started if self.params.families[name].is_between_nodes}
+
+    @property
+    def advice(self) -> str:
+        advice = "Keep each node's data in its own folder, with a relative path or in `volumes`"
+        files = [f"{printable(path)} ({self.cluster.nodes[node].label})" for path, node in sorted(self.outside.items())]
+        return f"{advice}. These files are outside: {', '.join(files[:FILES_NAMED])}" if files else advice
+
+    def judge(self, history: HistoryCheck) -> Found:
+        if self._problem:
+            yield warnings.FilesNotWatched(detail=self._problem)
+        if self.outside and not self.context.first_generation:
+            yield warnings.OldDataSuspected(detail=self.advice)
+
+        paths = [printable(path) for path, writers in self.data_files().items() if OTHER_RUN in writers]
+        if paths and history.verdict == "invalid":
+            doubt = doubts.DataFileOfOtherRun(paths=paths[:FILES_NAMED])
+            yield Excuse(doubt)
+            yield Excuse(doubt, only=[IMPOSSIBLE_STEP])
+
+        if not (shared := self.shared):
+            return
+        yield warnings.SharedFileSuspected(paths=shared.paths, detail=shared.finding)
+        if self.faults_between_nodes:
+            ledger = self.run.recorder.ledger
+            ledger.bypassed(self.faults_between_nodes, Unreached("the nodes write the same data file"))
+            yield shared
+            yield Excuse(shared, only=[IMPOSSIBLE_STEP])
+
+            # Replicas in one file overwrite each other's data. Without replication, the file is simply the only copy.
+            if self.cluster.links.peer_bytes >= MIN_REPLICATION_BYTES * ledger.updates * (self.params.nodes - 1):
+                yield Excuse(shared)
+        elif history.verdict != "invalid":
+            yield warnings.FileShared(paths=shared.paths, detail=shared.finding)
 
 
 def _version(path: str, *, is_mapped: bool) -> object:

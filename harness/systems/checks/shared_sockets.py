@@ -9,19 +9,22 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from fnmatch import fnmatchcase
 from itertools import permutations
-from typing import NamedTuple
+
+import trio
 
 from harness.cluster.node import SupervisedNode
+from harness.faults.ledger import Unreached
+from harness.report import doubts
+from harness.run.checker_process import HistoryCheck
+from harness.run.disk_findings import printable
 from harness.systems import socket_owners
+from harness.systems.checks.check import Check, Context, Found
+from harness.systems.checks.shared_files import POLL_S, DataFiles
 
 
-class SharedSocket(NamedTuple):
-    path: str
-    client: int
-    server: int
-
-
-def find(nodes: Mapping[int, SupervisedNode], scratch: Sequence[str]) -> SharedSocket | None:
+def find(
+    nodes: Mapping[int, SupervisedNode], scratch: Sequence[str], names: dict[int, str]
+) -> doubts.SocketShared | None:
     """Look at the connections that are open now, except to ``scratch`` paths. Each node must have its own network."""
     members = {number: pid for number, node in nodes.items() if node.state != "down" for pid in node.pids[:1]}
     accepted = {number: socket_owners.unix_connections(pid) for number, pid in members.items()}
@@ -34,5 +37,24 @@ def find(nodes: Mapping[int, SupervisedNode], scratch: Sequence[str]) -> SharedS
         held = socket_owners.descriptors(nodes[server].all_pids()) if ends else {}
         for inode in ends.keys() & held.keys():
             if not any(fnmatchcase(ends[inode], pattern) for pattern in scratch):
-                return SharedSocket(ends[inode], client, server)
+                return doubts.SocketShared(path=printable(ends[inode]), client=client, server=server, node_names=names)
     return None
+
+
+class SharedSockets(Check):
+    _found: doubts.SocketShared | None = None
+
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self._files = context.need(DataFiles)
+
+    async def during_workload(self) -> None:
+        nodes = self.cluster.nodes
+        while self.system.own_network and len(nodes) > 1 and not self._found:
+            self._found = await trio.to_thread.run_sync(find, nodes, self._files.scratch, self.params.topology.names)
+            await trio.sleep(POLL_S)
+
+    def judge(self, history: HistoryCheck) -> Found:
+        if self._found and not self._files.shared and (families := self._files.faults_between_nodes):
+            self.run.recorder.ledger.bypassed(families, Unreached("the nodes are connected through a Unix socket"))
+            yield self._found

@@ -20,7 +20,7 @@ from harness.run.checker_process import HistoryCheck
 from harness.run.tests.records import verdict_record
 from harness.run.tests.sample_findings import PARAMS, findings
 from harness.systems import socket_owners
-from harness.systems.signal_reach import ReachCheck
+from harness.systems.checks.signal_reach import NodeReach, SignalReach
 from harness.systems.tests.table_system import VALID, Table, system_run
 
 pytestmark = [pytest.mark.long, pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")]
@@ -54,7 +54,7 @@ async def unreached_states(folder, commands, ports, **options):
     """Pause, kill and restart a node. Return the states in which the check objected, and whether with a doubt."""
     found = {}
     async with started(folder, commands) as node:
-        check = ReachCheck(node, {(HOST, port) for port in ports}, **options)
+        check = NodeReach(node, {(HOST, port) for port in ports}, **options)
 
         def examine(state):
             if unreached := check.state_changed():
@@ -126,7 +126,7 @@ async def test_an_unreached_fault_prevents_valid_but_not_invalid(family, tmp_pat
             return Unreached("the reason", "the doubt")
 
     run = system_run(Table(), tmp_path, io.BytesIO())
-    run._reach = {2: Engine()}
+    run._check_context.checks[SignalReach]._nodes = {2: Engine()}
     faulted = target()
     node = faulted.cluster.nodes[2]
     node.on_state_change = lambda state: run._node_changed(node, state)
@@ -147,7 +147,7 @@ async def test_an_unreached_fault_prevents_valid_but_not_invalid(family, tmp_pat
 async def test_a_port_that_a_healthy_node_does_not_use_excuses_no_pause(tmp_path):
     ports = free_ports(2)
     async with started(tmp_path, [IDLE, server(ports[0])]) as node:
-        check = ReachCheck(node, {(HOST, port) for port in ports})
+        check = NodeReach(node, {(HOST, port) for port in ports})
         check.note_healthy()
         node.pause()
         assert check.state_changed()
@@ -182,7 +182,7 @@ async def test_the_unix_socket_of_an_engine_behind_a_gateway_is_not_reached(case
             with trio.fail_after(30):
                 while first is not IDLE and not await trio.Path("bound").exists():
                     await trio.sleep(0.01)
-            check = ReachCheck(node, {(HOST, port)})
+            check = NodeReach(node, {(HOST, port)})
             check.note_healthy(home)
             causes = {}
             node.on_state_change = lambda state: causes.update({state: check.state_changed()})

@@ -8,15 +8,16 @@ from __future__ import annotations
 import json
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Literal, NamedTuple, TypeAlias
 
-import msgspec
-
+from harness.report import doubts, warnings
 from harness.run.built_in_workloads import COUNTER_DIGITS, DigitCounter, Mix
-from harness.run.keyed_workload import PROGRESS_KEY
-from harness.run.workload import FINAL_READ, Request
+from harness.run.checker_process import HistoryCheck
+from harness.run.workload import FINAL_READ
+from harness.systems.checks.check import Check, Found
+from harness.systems.checks.merge import Excuse
+from harness.systems.history_calls import quoted, recorded_calls
 
 MIN_CALLS = 10
 """Fewer calls show no pattern."""
@@ -99,17 +100,30 @@ def _kind(value: Any, key: str, written: dict[str, set[str]]) -> Kind:
     return "wrapped" if any(key in written.get(spelling, ()) for spelling in spellings) else "foreign"
 
 
-def recorded_calls(history: Path) -> Iterator[tuple[str, Request, Any]]:
-    """Yield the type, the request and any reply of each invocation and success.
+class WrittenValues(Check):
+    miss_all_writes = False
 
-    The small values of the progress key are left out, since they could be taken for a version number.
-    """
-    with history.open("rb") as lines:
-        for line in lines:
-            record: dict[str, Any] = msgspec.json.decode(line)
-            if record["type"] not in ("invoke", "ok"):
-                continue
-            call = record["value"] if record["type"] == "ok" else {"request": record["value"]}
-            request = Request.from_record(record["f"], call["request"])
-            if not str(request.key).startswith(PROGRESS_KEY):
-                yield record["type"], request, call.get("reply")
+    def judge(self, history: HistoryCheck) -> Found:
+        workload = self.system.workload()
+        if history.verdict != "invalid" or not isinstance(workload, Mix):
+            return
+
+        reads = classify(self.run.folder.history, workload)
+        self.miss_all_writes = reads.miss_all_writes
+        if reads.miss_all_writes and reads.are_mostly("wrapped"):
+            yield Excuse(doubts.ValueWrapped(value=quoted(reads.examples["wrapped"])))
+        if reads.are_mostly("of another key"):
+            yield Excuse(doubts.KeyIgnored())
+        if reads.are_mostly("number of adds"):
+            yield Excuse(doubts.AmountIgnored())
+
+        for node in self.params.topology.names:
+            if not reads.kinds["written"] and (
+                crash := self.cluster.nodes[node].crashed
+            ):  # a worker may never have run
+                yield Excuse(doubts.NodeCrashed(node=node, detail=crash))
+
+        if reads.miss_all_writes:
+            yield warnings.WritesNeverRead(is_eventual=workload.settle_s > 0)
+        elif reads.have_no_swap:
+            yield warnings.CasNeverSwapped()

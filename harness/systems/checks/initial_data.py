@@ -6,18 +6,26 @@ value too, the service returns one for any key. These reads stay out of the hist
 
 from __future__ import annotations
 
+import json
 import secrets
 from collections.abc import Mapping
-from contextlib import aclosing
+from contextlib import ExitStack, aclosing
 from functools import partial
 from typing import Any, NamedTuple, cast
 
 import trio
 
-from harness.run.built_in_workloads import DigitCounter, ListAppend, Mix
+from harness.report import doubts, warnings
+from harness.run.built_in_workloads import ListAppend, Mix
+from harness.run.checker_process import HistoryCheck
 from harness.run.keyed_workload import progress_key
 from harness.shape import KeyPool, Shape
 from harness.systems.adapter_calls import SystemCaller
+from harness.systems.checks.check import Check, Context, Found
+from harness.systems.checks.merge import Excuse
+from harness.systems.checks.read_values import WrittenValues
+from harness.systems.checks.shared_files import DataFiles
+from harness.systems.history_calls import quoted
 from harness.systems.system import Site, System
 
 GENERATIONS_PER_RUN = 1_000_000
@@ -28,8 +36,11 @@ RANGES = 2000
 NEW_KEY_ATTEMPTS = 2
 """An earlier run may have chosen the same range."""
 
+USUAL_KEYS = "keys"
+"""What a run claims, so that one that starts at the same time uses other keys."""
 
-class Found(NamedTuple):
+
+class Entry(NamedTuple):
     """A key and its value."""
 
     key: str
@@ -38,48 +49,47 @@ class Found(NamedTuple):
 
 class InitialData(NamedTuple):
     first_generation: int = 0  # of the keys that the workload is to use
-    old: Found | None = None  # in the usual keys
-    default: Found | None = None  # in keys that nobody can have written
+    old: Entry | None = None  # in the usual keys
+    default: Entry | None = None  # in keys that nobody can have written
 
 
 class KeyReader:
-    """Reads the first keys of a system's workload, if that is built in."""
+    """Reads the first keys of a system's workload, which is built in."""
 
     def __init__(self, system: System, sites: Mapping[int, Site], shape: Shape, timeout_s: float) -> None:
         self._system = system
-        self.sites = sites
+        self._sites = sites
         self._shape = shape
-        self.timeout_s = timeout_s
+        self._timeout_s = timeout_s
 
         workload = system.workload()
-        is_built_in = type(workload) in (Mix, DigitCounter, ListAppend) and "initial" not in workload.check_options
-        self.workload = cast("Mix | ListAppend", workload) if is_built_in else None
-        """None if the keys or their initial values are the user's."""
+        self.workload = None if "initial" in workload.check_options else cast("Mix | ListAppend", workload)
+        """None if the initial values are the user's."""
 
-    async def first_value(self, first_generation: int, *, with_progress: bool = True) -> Found | None:
+    async def first_value(self, first_generation: int, *, with_progress: bool = True) -> Entry | None:
         """Read through each node. One whose read fails twice is skipped, as the run will report that."""
         workload = self.workload
         assert workload is not None
         pool = KeyPool(self._shape, first_generation)
         keys = pool.first_keys(workload.keys) + ([progress_key(pool)] if with_progress else [])
-        found: dict[int, Found] = {}
+        found: dict[int, Entry] = {}
 
         async def read_through(node: int) -> None:
-            async with aclosing(SystemCaller(self._system, self.sites, lane=0, reads=workload.reads)) as caller:
+            async with aclosing(SystemCaller(self._system, self._sites, lane=0, reads=workload.reads)) as caller:
                 for key in keys:
                     request = workload.read_request(key)
-                    read = partial(caller.call, request.f, request.recorded, node=node, timeout_s=self.timeout_s)
+                    read = partial(caller.call, request.f, request.recorded, node=node, timeout_s=self._timeout_s)
                     done = await read()
                     if done.outcome != "ok":  # a single error must not hide old data
                         done = await read()
                     if done.outcome != "ok":
                         return
                     if (value := _content(workload, done.value["reply"])) is not None:
-                        found[node] = Found(key, value)
+                        found[node] = Entry(key, value)
                         return
 
         async with trio.open_nursery() as nursery:
-            for node in self.sites:
+            for node in self._sites:
                 nursery.start_soon(read_through, node)
         return found[min(found)] if found else None
 
@@ -124,3 +134,31 @@ def _content(workload: Mix | ListAppend, reply: Any) -> Any:
         case Mix(string_values=True), "":
             return None
     return reply
+
+
+class EmptyKeys(Check):
+    _initial = InitialData()
+
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self._files = context.need(DataFiles)
+        self._registers = (
+            context.need(WrittenValues) if self.params.model_name in ("register", "cas-register") else None
+        )
+
+    async def before_workload(self, timeout_s: float, until_final_reads: ExitStack) -> None:
+        self.reader = KeyReader(self.system, self.cluster.sites, self.params.shape, timeout_s)
+        may_have_data = self._files.other_runs.claim(USUAL_KEYS) or bool(self._files.outside)
+        self._initial = await examine(self.reader, may_have_data=may_have_data)
+        self.context.first_generation = self._initial.first_generation
+        if self._registers and (default := self._initial.default):  # the checker then finds only other violations
+            self.context.check_options["initial"] = json.dumps(default.value, default=str)
+
+    def judge(self, history: HistoryCheck) -> Found:
+        if old := self._initial.old:
+            yield warnings.OldData(key=old.key, value=quoted(old.value), detail=self._files.advice)
+        if default := self._initial.default:
+            doubt = doubts.NewKeyHasValue(key=default.key, value=quoted(default.value))
+            yield doubt
+            if not self._registers or self._registers.miss_all_writes:
+                yield Excuse(doubt)

@@ -15,17 +15,21 @@ from __future__ import annotations
 
 import os
 from collections.abc import Collection, Iterable
+from contextlib import ExitStack
 from pathlib import Path
 
 from harness.cluster.network.proxy import Address
 from harness.cluster.node import SupervisedNode
 from harness.faults.ledger import Unreached
+from harness.run.recorded_calls import Caller
 from harness.systems import socket_owners
+from harness.systems.checks.check import Check, Context
+from harness.systems.paused_calls import PausedCalls
 
 ADVICE = "The node's command must run the server itself, and not ask an engine such as Docker or systemd to start it"
 
 
-class ReachCheck:
+class NodeReach:
     """Follows one node that binds ``addresses``; with ``own_network``, in a network namespace of its own."""
 
     def __init__(
@@ -160,3 +164,32 @@ def _not_held(inodes: Iterable[int], pids: Iterable[int]) -> set[int]:
             break
         left -= socket_owners.descriptors([pid]).keys()
     return left
+
+
+class SignalReach(Check):
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self._nodes: dict[int, NodeReach] = {}
+        self._calls = PausedCalls()
+
+    async def before_workload(self, timeout_s: float, until_final_reads: ExitStack) -> None:
+        for number, node in self.cluster.nodes.items():
+            self._nodes[number] = NodeReach(
+                node,
+                self.cluster.listen_addresses(number),
+                with_udp=bool(self.system.udp_ports),
+                own_network=self.system.own_network,
+            )
+            self._nodes[number].note_healthy(self.cluster.all_sites[number].directory)
+
+    def watching(self, caller: Caller, reads: Collection[str]) -> Caller:
+        return self._calls.watching(caller, reads)
+
+    def node_changed(self, node: SupervisedNode) -> None:
+        self._calls.node_changed(node.node_id, node.state)
+        if node.node_id in self._nodes and (unreached := self._nodes[node.node_id].state_changed()):
+            self.run.recorder.ledger.not_reached(node.node_id, unreached, is_pause=node.state == "paused")
+
+    async def after_stop(self) -> None:
+        for node in self._calls.silenced_nodes():
+            self.run.recorder.ledger.pauses_reached(node)

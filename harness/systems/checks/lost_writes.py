@@ -1,10 +1,9 @@
-"""Describes a violation in a run with a generic workload: the lost writes and the contradicting operations."""
+"""Counts the acknowledged writes that an invalid history has lost, and names the faults that may have erased them."""
 
 from __future__ import annotations
 
-import json
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -12,9 +11,14 @@ import msgspec
 
 from harness.faults.client_link import LOSE_REPLIES
 from harness.faults.registry import FAMILIES
+from harness.report.result_keys import SystemKeys
 from harness.run.checker_process import HistoryCheck
 from harness.run.params import Params
-from harness.run.workload import FINAL_READ, Request
+from harness.run.verdict import Findings
+from harness.run.workload import FINAL_READ
+from harness.systems.checks.check import Check, Context, Found
+from harness.systems.checks.late_updates import UNSETTLED, LateUpdates
+from harness.systems.checks.merge import NEVER_LOSSES, Comment
 from linearizability import Operation, Outcome, models
 from linearizability.formats import jsonl
 from linearizability.models.keyed import Keyed
@@ -29,18 +33,7 @@ SAME_EPISODE_S = 2.0
 COLLECTIONS = ("set", "eventual-set", "unordered-queue")
 """The models in which a write can be called lost. A register's value may have been overwritten instead."""
 
-NEVER_LOSSES = ("phantom", "duplicate-element", "duplicate-delivery", "overcount")
-"""The anomalies that a lost write cannot cause. A stale read may be its first sign."""
-
 NODES_SHOWN = 3
-
-VALUE_CHARACTERS = 40
-"""Truncation length for requests and replies, since a set may have thousands of elements."""
-
-TRANSACTION_CHARACTERS = 160
-"""The same for a transaction, whose steps are all part of the evidence."""
-
-ENDINGS = {"fail": "not done", "info": "no answer"}
 
 
 class Write(NamedTuple):
@@ -70,11 +63,6 @@ class LostWrites(NamedTuple):
         """Return whether the history's earliest violation is another one than this loss."""
         anomaly = next(iter(check.violations), "")
         return anomaly in NEVER_LOSSES or (bool(check.core) and max(check.core) < self.first)
-
-
-def can_lose_writes(params: Params) -> bool:
-    """Return whether ``lost_writes`` applies to the history of this run."""
-    return params.model_name in COLLECTIONS and params.partition_by == "key"
 
 
 def lost_writes(history: Path, params: Params | None = None, when: str = "") -> LostWrites:
@@ -216,36 +204,22 @@ def _episodes(lost: Iterable[Operation], nodes: Mapping[int, int | None]) -> lis
     return found
 
 
-def contradiction_lines(history: Path, core: Collection[int], labels: Mapping[int, str]) -> list[str]:
-    """Return one line per operation that proves the violation, in order of completion. Pending ones come last.
+class Losses(Check):
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self._late = context.need(LateUpdates)
+        self._can_count = self.params.model_name in COLLECTIONS and self.params.partition_by == "key"
 
-    A transaction that has one of the ``labels`` is shown by that, which includes what it read.
-    """
-    calls: dict[Any, Mapping[str, Any]] = {}
-    found: list[str] = []
-    with history.open("rb") as lines:
-        for record in map(msgspec.json.decode, lines):
-            if record["type"] == "invoke" and record["index"] in core:
-                calls[record["process"]] = record
-            elif record["process"] in calls:
-                call = calls.pop(record["process"])
-                details = record["value"]
-                ending = ENDINGS.get(record["type"], "answered")
-                if record["type"] == "ok" and call["index"] not in labels:
-                    ending += f" {_short(call['f'], details['reply'])}"
-                found.append(
-                    f"{_describe_call(call, labels)} to {record['time'] / 1e9:.3f} s, node {details['node']}: {ending}"
-                )
-    return found + [f"{_describe_call(call, labels)} s on: no answer" for call in calls.values()]
+    def judge(self, history: HistoryCheck) -> Found:
+        if history.anomaly in UNSETTLED and self._late.after_wait and not (self._can_count or self._late.unsettled):
+            yield Comment(after=f",{self._late.after_wait}")
 
-
-def _describe_call(call: Mapping[str, Any], labels: Mapping[int, str]) -> str:
-    f, key, value = Request.from_record(call["f"], call["value"])
-    request = f + ("" if value is None else f" {_short(f, value)}") + ("" if key is None else f" of key {key}")
-    return f"#{call['index']} {labels.get(call['index'], request)}, from {call['time'] / 1e9:.3f}"
-
-
-def _short(f: str, value: Any) -> str:
-    text = json.dumps(value)
-    limit = TRANSACTION_CHARACTERS if f == "txn" else VALUE_CHARACTERS
-    return text if len(text) <= limit else f"{text[:limit]}..."
+    def describe(self, findings: Findings, keys: SystemKeys) -> None:
+        if findings.history_check.verdict == "invalid":
+            is_certain = self._can_count and not self._late.unsettled
+            lost = (
+                lost_writes(self.run.folder.history, self.params, self._late.after_wait) if is_certain else LostWrites()
+            )
+            findings.lost = "" if lost.follows(findings.history_check) else lost.sentence
+            keys.lost = lost.sentence
+            keys.faults_at_loss = list(lost.faults)

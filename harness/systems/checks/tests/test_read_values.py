@@ -8,7 +8,7 @@ import pytest
 from harness.run.built_in_workloads import MIXES
 from harness.run.recorder import Recorder
 from harness.run.workload import Client
-from harness.systems.read_values import classify
+from harness.systems.checks.read_values import classify
 
 
 def reads_of(tmp_path, model, read, *, swaps=True):

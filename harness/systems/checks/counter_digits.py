@@ -8,6 +8,9 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from pathlib import Path
 
+from harness.run.checker_process import HistoryCheck
+from harness.systems.checks.check import Check, Found
+from harness.systems.checks.merge import Comment
 from linearizability import Operation, Outcome
 from linearizability.formats import jsonl
 
@@ -39,3 +42,9 @@ def _wrong_digit(read: Operation, adds: Sequence[Operation]) -> str:
         if not times and add.outcome is Outcome.OK and add.precedes(read):
             return f"the acknowledged {name} is missing"
     return ""
+
+
+class CounterDigits(Check):
+    def judge(self, history: HistoryCheck) -> Found:
+        if history.verdict == "invalid" and (miscount := describe_miscount(self.run.folder.history, history.core)):
+            yield Comment(before=f"{miscount}, so ")

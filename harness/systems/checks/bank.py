@@ -1,21 +1,29 @@
-"""Waits until a system has created the accounts for ``bank-total``, and rejects those that cannot be tested.
+"""Checks the accounts of ``bank-total``: that all exist before the first transfer, and that reads return them all.
 
-A read that preceded the last account would have another total than the rest, so these reads stay out of the history.
+A read that preceded the last account would have another total than the rest, so those reads stay out of the history.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from contextlib import aclosing
+from contextlib import ExitStack, aclosing
+from pathlib import Path
 from typing import Any
 
 import trio
 
+from harness.report import doubts, warnings
 from harness.run.bank_workload import BANK_TOTAL, READ
+from harness.run.checker_process import HistoryCheck
 from harness.run.recorded_calls import PROGRESS_TIMEOUT_S, SetUpFailed
 from harness.systems.adapter_calls import SystemCaller
+from harness.systems.checks.check import Check, Found
+from harness.systems.checks.merge import Excuse
+from harness.systems.history_calls import recorded_calls
+from harness.systems.service.adapter import DescribedService
 from harness.systems.system import Site, System
 from linearizability.models.balances import Money, parse_balances
+from linearizability.models.bank_total import NEGATIVE_BALANCE, UNEXPECTED_ACCOUNT
 from linearizability.values import literal, shorten
 
 QUIET_S = 0.5
@@ -91,3 +99,23 @@ def _failure(problem: str) -> SetUpFailed:
 
 def _quoted(reply: Any) -> str:
     return shorten(literal(reply))
+
+
+def page_size_of_bank(history: Path) -> int | None:
+    """For a bank in which new accounts have appeared, return their number if it is the same in every read."""
+    replies = (reply for _, request, reply in recorded_calls(history) if request.f != "transfer")
+    sizes = {len(reply) for reply in replies if isinstance(reply, list | dict)}
+    return sizes.pop() if len(sizes) == 1 else None
+
+
+class Bank(Check):
+    async def before_workload(self, timeout_s: float, until_final_reads: ExitStack) -> None:
+        await wait_for_accounts(self.system, self.cluster.sites, timeout_s)
+
+    def judge(self, history: HistoryCheck) -> Found:
+        if UNEXPECTED_ACCOUNT in history.violations:
+            yield warnings.AccountsAppeared()
+            # An application's route often has a default limit. An adapter has its own query.
+            if isinstance(self.system, DescribedService) and (size := page_size_of_bank(self.run.folder.history)):
+                yield doubts.ReadsPaged(size=size)
+                yield Excuse(doubts.ReadsPaged(size=size), never=[NEGATIVE_BALANCE])

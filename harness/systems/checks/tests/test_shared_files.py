@@ -2,18 +2,17 @@
 
 import subprocess
 import sys
-from contextlib import asynccontextmanager, closing
+from contextlib import ExitStack, asynccontextmanager, closing
 
 import pytest
 import trio
 
 from harness.cluster.tracer.file_tree import Inotify
+from harness.systems.checks.shared_files import OTHER_RUN, DataFiles
+from harness.systems.checks.tests.support import check_of
 from harness.systems.cluster import prepare
 from harness.systems.other_runs import OtherRuns
-from harness.systems.params import SystemParams
 from harness.systems.service.adapter import adapter_for
-from harness.systems.set_up_check import SetUpCheck
-from harness.systems.shared_files import OTHER_RUN, SharedFiles
 from harness.systems.tests.scripted_system import Scripted
 
 pytestmark = pytest.mark.long
@@ -69,7 +68,9 @@ class Nodes:
 
     def __init__(self, cluster, listener):
         self.cluster = cluster
-        self.files = SharedFiles(cluster, ["*.cache"], OtherRuns(""))
+        self.files = check_of(DataFiles, cluster)
+        self.files.scratch = ["*.cache"]
+        self.files.other_runs = OtherRuns("")
         self._listener = listener
         self._streams = []
 
@@ -139,10 +140,10 @@ async def test_other_files_are_no_evidence(tmp_path, what):
 async def test_scratch_files_of_a_service_are_exempt_if_they_are_named_with_variables(tmp_path):
     file = tmp_path / "service.toml"
     file.write_text('command = "true"\nport = 1\nclient = "cat"\nscratch_files = ["$here/store.*"]')
-    params = SystemParams(seed=1, adapter=str(file), model="register", operations=("read", "write"))
     async with started(tmp_path, *DATA["opened for each write"]) as nodes:
-        with closing(SetUpCheck(adapter_for(file)(), params, nodes.cluster, None, 1)) as check:
-            nodes.files = check._files
+        with ExitStack() as resources:
+            nodes.files = check_of(DataFiles, nodes.cluster, adapter_for(file)())
+            await nodes.files.before_workload(1, resources)
             assert await nodes.data_files(nodes.step) == {}
 
 
@@ -151,7 +152,7 @@ async def test_file_that_another_run_writes_is_found(tmp_path):
     async with started(tmp_path, "", step) as nodes:
         with closing(OtherRuns(__file__)) as ours, closing(OtherRuns(__file__)) as theirs:
             assert not theirs.claim(f"{tmp_path}/store.log2")
-            nodes.files = SharedFiles(nodes.cluster, [], ours)
+            nodes.files.other_runs = ours
             assert await nodes.data_files(nodes.step) == {f"{tmp_path}/store.log2": {OTHER_RUN, 2}}
             assert theirs.claim(f"{tmp_path}/store.log1")
 

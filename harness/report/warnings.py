@@ -1,0 +1,147 @@
+"""The warnings beside a verdict, in the order in which it shows them. Their codes and fields are public."""
+
+from __future__ import annotations
+
+from harness.report.remarks import Command, PossibleCause, Suspicion
+
+
+class StartupNamesKept(Suspicion, code="startup-names-kept"):
+    """A power loss spared names or contents from a node's first start, although they were never synced."""
+
+    template = (
+        "these names or contents from the first start were not synced before a power loss, but this run kept them: "
+        "{detail}. A run with an odd seed loses them, unless `keeps_startup_names` is set"
+    )
+    detail: str
+
+
+class AboutFile(Suspicion, code="about-file"):
+    """Something in the service's TOML file is probably a mistake."""
+
+    detail: str
+
+
+class TiersIdle(Suspicion, code="tiers-idle"):
+    """These ``tiers`` exchanged no data with the top level, but faults hit others, or the run has a violation."""
+
+    tiers: list[str]
+    detail: str
+
+
+class OldData(Suspicion, code="old-data"):
+    """The ``key`` had a ``value``, in JSON, before the workload, so the run used other keys."""
+
+    template = (
+        "the service did not start empty: the key {key} had the value {value}, so this run used other keys. {detail}"
+    )
+    key: str
+    value: str
+    detail: str
+
+
+class NodesNotAsked(Suspicion, code="nodes-not-asked"):
+    """The client program sent no request to these ``nodes``."""
+
+    nodes: list[int]
+
+    def sentence(self, command: Command) -> str:
+        nodes = " or ".join(f"node {node}" for node in self.nodes)
+        return f"the client sent no request to {nodes}, so stale reads there would go unseen"
+
+
+class FilesNotWatched(Suspicion, code="files-not-watched"):
+    """The harness could not look for files that the nodes share."""
+
+    template = "the nodes were not checked for shared files: {detail}"
+    detail: str
+
+
+class AllNodesLead(Suspicion, code="all-nodes-lead"):
+    """All nodes claimed to lead at once, and none ever denied it."""
+
+    template = "every node always claimed to lead, so faults on the leader may have missed it. Check `leader`"
+
+
+class FileShared(Suspicion, code="file-shared"):
+    """Several nodes write the same files, of which ``paths`` has a few. The run had no faults between them."""
+
+    template = "{detail}. On separate machines, they could not"
+    paths: list[str]
+    detail: str
+
+
+class SharedFileSuspected(PossibleCause, code="shared-file-suspected"):
+    """The violation may be due to files with several writers, of which ``paths`` has a few."""
+
+    template = "{detail}. If each should have its own, that may be the cause"
+    paths: list[str]
+    detail: str
+
+
+class NoPeerTraffic(PossibleCause, code="no-peer-traffic"):
+    """The nodes sent each other nothing, so they may be separate servers."""
+
+    def sentence(self, command: Command) -> str:
+        advice = f"for one server, use --nodes 1{command.redirect('--nodes')}"
+        return f"the nodes sent each other nothing. Check that they form a cluster; {advice}"
+
+
+class OldDataSuspected(PossibleCause, code="old-data-suspected"):
+    """The nodes keep files outside their folders, and the workload could not avoid the keys of an earlier run."""
+
+    template = "data of an earlier run may be the cause. {detail}"
+    detail: str
+
+
+class WritesNeverRead(PossibleCause, code="writes-never-read"):
+    """No read returned a written value."""
+
+    is_eventual: bool
+
+    def sentence(self, command: Command) -> str:
+        workers = ", that any worker runs, and that `patience_s` covers its delay" if self.is_eventual else ""
+        return f"no read ever returned a written value. Check that reads and writes reach the same data{workers}"
+
+
+class CasNeverSwapped(PossibleCause, code="cas-never-swapped"):
+    """Every compare-and-set reported a mismatch."""
+
+    template = "no `cas` ever succeeded. Check its request, and the order of the old and the new value"
+
+
+class WorkerSuspected(PossibleCause, code="worker-suspected"):
+    """The system has workers, but its ``model`` requires that each add is visible at once."""
+
+    template = 'if a worker applies the adds after the response, write model = "eventual-{model}"'
+    model: str
+
+
+class AccountsAppeared(PossibleCause, code="accounts-appeared"):
+    """A read of the bank had accounts that the first one lacked."""
+
+    template = "new accounts appeared. Check that all exist from the start"
+
+
+class ErrorTakenForRefusal(PossibleCause, code="error-taken-for-refusal"):
+    """``false`` lists the server error ``status``, which an update had."""
+
+    template = "`false` takes status {status} for an update that had no effect. If that is not certain, remove it"
+    status: int
+
+
+class AboutHistory(Suspicion, code="about-history"):
+    """A warning that ``telegraft check`` gives for the history or its model."""
+
+    detail: str
+
+
+class AboutSteps(Suspicion, code="about-steps"):
+    """A warning about the logged steps, or about the model that ``protocol`` names."""
+
+    detail: str
+
+
+class OtherWarning(Suspicion, code="warning"):
+    """Any other warning, such as one that a system's own ``Run`` has added as text."""
+
+    detail: str

@@ -1,0 +1,1 @@
+"""The checks of a run with ``--system``, one in each module. ``check``, ``registry`` and ``merge`` are their frame."""

@@ -1,0 +1,114 @@
+"""Defines ``Check``: the moments at which a check may observe a run, and what it knows about that run."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from typing import TypeAlias, TypeVar, cast
+
+from harness.cluster.node import SupervisedNode
+from harness.report.result_keys import SystemKeys
+from harness.run.backlog import Shortfall
+from harness.run.checker_process import HistoryCheck
+from harness.run.recorded_calls import Caller
+from harness.run.runner import Run
+from harness.run.verdict import Findings
+from harness.run.words import words_of
+from harness.systems.checks.merge import Finding
+from harness.systems.cluster import SystemCluster
+from harness.systems.params import SystemParams
+from harness.systems.service.adapter import DescribedService
+from harness.systems.system import System
+
+Found: TypeAlias = Iterable[Finding]
+
+C = TypeVar("C", bound="Check")
+
+
+@dataclass
+class Context:
+    """The checks of one cluster, and what they exchange with the phases of the run."""
+
+    run: Run[SystemCluster]
+    system: System
+    params: SystemParams
+    checks: dict[type[Check], Check] = field(default_factory=dict)  # each after those that it needs
+
+    # Checks may set these before the workload.
+    first_generation: int = 0  # of the workload's keys
+    check_options: dict[str, str] = field(default_factory=dict)  # for the check of the history
+
+    # The run sets these after the faults.
+    recovery_index: int = 0  # the length of the history when the health check was called again
+    has_read_everything: bool = False
+    shortfall: Shortfall | None = None
+
+    def need(self, kind: type[C]) -> C:
+        """Return the run's check of this kind. A check that needs another's result calls this when it is created."""
+        if kind not in self.checks:
+            self.checks[kind] = kind(self)
+        return cast("C", self.checks[kind])
+
+
+class Check:
+    """The run calls the methods in this order. After a failure it skips to ``after_stop``, even without a cluster."""
+
+    def __init__(self, context: Context) -> None:
+        self.context = context
+        self.run = context.run
+        self.system = context.system
+        self.params = context.params
+        self.words = words_of(context.system)
+
+    @property
+    def cluster(self) -> SystemCluster:
+        assert self.run.cluster is not None
+        return self.run.cluster
+
+    def before_start(self, cluster: SystemCluster, until_end: ExitStack) -> None:
+        """The nodes are about to start."""
+
+    async def while_running(self) -> None:
+        """Runs beside the nodes, and is canceled once they have stopped."""
+
+    async def after_failed_start(self) -> None:
+        """The cluster has not become healthy."""
+
+    async def before_workload(self, timeout_s: float, until_final_reads: ExitStack) -> None:
+        """The cluster is healthy and set up. ``timeout_s`` limits an operation. May raise ``SetUpFailed``."""
+
+    def watching(self, caller: Caller, reads: Collection[str]) -> Caller:
+        """Return what a client uses instead of this caller. ``reads`` are the operations that change nothing."""
+        return caller
+
+    async def during_workload(self) -> None:
+        """Runs beside the clients, and is canceled after the final reads."""
+
+    async def before_faults(self) -> None:
+        """The clients are working."""
+
+    def node_changed(self, node: SupervisedNode) -> None:
+        """The node has a new state."""
+
+    async def after_faults(self) -> None:
+        """The clients are still working."""
+
+    async def after_final_reads(self) -> None:
+        """The clients have stopped, and the nodes are still running."""
+
+    async def after_stop(self) -> None:
+        """The nodes have stopped. A signal cancels this."""
+
+    def judge(self, history: HistoryCheck) -> Found:
+        """Return the findings, given the checker's own result. May tell the ledger which faults have tested nothing."""
+        return ()
+
+    def describe(self, findings: Findings, keys: SystemKeys) -> None:
+        """Add hints and keys of its own, given the merged findings. This must not change the verdict."""
+
+
+class ServiceCheck(Check):
+    """A check that needs a TOML file."""
+
+    system: DescribedService

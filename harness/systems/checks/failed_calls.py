@@ -1,0 +1,47 @@
+"""Names the source of unreadable replies, and the most common error of each operation that never succeeded."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter, defaultdict
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from harness.report import doubts
+from harness.run.adapter_error import describe_method
+from harness.run.checker_process import HistoryCheck
+from harness.run.words import Words
+from harness.systems.checks.check import Check, Found
+from harness.systems.checks.merge import Comment
+
+
+class FailedCalls(Check):
+    def judge(self, history: HistoryCheck) -> Found:
+        if history.is_unreadable:
+            yield Comment(after=f". The replies come from {describe_method(self.system.ask)}")
+        if kinds := self.run.recorder.never_succeeded:
+            yield from describe_failures(self.run.folder.history, kinds, self.words)
+
+
+def describe_failures(history: Path, kinds: list[str], words: Words) -> Found:
+    errors: dict[str, Counter[str]] = defaultdict(Counter)
+    examples: dict[str, dict[str, Any]] = {}
+    with history.open("rb") as lines:
+        for line in lines:
+            record: dict[str, Any] = msgspec.json.decode(line)
+            if record["f"] in kinds and record["type"] in ("fail", "info"):
+                failure = {"detail": "no answer", "method": "ask", "timed_out": False} | record["value"]
+                alike = re.sub(r"\d+", "0", str(failure["detail"]))
+                examples.setdefault(alike, failure)
+                errors[record["f"]][alike] += 1
+    for kind in kinds:
+        alike, times = errors[kind].most_common(1)[0]
+        failure = examples[alike]
+        source = f"it came from {words.of(failure['method'])}, so check that and the nodes' logs"
+        advice = words.longer("operation_timeout_s") if failure["timed_out"] else source
+        calls = errors[kind].total()
+        yield doubts.NeverSucceeded(
+            operation=kind, calls=calls, times=times, error=str(failure["detail"]), detail=advice
+        )

@@ -1,0 +1,39 @@
+"""If the first keys have lost their values after the final reads, tests whether the health check deletes data."""
+
+from __future__ import annotations
+
+from harness.report import doubts
+from harness.run.checker_process import HistoryCheck
+from harness.systems.canary import data_survives
+from harness.systems.checks.check import Check, Context, Found
+from harness.systems.checks.initial_data import EmptyKeys
+from harness.systems.checks.merge import Excuse
+
+DELETION_TRIALS = 2
+"""A system that loses a value now and then must not pass for a health check that deletes it."""
+
+
+class HealthCheck(Check):
+    _deletes = False
+
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self._keys = context.need(EmptyKeys)
+
+    async def after_final_reads(self) -> None:
+        if self.run.liveness or not await self._keys.reader.has_lost_first_keys(self.context.first_generation):
+            return
+        system = self.system
+        for _ in range(DELETION_TRIALS):
+            if (
+                await data_survives(system, system.is_healthy, self.cluster.sites, self.run.machine.move_on_after)
+                != "no"
+            ):
+                return
+        self._deletes = True
+
+    def judge(self, history: HistoryCheck) -> Found:
+        if self._deletes:
+            yield doubts.HealthCheckDeletes()
+            if not history.core or max(history.core) >= self.context.recovery_index:
+                yield Excuse(doubts.HealthCheckDeletes())

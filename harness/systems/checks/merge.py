@@ -1,0 +1,141 @@
+"""Defines what a check may find, and merges the findings of all checks, whatever their order."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import NamedTuple, TypeAlias
+
+from msgspec.structs import replace
+
+from harness.report import doubts
+from harness.report.remarks import KINDS, Doubt, DoubtText, PossibleCause, Problem, Suspicion, doubt_of
+from harness.run.checker_process import HistoryCheck
+from harness.run.verdict import Findings
+
+NEVER_LOSSES = ("phantom", "duplicate-element", "duplicate-delivery", "overcount")
+"""The anomalies that a lost write cannot cause. A stale read may be its first sign."""
+
+RANKS: Sequence[type[Doubt]] = (
+    doubts.ExtraAnswer,
+    doubts.ErrorTakenForNull,
+    doubts.ValueWrapped,
+    doubts.KeyIgnored,
+    doubts.AmountIgnored,
+    doubts.NewKeyHasValue,
+    doubts.HostIgnored,
+    doubts.HealthCheckDeletes,
+    doubts.DataFileOfOtherRun,
+    doubts.DataFileShared,
+    doubts.SocketShared,
+    doubts.NodeCrashed,
+    doubts.ReadsPaged,
+    Problem,  # stands for all that the run's own phases raise, which keep the order in which they occurred
+    doubts.TiersUnused,
+    doubts.ProxiesBypassed,
+    doubts.NeverSucceeded,
+    doubts.StepsUndecided,
+    doubts.StillCatchingUp,
+)
+"""The doubts of checks. One doubt often causes others, and the first is the verdict's reason, so causes come first."""
+
+
+class Violation(NamedTuple):
+    """A violation outside the history. If an excuse names its anomaly, the doubt ``undecided`` takes its place."""
+
+    check: HistoryCheck
+    undecided: Doubt
+
+
+class Excuse(NamedTuple):
+    """A doubt that explains violations, and counts only if none remains. If it stands anyway, yield it alone too."""
+
+    doubt: Doubt | None
+    only: Collection[str] = ()  # the anomalies that it explains, if not all of the history
+    never: Collection[str] = ()
+    reason: str = ""  # why the history is undecided, unless that is a mistake in the set-up
+
+    def explains(self, anomaly: str) -> bool:
+        return anomaly in self.only if self.only else anomaly not in self.never
+
+
+class Caveat(NamedTuple):
+    """A doubt that is only a warning if the history has a violation."""
+
+    doubt: Doubt
+    warning: Suspicion
+
+
+class Comment(NamedTuple):
+    """Words around the checker's reason, unless its violations are excused."""
+
+    before: str = ""
+    after: str = ""
+
+
+Finding: TypeAlias = Violation | Doubt | Excuse | Caveat | Suspicion | Comment
+
+
+def merge(findings: Findings, found: Sequence[Finding]) -> Findings:
+    """Return the run's own ``findings`` with what its checks have ``found``."""
+    excuses = [excuse for excuse in found if isinstance(excuse, Excuse)]
+    history, used = _without_excused(findings.history_check, excuses)
+    stands = history.verdict == "invalid"
+    if not used:
+        for before, after in sorted(comment for comment in found if isinstance(comment, Comment)):
+            history = replace(history, reason=before + history.reason + after)
+
+    remarks = [*found, *findings.warnings, *(excuse.doubt for excuse in used)]
+    remarks += [caveat.warning if stands else caveat.doubt for caveat in found if isinstance(caveat, Caveat)]
+    if findings.history_check.verdict != "invalid" or any(not excuse.reason for excuse in used):
+        remarks = [remark for remark in remarks if not isinstance(remark, PossibleCause)]
+
+    violations = dict(findings.workload_violations)
+    for check, undecided in sorted((one for one in found if isinstance(one, Violation)), key=repr):
+        if any(excuse.only and excuse.explains(check.anomaly) for excuse in excuses):
+            remarks.append(undecided)
+            continue
+        if not stands and not any(violations.values()):  # the verdict shows the evidence of its first violation
+            history = replace(
+                history, evidence=check.evidence, active_faults=check.active_faults, fault_context=check.fault_context
+            )
+        violations.setdefault(check.anomaly, check.reason)
+
+    problems = dict.fromkeys(DoubtText.of(remark) for remark in remarks if isinstance(remark, Doubt))
+    return replace(
+        findings,
+        history_check=history,
+        workload_violations=violations,
+        problems=sorted([*findings.problems, *problems], key=_rank),
+        warnings=sorted((w for w in remarks if isinstance(w, Suspicion)), key=lambda w: list(KINDS).index(w.code)),
+    )
+
+
+def _without_excused(check: HistoryCheck, excuses: Sequence[Excuse]) -> tuple[HistoryCheck, list[Excuse]]:
+    """Return the check with only its unexplained violations. If it has none left, also return what explains them."""
+    if check.verdict != "invalid":
+        return check, []
+
+    def remains(anomaly: object) -> bool:
+        return not any(excuse.explains(str(anomaly)) for excuse in excuses)
+
+    candidates = [check, *check.others]
+    shown = next((candidate for candidate in candidates if remains(candidate.anomaly)), check)
+    examples = [example for example in shown.examples if remains(example["anomaly"])]
+    if remains(shown.anomaly):
+        violations = {anomaly: count for anomaly, count in shown.violations.items() if remains(anomaly)}
+        return replace(shown, violations=violations, examples=examples), []
+
+    used = [excuse for excuse in excuses if any(excuse.explains(candidate.anomaly) for candidate in candidates)]
+    if all(excuse.reason for excuse in used):
+        reason = min(excuse.reason for excuse in used)
+        return replace(
+            check, verdict="unknown", reason=reason, core=[], sources=[], violations={}, examples=examples
+        ), used
+
+    reason = f"the history has a violation, which the set-up may have caused: {check.reason}"
+    return HistoryCheck("unknown", reason, check.check_s, check.operations), used
+
+
+def _rank(problem: str) -> int:
+    kind = type(doubt_of(problem))
+    return RANKS.index(kind if kind in RANKS else Problem)

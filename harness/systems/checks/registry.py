@@ -1,0 +1,53 @@
+"""Lists the checks of a run. Their order does not matter."""
+
+from __future__ import annotations
+
+from pkgutil import resolve_name
+
+from harness.run.workload import BuiltInWorkload
+from harness.systems.checks import (
+    crash_loops,
+    failed_calls,
+    late_updates,
+    lost_writes,
+    paged_reads,
+    proxies,
+    service_client,
+    service_cluster,
+    shared_files,
+    shared_sockets,
+    signal_reach,
+    smoke_test,
+    steps,
+    tiers,
+)
+from harness.systems.checks.check import Check
+from harness.systems.service.adapter import DescribedService
+from harness.systems.system import System
+
+OF_EVERY_SYSTEM: list[type[Check]] = [
+    crash_loops.CrashLoops,
+    failed_calls.FailedCalls,
+    late_updates.LateUpdates,
+    lost_writes.Losses,
+    proxies.Proxies,
+    shared_files.DataFiles,
+    shared_sockets.SharedSockets,
+    signal_reach.SignalReach,
+    smoke_test.Smoke,
+    tiers.Tiers,
+]
+
+OF_TOML_FILES: list[type[Check]] = [
+    paged_reads.PagedReads,
+    service_client.ServiceClient,
+    service_cluster.ServiceCluster,
+    steps.Steps,
+]
+
+
+def checks_of(system: System) -> list[type[Check]]:
+    workload = system.workload()
+    of_workload = workload.run_checks() if isinstance(workload, BuiltInWorkload) else ()
+    of_subject = OF_TOML_FILES if isinstance(system, DescribedService) else ()
+    return [*OF_EVERY_SYSTEM, *of_subject, *map(resolve_name, of_workload)]

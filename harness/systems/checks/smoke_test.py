@@ -1,0 +1,84 @@
+"""Says whether the set-up has worked in a run without faults, and what to do next.
+
+Such a run only asks whether the harness can start the nodes and whether each node serves clients. One successful
+operation of each kind is then enough for ``valid``.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Mapping
+from pathlib import Path
+
+from harness.report import doubts, hints
+from harness.report.remarks import NO_COMMAND, Hint, doubt_of
+from harness.report.result_keys import SmokeTest, SystemKeys
+from harness.run.params import DEFAULT_NODES, RUNS, SYSTEM_FILES
+from harness.run.recorder import Tally
+from harness.run.verdict import Findings
+from harness.systems.checks.check import Check
+from harness.systems.params import SystemParams
+from harness.systems.system import System
+from impl.cli.portable_paths import portable
+
+
+class Smoke(Check):
+    def describe(self, findings: Findings, keys: SystemKeys) -> None:
+        if not self.params.is_smoke_test or findings.interrupted:
+            return
+
+        tallies = findings.operations
+        # A slow worker is no fault of the set-up.
+        problems = [text for text in findings.problems if not isinstance(doubt_of(text), doubts.StillCatchingUp)]
+        works = not (findings.crashes or problems or findings.liveness)
+        works &= all(kind in tallies and tallies[kind].ok for kind in self.params.kinds)
+        found: list[Hint] = [hints.AdapterWorks(detail=format_successes(tallies))] if works else []
+        if findings.leader_problem:
+            found.append(hints.NoLeaderFound(detail=findings.leader_problem))
+
+        headline = f"{self.words.name} works and every reply was correct. No faults were injected"
+        if findings.history_check.verdict == "invalid":
+            found.append(hints.AdapterSuspected(is_toml_file=self.params.adapter.endswith(".toml")))
+            headline = ""
+        elif any(findings.workload_violations.values()):
+            headline = ""
+        elif not works:
+            headline = f"{self.words.name} does not work yet"
+        elif findings.history_check.verdict == "unknown":
+            headline = f"{self.words.name} works, but its replies could not be checked"
+
+        findings.hints += found
+        keys.adapter = SmokeTest(
+            works=works,
+            headline=headline,
+            hints=[hint.sentence(NO_COMMAND) for hint in found],
+            go_on=next_command(self.params, self.system, self.run.folder.root) if works and headline else "",
+        )
+
+
+def format_successes(tallies: Mapping[str, Tally]) -> str:
+    """Format the success counts as ``read 120, write 80 of 82``."""
+    return ", ".join(
+        f"{kind} {tally.ok:,}" + (f" of {tally.completed + tally.pending:,}" if tally.ok < tally.completed else "")
+        for kind, tally in sorted(tallies.items())
+    )
+
+
+def next_command(params: SystemParams, system: System, root: Path) -> str:
+    """Return the shortest command that tests the same system with the default faults."""
+    adapter = portable(params.adapter, params.workdir)
+    if adapter.endswith(SYSTEM_FILES):
+        adapter = os.path.join(os.curdir, adapter)
+    parts = ["telegraft", "harness", "run", "--system", adapter]
+    if params.model != system.models[0]:
+        parts += ["--model", params.model]
+    for name, value in params.options.items():
+        parts += ["--option", f"{name}={value}"]
+    if params.nodes != DEFAULT_NODES:
+        parts += ["--nodes", str(params.nodes)]
+    if params.lose_unsynced:
+        parts += ["--lose-unsynced"]
+    if root != RUNS:
+        parts += ["--out", portable(root, params.workdir)]
+    return shlex.join(parts)

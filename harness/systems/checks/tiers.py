@@ -1,0 +1,92 @@
+"""Finds what a run with tiers has not tested: tiers that nothing uses, and kills and links that it has left out."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+
+from harness.cluster.network.links import Links
+from harness.cluster.topology import ALL_TIERS, FRONT, Topology
+from harness.faults.activity import wait_until
+from harness.faults.client_link import ClientLink
+from harness.faults.family import FaultPlan
+from harness.faults.kill import Kill
+from harness.faults.tier_links import TierLink, calling_nodes, link_of, used_links
+from harness.report import doubts, hints, warnings
+from harness.report.remarks import HARNESS_RUN
+from harness.report.result_keys import SystemKeys
+from harness.run.checker_process import HistoryCheck
+from harness.run.params import Params
+from harness.run.verdict import Findings
+from harness.systems.checks.check import Check, Found
+from harness.systems.checks.merge import Caveat
+
+
+def unused_tiers(links: Links, topology: Topology) -> list[str]:
+    """Return the tiers that have exchanged no data with the front or a client, either directly or through others."""
+    pairs = [
+        {topology.tier_of(source), topology.tier_of(target)}  # the clients count as the front
+        for (source, target, _), link in links.routes.items()
+        if link.counts.forward_bytes or link.counts.backward_bytes
+    ]
+    used = {FRONT}
+    for _ in topology.tiers:
+        used = used.union(*(pair for pair in pairs if pair & used))
+    return [tier for tier in topology.tiers if tier not in used]
+
+
+def left_out(params: Params, used: Collection[TierLink], tested: Collection[FaultPlan]) -> Iterator[str]:
+    """Name each kill of a tier and each loss of replies that a drawn schedule promises, but that was not tested."""
+    topology = params.topology
+    tiers = [tier for tier in params.targets or topology.members if tier in topology.members]
+    for family in params.faults:
+        if isinstance(params.families[family], Kill):
+            hit = {plan.tier for plan in tested if plan.family == family}
+            yield from (f"{family} of {_label(tier)}" for tier in tiers if hit.isdisjoint((tier, ALL_TIERS)))
+
+    if ClientLink.name in params.faults:
+        dropped = {link_of(plan, topology) for plan in tested if plan.reset}
+        for link in used:
+            if link not in dropped and not set(link).isdisjoint(tiers):
+                yield f"lost replies from {_label(link.callee)} to {_label(link.caller)}"
+
+
+def _label(tier: str) -> str:
+    return "the top-level nodes" if tier == FRONT else tier
+
+
+class Tiers(Check):
+    _used_links: Collection[TierLink] = ()
+
+    def unused(self) -> list[str]:
+        return unused_tiers(self.cluster.links, self.params.topology)
+
+    async def before_faults(self) -> None:
+        # The front may be healthy while a tier is still installing itself.
+        if self.params.tiers and self.run.schedule.faults and self.run.observer:
+            await wait_until(lambda: not self.unused(), self.run.fault_target(self.cluster, self.run.observer))
+
+    async def after_faults(self) -> None:
+        self._used_links = tuple(used_links(self.cluster.links, self.params.topology))  # before the next health check
+
+    def judge(self, history: HistoryCheck) -> Found:
+        params = self.params
+        if not params.tiers or not self.run.recorder.operations_succeeded:
+            return
+
+        if unused := self.unused():
+            doubt = doubts.TiersUnused(tiers=unused)
+            warning = warnings.TiersIdle(tiers=unused, detail=doubt.sentence(HARNESS_RUN))
+            is_all_in_vain = any(set(unused).issuperset(names) for names in (params.tiers, params.targets) if names)
+            yield Caveat(doubt, warning) if params.faults and is_all_in_vain else warning
+
+        topology = params.topology
+        if params.model in ("set", "counter") and calling_nodes(self.cluster.links, topology) & topology.names.keys():
+            yield warnings.WorkerSuspected(model=params.model)
+
+    def describe(self, findings: Findings, keys: SystemKeys) -> None:
+        recorder = self.run.recorder
+        if self.params.tiers and self.params.schedule is None and self.run.nemesis and recorder.operations_succeeded:
+            started = self.run.nemesis.started
+            tested = [plan for plan, entry in started.items() if recorder.ledger.outcome(entry) == "tested"]
+            if faults := list(left_out(self.params, self._used_links, tested)):
+                findings.hints.append(hints.TierFaultsLeftOut(faults=faults))
