@@ -129,6 +129,23 @@ class ErrorTakenForRefusal(PossibleCause, code="error-taken-for-refusal"):
     status: int
 
 
+class SentAgainSuspected(PossibleCause, code="sent-again-suspected"):
+    """A client acknowledged the update with the index ``operation``, although a fault had reset its connection."""
+
+    template = (
+        "the client acknowledged operation {operation} although the harness reset its connection meanwhile, so it "
+        "may have sent that update again. Unless you are testing that, turn off the retries of its library"
+    )
+    operation: int
+
+
+class ServerKilled(Suspicion, code="server-killed"):
+    """The command of these ``nodes`` exited on its stop signal and left processes running, which were then killed."""
+
+    nodes: list[int]
+    detail: str
+
+
 class AboutHistory(Suspicion, code="about-history"):
     """A warning that ``telegraft check`` gives for the history or its model."""
 
