@@ -9,6 +9,10 @@ _RETRY_AFTER = re.compile(rb"\r\nRetry-After:[ \t]*([0-9]+)", re.IGNORECASE)
 _CHUNKED = re.compile(rb"\r\nTransfer-Encoding:[ \t]*chunked", re.IGNORECASE)
 _CLOSE = re.compile(rb"\r\nConnection:[ \t]*close", re.IGNORECASE)
 _WITHOUT_BODY = (b"HTTP/1.1 204", b"HTTP/1.1 304", b"HTTP/1.0 204", b"HTTP/1.0 304")
+_INTERIM = re.compile(rb"HTTP/1\.[01] 1(?!01)[0-9][0-9]")  # 101 is final: another protocol follows it
+
+MAX_INTERIM_RESPONSES = 100
+"""Before one final response. A server may send 102 every few seconds while it works."""
 
 
 class InvalidHttp(ValueError):
@@ -21,6 +25,19 @@ def encode_http(method: str, path: str, headers: dict[str, str], body: bytes | N
         headers = {**headers, "Content-Length": str(len(body))}
     lines = [f"{method} {path} HTTP/1.1", *(f"{name}: {value}" for name, value in headers.items()), "", ""]
     return "\r\n".join(lines).encode("ascii") + (body or b"")
+
+
+def skip_interim(received: bytes) -> bytes:
+    """Return what follows the complete interim responses, such as 103. Raises ``ValueError`` if there are too many.
+
+    Pass everything that has arrived for the request, so that the bound does not depend on the packets.
+    """
+    at = 0
+    for _ in range(MAX_INTERIM_RESPONSES + 1):
+        if not _INTERIM.match(received, at) or (end := received.find(b"\r\n\r\n", at)) < 0:
+            return received[at:]
+        at = end + 4
+    raise ValueError(f"the server sent more than {MAX_INTERIM_RESPONSES} interim responses")
 
 
 def message_length(response: bytes) -> int:

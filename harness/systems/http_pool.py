@@ -97,9 +97,10 @@ async def _exchange(stream: DirectStream, request: bytes, deadline: float) -> Re
     with trio.CancelScope(deadline=deadline):
         try:
             await stream.send_all(request)
-            message = b""
+            received = b""
             while chunk := await stream.receive_some():
-                message += chunk
+                received += chunk
+                message = http1.skip_interim(received)
                 try:
                     length = http1.message_length(message)
                 except http1.InvalidHttp:

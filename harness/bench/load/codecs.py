@@ -11,7 +11,7 @@ import struct
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from harness.http1 import message_length
+from harness.http1 import message_length, skip_interim
 
 ERRORS: Final = {200: "done in part", 503: "not done", 504: "unknown"}
 """Error kinds by the status of an unsuccessful response. Other statuses are counted as refusals."""
@@ -35,7 +35,8 @@ class Codec:
         """Return the responses that this data completes, each after its client. Raises ``ValueError``."""
         if not self.waiting:
             raise ValueError("a response without a request")
-        self._received = data = self._received + data
+        self._received += data
+        data = skip_interim(self._received)
         if not message_length(data):
             return []
         self._received = b""
@@ -118,7 +119,8 @@ class WebSocketCodec(Codec):
         data = self._received + data
         at = 0
         responses = []
-        if self._held is not None and b"\r\n\r\n" in data:
+        if self._held is not None and b"\r\n\r\n" in skip_interim(data):
+            data = skip_interim(data)
             if not data.startswith(b"HTTP/1.1 101"):
                 raise ValueError("the handshake was refused")
             at = data.index(b"\r\n\r\n") + 4

@@ -17,6 +17,7 @@ import msgspec
 import trio
 
 from harness.chat.workloads.websocket_client import READ_BYTES, Socket, SocketClosed, credential_headers
+from harness.http1 import skip_interim
 from impl.chat.commands import Event
 from impl.chat.subscriptions.subscriber import ChatPresence, Gap
 from impl.client.client import Client
@@ -159,11 +160,11 @@ class Subscription:
             raise SocketClosed("the connection was closed")
         self._buffer += data
 
-    async def _read_until(self, end: bytes) -> bytes:
-        while end not in self._buffer:
+    async def _read_head(self) -> bytes:
+        while b"\r\n\r\n" not in (response := skip_interim(self._buffer)):
             await self._read_more()
-        data, self._buffer = self._buffer.split(end, 1)
-        return data
+        head, _, self._buffer = response.partition(b"\r\n\r\n")
+        return head
 
     async def _get(self, target: str, headers: dict[str, str]) -> dict[bytes, bytes]:
         """Send a request, and return the headers of a successful response."""
@@ -171,7 +172,7 @@ class Subscription:
         lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
         await self.send_all(f"GET {target} HTTP/1.1\r\n{lines}\r\n".encode("ascii"))
 
-        head = await self._read_until(b"\r\n\r\n")
+        head = await self._read_head()
         status = int(head.split()[1])
         if status != 200:
             self._refused(status)

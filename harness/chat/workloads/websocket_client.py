@@ -18,6 +18,7 @@ from wsproto.events import CloseConnection, Event, Ping, TextMessage
 from wsproto.frame_protocol import CloseReason, XorMaskerSimple
 from wsproto.utilities import RemoteProtocolError
 
+from harness.http1 import skip_interim
 from impl.client.credentials import user_header
 
 READ_BYTES: Final = 64 * 1024
@@ -80,13 +81,13 @@ class Socket:
         await self._stream.send_all("\r\n".join(lines).encode("ascii"))
 
         data = b""
-        while b"\r\n\r\n" not in data:
+        while b"\r\n\r\n" not in (response := skip_interim(data)):
             more = await self._stream.receive_some(READ_BYTES)
             if not more:
                 raise SocketClosed("no WebSocket was opened: no response")
             data += more
 
-        head, _, frames = data.partition(b"\r\n\r\n")
+        head, _, frames = response.partition(b"\r\n\r\n")
         status = int(head.split()[1])
         if status != 101:
             self.status = status

@@ -25,6 +25,7 @@ import trio
 
 from harness.chat.replay.api_model import find_operation
 from harness.chat.workloads.websocket_client import Socket, SocketClosed
+from harness.http1 import skip_interim
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.runtime.scheduler import Process
@@ -193,9 +194,9 @@ class _Connection(httpx2.AsyncByteStream):
                 self.socket.shutdown(trio.socket.SHUT_WR)
 
         data = b""
-        while b"\r\n\r\n" not in data:
+        while b"\r\n\r\n" not in (response := skip_interim(data)):
             data += await self._receive(may_end=False)
-        head, _, self._unparsed = data.partition(b"\r\n\r\n")
+        head, _, self._unparsed = response.partition(b"\r\n\r\n")
         return self._begin_response(request, head)
 
     def _begin_response(self, request: httpx2.Request, head: bytes) -> httpx2.Response:

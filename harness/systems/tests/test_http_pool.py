@@ -11,6 +11,7 @@ import pytest
 import trio
 
 from harness import http1
+from harness.bench.load.codecs import Codec
 from harness.cluster.network.ports import free_ports
 from harness.systems.adapters.etcd import Etcd
 from harness.systems.http_pool import HttpPool
@@ -140,3 +141,25 @@ async def test_response_of_http_1_0_may_end_with_its_connection(get):
     async with serving(b"HTTP/1.0 200 OK\r\n\r\n17", hangs_up=True) as server:
         response = await get(server.port)
         assert (response.body, response.has_length) == (b"17", False)
+
+
+CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
+INTERIM = CONTINUE + b"HTTP/1.1 102\r\nContent-Length: 0\r\n\r\nHTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n"
+
+
+def test_interim_responses_are_skipped_wherever_a_packet_ends():
+    data = INTERIM + OK
+    for size in range(len(data)):
+        codec = Codec()
+        codec.send(b"", "client")
+        assert codec.receive(data[:size]) == []
+        assert codec.receive(data[size:]) == [("client", OK)]
+
+
+async def test_pool_skips_interim_responses_up_to_the_bound(get):
+    most = CONTINUE * http1.MAX_INTERIM_RESPONSES
+    async with serving(INTERIM + OK, most + EMPTY, most + CONTINUE + OK) as server:
+        assert (await get(server.port)).message == OK
+        assert (await get(server.port)).status == 204
+        with pytest.raises(httpx2.RemoteProtocolError, match="interim"):
+            await get(server.port)
