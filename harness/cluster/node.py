@@ -34,6 +34,7 @@ from harness.cluster.network.ports import is_free
 from harness.cluster.process_tree import ProcessTree
 from harness.cluster.restart_policy import RestartPolicy
 from harness.cluster.step_log import StepLog
+from harness.cluster.stop_signal import StopSignal
 from harness.cluster.tracer.traced_disk import TracedDisk
 from impl.runtime.supervisor import (
     POLL_S,
@@ -114,6 +115,8 @@ class SupervisedNode:
         self.start_advice = ""  # ends the message about a command that cannot be started
         self.exit_advice = ""  # ends the message about an exit that nothing else explains
         self.starts = 0
+        self.stop_signal = StopSignal()
+        self.shutdowns: list[set[str]] = []  # for each ``shut_down``, the servers that outlived their launcher
         self.first_commands: Sequence[Sequence[str]] = ()  # the command lines of the first start
         self.crashed = ""  # why it exited by itself since the last start, or failed to start
         self.awaits_restart = False  # by its policy, or since a tracer that only aimed kills has withdrawn with it
@@ -144,6 +147,7 @@ class SupervisedNode:
         new.log_path = log_path
         new.starts = 0
         new.failures = []
+        new.shutdowns = []
         new.clock = None
         new.restart_policy = None
         new.machine = self.machine and replace(self.machine)  # which sets up its files again
@@ -254,6 +258,7 @@ class SupervisedNode:
         environment = node_environment()
         if self.machine is not None:
             environment = await trio.to_thread.run_sync(self.machine.prepare, environment)
+            self.stop_signal = self.machine.root.stop_signal
         if self.traced_disk is not None:
             try:
                 await trio.to_thread.run_sync(self.traced_disk.begin, self.harness_files())
@@ -326,20 +331,25 @@ class SupervisedNode:
             self._note("exited unexpectedly")
 
     async def shut_down(self, grace_s: float) -> bool:
-        """Send SIGTERM, and SIGKILL after ``grace_s``. Return whether the node has exited in time, with any code."""
+        """Send ``stop_signal``, and SIGKILL after ``grace_s``. Return whether it has exited in time, with any code."""
         async with self._files:
             self.note_crash()
             if self.state != "up":
                 return True
 
             self.state = "down"
+            shutdowns = []
             try:
-                tests = [tree.terminate() for tree in self._trees]
+                for tree in self._trees:
+                    shutdowns.append(tree.terminate(self.stop_signal.number))
                 with self.move_on_after(grace_s) as grace:
-                    while not all(has_finished() for has_finished in tests):  # noqa: ASYNC110
+                    while not all(shutdown.has_finished() for shutdown in shutdowns):  # noqa: ASYNC110
                         await trio.sleep(POLL_S)
+                self.shutdowns.append({name for shutdown in shutdowns for name in shutdown.abandoned_servers()})
             finally:
                 self._signal(signal.SIGKILL)
+                for shutdown in shutdowns:
+                    shutdown.close()
                 with trio.CancelScope(shield=True):
                     await self._reap()
             return not grace.cancelled_caught

@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from harness.cluster.reaper import STANDARD_OUTPUT, fork_below_reaper
+from harness.cluster.reaper import HOLD, STANDARD_OUTPUT, fork_below_reaper
 from impl.runtime.supervisor import Process, children_of
 
 STANDARD_INPUT = 0
@@ -99,8 +99,12 @@ class ProcessTree:
         for pid in members:
             _signal(pid, number)
 
-    def terminate(self) -> Callable[[], bool]:
-        """Send SIGTERM to the command, which is to stop its own children. Return a test of whether it has finished.
+    def signal_reaper(self, number: int) -> None:
+        if self.root_pid != self.process.pid and self.process.poll() is None:
+            _signal(self.root_pid, number)
+
+    def terminate(self, number: int = signal.SIGTERM) -> Shutdown:
+        """Send a stop signal to the command, which is to stop its own children. The caller must close the result.
 
         A shell without a trap would exit at once, and its servers would be killed with it. So it is paused, and its
         children get the signal in its place. In a pipeline, as in ``server | tee log``, only the first command does.
@@ -108,22 +112,48 @@ class ProcessTree:
         pids = [self.process.pid] if self.process.poll() is None else []
         programs = []
         for pid in pids:  # the list grows during the loop
-            if _is_shell_without_trap(pid) and children_of(pid):
+            if _is_shell_without_trap(pid, number) and children_of(pid):
                 _signal(pid, signal.SIGSTOP)
                 pids += children_of(pid)
             else:
                 programs.append(pid)
 
+        # A server may leave helpers behind. A launcher uses no network itself.
+        is_launcher = not any(map(_uses_tcp, programs))
+        others = [pid for pid in self.members() if pid not in pids] if is_launcher else []
+        servers = {pid: _status(pid, "Name") for pid in others if _uses_tcp(pid) or _catches(pid, number)}
+
+        self.signal_reaper(HOLD)
         outputs = {_pipe(pid, STANDARD_OUTPUT) for pid in programs} - {""}
         for pid in programs:
             if _pipe(pid, STANDARD_INPUT) not in outputs:
-                _signal(pid, signal.SIGTERM)
-
-        has_shell = programs != pids
-        return lambda: self.process.poll() is not None or (has_shell and all(map(_has_exited, programs)))
+                _signal(pid, number)
+        return Shutdown(self, programs, servers)
 
 
-def _signal(pid: int, number: signal.Signals) -> None:
+@dataclass(frozen=True)
+class Shutdown:
+    """A command that has been sent its stop signal."""
+
+    tree: ProcessTree
+    programs: list[int]  # those that are to exit
+    servers: dict[int, str]  # the names of the processes that rely on a launcher to stop them, by PID
+
+    def has_finished(self) -> bool:
+        if self.tree.process.poll() is not None:
+            return True
+        return self.programs != [self.tree.root_pid] and all(map(_has_exited, self.programs))
+
+    def abandoned_servers(self) -> set[str]:
+        """Return the names of the servers that have outlived their launcher."""
+        return {name for pid, name in self.servers.items() if self.has_finished() and not _has_exited(pid)}
+
+    def close(self) -> None:
+        """Let the reaper kill what is left, and exit."""
+        self.tree.signal_reaper(signal.SIGTERM)
+
+
+def _signal(pid: int, number: int) -> None:
     with suppress(ProcessLookupError):
         os.kill(pid, number)
 
@@ -137,17 +167,38 @@ def _pipe(pid: int, descriptor: int) -> str:
     return name if name.startswith("pipe:") else ""
 
 
-def _has_exited(pid: int) -> bool:
+def _status(pid: int, field: str) -> str:
+    """Return a field of a process's status, or "" if the process is gone."""
     try:
-        return b"\nState:\tZ" in Path(f"/proc/{pid}/status").read_bytes()
+        status = Path(f"/proc/{pid}/status").read_text(errors="replace")
     except OSError:
-        return True
+        return ""
+    match = re.search(rf"^{field}:\t(.*)", status, re.MULTILINE)
+    return match[1] if match else ""
 
 
-def _is_shell_without_trap(pid: int) -> bool:
+def _has_exited(pid: int) -> bool:
+    is_main_thread_gone = _status(pid, "State")[:1] in ("", "Z", "X")
+    return is_main_thread_gone and int(_status(pid, "Threads") or 0) <= 1
+
+
+def _catches(pid: int, number: int) -> bool:
+    return bool(int(_status(pid, "SigCgt") or "0", 16) & 1 << (number - 1))
+
+
+def _uses_tcp(pid: int) -> bool:
+    with suppress(OSError):
+        for descriptor in Path(f"/proc/{pid}/fd").iterdir():
+            with suppress(OSError):  # it is closed by now, or is no socket
+                if os.getxattr(descriptor, "system.sockprotoname").startswith((b"TCP", b"MPTCP")):
+                    return True
+    return False
+
+
+def _is_shell_without_trap(pid: int, number: int) -> bool:
     try:
         program = Path(f"/proc/{pid}/exe").readlink().name
-        caught = re.findall(rb"SigCgt:\s*(\w+)", Path(f"/proc/{pid}/status").read_bytes())
     except OSError:
         return False
-    return program in SHELLS and not any(int(mask, 16) & 1 << (signal.SIGTERM - 1) for mask in caught)
+    # Shells catch SIGINT even without a trap. A script that traps it usually traps SIGTERM too.
+    return program in SHELLS and not _catches(pid, signal.SIGTERM if number == signal.SIGINT else number)

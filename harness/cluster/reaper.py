@@ -30,6 +30,9 @@ READ_BYTES = 1 << 20
 
 SIGNALS = {signal.SIGCHLD, signal.SIGTERM, signal.SIGIO}
 
+HOLD = signal.SIGUSR1
+"""After this signal, the command's exit kills nothing until SIGTERM, so that the harness can see what it has left."""
+
 DAEMON_NOTE = (
     b"telegraft: the command exited with status 0 while processes that it had started were running, so they were "
     b"killed. Turn off the program's daemon mode, or use a wrapper that stays: sh -c 'server && exec sleep infinity'\n"
@@ -92,16 +95,26 @@ def _wait_for(command: int) -> int:
     """Copy output and reap children until the command exits, and return its return code. SIGTERM kills it."""
     fcntl.fcntl(OUTPUT_PIPE, fcntl.F_SETOWN, os.getpid())
     fcntl.fcntl(OUTPUT_PIPE, fcntl.F_SETFL, os.O_NONBLOCK | os.O_ASYNC)  # output raises SIGIO
+    is_terminated = False
     while True:
-        child, status = os.waitpid(-1, os.WNOHANG)
-        if child == command:
-            return os.waitstatus_to_exitcode(status)
+        child = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)  # a held command keeps its PID
+        if child is not None:
+            if child.si_pid == command and _is_held() and not is_terminated:
+                signal.sigwait({signal.SIGTERM})
+            _, status = os.waitpid(child.si_pid, 0)
+            if child.si_pid == command:
+                return os.waitstatus_to_exitcode(status)
 
         output = _take_output()
         _log(output)
         received = signal.sigtimedwait(SIGNALS, 0) if child or output else signal.sigwaitinfo(SIGNALS)
         if received is not None and received.si_signo == signal.SIGTERM:
+            is_terminated = True
             os.kill(command, signal.SIGKILL)
+
+
+def _is_held() -> bool:
+    return HOLD in signal.sigpending()  # it is blocked, and never taken
 
 
 def _take_output() -> bytes:
@@ -141,7 +154,7 @@ def main(command: int) -> None:
     inherited = max(map(int, os.listdir("/proc/self/fd")))
     os.closerange(3, inherited + 1)
     returncode = _wait_for(command)
-    has_daemonized = returncode == 0 and _has_running_children()
+    has_daemonized = returncode == 0 and not _is_held() and _has_running_children()
     kill_descendants()
     _log(_take_output())
     if has_daemonized:

@@ -3,7 +3,7 @@
 *kill* is like a rolling upgrade that does not wait for nodes to catch up. Each node gets an equal share of the fault's
 duration and is down for the first third of it.
 
-*graceful* is like a deployment. Each node gets SIGTERM, and SIGKILL after a grace period. The next follows
+*graceful* is like a deployment. Each node gets its stop signal, and SIGKILL after a grace period. The next follows
 once it is at work again, so the nodes set the duration.
 
 A team deploys its application and its workers, but not its database. So a plan with ``callers`` spares the nodes
@@ -26,7 +26,7 @@ DOWN_SHARE = 1 / 3
 GRACEFUL = "graceful"
 
 REFILL_S = 1.0
-"""Before a SIGTERM. The last fault or restart may have emptied queues and buffers, and then nothing is lost."""
+"""Before a stop. The last fault or restart may have emptied queues and buffers, and then nothing is lost."""
 
 GRACE_S = 10.0
 """As for ``docker stop``."""
@@ -64,7 +64,8 @@ class RollingRestart(Family):
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
         stop = describe_kill(target)
         if plan.kind == GRACEFUL:
-            stop = f"SIGTERM, {POWER_LOSS}" if stop == POWER_LOSS else "SIGTERM"
+            signals = " or ".join(sorted({target.cluster.nodes[number].stop_signal.name for number in hit}))
+            stop = f"{signals}, {POWER_LOSS}" if stop == POWER_LOSS else signals
         tiers = set(map(target.topology.tier_of, hit))
         order = "one at a time in each tier" if len(tiers) > 1 else "one after the other"
         return f"{stop} and restart of {format_nodes(hit, target)}, {order}"
@@ -95,9 +96,12 @@ class RollingRestart(Family):
             if node.state != "up":
                 notes.append(f"{node.label} was not running")
                 continue
+            earlier = len(node.shutdowns)
             try:
                 if not await node.shut_down(GRACE_S):
                     notes.append(f"kill -9 of {node.label} after {GRACE_S:g} s")
+                elif any(node.shutdowns[earlier:]):
+                    notes.append(f"kill -9 of the server of {node.label}, whose launcher had exited")
                 await node.kill()  # with --lose-unsynced, what a node has not synced by its exit is lost
             finally:
                 with trio.CancelScope(shield=True):

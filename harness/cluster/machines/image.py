@@ -26,6 +26,7 @@ from harness.cluster.machines.image_archive import (
 )
 from harness.cluster.machines.image_compression import UnsupportedCompression, damage_errors, decompressed
 from harness.cluster.machines.image_layers import Layer
+from harness.cluster.stop_signal import StopSignal, parse_stop_signal
 
 __all__ = ["Image", "ImageConfig", "ImageError", "host_architecture", "read_config", "unpack"]
 
@@ -43,6 +44,7 @@ class ImageConfig:
     environment: dict[str, str] = field(default_factory=dict)
     user: str = ""
     working_directory: str = "/"
+    stop_signal: StopSignal = field(default_factory=StopSignal)
 
 
 @dataclass(frozen=True)
@@ -60,6 +62,7 @@ class _Settings(msgspec.Struct, rename="pascal"):
     env: tuple[str, ...] | None = None
     user: str | None = None
     working_dir: str | None = None
+    stop_signal: object = None
 
 
 class _Platform(msgspec.Struct):
@@ -253,4 +256,5 @@ def _config_of(archive: ImageArchive, parts: _Parts) -> ImageConfig:
         environment={name: value for name, _, value in variables},
         user=settings.user or "",
         working_directory=os.path.join("/", settings.working_dir or ""),
+        stop_signal=parse_stop_signal(settings.stop_signal),
     )

@@ -16,6 +16,7 @@ from harness.cluster.machines import mounts, namespaces, users
 from harness.cluster.machines.confined_paths import ROOT, below, locate, remove_tree, resolve
 from harness.cluster.machines.image import Image, ImageError
 from harness.cluster.machines.namespaces import Namespace
+from harness.cluster.stop_signal import StopSignal
 
 __all__ = ["NodeRoot", "remove_tree"]
 
@@ -61,6 +62,7 @@ class NodeRoot:
         self._volumes: list[Path] = []
         self._files: dict[Path, Path] = {}  # those that cover the host's, by their path in the node
 
+        self.stop_signal = StopSignal() if image is None else image.config.stop_signal
         self.environment: dict[str, str] = {}
         """The image's variables."""
         if image is None:

@@ -8,6 +8,7 @@ from harness.run.workload import BuiltInWorkload
 from harness.systems.checks import (
     crash_loops,
     failed_calls,
+    graceful_stops,
     late_updates,
     lost_writes,
     paged_reads,
@@ -28,6 +29,7 @@ from harness.systems.system import System
 OF_EVERY_SYSTEM: list[type[Check]] = [
     crash_loops.CrashLoops,
     failed_calls.FailedCalls,
+    graceful_stops.GracefulStops,
     late_updates.LateUpdates,
     lost_writes.Losses,
     proxies.Proxies,
