@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from harness.campaign.seeds import BaseSummary, seed_name
 from linearizability.report import sections
@@ -22,11 +22,19 @@ FAILURES_SHOWN = 10
 
 
 def render(
-    summary: BaseSummary, kind: str, brand: str, time: tuple[str, float], sections_html: str, coverage_html: str = ""
+    summary: BaseSummary,
+    kind: str,
+    brand: str,
+    time: tuple[str, float],
+    sections_html: str,
+    coverage_html: str = "",
+    *,
+    warnings: Sequence[str] = (),
+    more_facts: Sequence[tuple[str, str]] = (),
 ) -> str:
     """Return the report as one HTML document. ``time`` is a label and seconds; ``sections_html`` follows the banner."""
     parts = [
-        _banner(summary, time),
+        _banner(summary, time, warnings, more_facts),
         sections_html,
         _failures(summary),
         _coverage(summary, coverage_html),
@@ -42,7 +50,9 @@ def render(
     )
 
 
-def _banner(summary: BaseSummary, time: tuple[str, float]) -> str:
+def _banner(
+    summary: BaseSummary, time: tuple[str, float], warnings: Sequence[str], more_facts: Sequence[tuple[str, str]]
+) -> str:
     headline = {
         "valid": f"Valid: {plural(summary.seeds, 'seed')} passed, despite {plural(summary.faults_tested, 'fault')}.",
         "invalid": f"Violation: {', '.join(summary.failures_by_property)}.",
@@ -52,13 +62,14 @@ def _banner(summary: BaseSummary, time: tuple[str, float]) -> str:
         ("seeds", count(summary.seeds)),
         ("failed", count(summary.failed)),
         ("faults", summary.describe_faults(count(summary.faults))),
+        *more_facts,
         ("operations", count(summary.operations)),
         (time[0], duration(time[1] * 1e9)),
         ("CPU time", duration(summary.cpu_s * 1e9)),
         *([("injected bug", summary.bug)] if summary.bug else []),
     ]
     repeat = '<p class="more">Repeat the campaign:</p>' + sections.copyable("", "repeat", summary.replay)
-    return sections.banner(summary.verdict, headline, [summary.headline()], facts, repeat)
+    return sections.banner(summary.verdict, headline, [summary.headline()], facts, repeat, warnings)
 
 
 def _failures(summary: BaseSummary) -> str:

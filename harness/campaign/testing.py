@@ -8,11 +8,13 @@ import os
 import pickle
 import subprocess
 import sys
+import warnings
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Unpack
 
 from harness.campaign.flags import RunFlags, SimulationFlags
+from harness.report.counts import restart_counts
 from harness.run.wrappers import Wrapper, import_path, is_installed, write_wrapper
 from harness.simulation.service.definition import Service
 from harness.simulation.service.loading import import_file
@@ -49,7 +51,8 @@ def assert_valid_under_faults(
 
     Other keywords are flags of ``telegraft harness run``, as in ``duration=10, faults=["kill"], lose_unsynced=True``.
     Without ``seeds`` or ``minutes``, seed 1 runs. Raises ``AssertionError`` with the report's path if the verdict is
-    ``invalid`` or ``unknown``, and ``ValueError`` for wrong arguments.
+    ``invalid`` or ``unknown``, and ``ValueError`` for wrong arguments. A valid campaign issues its runs' warnings and
+    restarts as ``UserWarning``, which never fails the test.
     """
     __tracebackhide__ = True
     if not isinstance(options or {}, Mapping):
@@ -65,7 +68,22 @@ def assert_valid_under_faults(
         "out": folder,
         "no_shrink": not shrink,
     }
-    return _run_campaign(["run", *(f"--option={name}={value}" for name, value in (options or {}).items())], all_flags)
+    summary = _run_campaign(
+        ["run", *(f"--option={name}={value}" for name, value in (options or {}).items())], all_flags
+    )
+    _issue_warnings(summary)
+    return summary
+
+
+def _issue_warnings(summary: Mapping[str, Any]) -> None:
+    """Use Python's warnings, because pytest hides the output of a test that passes."""
+    texts = list(summary.get("warnings", ()))
+    if any(summary.get("restarts", {}).values()):
+        texts.append(f"Restarts of nodes that exited by themselves: {restart_counts(summary['restarts'])}.")
+
+    with warnings.catch_warnings(action="always"):  # with -W error too, only the verdict decides
+        for text in texts:
+            warnings.warn(text, stacklevel=3)
 
 
 def assert_valid_in_simulation(

@@ -40,7 +40,7 @@ def totals_sentence(result: Result) -> str:
     return f"{plural(operations['all'], 'operation')} ({operation_outcomes(operations)}) and {started}."
 
 
-def restart_counts(result: Result) -> str:
+def restart_counts(restarts: Mapping[str, int]) -> str:
     """Return how often nodes with ``restart`` exited by themselves, as in ``3 (node1: 1, worker: 2)``."""
-    each = ", ".join(f"{name}: {times:,}" for name, times in result.restarts.items() if times)
-    return f"{sum(result.restarts.values()):,} ({each})" if each else "0"
+    each = ", ".join(f"{name}: {times:,}" for name, times in restarts.items() if times)
+    return f"{sum(restarts.values()):,} ({each})" if each else "0"

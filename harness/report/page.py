@@ -111,7 +111,7 @@ def banner(run: RecordedRun) -> str:
     if verdict.has_leader:
         facts.append(("leader changes", count(changes)))
     if verdict.restarts:
-        facts.append(("restarts", restart_counts(verdict)))
+        facts.append(("restarts", restart_counts(verdict.restarts)))
     duration_ns = run.end if verdict.duration_s is None else verdict.duration_s * 1e9
     facts.append(("duration", duration(duration_ns)))
     if verdict.check_s is not None:

@@ -81,6 +81,11 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
         return self.reason
 
     @property
+    def has_failed_control(self) -> bool:
+        """Whether one client violated the model by itself, so that the run ended before its faults."""
+        return any(isinstance(hint, hints.ControlFailed) for hint in self.coded_hints)
+
+    @property
     def fault_totals(self) -> Counter[str]:
         """The number of faults by outcome (see ``harness.faults.ledger``), and under ``all`` their sum."""
         totals = Counter(all=sum(self.faults.values()))

@@ -25,12 +25,13 @@ from typing import Any
 
 from harness.faults.schedule import GAP_S
 from harness.faults.timeline import LEAD_IN_S, LEAD_OUT_S
+from harness.report.hints import ControlFailed
 from harness.report.result import Result
 from harness.run.params import RUNS
 from harness.systems import registry
 from harness.systems.bug_catalog import load_catalog
 from harness.systems.harness_process import NO_VERDICT, run_harness
-from harness.systems.track_record import TrackRecord
+from harness.systems.track_record import SEQUENTIAL, TrackRecord
 from impl.runtime.config import ConfigError
 from impl.runtime.output import crash_guard
 from linearizability.explaining.explanation import MAX_CORE_SIZE
@@ -146,10 +147,16 @@ def run_once(name: str, option: str, seed: int, duration_s: float, out: Path) ->
     return run_harness(flags)
 
 
+def _describe_verdict(record: dict[str, Any]) -> str:
+    codes = [hint["code"] for hint in record.get("coded_hints", ())]
+    how = f" ({SEQUENTIAL})" if ControlFailed.code in codes else ""
+    return f"{record['verdict']}{how}"
+
+
 def row(name: str, option: str, records: Sequence[dict[str, Any]], expected: str = "") -> str:
     """Format a system's Markdown table row: each run's verdict, and the reason for the last verdict not ``valid``."""
     version = next((record["system"]["version"] for record in records if "system" in record), "")
-    verdicts = ", ".join(record["verdict"] for record in records)
+    verdicts = ", ".join(map(_describe_verdict, records))
     reasons = [record["reason"].splitlines()[0] for record in records if record["verdict"] != "valid"]
     details = reasons[-1].replace("|", r"\|") if reasons else ""
     return f"| {f'{name} {version}'.strip()} | {option} | {expected or 'either'} | {verdicts} | {details} |"

@@ -27,6 +27,9 @@ from linearizability.verdict import ExitCode
 
 HEADER = "| bug | version | found | median time | misses | control | its verdict |\n|---|---|--:|--:|---|---|---|"
 
+SEQUENTIAL = "with one client and no faults"
+"""Marks a violation at the start of a run. It may be the expected one, but a broken set-up looks the same."""
+
 
 class NotRun(Exception):
     """A bug's software is not installed, or the harness refuses its flags."""
@@ -72,10 +75,13 @@ class Result:
         misses = [_describe_miss(record) for record in self.misses]
         if self.problem:
             misses.append(f"not run: {self.problem}")
+        found = f"{len(self.hits)} of {campaigns}" if campaigns else ""
+        if sequential := sum(map(_needed_only_one_client, self.hits)):
+            found += f" ({sequential} {SEQUENTIAL})"
         cells = [
             f"[{self.bug.title}]({self.bug.report})" if self.bug.report else self.bug.title,
             self.version,
-            f"{len(self.hits)} of {campaigns}" if campaigns else "",
+            found,
             f"{median(record['duration_s'] for record in self.hits):.0f} s" if self.hits else "",
             "; ".join(misses),
             self._describe_control(),
@@ -93,9 +99,15 @@ class Result:
         return f"{version} `{changes}`" if changes else version
 
 
+def _needed_only_one_client(record: dict[str, Any]) -> bool:
+    example = record.get("counterexample") or {}
+    return bool(example.get("control_failed"))
+
+
 def _describe_miss(record: dict[str, Any]) -> str:
     if record["failures"]:
-        return f"{record['failures'][0]['property']} instead"
+        how = f", {SEQUENTIAL}" if _needed_only_one_client(record) else ""
+        return f"{record['failures'][0]['property']} instead{how}"
     unknown = f" ({len(record['without_result'])} unknown)" if record["without_result"] else ""
     return f"nothing in {plural(record['seeds'], 'seed')}{unknown}"
 

@@ -30,19 +30,21 @@ from msgspec.structs import replace
 from harness.campaign.processes import NoResult, Results, Runner, RunnerError
 from harness.campaign.real.pace import Pace
 from harness.campaign.real.processes import RunOutcome, RunPlan
+from harness.campaign.real.run_warnings import RunWarning, add_warnings
 from harness.campaign.real.shrink import RunShrinker, faults_of
 from harness.campaign.real.suspects import read_timeline, suspects
 from harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, run_seeds
 from harness.faults.ledger import OUTCOMES
 from harness.report.counts import operation_totals, with_outcomes
-from harness.report.hints import FaultsNotTried, FilesLost, StartupNamesLost, TierFaultsLeftOut
-from harness.report.remarks import NO_COMMAND, Command
+from harness.report.hints import ControlFailed, FaultsNotTried, FilesLost, StartupNamesLost, TierFaultsLeftOut
+from harness.report.remarks import HARNESS_RUN, NO_COMMAND, Command
 from harness.run.options import schedule_command
 from harness.run.params import Params
 from harness.run.run_folder import COUNTEREXAMPLE, NotARunFolder, RunFolder, load_params, load_schedule, update_symlink
 from harness.run.summary import headline
 from impl.cli.portable_paths import portable
 from linearizability.report.formatting import plural
+from linearizability.report.html_document import sentence
 from linearizability.verdict import Verdict
 
 WRAP_UP_S = 15.0
@@ -82,6 +84,8 @@ class Reproduction(msgspec.Struct, kw_only=True):
     retest: str = ""  # the command that tests a fix
     shrink: str = ""  # the command that continues an unfinished shrinking
     report: str = ""
+    control_failed: bool = False  # the run ended before its faults
+    contradiction: list[str] = []  # the calls of a failed control
 
 
 class Summary(BaseSummary, kw_only=True):
@@ -94,6 +98,11 @@ class Summary(BaseSummary, kw_only=True):
     """The families that no run requested."""
     unfinished: list[int] = msgspec.field(default_factory=list)
     """The seeds among ``folders`` whose runs were canceled or died."""
+    warnings: list[str] = msgspec.field(default_factory=list)
+    """A sentence for each of ``coded_warnings``."""
+    coded_warnings: list[RunWarning] = msgspec.field(default_factory=list)
+    restarts: dict[str, int] = msgspec.field(default_factory=Counter)
+    """How often each node with ``restart`` exited by itself in the seeds' runs, by host name."""
 
     @property
     def faults_tested(self) -> int:
@@ -132,6 +141,7 @@ class CampaignRun:
     _last_seed: int = 0
     _first: tuple[RunPlan, RunOutcome] | None = None
     _left_out: list[str] | None = None  # the faults of tiers that every run so far has left out
+    _is_ended_by_control: bool = False
 
     def run(self) -> Summary:
         campaign = self.campaign
@@ -158,9 +168,17 @@ class CampaignRun:
         self.folder.write_json(self.folder.verdict, summary)
 
         if self._first:
-            self._explain(*self._first)
+            explain = self._shrink if self._can_shrink else self._explain_control
+            summary.counterexample = example = explain(*self._first)
+            with suppress(ValueError):  # a recorded run is elsewhere
+                target = Path(example.folder).relative_to(self.folder.path)
+                update_symlink(self.folder.path / COUNTEREXAMPLE, str(target))
         summary.duration_s = self.clock() - started
         return summary
+
+    @property
+    def _can_shrink(self) -> bool:
+        return self._first is not None and not self._first[1].result.has_failed_control
 
     def _plans(self) -> Iterator[RunPlan]:
         """Yield the runs that should end in time. One that does not is canceled, and is unknown or invalid."""
@@ -172,7 +190,7 @@ class CampaignRun:
             except typer.BadParameter as error:
                 raise RunnerError(f"seed {seed} cannot be run: {error}") from None
             plan = RunPlan(params, self.folder.path, campaign.report, campaign.is_remote, deadline=deadline)
-            reserved_s = min(campaign.shrink_s, campaign.budget_s * RESERVED_SHARE) if self._first else 0
+            reserved_s = min(campaign.shrink_s, campaign.budget_s * RESERVED_SHARE) if self._can_shrink else 0
             if seed != campaign.seeds[0] and self.clock() + self.pace.longest_s(plan) + reserved_s > self._deadline:
                 return
             yield plan
@@ -190,14 +208,15 @@ class CampaignRun:
                         _prune(result.folder, keep_files=bool(result.violations))
                 yield plan, result
 
-    def _add(self, plan: RunPlan, outcome: RunOutcome | NoResult) -> None:
+    def _add(self, plan: RunPlan, outcome: RunOutcome | NoResult) -> bool:
+        """Count a seed's run. Return whether the campaign should end, whatever that run's verdict."""
         summary = self.summary
         seed = plan.params.seed
         self._last_seed = max(self._last_seed, seed)  # earlier seeds may still be running
         if isinstance(outcome, NoResult):
             command = self.campaign.command(range(seed, seed + 1))
             summary.without_result.append(SeedWithoutResult(seed, outcome.reason, command))
-            return
+            return False
 
         result = outcome.result
         kind = next(iter(outcome.violations), result.verdict)
@@ -207,6 +226,9 @@ class CampaignRun:
             summary.fault_outcomes[name] += result.fault_totals[name]
         left_out = [name for hint in result.coded_hints if isinstance(hint, TierFaultsLeftOut) for name in hint.faults]
         self._left_out = [name for name in left_out if self._left_out is None or name in self._left_out]
+        self._add_warnings(seed, outcome)
+        for host, times in result.restarts.items():
+            summary.restarts[host] += times
 
         self._kinds[kind] += 1
         is_kept = self._kinds[kind] <= RUNS_KEPT
@@ -227,8 +249,23 @@ class CampaignRun:
             _prune(outcome.folder, keep_files=is_kept)
         self.show(summary, f"{len(summary.without_result)} unknown")
 
-    def _explain(self, plan: RunPlan, outcome: RunOutcome) -> None:
-        """Set the counterexample: the first invalid run, shrunk as far as time permits."""
+        # A control has no faults, so other seeds would probably fail in the same way.
+        self._is_ended_by_control = result.has_failed_control and not self.campaign.keep_going
+        return self._is_ended_by_control
+
+    def _add_warnings(self, seed: int, outcome: RunOutcome) -> None:
+        summary = self.summary
+        command = NO_COMMAND if self.campaign.recorded else HARNESS_RUN
+        add_warnings(summary.coded_warnings, outcome.result, seed, command)
+        summary.warnings = [warning.describe() for warning in summary.coded_warnings]
+
+    def _explain_control(self, plan: RunPlan, outcome: RunOutcome) -> Reproduction:
+        example = _reproduction(plan, outcome, outcome.violations[0], original_faults=0)
+        example.shrinking = f"Seed {example.seed} ended before its first fault, so there is nothing to shrink."
+        return example
+
+    def _shrink(self, plan: RunPlan, outcome: RunOutcome) -> Reproduction:
+        """Return the counterexample: the first invalid run, shrunk as far as time permits."""
         left_s = self._deadline - self.clock() if self._deadline < math.inf else self.campaign.shrink_s
         deadline = self.clock() + left_s
         plan = replace(plan, out=self.folder.path / "shrink", report=False, deadline=time.time() + left_s)
@@ -272,12 +309,10 @@ class CampaignRun:
         example.runs = len(fresh)
         is_smaller = shrinker.best.plan is not plan
         example.shrinking = _describe_shrinking(example, is_smaller=is_smaller) + problem
-        example.shrink = (
-            "" if shrinker.is_done else shlex.join(["telegraft", "harness", "shrink", portable(example.folder)])
-        )
-        self.summary.counterexample = example
-        with suppress(ValueError):  # a recorded run is elsewhere
-            update_symlink(self.folder.path / COUNTEREXAMPLE, str(Path(example.folder).relative_to(self.folder.path)))
+        if not shrinker.is_done and not example.control_failed:
+            example.shrink = shlex.join(["telegraft", "harness", "shrink", portable(example.folder)])
+        self._add_warnings(example.seed, shrinker.best.hits[0])
+        return example
 
     def _keep_unfinished_runs(self) -> None:
         """Keep the logs of the runs without a result, unless they were canceled because of another's violation."""
@@ -288,7 +323,7 @@ class CampaignRun:
                 continue
             with suppress(NotARunFolder):  # it was canceled before it began
                 seed = load_params(path).seed
-                if seed in unknown or summary.interrupted or not summary.failures:
+                if seed in unknown or summary.interrupted or not (summary.failures or self._is_ended_by_control):
                     summary.folders[seed] = str(path)
                     summary.unfinished.append(seed)
                     _prune(path, keep_files=True)
@@ -322,6 +357,7 @@ def _detail(outcome: RunOutcome) -> str:
     detail = headline(result, NO_COMMAND)[1]
     kinds = (StartupNamesLost, FilesLost) if result.beyond_ext4 else (StartupNamesLost,)
     hints = result.hint_sentences(NO_COMMAND, *kinds)
+    hints += [sentence(hint) for hint in result.hint_sentences(NO_COMMAND, ControlFailed) if hint not in detail]
     return " ".join([f"{detail.rstrip('.')}.", *hints]) if hints else detail
 
 
@@ -345,6 +381,8 @@ def _reproduction(plan: RunPlan, outcome: RunOutcome, violation: str, original_f
         schedule=str(schedule),
         replay=_replay_command(outcome.folder),
         retest=schedule_command(plan.params.with_schedule(faults_of(plan)), schedule, RETEST_SEEDS),
+        control_failed=outcome.result.has_failed_control,
+        contradiction=outcome.result.contradiction if outcome.result.has_failed_control else [],
     )
 
 

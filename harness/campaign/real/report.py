@@ -11,6 +11,7 @@ from harness.campaign import report
 from harness.campaign.cli import failure_lines, labeled, total_lines
 from harness.campaign.real.campaign import Reproduction, Summary
 from harness.campaign.seeds import load_summary
+from harness.report.counts import restart_counts
 from harness.shape import format_parts
 from impl.cli.portable_paths import portable
 from linearizability.report import sections
@@ -28,10 +29,12 @@ COPYABLE = {
 
 
 def detail_lines(summary: Summary, *, report: bool) -> Iterator[str]:
-    """Yield the lines below the verdict: the counterexample, the seeds that are not valid, and the totals."""
+    """Yield the lines below the verdict: warnings, the counterexample, the seeds that are not valid, and the totals."""
+    yield from (f"Warning: {warning}\n" for warning in summary.warnings)
     if example := summary.counterexample:
         yield from (example.shrinking, "", _heading(example), *(f"  {fault}" for fault in example.faults))
-        yield from (example.detail, *([TIMES] if example.faults else []), "")
+        yield from (example.detail, *(f"  {call}" for call in example.contradiction))
+        yield from (*([TIMES] if example.faults else []), "")
         rows = {"shape": format_parts(example.shape), "schedule": example.schedule}
         rows |= {"replay": example.replay, "test a fix": example.retest}
         rows |= {"shrink": example.shrink, "its report": example.report}
@@ -46,6 +49,7 @@ def detail_lines(summary: Summary, *, report: bool) -> Iterator[str]:
     rows = {
         "seeds": f"{summary.seeds:,} from {summary.first_seed}: {verdicts}",
         "faults": summary.describe_faults(f"{summary.faults:,}"),
+        "restarts": restart_counts(summary.restarts) if summary.restarts else "",
         "operations": f"{summary.operations:,}",
         "time": f"{summary.duration_s:,.0f} s",
     }
@@ -54,8 +58,15 @@ def detail_lines(summary: Summary, *, report: bool) -> Iterator[str]:
 
 def _heading(example: Reproduction) -> str:
     options = "".join(f", {name}={value}" for name, value in example.options.items())
+    if example.control_failed:
+        return f"{example.property} with one client and no faults{options}:"
     faults = plural(len(example.faults), "fault")
     return f"{example.property} in a run planned for {example.duration_s:g} s with {faults}{options}:"
+
+
+def _list(items: list[str]) -> str:
+    html = "".join(f"<li>{escaped(item)}</li>" for item in items)
+    return html and f'<ul class="reason">{html}</ul>'
 
 
 def write_report(folder: Path) -> Path:
@@ -69,8 +80,9 @@ def write_report(folder: Path) -> Path:
 
     if example := summary.counterexample:
         body = f'<p class="reason">{escaped(example.shrinking)}</p><p>{escaped(_heading(example))}</p>'
-        body += f"<ul>{''.join(f'<li>{escaped(fault)}</li>' for fault in example.faults)}</ul>"
+        body += _list(example.faults)
         body += f'<p class="reason">{escaped(sentence(example.detail))}</p>'
+        body += _list(example.contradiction)
         body += f"<p>Workload shape: {escaped(format_parts(example.shape, ', '))}.</p>" if example.shape else ""
         body += note(TIMES) if example.faults else ""
         body += f"<p>{link('Open this run’s report', example.folder)}</p>"
@@ -86,6 +98,9 @@ def write_report(folder: Path) -> Path:
         html += section("runs", "Reports of single runs", f"<p>{', '.join(links)}</p>")
 
     brand = f"campaign on {Path(summary.system).name}"
-    page = report.render(summary, "campaign", brand, ("time", summary.duration_s), html)
+    facts = [("restarts", restart_counts(summary.restarts))] if summary.restarts else []
+    page = report.render(
+        summary, "campaign", brand, ("time", summary.duration_s), html, warnings=summary.warnings, more_facts=facts
+    )
     write_atomically(folder / "report.html", page)
     return folder / "report.html"

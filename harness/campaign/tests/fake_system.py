@@ -26,7 +26,8 @@ class FakeSystem:
 
     wait_s = 0  # the extra time of an invalid run
 
-    def __init__(self, rule, luck=0):
+    def __init__(self, rule, luck=0, keys=lambda seed: {}):
+        self.keys_of = keys  # returns further keys of a result
         self.rule, self.rng = rule, random.Random(luck)
         self.now_s, self.plans = 0.0, []
 
@@ -41,7 +42,9 @@ class FakeSystem:
     def _record(self, plan, result, elapsed_s):
         violation, after = ("", None) if isinstance(result, str) else result
         events = [{"process": "cluster", "f": "leader", "value": {"node": 1}}]
-        for fault in faults_of(plan):
+        keys = self.keys_of(plan.params.seed)
+        has_faults = not Result.model_validate({"verdict": "unknown"} | keys).has_failed_control
+        for fault in faults_of(plan) if has_faults else ():
             value = {"phase": "start", "nodes": fault.order[: fault.count], "description": f"{fault.family} <b>"}
             start = {"process": "nemesis", "f": fault.family, "value": value, "time": STRETCH * fault.start_ms * 10**6}
             events += [start, start | {"value": value | {"phase": "end"}, "time": STRETCH * fault.end_ms * 10**6}]
@@ -59,7 +62,7 @@ class FakeSystem:
             "operations": {"add": {"ok": 5, "fail": 0, "unknown": 0}},
             "faults": {"kill": len(faults_of(plan))},
         }
-        return RunOutcome(folder.path, Result.model_validate(record), elapsed_s)
+        return RunOutcome(folder.path, Result.model_validate(record | keys), elapsed_s)
 
     def campaign(self, out, seeds, **options):
         """Run a campaign, and return its summary."""

@@ -208,3 +208,12 @@ def test_findings_page_has_a_row_for_each_published_bug():
     for bug in load_catalog(PUBLISHED).bugs.values():
         assert (f"| [{bug.title}]({bug.report}) |" if bug.report else f"| {bug.title} |") in page
         assert bug.system in registry.BUILT_IN or Path(bug.system).is_file()
+
+
+def test_tables_mark_a_violation_that_needed_no_fault():
+    campaign = {"duration_s": 1, "failures": [{"property": "G0"}], "counterexample": {"control_failed": True}}
+    bug = next(iter(load_catalog(PUBLISHED).bugs.values()))
+    assert track_record.Result(bug, hits=[campaign], misses=[campaign]).row().count(track_record.SEQUENTIAL) == 2
+
+    run = {"verdict": "invalid", "reason": "why", "coded_hints": [{"code": "control-failed"}]}
+    assert track_record.SEQUENTIAL in expected_verdicts.row("store", "", [run])

@@ -1,0 +1,73 @@
+"""What a campaign shows of its runs: warnings, restarts and a failed control."""
+
+import html
+import warnings
+from pathlib import Path
+
+import pytest
+
+from harness.campaign import testing
+from harness.campaign.real.report import detail_lines, write_report
+from harness.campaign.tests.fake_system import FakeSystem
+from harness.report.hints import ControlFailed
+from harness.report.remarks import HARNESS_RUN
+from harness.report.warnings import AboutFile, AboutHistory, TiersIdle
+from harness.run.tests.records import headline_text
+
+LOST = ("lost-write", 0)
+CONTROL = {"coded_hints": [ControlFailed(node=1, mistakes="a wrong route")], "contradiction": ["#7 read <b> -> null"]}
+
+
+def outputs(summary):
+    page = write_report(Path(summary.run_dir)).read_text()
+    assert " <b> " not in page
+    return "\n".join(detail_lines(summary, report=True)), html.unescape(page)
+
+
+def warned(seed):
+    coded = [
+        TiersIdle(tiers=[], detail=f"tier <b> {'x' * seed} is idle"),
+        AboutFile(detail="db1 is unused"),
+        AboutFile(detail="db2 is unused"),
+        AboutHistory(detail=f"{seed} calls are open" if seed < 3 else "no reads"),
+    ]
+    texts = [warning.sentence(HARNESS_RUN) for warning in coded]
+    return {"warnings": texts, "coded_warnings": coded, "restarts": {"worker": seed}}
+
+
+@pytest.mark.parametrize("verdict", ["valid", "unknown", LOST])
+def test_each_kind_of_warning_is_shown_once_with_the_restarts(tmp_path, verdict):
+    summary = FakeSystem(lambda *_: verdict, keys=warned).campaign(tmp_path, range(1, 4), keep_going=True)
+    assert [warning.seeds for warning in summary.coded_warnings] == [[1, 2, 3]] * 3 + [[1, 2], [3]]
+    for output in outputs(summary):
+        assert output.count("is idle (seed 1 and 2 others)") == 1
+        assert "6 (worker: 6)" in output
+
+
+def test_warnings_without_codes_are_grouped_by_their_words(tmp_path):
+    system = FakeSystem(lambda *_: "valid", keys=lambda seed: {"warnings": [f"node {seed} is idle", "no reads"]})
+    assert [warning.seeds for warning in system.campaign(tmp_path, range(1, 3)).coded_warnings] == [[1, 2]] * 2
+
+
+def test_single_run_shows_all_its_warnings():
+    assert headline_text({"verdict": "valid", "warnings": list("abcdefgh")}).count("Warning:") == 8
+
+
+@pytest.mark.parametrize("verdict", ["unknown", LOST])
+@pytest.mark.parametrize(("keep_going", "runs"), [(False, 1), (True, 2)])
+def test_failed_control_ends_the_campaign_without_shrinking(tmp_path, verdict, keep_going, runs):
+    system = FakeSystem(lambda *_: verdict, keys=lambda _: CONTROL)
+    summary = system.campaign(tmp_path, range(1, 3), shrink_s=900, keep_going=keep_going)
+    assert len(system.plans) == runs
+    for output in outputs(summary):
+        assert "harness shrink" not in output
+        if verdict == LOST:
+            assert "No fault and no concurrency" in output
+            assert "#7 read <b> -> null" in output
+
+
+def test_helper_warns_without_failing_a_valid_campaign(monkeypatch):
+    monkeypatch.setattr(testing, "_run_campaign", lambda *_: {"warnings": ["No reads."], "restarts": {"worker": 2}})
+    with warnings.catch_warnings(record=True, action="error") as issued:
+        testing.assert_valid_under_faults("service.toml")
+    assert [warning.filename for warning in issued] == [__file__] * 2
