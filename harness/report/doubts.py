@@ -211,7 +211,7 @@ class ErrorTakenForNull(Doubt, code="error-taken-for-null"):
 
 
 class HostIgnored(Doubt, code="host-ignored"):
-    """The client program never connected to these ``nodes``."""
+    """The client program sent nothing to any of the ``nodes``."""
 
     nodes: list[int]
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from harness.report.hints import FilesLost, StartupNamesLost, SyncSuspected
-from harness.report.remarks import Command
+from harness.report.hints import ControlFailed, FilesLost, StartupNamesLost, SyncSuspected
+from harness.report.remarks import NO_COMMAND, Command
 from harness.report.result import FAILED_RESTART, Result
 from linearizability.report import headline
 from linearizability.report.headline import NO_FAULT_YET, counts_sentence, split_reason
@@ -12,6 +12,13 @@ from linearizability.report.headline import NO_FAULT_YET, counts_sentence, split
 def _leads_with_loss(result: Result) -> bool:
     """Return whether writes were lost, and no other violation came first."""
     return bool(result.lost) and result.anomaly in ("lost-write", "")
+
+
+def _without_control(reason: str, result: Result) -> str:
+    """Remove what a reason says about a failed control, which gets a statement of its own."""
+    for control in result.hint_sentences(NO_COMMAND, ControlFailed):
+        reason = reason.removesuffix(f". {control}")
+    return reason
 
 
 def title(result: Result) -> str:
@@ -23,7 +30,7 @@ def title(result: Result) -> str:
 
 def statements(result: Result, command: Command) -> list[str]:
     """Return sentences that summarize a violation: the short reason, the count per anomaly, and the active faults."""
-    reason = result.reason
+    reason = _without_control(result.reason, result)
     faults = result.fault_context
     if result.core:  # its operations are listed below the headline, with the details
         reason = split_reason(reason, result.violation_class)[0]
@@ -33,6 +40,8 @@ def statements(result: Result, command: Command) -> list[str]:
     if _leads_with_loss(result):
         reason = result.lost
         faults = "" if result.faults_at_loss else faults  # ``lost`` names them itself
+    for control in result.hint_sentences(command, ControlFailed):
+        faults = f"{control}."
     sentences = [reason, *result.failed_restarts]
     if result.anomaly != FAILED_RESTART:
         sentences += [counts_sentence(result.violations), faults, result.lost]
@@ -45,5 +54,5 @@ def statements(result: Result, command: Command) -> list[str]:
 def details(result: Result) -> str:
     """Return the detailed part of the verdict's reason, which the summary from ``statements`` leaves out."""
     if _leads_with_loss(result):
-        return result.history_reason
-    return split_reason(result.reason, result.violation_class)[1] if result.core else ""
+        return _without_control(result.history_reason, result)
+    return split_reason(_without_control(result.reason, result), result.violation_class)[1] if result.core else ""

@@ -9,7 +9,7 @@ import random
 from contextlib import suppress
 from typing import Any
 
-from harness.run.workload import BuiltInWorkload, Client, Request
+from harness.run.workload import CONTROL, BuiltInWorkload, Client, Request
 from harness.shape import ShapeRanges
 
 BANK_TOTAL = "bank-total"
@@ -40,7 +40,8 @@ class Transfers(BuiltInWorkload):
     partition_by = ""
 
     def run_checks(self) -> list[str]:
-        return ["harness.systems.checks.bank:Bank"]
+        checks = ["harness.systems.checks.bank:Bank"]
+        return [*checks, CONTROL] if type(self) is Transfers else checks
 
     def shape_ranges(self) -> ShapeRanges:
         return {"keys": (MIN_ACCOUNTS, 4, 8, 16), "read_percent": (15, 30, 60)}

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from harness.run.bank_workload import BANK_TOTAL, Transfers
-from harness.run.workload import BuiltInWorkload, Client, Request, Workload
+from harness.run.workload import CONTROL, BuiltInWorkload, Client, Request, Workload
 from harness.shape import ShapeRanges
 
 KEYS = 4
@@ -61,7 +61,11 @@ TRANSACTION_SHAPES: ShapeRanges = {
 KEY_PARTS = ("keys", "skew", "key_updates")
 
 # A user's subclass gets none of these, because its keys and values may mean something else.
-KEY_CHECKS = ["harness.systems.checks.initial_data:EmptyKeys", "harness.systems.checks.health_check:HealthCheck"]
+KEY_CHECKS = [
+    CONTROL,
+    "harness.systems.checks.initial_data:EmptyKeys",
+    "harness.systems.checks.health_check:HealthCheck",
+]
 VALUE_CHECKS = [*KEY_CHECKS, "harness.systems.checks.read_values:WrittenValues"]
 
 

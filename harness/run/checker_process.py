@@ -64,6 +64,7 @@ class HistoryCheck(msgspec.Struct):
     labels: dict[int, str] = {}
     sources: list[int] = []  # the recorded writes outside ``core`` that its replies saw
     is_unreadable: bool = False
+    follows_fault: bool = False  # a fault had started when the first violation showed
     others: list[HistoryCheck] = []  # what to report instead if this violation is excused: one of each other class
 
 
@@ -188,6 +189,9 @@ def check_history(
             recording = HistoryView(recorded)
             context = faults_at(recording.faults, calls, recording.origin)
             history_check.active_faults, history_check.fault_context = context
+            cores = [calls, *(example.core for example in result.examples if example.core and not example.is_allowed)]
+            shown_at = recording.ticks(min(max(call.ret or call.call for call in core) for core in cores))
+            history_check.follows_fault = any(fault.start <= shown_at for fault in recording.faults)
             history_check.others = [
                 _instead(history_check, example, faults_at(recording.faults, example.core, recording.origin))
                 for example in further_examples(result)

@@ -158,18 +158,18 @@ class KeyedWorkload:
         client = lane.client
         client.period = self._operations // (OPERATIONS_PER_KEY_SET * len(self._lanes))
         if client.number < self._readers and (read := self._workload.watch(client)):
-            return await self._call(lane, read, 1 + client.number)
-        succeeded = await self._call(lane, self._workload.generate(client), lane.node)
+            return await self.call(lane, read, 1 + client.number)
+        succeeded = await self.call(lane, self._workload.generate(client), lane.node)
         if succeeded and lane.follow_up:
-            await self._call(lane, lane.follow_up, lane.node)
+            await self.call(lane, lane.follow_up, lane.node)
         return succeeded
 
-    async def _call(self, lane: Lane, request: Request, node: int | None) -> bool:
+    async def call(self, lane: Lane, request: Request, node: int | None) -> bool:
         """Execute one operation and return whether it succeeded."""
         lane.client.operations += 1
         may_hide_loss = self._ledger.awaits_read(self._effects.overwritten_key(request))
         if may_hide_loss and (read := self._workload.read_request(request.key)):
-            await self._call(lane, read, node)
+            await self.call(lane, read, node)
 
         self._operations += 1
         self._keys.update(self._workload.keys_of(request))
@@ -191,6 +191,10 @@ class KeyedWorkload:
         lane.follow_up = self._workload.observe(lane.client, request, lane.reply)
         return True
 
+    def lane_at(self, node: int) -> Lane:
+        """Return a client, if possible one that stays on this node anyway. The system may limit its connections."""
+        return next((lane for lane in self._writers if lane.node == node), self._lanes[0])
+
     # --- after the faults ---
 
     async def run_one_client(self, actions: int) -> None:
@@ -210,7 +214,7 @@ class KeyedWorkload:
             while missing:
                 probe, node = missing[0]
                 request = probe or self._workload.update_request(lane.client, self._progress_key)  # with a new value
-                if await self._call(lane, request, node):
+                if await self.call(lane, request, node):
                     del missing[0]
                     self._allow_step(limit)
                 else:
@@ -271,7 +275,7 @@ class KeyedWorkload:
         failures = 0
         while keys and failures < MAX_FAILED_READS:
             key = keys.pop()
-            if await self._call(lane, reads[key], lane.node):
+            if await self.call(lane, reads[key], lane.node):
                 failures = 0
             else:
                 keys.append(key)
@@ -283,7 +287,7 @@ class KeyedWorkload:
             self._allow_step(limit)
             while unread:
                 key, node = unread[-1]
-                if not await self._call(lane, reads[key], node):
+                if not await self.call(lane, reads[key], node):
                     await trio.sleep(RETRY_PAUSE_S)
                 elif not self._workload.read_removes or lane.reply is None:
                     unread.pop()
@@ -304,7 +308,7 @@ class KeyedWorkload:
                 unread = [read for key, read in self._final_reads().items() if key != self._progress_key]
                 failures = 0
                 while unread and failures < MAX_FAILED_READS:
-                    succeeded = await self._call(lane, unread[-1], node)
+                    succeeded = await self.call(lane, unread[-1], node)
                     failures = 0 if succeeded else failures + 1
                     if not succeeded or not self._workload.read_removes or lane.reply is None:
                         unread.pop()
@@ -331,10 +335,10 @@ class KeyedWorkload:
 
         async def poll() -> None:
             for key, node in unsettled():
-                await self._call(self._lanes[0], reads[key], node)
+                await self.call(self._lanes[0], reads[key], node)
             if backlog.has_lagged and not unsettled():
                 for key, node in islice(cycle(product(reads, self.nodes)), CONFIRMING_READS):
-                    await self._call(self._lanes[0], reads[key], node)
+                    await self.call(self._lanes[0], reads[key], node)
                     if not backlog.is_settled(key, node):
                         break
 
@@ -354,7 +358,7 @@ class KeyedWorkload:
         lane = self._lanes[0]
         replies = []
         for node in self.nodes:
-            if not await self._call(lane, read, node):
+            if not await self.call(lane, read, node):
                 return False
             is_collection = isinstance(lane.reply, list | tuple | set | frozenset)  # in any order
             replies.append(sorted(lane.reply, key=repr) if is_collection else lane.reply)

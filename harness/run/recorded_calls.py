@@ -6,9 +6,10 @@ fail or info.
 
 from __future__ import annotations
 
+import math
 import random
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import count
 from typing import Protocol
 
@@ -83,6 +84,7 @@ class Completion:
 
     outcome: EndType
     value: Value
+    sent_s: float = field(default=math.inf, compare=False)  # ``time.monotonic`` once it had a connection, if known
 
     @property
     def reply(self) -> Value:

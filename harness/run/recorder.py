@@ -77,6 +77,7 @@ class Recorder:
         self.last_errors: dict[str, str] = {}
         """The last error of each operation type."""
         self.replies_by_node: Counter[int] = Counter()
+        self.uncounted = 0  # the successes before ``begin_counting``
         self.ledger = FaultLedger()
         self.effects_of: Callable[[str, Any, Any], list[Effect]] | None = None
         """Tells the ledger what a successful operation did, given its name, request and reply."""
@@ -107,6 +108,11 @@ class Recorder:
     def in_flight(self) -> int:
         """The number of operations in flight."""
         return len(self._open)
+
+    def begin_counting(self) -> None:
+        """Keep the operations so far, which were not concurrent, from counting toward what a valid run must have."""
+        self.uncounted = self.operations_succeeded
+        self.ledger.updates = 0
 
     def invoke(self, process: int, f: str, request: Value) -> int:
         """Record that ``process`` is about to call ``f``; returns the record's index."""

@@ -2,6 +2,7 @@
 
     start       the nodes; once more if a port was taken, or if they cannot run traced
     set up      what the workload needs, without faults
+    control     with ``--system``, one client alone; a violation here skips to the stop
     work        ``duration_s`` of workload and faults, once updates succeed; longer if the machine is busy
     heal        all faults end, and nodes that are down restart
     progress    a write and a read through each node (liveness)
@@ -276,7 +277,7 @@ class Run(ABC, Generic[C]):
                     self.schedule = nemesis.schedule
                     save_schedule(self.folder, self.params, self.schedule)
             if self.params.in_campaign:  # with some shapes, few operations succeed
-                while 0 < self.recorder.operations_succeeded < MIN_SUCCEEDED:  # noqa: ASYNC110
+                while 0 < self.recorder.operations_succeeded - self.recorder.uncounted < MIN_SUCCEEDED:  # noqa: ASYNC110
                     await trio.sleep(CRASH_POLL_S)
 
     def supports(self, family: Family) -> bool:
@@ -506,12 +507,15 @@ class Run(ABC, Generic[C]):
                 label = self._label(number)
                 self._note(f"{label} cannot be traced, so any kills are not aimed: {disk.status.problem}")
 
-        began = self.view.workload_began = trio.current_time()
-        self.enter(f"{self.activity} under faults" if self.schedule.faults else self.activity)
+        began = trio.current_time()
         try:
             async with trio.open_nursery() as clients:
-                clients.start_soon(workload.run)
                 with trio.CancelScope() as self._faults_scope:
+                    if not await self._may_start_clients():
+                        return
+                    began = self.view.workload_began = trio.current_time()
+                    self.enter(f"{self.activity} under faults" if self.schedule.faults else self.activity)
+                    clients.start_soon(workload.run)
                     async with trio.open_nursery() as monitor:
                         monitor.start_soon(self._watch_rate, cluster)
                         monitor.start_soon(self._show_failures)
@@ -534,6 +538,10 @@ class Run(ABC, Generic[C]):
             self.add_doubt(doubts.NodeUnusable(detail=str(failure)))
         self._faults_scope = None
 
+    async def _may_start_clients(self) -> bool:
+        """Do what precedes the concurrent clients, and return whether the run goes on."""
+        return True
+
     def findings(self, history_check: HistoryCheck) -> Findings:
         """Collect the evidence for the verdict."""
         ledger = self.recorder.ledger
@@ -549,6 +557,7 @@ class Run(ABC, Generic[C]):
         findings = Findings(
             history_check=history_check,
             operations=self.recorder.tallies,
+            uncounted=self.recorder.uncounted,
             faults=fired,
             fault_outcomes=outcomes,
             untested=ledger.untested(),

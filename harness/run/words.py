@@ -8,6 +8,7 @@ class Words(NamedTuple):
     name: str = "the adapter"
     data_folder: str = "`site.directory`"
     address_advice: str = "Make `connect` use the ports in `advertise`, at `advertise_host`"
+    mistakes: str = "a wrong request or reply in `ask` of the adapter, a wrong model"
     terms: Mapping[str, str] = {}  # for the methods of ``System`` that the user has not written
 
     def of(self, member: str) -> str:

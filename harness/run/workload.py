@@ -23,6 +23,9 @@ RECENT_VALUES = 4
 
 READS = ("read", "get")
 
+CONTROL = "harness.systems.checks.control:Control"
+"""The check that every ``BuiltInWorkload`` has, unless a user has changed it in a subclass."""
+
 FINAL_READ = "final-read"
 """The name in the history of a ``read`` after an eventually consistent system has settled. Adapters see ``read``."""
 

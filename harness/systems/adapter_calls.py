@@ -7,6 +7,7 @@ thread touches its connection meanwhile. So an abandoned thread closes the conne
 from __future__ import annotations
 
 import math
+import time
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from copy import deepcopy
@@ -169,6 +170,7 @@ class SystemClient:
         """The node that the last operation went to."""
         self.has_sent = False
         """Whether the last operation may have reached a node."""
+        self.sent_s = math.inf
         self.problem = ""
         """The last error of ``connect`` during the last operation."""
 
@@ -179,6 +181,7 @@ class SystemClient:
         while self._connection is None:
             await self._connect()
         self.has_sent = True
+        self.sent_s = time.monotonic()
         connection = self._connection
         ask = self._system.ask
         close = self._system.close
@@ -278,7 +281,7 @@ class SystemCaller:
                 value["detail"] = describe_error(error, self._system.ask, MAX_ERROR_CHARS)
         else:
             self._check_reply(f, value["reply"])
-        return Completion(outcome, value | {"node": client.node})
+        return Completion(outcome, value | {"node": client.node}, client.sent_s)
 
     def _check_reply(self, f: str, reply: object) -> None:
         """Raise ``AdapterError`` for a reply that the history cannot hold as it is."""

@@ -10,7 +10,10 @@ from typing import Any
 import msgspec
 
 from harness.run.keyed_workload import PROGRESS_KEY
+from harness.run.recorder import NEMESIS
 from harness.run.workload import Request
+from linearizability import Operation
+from linearizability.formats import jsonl
 from linearizability.report.formatting import shortened
 
 QUOTED_CHARACTERS = 60
@@ -24,7 +27,7 @@ TRANSACTION_CHARACTERS = 160
 ENDINGS = {"fail": "not done", "info": "no answer"}
 
 
-def recorded_calls(history: Path) -> Iterator[tuple[str, Request, Any]]:
+def recorded_calls(history: Path, *, until_fault: bool = False) -> Iterator[tuple[str, Request, Any]]:
     """Yield the type, the request and any reply of each invocation and success.
 
     The small values of the progress key are left out, since they could be taken for a version number.
@@ -32,12 +35,18 @@ def recorded_calls(history: Path) -> Iterator[tuple[str, Request, Any]]:
     with history.open("rb") as lines:
         for line in lines:
             record: dict[str, Any] = msgspec.json.decode(line)
+            if until_fault and record["process"] == NEMESIS:
+                return
             if record["type"] not in ("invoke", "ok"):
                 continue
             call = record["value"] if record["type"] == "ok" else {"request": record["value"]}
             request = Request.from_record(record["f"], call["request"])
             if not str(request.key).startswith(PROGRESS_KEY):
                 yield record["type"], request, call.get("reply")
+
+
+def operations_at(history: Path, indices: Collection[int]) -> list[Operation]:
+    return [operation for operation in jsonl.read(history).operations if operation.index in indices]
 
 
 def contradiction_lines(history: Path, core: Collection[int], labels: Mapping[int, str]) -> list[str]:

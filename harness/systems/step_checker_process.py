@@ -90,7 +90,9 @@ def _explain(found: StepCheck, model: LogModel, result: LogResult, request: Step
     found.evidence = [*map(str, steps[-EVIDENCE_STEPS:]), *details]
 
     faults = HistoryView(jsonl.read(Path(os.fsdecode(request.history)))).faults
-    found.active_faults, found.fault_context = faults_during(faults, [request.lines.written_between(result.line - 1)])
+    span_ns = request.lines.written_between(result.line - 1)
+    found.active_faults, found.fault_context = faults_during(faults, [span_ns])
+    found.follows_fault = any(fault.start <= span_ns[0] for fault in faults)
 
 
 def _last_steps(result: LogResult, trace: Trace, lines: Growth) -> Iterator[ShownStep]:

@@ -21,6 +21,7 @@ import trio
 
 from harness.cluster.node import NodeState, SupervisedNode
 from harness.faults.family import Family, FaultMissed, Target
+from harness.faults.schedule import UNAIMED_EVERY
 from harness.report.remarks import HARNESS_RUN
 from harness.report.result_keys import Example, SystemDescription, SystemKeys
 from harness.report.warnings import AboutHistory
@@ -68,6 +69,9 @@ STATUS_INTERVAL_S = 5.0
 """Minimum interval between status lines while waiting for the system to become healthy."""
 
 LEADER_POLL_S = 0.3
+
+NEED_TRACER = ("lose_unsynced", "lose_power", "aim_kills", "delay_syncs", "fail_syncs", "step_clocks")
+"""The ``cluster_options`` with which the faults themselves trace the nodes."""
 
 CLOSING_S = 20.0
 """The time that a run needs after its faults: for the recovery, the final reads and the check."""
@@ -153,6 +157,7 @@ class SystemRun(Run[SystemCluster]):
     _has_disk_faults = False
     _shown_obstacle = ""
     _quiet_until_s = 0.0  # no obstacle is shown before then
+    _unstarted_clients: KeyedWorkload | None = None
     _promotion_note = ""
     _scheduled_leader_changes = 0  # those before the promotion
 
@@ -193,7 +198,11 @@ class SystemRun(Run[SystemCluster]):
         has_peers = self.params.topology.size > 1
         has_faults_between_nodes = has_peers and any(family.is_between_nodes for family in families)
         may_meet_other_run = self.params.in_campaign and bool(self.params.user_file)
-        return super().cluster_options | {"watch_files": has_faults_between_nodes or may_meet_other_run}
+        may_share_files = has_faults_between_nodes or may_meet_other_run or bool(self.params.tiers)
+
+        options = super().cluster_options
+        may_trace = self.params.seed % UNAIMED_EVERY != 0 or any(options[name] for name in NEED_TRACER)
+        return options | {"watch_files": may_share_files and may_trace}
 
     async def prepare_cluster(self) -> SystemCluster:
         self._version = str(call_method(self.system.version) or "")  # here, an error still leads to a verdict
@@ -324,8 +333,11 @@ class SystemRun(Run[SystemCluster]):
             self._backlog_wait(generator),
             self._check_context.first_generation,
         )
+        self._unstarted_clients = workload
         try:
             await self.work(workload, cluster)
+            if self._check_context.ends_early:
+                return
             if self.params.is_smoke_test and self.recorder.never_succeeded:
                 return  # the smoke test has already failed
 
@@ -341,6 +353,16 @@ class SystemRun(Run[SystemCluster]):
                 await _close(callers)
         for check in self._run_checks:
             await check.after_final_reads()
+
+    async def _may_start_clients(self) -> bool:
+        clients = self._unstarted_clients
+        self._unstarted_clients = None  # a user's run may call ``work`` again
+
+        # A user's run that judges the history itself may allow what the model does not, so nothing may end it early.
+        if clients and type(self).check is SystemRun.check and type(self).findings is SystemRun.findings:
+            for check in self._run_checks:
+                await check.before_clients(clients)
+        return not self._check_context.ends_early
 
     def _backlog_wait(self, generator: Workload) -> BacklogWait | None:
         """Return the wait for missing adds, if the workload is a built-in one for an eventually consistent system."""

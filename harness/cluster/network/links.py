@@ -99,10 +99,9 @@ class Links:
                 replies[pair] += link.counts.backward_bytes
         return replies
 
-    @property
-    def peer_bytes(self) -> int:
-        """The data that nodes have sent to each other."""
-        counts = (link.statistics() for _, link in self.between_nodes())
+    def peer_bytes(self, nodes: Collection[int]) -> int:
+        """Return how much these nodes have sent to each other."""
+        counts = (link.statistics() for (i, j), link in self.between_nodes() if i in nodes and j in nodes)
         return sum(count.forward_bytes + count.backward_bytes for count in counts)
 
     @property
@@ -110,12 +109,9 @@ class Links:
         """Whether any client has sent anything through a link."""
         return self.has_carried(clients=True)
 
-    def nodes_with_clients(self, *, or_connections: bool = False) -> set[int]:
-        """Return the nodes to which a client has sent anything or, with ``or_connections``, has at least connected."""
-        counts = ((node, link.statistics()) for node, link in self.from_clients())
-        return {
-            node for node, count in counts if count.forward_bytes or (or_connections and count.connections_accepted)
-        }
+    def nodes_with_clients(self) -> set[int]:
+        """Return the nodes to which a client has sent anything."""
+        return {node for node, link in self.from_clients() if link.statistics().forward_bytes}
 
     async def open(self) -> None:
         """Bind each link to a free port."""

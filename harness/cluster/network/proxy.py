@@ -18,8 +18,10 @@ from __future__ import annotations
 
 import contextlib
 import enum
+import math
 import socket
 import struct
+import time
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, replace
 from functools import partial
@@ -163,6 +165,7 @@ class Link:
         self.interceptor: Interceptor | None = None  # answers some requests in place of the target
         self.valves = {direction: Valve() for direction in BOTH}
         self.on_reset: Callable[[], None] = lambda: None  # resets the connections that a forwarder carries instead
+        self.reset_s = -math.inf  # ``time.monotonic`` when a fault last reset its connections
         self._connections: set[Connection] = set()
         self._listeners: list[trio.SocketListener] = []
         self.counts = LinkStatistics()
@@ -191,6 +194,7 @@ class Link:
             valve.release(holder)
 
     def reset_connections(self) -> None:
+        self.reset_s = time.monotonic()
         for connection in self._connections:
             connection.abort()
         self.on_reset()

@@ -183,6 +183,7 @@ async def test_another_system_whose_port_is_taken_runs_on_other_ports(tmp_path, 
     schedule = draw_schedule(params)
     recorder = Recorder(io.BytesIO(), lanes=params.clients)
     run = SystemRun(params, schedule, create(tmp_path, params, schedule), recorder, Display())
+    run.folder.history.touch()
 
     ports = free_ports(16)
     attempts = iter([ports[:8], ports[8:]])

@@ -115,7 +115,8 @@ async def killed_at_once(tmp_path, model, *, down_ms=300, **settings):
     run.cluster = cluster
     await run.run_clients(cluster, run.params)
     run.cluster = None  # its links have carried nothing
-    return verdict_record(run.params, run.findings(VALID), run_dir="x", replay="y", duration_s=2)
+    extras = {"in_control": run.recorder.uncounted}
+    return verdict_record(run.params, run.findings(VALID), run_dir="x", replay="y", duration_s=2, extras=extras)
 
 
 class WithoutFinalReads(Workload):
@@ -143,7 +144,7 @@ class WithoutFinalReads(Workload):
 )
 async def test_one_early_kill_of_a_correct_node_is_tested(model, settings, tmp_path, autojump_clock):
     record = await killed_at_once(tmp_path, model, **settings)
-    succeeded = sum(tally["ok"] for tally in record["operations"].values())
+    succeeded = sum(tally["ok"] for tally in record["operations"].values()) - record["in_control"]
     too_few = [f"too few operations that succeeded: {succeeded} of at least 200"]
     assert record["doubts"] == (too_few if succeeded < 200 else [])
     assert record["fault_outcomes"] == {"kill": {"tested": 1, "untested": 0, "missed": 0}}

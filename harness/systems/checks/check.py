@@ -11,6 +11,7 @@ from harness.cluster.node import SupervisedNode
 from harness.report.result_keys import SystemKeys
 from harness.run.backlog import Shortfall
 from harness.run.checker_process import HistoryCheck
+from harness.run.keyed_workload import KeyedWorkload
 from harness.run.recorded_calls import Caller
 from harness.run.runner import Run
 from harness.run.verdict import Findings
@@ -38,6 +39,7 @@ class Context:
     # Checks may set these before the workload.
     first_generation: int = 0  # of the workload's keys
     check_options: dict[str, str] = field(default_factory=dict)  # for the check of the history
+    ends_early: bool = False  # without the workload, the faults and the final reads
 
     # The run sets these after the faults.
     recovery_index: int = 0  # the length of the history when the health check was called again
@@ -84,6 +86,9 @@ class Check:
 
     async def during_workload(self) -> None:
         """Runs beside the clients, and is canceled after the final reads."""
+
+    async def before_clients(self, clients: KeyedWorkload) -> None:
+        """The history begins. From now on, a power loss no longer takes writes for those of the first start."""
 
     async def before_faults(self) -> None:
         """The clients are working."""

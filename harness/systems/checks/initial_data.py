@@ -148,7 +148,7 @@ class EmptyKeys(Check):
 
     async def before_workload(self, timeout_s: float, until_final_reads: ExitStack) -> None:
         self.reader = KeyReader(self.system, self.cluster.sites, self.params.shape, timeout_s)
-        may_have_data = self._files.other_runs.claim(USUAL_KEYS) or bool(self._files.outside)
+        may_have_data = self._files.other_runs.claim(USUAL_KEYS) or self._files.had_outside_files
         self._initial = await examine(self.reader, may_have_data=may_have_data)
         self.context.first_generation = self._initial.first_generation
         if self._registers and (default := self._initial.default):  # the checker then finds only other violations

@@ -52,9 +52,14 @@ class Excuse(NamedTuple):
     doubt: Doubt | None
     only: Collection[str] = ()  # the anomalies that it explains, if not all of the history
     never: Collection[str] = ()
+    from_start: bool = False  # it would show at once, so it explains nothing that begins only after a fault
     reason: str = ""  # why the history is undecided, unless that is a mistake in the set-up
 
-    def explains(self, anomaly: str) -> bool:
+    def explains(self, check: HistoryCheck, anomaly: str = "") -> bool:
+        """Return whether it explains this anomaly of an invalid ``check``, by default the one that it reports."""
+        if self.from_start and check.follows_fault:
+            return False
+        anomaly = anomaly or check.anomaly or next(iter(check.violations), "")
         return anomaly in self.only if self.only else anomaly not in self.never
 
 
@@ -91,7 +96,7 @@ def merge(findings: Findings, found: Sequence[Finding]) -> Findings:
 
     violations = dict(findings.workload_violations)
     for check, undecided in sorted((one for one in found if isinstance(one, Violation)), key=repr):
-        if any(excuse.only and excuse.explains(check.anomaly) for excuse in excuses):
+        if any(excuse.only and excuse.explains(check) for excuse in excuses):
             remarks.append(undecided)
             continue
         if not stands and not any(violations.values()):  # the verdict shows the evidence of its first violation
@@ -115,17 +120,17 @@ def _without_excused(check: HistoryCheck, excuses: Sequence[Excuse]) -> tuple[Hi
     if check.verdict != "invalid":
         return check, []
 
-    def remains(anomaly: object) -> bool:
-        return not any(excuse.explains(str(anomaly)) for excuse in excuses)
+    def remains(candidate: HistoryCheck, anomaly: object = "") -> bool:
+        return not any(excuse.explains(candidate, str(anomaly)) for excuse in excuses)
 
     candidates = [check, *check.others]
-    shown = next((candidate for candidate in candidates if remains(candidate.anomaly)), check)
-    examples = [example for example in shown.examples if remains(example["anomaly"])]
-    if remains(shown.anomaly):
-        violations = {anomaly: count for anomaly, count in shown.violations.items() if remains(anomaly)}
+    shown = next((candidate for candidate in candidates if remains(candidate)), check)
+    examples = [example for example in shown.examples if remains(shown, example["anomaly"])]
+    if remains(shown):
+        violations = {anomaly: count for anomaly, count in shown.violations.items() if remains(shown, anomaly)}
         return replace(shown, violations=violations, examples=examples), []
 
-    used = [excuse for excuse in excuses if any(excuse.explains(candidate.anomaly) for candidate in candidates)]
+    used = [excuse for excuse in excuses if any(excuse.explains(candidate) for candidate in candidates)]
     if all(excuse.reason for excuse in used):
         reason = min(excuse.reason for excuse in used)
         return replace(

@@ -1,6 +1,7 @@
 """Compares what the reads of an invalid history returned with what was written, to recognize a misconfigured client.
 
-A bug shows in some reads. A wrong route, a missing ``reply`` or an ignored key shows in nearly all of them.
+A bug shows in some reads. A wrong route, a missing ``reply`` or an ignored key shows in nearly all of them, and from
+the start. If the replies shift after a timeout, nearly all are wrong too, but the first ones are right.
 """
 
 from __future__ import annotations
@@ -25,6 +26,9 @@ MIN_CALLS = 10
 MOSTLY = 0.6
 """A client that ignores the keys returns another key's value in three of four reads."""
 
+FIRST_VALUES = 30
+"""A mistake shows among this many values."""
+
 MAX_REPEATS = 4
 """Retries do not make most sums more than this many times too large."""
 
@@ -37,13 +41,17 @@ class ReadValues(NamedTuple):
     """What the reads returned from keys that had an acknowledged update."""
 
     kinds: Counter[Kind]
-    examples: dict[Kind, Any]
+    examples: dict[Kind, Any]  # from the first values
     compares: Counter[bool]  # by reply
 
+    @property
+    def values(self) -> int:
+        """The number of reads that found something."""
+        return self.kinds.total() - self.kinds["nothing"]
+
     def are_mostly(self, kind: Kind) -> bool:
-        """Return whether most values are of this kind. Reads that found nothing do not count."""
-        values = self.kinds.total() - self.kinds["nothing"]
-        return self.kinds[kind] >= max(MIN_CALLS, MOSTLY * values)
+        """Return whether most values are of this kind, among them one of the first."""
+        return kind in self.examples and self.kinds[kind] >= max(MIN_CALLS, MOSTLY * self.values)
 
     @property
     def miss_all_writes(self) -> bool:
@@ -54,7 +62,7 @@ class ReadValues(NamedTuple):
         return self.compares[False] >= MIN_CALLS and not self.compares[True]
 
 
-def classify(history: Path, workload: Mix) -> ReadValues:
+def classify(history: Path, workload: Mix, *, until_fault: bool = False) -> ReadValues:
     """Classify the reads of a workload whose values are unique, or of ``counter``."""
     found = ReadValues(Counter(), {}, Counter())
     written: defaultdict[str, set[str]] = defaultdict(set)  # the keys, by value in JSON
@@ -62,7 +70,7 @@ def classify(history: Path, workload: Mix) -> ReadValues:
     is_counter = isinstance(workload, DigitCounter)
     updated: set[str] = set()
 
-    for kind, request, reply in recorded_calls(history):
+    for kind, request, reply in recorded_calls(history, until_fault=until_fault):
         if request.f not in (workload.read, FINAL_READ):
             value = request.value[1] if request.f == "cas" else request.value
             written[json.dumps(value)].add(request.key)
@@ -77,7 +85,8 @@ def classify(history: Path, workload: Mix) -> ReadValues:
             value = next(iter(reply), None) if is_collection else reply
             read = _kind_of_sum(value, requested[request.key]) if is_counter else _kind(value, request.key, written)
             found.kinds[read] += 1
-            found.examples.setdefault(read, value)
+            if found.values <= FIRST_VALUES:
+                found.examples.setdefault(read, value)
     return found
 
 
@@ -110,12 +119,15 @@ class WrittenValues(Check):
 
         reads = classify(self.run.folder.history, workload)
         self.miss_all_writes = reads.miss_all_writes
+
+        # With a slow worker, the first values arrive only after a fault. Even a mistake cannot show before then.
+        from_start = bool(classify(self.run.folder.history, workload, until_fault=True).values)
         if reads.miss_all_writes and reads.are_mostly("wrapped"):
-            yield Excuse(doubts.ValueWrapped(value=quoted(reads.examples["wrapped"])))
+            yield Excuse(doubts.ValueWrapped(value=quoted(reads.examples["wrapped"])), from_start=from_start)
         if reads.are_mostly("of another key"):
-            yield Excuse(doubts.KeyIgnored())
+            yield Excuse(doubts.KeyIgnored(), from_start=from_start)
         if reads.are_mostly("number of adds"):
-            yield Excuse(doubts.AmountIgnored())
+            yield Excuse(doubts.AmountIgnored(), from_start=from_start)
 
         for node in self.params.topology.names:
             if not reads.kinds["written"] and (

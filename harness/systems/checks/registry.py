@@ -6,6 +6,7 @@ from pkgutil import resolve_name
 
 from harness.run.workload import BuiltInWorkload
 from harness.systems.checks import (
+    client_retries,
     crash_loops,
     failed_calls,
     graceful_stops,
@@ -27,6 +28,7 @@ from harness.systems.service.adapter import DescribedService
 from harness.systems.system import System
 
 OF_EVERY_SYSTEM: list[type[Check]] = [
+    client_retries.ClientRetries,
     crash_loops.CrashLoops,
     failed_calls.FailedCalls,
     graceful_stops.GracefulStops,

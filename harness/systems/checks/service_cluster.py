@@ -19,5 +19,5 @@ class ServiceCluster(ServiceCheck):
             yield warnings.AllNodesLead()
 
         needs_traffic = self.params.nodes > 1 and not self.params.tiers and not self._files.shared
-        if history.verdict == "invalid" and needs_traffic and not self.cluster.links.peer_bytes:
+        if history.verdict == "invalid" and needs_traffic and not self.cluster.links.peer_bytes(self.cluster.nodes):
             yield warnings.NoPeerTraffic()

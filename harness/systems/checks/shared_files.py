@@ -18,6 +18,7 @@ from collections import defaultdict
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
+from itertools import count
 
 import trio
 
@@ -31,11 +32,14 @@ from harness.run.checker_process import HistoryCheck
 from harness.run.disk_findings import FILES_NAMED, printable
 from harness.systems import socket_owners
 from harness.systems.checks.check import Check, Context, Found
-from harness.systems.checks.merge import Excuse
+from harness.systems.checks.merge import NEVER_LOSSES, Excuse
 from harness.systems.other_runs import OtherRuns
 from harness.systems.service.adapter import scratch_patterns
 
 POLL_S = 0.2
+
+FIRST_SCANS = 10
+"""An untraced node may open a file late, or only briefly. A scan is costly, so after this many polls it gets rarer."""
 
 OTHER_RUN = 0
 """Among the writers of a file, any node of another run."""
@@ -92,6 +96,7 @@ class DataFiles(Check):
         self._polls_with_read = 0
         self._problem = ""  # why the files could not be watched
 
+        self.had_outside_files = False  # before the workload
         self.outside: dict[str, int] = {}
         """The files outside its directory that a node had open for reading and writing, each with such a node."""
 
@@ -100,6 +105,7 @@ class DataFiles(Check):
         sites = self.cluster.all_sites.values()
         self.scratch = [pattern for site in sites for pattern in scratch_patterns(self.system, site)]
         await trio.to_thread.run_sync(self.scan)
+        self.had_outside_files = bool(self.outside)
 
     def scan(self) -> None:
         """Note the files that the nodes have open now."""
@@ -145,8 +151,12 @@ class DataFiles(Check):
             await trio.to_thread.run_sync(self.poll, reads)
             for file in self._shared.values():
                 file.changes = 0  # these were written during the start
-            while True:
+            disks = [node.traced_disk for node in self.cluster.nodes.values()]
+            is_traced = all(disk and disk.settings.watches_files for disk in disks)
+            for polls in count(1):
                 await trio.sleep(POLL_S)
+                if not is_traced and (polls <= FIRST_SCANS or polls.bit_count() == 1):
+                    await trio.to_thread.run_sync(self.scan)
                 await trio.to_thread.run_sync(self.poll, reads)
 
     def _count_starts(self) -> int:
@@ -178,11 +188,12 @@ class DataFiles(Check):
 
     def data_files(self) -> dict[str, set[int]]:
         """Return the data files that have had several writers, each with those."""
-        read = {path: file for path, file in self._shared.items() if file.is_read(path) and path not in self._followed}
+        shared = self._shared.copy()  # a poll may be adding to it
+        read = {path: file for path, file in shared.items() if file.is_read(path) and path not in self._followed}
         changes = {path: file.changes for path, file in read.items() if file.changes}
         if sum(changes.values()) < MIN_CHANGES:
             return {}
-        return {path: self._writers[path] for path in sorted(changes)}
+        return {path: self._writers[path].copy() for path in sorted(changes)}
 
     @property
     def shared(self) -> doubts.DataFileShared | None:
@@ -194,8 +205,8 @@ class DataFiles(Check):
 
     @property
     def faults_between_nodes(self) -> set[str]:
-        started = {entry.family for entry in self.run.recorder.ledger.entries}
-        return {name for name in started if self.params.families[name].is_between_nodes}
+        faults = self.run.schedule.faults if self.context.ends_early else self.run.recorder.ledger.entries
+        return {fault.family for fault in faults if self.params.families[fault.family].is_between_nodes}
 
     @property
     def advice(self) -> str:
@@ -206,14 +217,18 @@ class DataFiles(Check):
     def judge(self, history: HistoryCheck) -> Found:
         if self._problem:
             yield warnings.FilesNotWatched(detail=self._problem)
-        if self.outside and not self.context.first_generation:
+        if self.had_outside_files and not self.context.first_generation:
             yield warnings.OldDataSuspected(detail=self.advice)
 
         paths = [printable(path) for path, writers in self.data_files().items() if OTHER_RUN in writers]
         if paths and history.verdict == "invalid":
             doubt = doubts.DataFileOfOtherRun(paths=paths[:FILES_NAMED])
-            yield Excuse(doubt)
-            yield Excuse(doubt, only=[IMPOSSIBLE_STEP])
+            yield Excuse(doubt, from_start=True)
+            yield Excuse(doubt, only=[IMPOSSIBLE_STEP], from_start=True)
+            # The other run may begin later, and overwrite our data. It has other keys, so it adds nothing to ours.
+            yield Excuse(doubt, never=NEVER_LOSSES)
+            detail = f"another run was writing the same data file: {', '.join(doubt.paths)}"
+            yield warnings.SharedFileSuspected(paths=doubt.paths, detail=detail)
 
         if not (shared := self.shared):
             return
@@ -222,11 +237,12 @@ class DataFiles(Check):
             ledger = self.run.recorder.ledger
             ledger.bypassed(self.faults_between_nodes, Unreached("the nodes write the same data file"))
             yield shared
-            yield Excuse(shared, only=[IMPOSSIBLE_STEP])
+            yield Excuse(shared, only=[IMPOSSIBLE_STEP], from_start=True)
 
             # Replicas in one file overwrite each other's data. Without replication, the file is simply the only copy.
-            if self.cluster.links.peer_bytes >= MIN_REPLICATION_BYTES * ledger.updates * (self.params.nodes - 1):
-                yield Excuse(shared)
+            needed_bytes = MIN_REPLICATION_BYTES * ledger.updates * (len(shared.nodes) - 1)
+            if self.cluster.links.peer_bytes(shared.nodes) >= needed_bytes:
+                yield Excuse(shared, from_start=True)
         elif history.verdict != "invalid":
             yield warnings.FileShared(paths=shared.paths, detail=shared.finding)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from harness.cluster.network.links import Links
 from harness.cluster.topology import ALL_TIERS, FRONT, Topology
@@ -17,17 +17,22 @@ from harness.report.result_keys import SystemKeys
 from harness.run.checker_process import HistoryCheck
 from harness.run.params import Params
 from harness.run.verdict import Findings
-from harness.systems.checks.check import Check, Found
+from harness.systems.checks.check import Check, Context, Found
 from harness.systems.checks.merge import Caveat
+from harness.systems.checks.shared_files import OTHER_RUN, DataFiles
 
 
-def unused_tiers(links: Links, topology: Topology) -> list[str]:
-    """Return the tiers that have exchanged no data with the front or a client, either directly or through others."""
+def unused_tiers(links: Links, topology: Topology, sharing: Iterable[Collection[int]] = ()) -> list[str]:
+    """Return the tiers that have exchanged no data with the front or a client, either directly or through others.
+
+    ``sharing`` has groups of nodes that exchange data through a file, such as a queue in SQLite.
+    """
     pairs = [
         {topology.tier_of(source), topology.tier_of(target)}  # the clients count as the front
         for (source, target, _), link in links.routes.items()
         if link.counts.forward_bytes or link.counts.backward_bytes
     ]
+    pairs += [set(map(topology.tier_of, nodes)) for nodes in sharing]
     used = {FRONT}
     for _ in topology.tiers:
         used = used.union(*(pair for pair in pairs if pair & used))
@@ -57,8 +62,13 @@ def _label(tier: str) -> str:
 class Tiers(Check):
     _used_links: Collection[TierLink] = ()
 
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self._files = context.need(DataFiles)
+
     def unused(self) -> list[str]:
-        return unused_tiers(self.cluster.links, self.params.topology)
+        sharing = [writers - {OTHER_RUN} for writers in self._files.data_files().values()]
+        return unused_tiers(self.cluster.links, self.params.topology, sharing)
 
     async def before_faults(self) -> None:
         # The front may be healthy while a tier is still installing itself.

@@ -68,7 +68,9 @@ def adapter_for(file: Path) -> type[DescribedService]:
 
 
 def _words(file: Path, description: Description) -> Words:
+    request = "request or reply in the client program" if description.client else "route or `reply` in [http]"
     return Words(
+        mistakes=f"a wrong {request}, a wrong `model` in {file.name}",
         name=f"the file {file.name}",
         data_folder="their working directories or `volumes`",
         address_advice="The client must use the address in its variable HOST",
@@ -302,3 +304,8 @@ def tier_sizes(adapter: type[System]) -> dict[str, int]:
 def file_warnings(adapter: type[System]) -> list[str]:
     """Return the warnings about the TOML file of any system, if it has one."""
     return list(adapter.warnings) if issubclass(adapter, DescribedService) else []
+
+
+def has_own_client(system: System) -> bool:
+    """Return whether any system has a client of its own, and not the one for [http], which sends nothing twice."""
+    return not isinstance(system, DescribedService) or bool(system.description.client)

@@ -61,4 +61,5 @@ def system_run(system, folder, history, **changes):
     schedule = draw_schedule(params)
     run = SystemRun(params, schedule, create(folder, params, schedule), Recorder(history, lanes=4), Display())
     run.system = system
+    run.folder.history.touch()
     return run

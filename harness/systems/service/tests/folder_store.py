@@ -23,7 +23,10 @@ sender = socket.socket(type=socket.SOCK_DGRAM)
 
 
 def write(key, value):
-    if "forgets" not in QUIRKS or key.startswith("canary") or next(writes) % 3:
+    number = next(writes)
+    forgets = "forgets" in QUIRKS or ("tires" in QUIRKS and number > 60)  # the control makes no more writes
+    forgets |= f"{socket.gethostname()}-forgets" in QUIRKS
+    if not forgets or key.startswith("canary") or number % 3:
         with (FOLDER / key).open("ab", buffering=0) as file:
             file.write(f" {value}".encode())
     if "journal" in QUIRKS:

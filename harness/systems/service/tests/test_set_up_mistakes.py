@@ -36,7 +36,7 @@ def flags(tmp_path):
         command = json.dumps([*STORE, *arguments.split()])
         (tmp_path / "store.toml").write_text(f"command = {command}\nport = 8000\nhas_leader = false\n{rest}")
         if fault:
-            (tmp_path / "fault.json").write_text(json.dumps([{"family": fault, "start_s": 0.5, "duration_s": 0.5}]))
+            (tmp_path / "fault.json").write_text(json.dumps([{"family": fault, "start_s": 1.2, "duration_s": 0.5}]))
             more = (*more, "--nodes=2", "--duration=2", f"--schedule={tmp_path}/fault.json")
         return [f"--system={tmp_path}/store.toml", f"--out={tmp_path}/runs", "--seed=1", "--no-report", *more]
 
@@ -79,11 +79,11 @@ def test_seed_that_meets_another_run_uses_other_keys_and_is_not_blamed_for_their
 
 
 def test_violation_in_shared_files_counts_unless_replicas_may_have_overwritten_each_other(flags):
-    record = run_harness(flags("$here/one forgets", fault="partition"))
+    record = run_harness(flags("$here/one node2-forgets", fault="partition"))
     assert record["verdict"] == "invalid", record["reason"]
     assert "write the same data file" in record["warnings"][0]
 
-    record = run_harness(flags("$here/two forgets chatty", fault="partition"))
+    record = run_harness(flags("$here/two node2-forgets chatty", fault="partition"))
     assert first_doubt(record)["code"] == "data-file-shared"
     assert record["core"] == []
 
@@ -148,7 +148,7 @@ def test_server_error_in_null_is_no_stale_read(flags):
 def test_health_check_that_deletes_the_data_hides_only_later_violations(flags):
     assert first_doubt(run_harness(flags("data resets", *SMOKE_TEST)))["code"] == "health-check-deletes"
 
-    record = run_harness(flags("data resets forgets", *SMOKE_TEST))
+    record = run_harness(flags("data resets tires", *SMOKE_TEST))
     assert record["verdict"] == "invalid", record["reason"]
     assert "the health check deletes data" in record["problems"][0]
 
@@ -163,10 +163,11 @@ for request in map(json.loads, sys.stdin):
 """
 
 
-def test_client_that_ignores_its_host_cannot_clear_the_other_nodes(flags):
+def test_client_of_one_node_is_valid_with_a_warning(flags):
     rest = python_client(FIXED_HOST_CLIENT)
-    doubt = first_doubt(run_harness(flags("data", "--nodes=2", "--faults=none", "--duration=2", rest=rest)))
-    assert doubt == {"code": "host-ignored", "nodes": [2]}
+    record = run_harness(flags("data", "--nodes=2", "--faults=none", "--duration=2", rest=rest))
+    assert record["verdict"] == "valid", record["reason"]
+    assert record["coded_warnings"] == [{"code": "nodes-not-asked", "nodes": [2]}]
 
 
 @pytest.mark.nightly

@@ -1,0 +1,136 @@
+"""Begins the history with one client that uses one node, one call at a time, and ends the run if that is invalid.
+
+A mistake in the set-up nearly always shows there, and a race never does. So this one check stands in for a detector of
+each mistake. It cannot tell a mistake from a bug that needs no concurrency, so it names both, and excuses nothing.
+"""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple
+
+import trio
+
+from harness.report.hints import ControlFailed
+from harness.report.remarks import NO_COMMAND
+from harness.report.result_keys import SystemKeys
+from harness.run.built_in_workloads import KEYS, WORKLOADS
+from harness.run.checker_process import HistoryCheck, check_history
+from harness.run.keyed_workload import KeyedWorkload
+from harness.run.verdict import Findings
+from harness.run.workload import Request, Workload
+from harness.systems.checks.check import Check, Found
+from harness.systems.checks.merge import Comment
+
+
+class Round(NamedTuple):
+    """Random operations, each followed by a read of its own key or else of any recent one."""
+
+    operations: int
+    longest_s: float
+    own_key_share: float
+
+
+TEST = Round(60, 3.0, 0.75)
+
+EVIDENCE = Round(240, 10.0, 0.0)
+"""Follows a violation. Other checks recognize a mistake by its pattern, such as full pages or another key's values."""
+
+MAX_CALLS_PER_S = 200
+"""The evidence must also last long enough for a shared file to be seen changing."""
+
+SETTLE_S = 0.5
+"""Precedes the last reads, so that an update which is only late is not called lost."""
+
+MAX_FAILURES = 5
+"""Consecutive unsuccessful calls that end a round. The workload will report their error."""
+
+
+class Control(Check):
+    _failure: ControlFailed | None = None
+
+    async def before_clients(self, clients: KeyedWorkload) -> None:
+        workload = self.system.workload()
+        if workload.settle_s or self.params.model_name not in WORKLOADS:
+            return
+
+        self.run.enter("trying one client alone")
+        leader = self.run.observer.leader() if self.run.observer else None  # a follower may refuse updates
+        node = leader if leader in clients.nodes else clients.nodes[0]
+        assert node is not None
+        rate = min(self.params.clients * self.params.rate_per_client, MAX_CALLS_PER_S)
+        client = LoneClient(clients, workload, node, rate)
+        await client.run(TEST)
+        if not await trio.to_thread.run_sync(self._is_invalid):
+            self.run.recorder.begin_counting()
+            return
+
+        self._failure = ControlFailed(node=node, mistakes=self.words.mistakes)
+        self.context.ends_early = True
+        await client.run(EVIDENCE)
+        await trio.sleep(SETTLE_S)
+        await client.read_all_keys()
+
+    def _is_invalid(self) -> bool:
+        """The model is built in, and no calls overlap, so this needs no process of its own."""
+        params = self.params
+        options = {**params.check_options, **self.context.check_options}
+        check = check_history(
+            self.run.folder.history, params.check_deadline_s, params.model_name, params.partition_by, options
+        )
+        return check.verdict == "invalid"
+
+    def judge(self, history: HistoryCheck) -> Found:
+        if self._failure and history.verdict == "invalid":
+            yield Comment(after=f". {self._failure.sentence(NO_COMMAND)}")
+
+    def describe(self, findings: Findings, keys: SystemKeys) -> None:
+        if self._failure:
+            findings.hints.append(self._failure)
+
+
+class LoneClient:
+    """Makes at most ``rate`` calls per second. It stops at an update of unknown outcome, which may still be running."""
+
+    def __init__(self, clients: KeyedWorkload, workload: Workload, node: int, rate: float) -> None:
+        self._clients = clients
+        self._lane = clients.lane_at(node)
+        self._workload = workload
+        self._node = node
+        self._rate = rate
+        self._keys: list[Any] = []
+        self._failures = 0
+        self._until_s = 0.0
+
+    async def run(self, round: Round) -> None:
+        client = self._lane.client
+        self._until_s = trio.current_time() + round.longest_s
+        for _ in range(round.operations):
+            if self._has_stopped:
+                return
+            request = self._workload.generate(client)
+            keys = list(self._workload.keys_of(request))
+            for key in keys:
+                if key not in self._keys:  # a wrong reply for a missing key shows only before its first update
+                    self._keys.append(key)
+                    await self._call(self._workload.read_request(key))
+
+            await self._call(request)
+            choices = keys if client.rng.random() < round.own_key_share else self._keys[-KEYS:]
+            await self._call(self._workload.read_request(client.rng.choice(choices)))
+
+    async def read_all_keys(self) -> None:
+        self._until_s = trio.current_time() + EVIDENCE.longest_s
+        for key in self._keys:
+            await self._call(self._workload.read_request(key))
+
+    @property
+    def _has_stopped(self) -> bool:
+        return self._lane.is_unknown or self._failures >= MAX_FAILURES or trio.current_time() >= self._until_s
+
+    async def _call(self, request: Request | None) -> None:
+        if request is None or self._has_stopped:
+            return
+        next_s = trio.current_time() + 1 / self._rate
+        has_succeeded = await self._clients.call(self._lane, request, self._node)
+        self._failures = 0 if has_succeeded else self._failures + 1
+        await trio.sleep_until(min(next_s, self._until_s))
