@@ -328,3 +328,25 @@ def test_each_configuration_is_searched_once(engine: str) -> None:
     result = check(LastWrite(), [*operations, Operation(9, 1, 20, 30, 0, 10)], engine=engine, explain=False)
     assert result.verdict is Verdict.INVALID
     assert 100 < result.partitions[0].configurations <= 1_100
+
+
+def test_the_deadline_is_reached_at_its_very_instant() -> None:
+    limits = Limits(iter([100, 104.999, 105]).__next__, deadline_s=5)
+    limits.tick()
+    with pytest.raises(Exhausted, match="deadline"):
+        limits.tick()
+
+
+def test_the_default_cap_allows_exactly_two_million_configurations() -> None:
+    limits = Limits(float)
+    limits.configurations = 1_999_999
+    limits.count_configuration()
+    with pytest.raises(Exhausted, match="configurations"):
+        limits.count_configuration()
+
+
+def test_the_default_cap_allows_a_growth_of_exactly_two_gibibytes() -> None:
+    limits = Limits(float, memory=iter([500, 2**31 + 500, 2**31 + 501]).__next__)
+    limits.tick_after_batch()
+    with pytest.raises(Exhausted, match="memory cap"):
+        limits.tick_after_batch()

@@ -12,8 +12,9 @@ from linearizability.models.keyed import Keyed
 from linearizability.models.register import Register
 from linearizability.online.follow import follow
 from linearizability.report.minimal_history import to_json_lines
-from linearizability.vacuity import MANY_CALLS
 from linearizability.verdict import Decision
+
+MANY_CALLS = 10  # not imported, so that a change of the threshold fails these tests
 
 CASES = [
     ("register", ("write", 4), ("read", None), None, 4),

@@ -8,6 +8,7 @@ import pytest
 from harness.campaign.processes import NoResult
 from harness.campaign.real import processes
 from harness.campaign.real.processes import RunOutcome, RunPlan
+from harness.campaign.seeds import BaseSummary, SeedWithoutResult, run_seeds
 from harness.campaign.tests.fake_system import FakeSystem, params_of
 from harness.report.result import Result
 
@@ -93,3 +94,25 @@ def test_a_campaign_claims_only_the_faults_that_were_tested(tmp_path):
     summary = Reporting(keys).campaign(tmp_path, range(2, 3))
     assert (summary.faults, summary.faults_tested, summary.operations) == (4, 2, 5)
     assert summary.faults_not_tried == ["pause"]
+
+
+@pytest.mark.parametrize(
+    ("lost", "seeds", "verdict"), [(0, 30, "valid"), (1, 30, "unknown"), (19, 30, "unknown"), (20, 20, "unknown")]
+)
+def test_one_seed_without_a_result_is_a_doubt_and_twenty_end_the_campaign(lost, seeds, verdict):
+    summary = BaseSummary(first_seed=0)
+
+    def add(seed, result):
+        if seed < lost:
+            summary.without_result.append(SeedWithoutResult(seed, "why", "again"))
+
+    folder = SimpleNamespace(verdict=None, write_json=lambda *arguments: None)
+    run_seeds(summary, ((seed, None) for seed in range(30)), add, folder, keep_going=False)
+    assert (summary.seeds, summary.verdict) == (seeds, verdict)
+
+
+def test_a_hundred_failures_of_each_property_are_kept_and_all_are_counted():
+    summary = BaseSummary(first_seed=0)
+    assert [summary.count_failure("a") for _ in range(101)] == [True] * 100 + [False]
+    assert summary.count_failure("b")
+    assert summary.failed == 102

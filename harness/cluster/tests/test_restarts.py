@@ -85,3 +85,41 @@ async def test_sigterm_reaches_the_server_and_sigkill_follows_the_grace_period(t
     assert ("flushed" in node.log_tail()) == is_clean
     assert node.has_exited
     assert not node.failures
+
+
+@pytest.mark.parametrize(("uptime_s", "is_steady"), [(9.99, False), (10, True)])
+def test_policy_takes_a_restart_for_steady_after_ten_seconds(uptime_s, is_steady):
+    now_s = 100
+    policy = RestartPolicy(lambda: now_s)
+    assert policy.is_steady
+    policy.note_exit()
+    now_s += 50
+    assert not policy.is_steady
+
+    policy.note_state(is_up=True)
+    now_s += uptime_s
+    assert policy.is_steady == is_steady
+    policy.note_state(is_up=False)  # a kill
+    assert policy.is_steady == is_steady
+
+
+def test_policy_is_exhausted_by_its_last_allowed_exit():
+    policy = RestartPolicy(float)
+    policy.max_exits = 2
+    for is_exhausted in (False, True, True):
+        policy.note_exit()
+        assert policy.is_exhausted == is_exhausted
+
+
+def test_policy_delays_restarts_longer_until_one_is_steady():
+    clock = SimpleNamespace(now_s=0)
+    policy = RestartPolicy(lambda: clock.now_s)
+    for uptime_s, delay_s in ((1, 0.1), (1, 0.2), (1, 0.5), (1, 1), (1, 1), (11, 0.1)):
+        policy.note_state(is_up=True)
+        clock.now_s += uptime_s
+        policy.note_exit()
+        due_s = clock.now_s + delay_s
+        clock.now_s = due_s - 0.001
+        assert not policy.is_due
+        clock.now_s = due_s
+        assert policy.is_due

@@ -1,8 +1,10 @@
 """A node that cannot restart after a kill or a power loss is a violation, unless something else explains it."""
 
 import io
+import math
 import socket
 from collections import Counter
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -160,3 +162,74 @@ def test_notes_on_many_losses_of_many_files_are_bounded(tmp_path):
 )
 def test_the_error_line_is_the_cause_and_not_what_follows_it(lines):
     assert error_line("\n".join(lines)) == lines[1]
+
+
+class TimedNode:
+    """Exits after each of ``uptimes_s`` in turn, without a process. It also serves as its own control."""
+
+    node_id = 1
+    label = "node 1"
+    state = "down"
+    starts = 0
+    traced_disk = clock = None
+    may_exit = has_exited = crashed = False
+    move_on_after = staticmethod(trio.move_on_after)
+
+    def __init__(self, uptimes_s):
+        self.uptimes_s = uptimes_s
+        self.failures = []
+
+    async def start(self):
+        self.exit_s = trio.current_time() + self.uptimes_s[self.starts]
+        self.starts += 1
+        self.state = "up"
+        self.has_exited = self.crashed = False
+
+    async def kill(self):
+        self.state = "down"
+
+    def note_crash(self):
+        self.has_exited = self.crashed = trio.current_time() >= self.exit_s
+        return self.crashed
+
+    def log_tail(self, lines):
+        return "bad header"
+
+    def as_new(self, log):
+        return self
+
+
+@pytest.mark.parametrize(
+    ("crash_s", "served", "later_uptimes_s", "is_violation"),
+    [
+        (2, 0, [6.35], True),  # three times as long, and half a second
+        (2, 0, [6.55], False),
+        (2, 1, [1], False),
+        (30, 0, [60.35], True),  # at most a minute
+        (30, 0, [60.55], False),
+        (2, 0, [1, 12.35], False),  # the control's first start also gets 1.5 times the cluster's startup
+        (2, 0, [1, 12.55], True),
+        (2, 0, [1, math.inf, 6.35], False),
+        (2, 0, [1, math.inf, 6.55], True),
+    ],
+)
+async def test_a_start_has_worked_once_it_outlasts_the_watch(
+    crash_s, served, later_uptimes_s, is_violation, tmp_path, autojump_clock
+):
+    (tmp_path / "1").mkdir()
+    node = TimedNode([math.inf, crash_s, *later_uptimes_s, math.inf, math.inf])
+    replies = Counter()
+    check = RestartCheck(replies, lambda phase: None)
+    check.startup_s = 4
+    for count in (5, served):  # the first run ends in a kill, and the second in a crash
+        await node.start()
+        check.node_changed(node)
+        replies[1] += count
+        await trio.sleep(crash_s)
+        node.note_crash()
+        await node.kill()
+        check.node_changed(node)
+
+    await check.start_again(SimpleNamespace(nodes={1: node}, has_taken_port=lambda number: False), ())
+    await check.conclude(control_in=tmp_path if later_uptimes_s[1:] else None)
+    assert bool(check.found) == is_violation

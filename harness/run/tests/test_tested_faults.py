@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
+from harness.faults.ledger import FaultLedger
 from harness.faults.tests.support import plan, target
 from harness.run.built_in_workloads import WORKLOADS, Mix
 from harness.run.operation_effects import OperationEffects
@@ -156,3 +157,43 @@ async def test_a_node_that_serves_only_after_its_kill_is_unknown(tmp_path, autoj
     assert (record["verdict"], record["faults_missed"]) == ("unknown", ["kill"])
     assert record["reason"].startswith("requested faults tested nothing: kill")
     assert "(untested: no acknowledged update was at stake)" in record["fault_notes"][0]
+
+
+@pytest.mark.parametrize(
+    ("events", "outcome"),
+    [
+        ("start add invoke return heal other", "tested"),
+        ("start invoke add return heal other", "untested"),
+        ("add invoke start return heal other", "untested"),
+        ("add start heal invoke return", "tested"),
+        ("add start invoke heal return", "untested"),
+        ("start add heal invoke return", "tested"),
+        ("start heal add invoke return", "untested"),
+    ],
+)
+def test_a_slow_read_counts_from_its_invocation(events, outcome):
+    ledger = FaultLedger()
+    for event in events.split():
+        match event:
+            case "start":
+                entry = ledger.start("partition", "")
+                entry.took_effect = True
+            case "heal":
+                ledger.healed(entry)
+            case "add":
+                ledger.acknowledge([("add", "x")], 0)
+            case "invoke":
+                invoked_at = ledger.tick()
+            case "return":
+                ledger.acknowledge([("read", "x")], invoked_at)
+            case "other":
+                ledger.acknowledge([("read", "y")], ledger.tick())
+    assert ledger.outcome(entry) == outcome
+
+
+def test_the_ledger_is_drained_only_after_an_update_and_its_removal():
+    ledger = FaultLedger()
+    for kind in ("add", "remove"):
+        assert not ledger.is_drained
+        ledger.acknowledge([(kind, "x")], ledger.tick())
+    assert ledger.is_drained

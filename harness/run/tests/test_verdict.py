@@ -14,6 +14,7 @@ from harness.chat.params import ChatParams
 from harness.chat.workloads.chat import KINDS
 from harness.faults.family import FaultPlan
 from harness.faults.ledger import Unreached
+from harness.faults.tests.support import plan
 from harness.report.hints import CoverMore
 from harness.report.remarks import HARNESS_RUN
 from harness.run.checker_process import HistoryCheck, parse_checker_output
@@ -311,3 +312,39 @@ def test_a_longer_run_is_advised_only_if_the_workload_began() -> None:
     assert "longer --duration" not in missed_faults(findings(faults={"partition": 0}, operations={})).sentence(
         HARNESS_RUN
     )
+
+
+@pytest.mark.parametrize(("lacking", "word"), [(0, "valid"), (1, "unknown")])
+def test_each_sanity_row_is_met_by_exactly_its_minimum(lacking: int, word: str) -> None:
+    one = 1 - lacking
+    once = {kind: Tally(ok=1, fail=9, unknown=9) for kind in KINDS}
+    changes: list[dict[str, Any]] = [
+        {"operations": once | {"other": Tally(ok=200 - len(KINDS) - lacking)}},
+        {"operations": once | {KINDS[0]: Tally(ok=300, rejected=300 - one)}},
+        {"updates_until_healed": 10 - lacking},
+        {"faults": {"kill": 5}, "fault_outcomes": {"kill": {"tested": one, "untested": 2, "missed": 2}}},
+        {"leader_changes": one},
+        {"markers_moved": one},
+        {"told": {"events": 49 - lacking, "socket": 1}},
+        {"told": {"events": 50, "socket": one}},
+    ]
+    for change in changes:
+        assert verdict(findings(**change))[0] == word, change
+
+
+@pytest.mark.parametrize(("kills", "word"), [(0, "unknown"), (1, "valid")])
+def test_a_run_with_power_loss_needs_one_tested_kill(kills: int, word: str) -> None:
+    assert verdict(findings(faults={"kill": kills, "pause": 3}), ChatParams(seed=1, lose_unsynced=True))[0] == word
+
+
+@pytest.mark.parametrize(
+    ("duration_s", "victims", "shorter_ms", "word"),
+    [(20, 2, 0, "unknown"), (19.9, 2, 0, "valid"), (20, 3, 0, "valid"), (20, 2, 1, "valid")],
+)
+def test_a_leader_must_change_only_with_a_quorum_and_time_for_a_failover(
+    duration_s: float, victims: int, shorter_ms: int, word: str
+) -> None:
+    params = ChatParams(seed=1, nodes=5, duration_s=duration_s)
+    duration_ms = round(params.quorum_fault_s[0] * 1000) - shorter_ms
+    kill = plan("kill", "minority", count=victims, order=(1, 2, 3, 4, 5), duration_ms=duration_ms)
+    assert verdict(findings(leader_changes=0), params.with_schedule([kill]))[0] == word

@@ -9,13 +9,11 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from harness.run.backlog import Backlog
 from harness.run.built_in_workloads import WORKLOADS, Mix
 from harness.run.checker_process import check_history
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.recorder import Recorder
 from harness.run.tests.conclusion import codes, concluded
-from harness.run.workload import Request
 from harness.systems import NotDone
 from harness.systems.adapter_calls import SystemCaller
 from harness.systems.tests.scripted_system import SITES
@@ -209,45 +207,3 @@ async def test_a_workload_of_the_user_waits_only_for_agreement(tmp_path, autojum
     done = await run_against(JobQueue("eventual-set", delayed(20), workload=lambda: own), tmp_path)
     assert done.record["verdict"] == "invalid"
     assert done.seconds < 4
-
-
-def counter_with(initial=None):
-    """Return the backlog of a counter with an acknowledged add of 10, a failed one of 2, and an uncertain one of 5."""
-    backlog = Backlog(is_counter=True, initial=initial)
-    for amount, outcome in ((10, "ok"), (2, "fail"), (5, "info")):
-        backlog.note_call(Request("add", "a", amount))
-        backlog.note_outcome(Request("add", "a", amount), outcome)
-    return backlog
-
-
-@pytest.mark.parametrize("initial", [None, 100])
-@pytest.mark.parametrize(("value", "missing"), [(7, 3), (10, 0), (12, 3), (15, 0), (16, 0)])
-def test_a_counter_lacks_adds_until_it_is_a_possible_sum(value, missing, initial):
-    backlog = counter_with(initial)
-    backlog.note_read("a", 1, value + (initial or 0), 0)
-    assert backlog.missing() == missing
-
-
-def test_a_counter_that_uncertain_adds_may_have_raised_must_keep_its_value():
-    backlog = counter_with()
-    settled = []
-    for now_s in (0, 0.1, 1):
-        backlog.note_read("a", 1, 10, now_s)
-        settled.append(backlog.is_settled("a", 1))
-    assert settled == [False, False, True]
-
-
-@pytest.mark.parametrize(
-    ("values", "is_gaining"), [((3, 5, 3, 5), False), ((3, 10, 10, 15), False), ((3, 10, 10, 12), True)]
-)
-def test_only_progress_toward_missing_adds_is_a_gain(values, is_gaining):
-    backlog = counter_with()
-    for now_s, value in zip((0, 1, 2, 60), values, strict=True):
-        backlog.note_read("a", 1, value, now_s)
-    assert backlog.is_gaining(0, 60) == is_gaining
-
-
-def test_a_counter_that_reads_null_lacks_its_adds():
-    backlog = counter_with()
-    backlog.note_read("a", 1, None, 0)
-    assert backlog.has_lagged

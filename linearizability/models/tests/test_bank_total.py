@@ -118,3 +118,25 @@ def test_jepsens_records_are_checked_and_explained(tmp_path, last, code):
 def test_a_core_with_a_read_for_comparison_is_not_called_minimal():
     result = checked([10, 0], MOVE, [10, 3], initial=[10, 0])
     assert (len(result.core), result.core_is_minimal) == (2, False)
+
+
+@pytest.mark.parametrize(
+    ("total", "tolerance"), [(10.0, 1e-5), (1e6, 0.006), (1e12, 1.0)], ids=["single", "transfer", "double"]
+)
+@pytest.mark.parametrize(("share", "verdict"), [(0.99, "valid"), (1.01, "invalid")])
+def test_a_rounding_error_is_accepted_only_within_the_tolerance(total, tolerance, share, verdict):
+    error = share * tolerance
+    for reply in ([total - 3, 3 + error], [total - 3, 3 - error], [-error, total + error]):
+        assert checked([total, 0], MOVE, reply).verdict == verdict
+
+
+@pytest.mark.parametrize(("error", "verdict"), [(0.0059, "valid"), (0.0061, "invalid")])
+def test_the_tolerance_follows_the_smallest_transfer_that_moves_money(error, verdict):
+    moves = [(("transfer", {"from": 0, "to": 1, "amount": amount}), None) for amount in (97, 0, 3)]
+    calls = sequence((("read", None), [1e6, 0]), *moves, (("read", None), [1e6 - 100, 100 + error]))
+    assert check(find("bank-total"), calls).verdict == verdict
+
+
+@pytest.mark.parametrize(("usual", "wrong"), [(2, 3), (3, 2)])
+def test_the_usual_total_replaces_the_first_only_in_more_than_half_of_the_reads(usual, wrong):
+    assert checked(MOVE, [7, 0], [7, 1], *[[7, 3]] * usual).anomalies == {"wrong-total": wrong}

@@ -4,8 +4,9 @@ import shlex
 
 import pytest
 
+from linearizability import Operation
 from linearizability.saved_runs.choices import LEVEL_SYNONYMS
-from linearizability.saved_runs.maelstrom import WORKLOADS
+from linearizability.saved_runs.maelstrom import WORKLOADS, _reads_after_recovery
 from linearizability.saved_runs.tests.stores import (
     ECHOES,
     RECOVERY,
@@ -281,3 +282,9 @@ def test_every_output_says_what_was_chosen(tmp_path, calls):
     repeated = checked(*shlex.split(result["command"].removeprefix("python -m linearizability")))
     assert repeated["reason"] == result["reason"]
     assert repeated["chosen"] == {}
+
+
+@pytest.mark.parametrize(("pause_ns", "is_final"), [(8_999_999_999, False), (9_000_000_000, True)])
+def test_a_closing_read_is_final_after_a_pause_of_nine_seconds(pause_ns, is_final):
+    last = Operation(1, 0, pause_ns, pause_ns + 1, ("read", None), [])
+    assert _reads_after_recovery([Operation(0, 0, 0, 1, ("add", 4), None), last]) == [last] * is_final

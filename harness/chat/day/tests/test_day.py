@@ -101,6 +101,13 @@ def test_long_write_gap_is_reported_as_lack_of_progress(tmp_path: Path) -> None:
     assert told["day_passed"] is False
 
 
+@pytest.mark.parametrize(
+    ("gap_s", "scale", "word"), [(10, 1, "valid"), (10.01, 1, "unknown"), (15, 1.5, "valid"), (15.01, 1.5, "unknown")]
+)
+def test_write_gap_may_last_exactly_ten_scaled_seconds(tmp_path: Path, gap_s: float, scale: float, word: str) -> None:
+    assert checked_day(tmp_path, [1.0, 1.0 + gap_s, 20.0, 29.0, 35.0], time_scale=scale)[1] == word
+
+
 def test_on_a_busy_machine_a_gap_may_be_longer(tmp_path: Path) -> None:
     assert checked_day(tmp_path, [1.0, 12.5, 20.0, 29.0, 35.0], time_scale=1.2)[1] == "valid"
 

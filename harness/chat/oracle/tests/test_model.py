@@ -6,12 +6,14 @@ import random
 from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from harness.chat.oracle import chat_model
 from harness.chat.oracle.commands import BY_NAME, MANAGE
+from harness.chat.oracle.evidence import Evidence
 from harness.chat.oracle.history_records import reply_record
 from harness.chat.oracle.tests.chat_brute_force import is_linearizable
 from harness.chat.oracle.tests.chat_histories import (
@@ -384,3 +386,14 @@ def test_huge_reported_length_takes_bounded_time_and_memory() -> None:
     operation = Operation(0, 0, 0, 9, ("create_user", request), {"request": request, "reply": reply}, Outcome.OK)
     result = check(chat_model(), [operation])
     assert (result.verdict, result.anomaly) == (Verdict.INVALID, "phantom-message")
+
+
+@pytest.mark.parametrize(
+    ("span_ms", "writes", "may_expire"), [(86_400_001, 25, True), (86_400_000, 25, False), (86_400_001, 24, False)]
+)
+def test_expiry_takes_more_than_a_day_and_more_than_24_writes(span_ms: int, writes: int, may_expire: bool) -> None:
+    # Two writes only touch the call, and two more just miss it.
+    instants = [9, 10, *[15] * (writes - 2), 20, 21]
+    evidence = SimpleNamespace(ids=[0, span_ms << spec.TIME_SHIFT], _write_times=(instants, instants))
+    call = SimpleNamespace(operation=SimpleNamespace(call=10), end_ns=20)
+    assert Evidence.may_expire(evidence, [call]) == may_expire

@@ -273,3 +273,12 @@ for thread in threads: thread.start()
 for thread in threads: thread.join()
 """)
     assert machine.files() == {f"b/{name}": name.encode() for name in "0123"}
+
+
+def test_synced_data_may_fill_its_limit_but_not_exceed_it(make_disk):
+    disk = make_disk(max_data_bytes=3000)
+    disk.write("f", b"x" * 3000)
+    disk.sync("f")
+    disk.write("g", b"x")
+    with pytest.raises(OSError, match="more than 3,000 bytes"):
+        disk.sync("g")

@@ -272,3 +272,11 @@ def test_states_that_differ_only_in_a_class_are_both_kept(tmp_path, outcome):
             return None
 
     assert check(Announcement({}, starts=votes), [(outcome, None)], tmp_path).verdict == "valid"
+
+
+@pytest.mark.parametrize(("targets", "verdict"), [(3, "valid"), (4, "unknown")])
+def test_log_may_be_explained_by_exactly_the_allowed_number_of_states(tmp_path, monkeypatch, targets, verdict):
+    monkeypatch.setattr(Graph, "MAX_TRACE_STATES", 3, raising=False)
+    states = [State(node, (node,) * SERVERS) for node in range(targets)]
+    graph = Graph(states, [[Edge("a", node) for node in range(targets)]] * targets)
+    assert validated(graph, [Line("a").record()], tmp_path).verdict == verdict
