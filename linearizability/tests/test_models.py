@@ -252,3 +252,9 @@ def test_a_file_alone_selects_its_only_complete_model(tmp_path: Path) -> None:
     file.write_text(source + "class Fast(Mine): pass\n")
     with pytest.raises(ModelError, match=r"Mine, Fast\. Select one, as in .*mine\.py:Fast"):
         find(str(file))
+
+
+@pytest.mark.parametrize(("call", "follows"), [(5, False), (6, True)])
+def test_a_call_at_the_instant_of_a_return_is_concurrent(call: int, follows: bool) -> None:
+    write = Operation(0, 0, 0, 5, ("write", 1), None)
+    assert write.precedes(Operation(1, 1, call, 9, ("read", None), None)) == follows

@@ -35,6 +35,8 @@ VERDICTS = [
     ("bank", [(PAID, None), (moved(3), None), (("read", None), {"a": 2, "b": 3})], VALID),
     ("bank", [(PAID, None), (moved(6), False), (("read", None), {"a": 5, "b": 0})], VALID),
     ("bank", [(PAID, None), (moved(3), False)], INVALID),
+    ("bank", [(PAID, None), (moved(5), False)], INVALID),
+    ("bank", [(PAID, None), (moved(5), None), (("read", None), {"b": 5})], VALID),
     ("bank", [(PAID, None), (moved(6), None)], INVALID),
     ("bank", [(PAID, None), (moved(3), None), (("read", None), {"a": 2})], INVALID),
     ("bank", [(("deposit", {"account": 0, "amount": 5}), None), (("read", None), {"0": 5})], VALID),
@@ -148,3 +150,16 @@ def test_a_refusal_rules_out_one_value_of_a_token_that_no_client_saw(name, refus
         calls = sequence((LOCK, False), ((refused, 7), False), (("renew", token), True))
         for engine in ENGINES:
             assert check(find(name), [lost, *calls], engine=engine).verdict is verdict
+
+
+@pytest.mark.parametrize(("token", "verdict"), [(3, INVALID), (4, VALID)])
+def test_a_token_whose_reply_was_lost_is_at_least_the_next_one(token, verdict):
+    calls = sequence((LOCK, 3), (("release", 3), True), (LOCK, UNKNOWN), (("release", token), True))
+    assert check(find("fenced-lock"), calls).verdict is verdict
+
+
+@pytest.mark.parametrize(("position", "is_possible"), [(5, False), (6, True)])
+def test_an_append_to_a_sparse_log_needs_a_greater_position(position, is_possible):
+    model = find("sparse-log")
+    [state] = model.step(model.init(), ("append", "a", 9), 5)
+    assert any(model.step(state, ("append", "b", 9), position)) == is_possible

@@ -383,3 +383,9 @@ def test_a_file_keeps_what_the_workload_records(tmp_path):
     assert result.anomalies == {"lost-write": 1}
     assert result.allowed_anomalies == ("internal-nonmonotonic-poll",)
     assert not result.warnings
+
+
+@pytest.mark.parametrize(("offset", "is_reported"), [(5, True), (6, False)])
+def test_the_next_send_of_a_producer_needs_a_greater_offset(offset, is_reported):
+    result = checked(by(0, send(*B)), by(0, send(offset, "c")), by(1, poll(B)))
+    assert ("nonmonotonic-send" in result.anomalies) == is_reported

@@ -82,6 +82,7 @@ MOVE = ("transfer", {"from": "a", "to": "b", "amount": 2})
             "(read 2) and the other calls so far it was at least 3",
         ),
         ("counter", [("add", 2), ("add", -2), read(2), read(0), read(2)], [3, 4], "it was at most 0"),
+        ("counter", [("add", 2, None), read(1)], [1], "it was at least 2"),
         ("bank", [DEPOSIT, MOVE, read({"a": 5, "b": 2})], [2], "the sum of all balances was 7"),
         ("bank", [DEPOSIT, MOVE, read({"a": 3, "b": 2}), read({"a": 5})], [2, 3], "the balance of a was 5"),
         ("bank", [DEPOSIT, MOVE, (*MOVE, False)], [2], "the balance of a was at most 1"),
@@ -135,3 +136,9 @@ def test_reads_of_a_pending_write_are_checked_once_each(monkeypatch):
         monitor.called(op)
         monitor.ended(op)
     assert (len(checked_reads), monitor.contradiction(no_tick)) == (100, None)
+
+
+@pytest.mark.parametrize(("limit", "is_stale"), [(1, False), (2, True)])
+def test_only_a_full_page_of_a_sparse_log_may_omit_later_messages(limit, is_stale):
+    operations = sequential(("append", "a", 3), ("append", "b", 7), ("read", {"from": 1, "limit": limit}, [[3, "a"]]))
+    assert (on_complete_history(find("sparse-log"), operations) is not None) == is_stale

@@ -198,3 +198,11 @@ def test_both_compilations_find_the_same_deadlock():
 def test_terminating_model_with_states_of_any_class_stays_valid():
     result = explore(Walk({0: (("go", Fraction(1, 2)),)}), None)
     assert (result.verdict, result.deadlocks) == (Verdict.VALID, 1)
+
+
+@pytest.mark.parametrize("search", ["breadth-first", "depth-first"])
+@pytest.mark.parametrize("name", ["max_states", "max_depth"])
+@pytest.mark.parametrize(("limit", "verdict"), [(3, Verdict.UNKNOWN), (4, Verdict.VALID)])
+def test_a_search_is_complete_only_below_its_limit(search, name, limit, verdict):
+    ring = Walk(LINE | {2: (("go", 0),)}, judged=(Always("small", "", lambda c, state: state < 3),))
+    assert explore(ring, None, search=search, limits=Limits(**{name: limit})).verdict is verdict

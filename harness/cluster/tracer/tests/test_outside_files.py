@@ -2,8 +2,11 @@
 
 import subprocess
 import tempfile
+from types import SimpleNamespace
 
 import pytest
+
+from harness.cluster.tracer.outside_files import OutsideFiles
 
 pytestmark = pytest.mark.long
 
@@ -227,3 +230,12 @@ def test_a_bind_mount_in_another_namespace_is_seen_through(mount, body, files, h
     machine.lose(f"{private}; assert libc.mount({mount}, None) == 0; {body}")
     assert machine.files() == {"d/f": b"old"} | files
     assert any(machine.unjudged().values()) == hides_loss
+
+
+@pytest.mark.parametrize("table", ["_written", "_names", "_attributes"])
+def test_ten_thousand_changes_of_each_kind_are_tracked_and_no_more(table):
+    outside = SimpleNamespace(_written=range(10_000), _names=range(10_000), _attributes=range(10_000))
+    OutsideFiles._check_size(outside)
+    setattr(outside, table, range(10_001))
+    with pytest.raises(OSError, match="more than 10,000 files"):
+        OutsideFiles._check_size(outside)

@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock, MagicMock
 import pytest
 import trio
 
-from harness.simulation.checks import distance
+from harness.simulation.checks import distance, liveness, storage
 from harness.simulation.checks.bounds import Bounds
 from harness.simulation.checks.node.readiness import ReadinessCheck
 from harness.simulation.checks.node.requests import Causes, RequestCheck
@@ -176,3 +176,33 @@ def test_node_may_be_sent_a_tenth_more_than_it_lacks(distant, journal, sent_byte
 async def test_ready_node_may_fail_reads_for_ten_seconds(distant, journal, autojump_clock, failing_s, fails):
     distant.check_readiness(1, trio.current_time() - failing_s, has_read=False, is_ready=True)
     assert journal.fail.called == fails
+
+
+@pytest.mark.parametrize(("latency_s", "fails"), [(0.0009, False), (0.00091, True)])
+async def test_request_on_fast_links_must_be_prompt(journal, autojump_clock, monkeypatch, latency_s, fails):
+    monkeypatch.setattr(liveness, "_best_latency_s", AsyncMock(return_value=latency_s))
+    monkeypatch.setattr(liveness, "replace", MagicMock())
+    cluster = MagicMock()
+    cluster.network.longest_round_trip_s.return_value = 0
+    await liveness.check_latency(cluster, journal)
+    assert journal.fail.called == fails
+
+
+@pytest.mark.parametrize(("files", "fails"), [(5, False), (6, True)])
+def test_node_may_keep_five_files_open(tmp_path, files, fails):
+    check = MagicMock(_unconfirmed={}, _syncs_to_comparison=0)
+    check._process.disk.open_files = [SimpleNamespace(path=tmp_path)] * files
+    storage._NodeStorage._check_persisted(check, 1)
+    assert check._fail.called == fails
+
+
+@pytest.mark.parametrize(("ticks", "checks", "fails"), [(49, 34, False), (50, 34, True), (49, 35, True)])
+def test_leader_must_notice_a_hung_disk_in_time(monkeypatch, ticks, checks, fails):
+    monkeypatch.setattr(storage, "check_interval_s", lambda config, limits: 1)
+    check = MagicMock(_was_leader=True, _stalled_ticks=0, _stalled_checks=checks - 1, _next_check_s=0)
+    check._process.clock.now = 0
+    check._raft.config.election_ticks = 10
+    check._raft.alarms.blocking = None
+    core = SimpleNamespace(role="leader", durability=SimpleNamespace(disk_full=False))
+    storage._NodeStorage._check_hang(check, core, Tick(0, count=ticks))
+    assert check._fail.called == fails

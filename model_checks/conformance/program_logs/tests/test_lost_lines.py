@@ -3,11 +3,12 @@
 import json
 import random
 from collections import Counter
+from types import SimpleNamespace
 from typing import NamedTuple
 
 import pytest
 
-from model_checks.conformance.program_logs.lost_lines import Kill
+from model_checks.conformance.program_logs.lost_lines import Kill, Losses, LostLines, TooMuchWork
 from model_checks.conformance.program_logs.model import LogModel
 from model_checks.conformance.program_logs.validation import validate
 from model_checks.counterexamples.spec_introspection import ModelInstance
@@ -99,3 +100,18 @@ def test_many_kills_neither_blame_a_correct_program_nor_hide_a_later_bug(tmp_pat
     assert check(tmp_path, records, kills).verdict == "unknown"
     result = check(tmp_path, [*records, store(1, 1)], kills)
     assert (result.verdict, result.line) == ("invalid", len(records) + 1)
+
+
+@pytest.mark.parametrize(("line", "spent"), [(5, {0}), (6, set())])
+def test_kill_stays_spent_through_the_last_line_of_its_range(line, spent):
+    lost = LostLines([Kill("node 1", 2, 5)], SimpleNamespace(known_among=frozenset), ())
+    assert lost.beyond(Losses(spent=frozenset({0})), line).spent == spent
+
+
+def test_search_may_try_200_000_states_and_50_more_for_each_line():
+    lost = LostLines([], None, ())
+    lost.count_line()
+    for _ in range(200_050):
+        lost.count_state()
+    with pytest.raises(TooMuchWork):
+        lost.count_state()

@@ -4,10 +4,12 @@ import json
 import random
 from collections import Counter, namedtuple
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import get_args
 
 import pytest
 
+from model_checks.conformance.program_logs import log_audit
 from model_checks.conformance.program_logs.log_audit import LogAudit
 from model_checks.conformance.program_logs.model import LogModel
 from model_checks.conformance.program_logs.search import SHOWN_STEPS
@@ -280,3 +282,13 @@ def test_log_may_be_explained_by_exactly_the_allowed_number_of_states(tmp_path, 
     states = [State(node, (node,) * SERVERS) for node in range(targets)]
     graph = Graph(states, [[Edge("a", node) for node in range(targets)]] * targets)
     assert validated(graph, [Line("a").record()], tmp_path).verdict == verdict
+
+
+def test_audit_examines_the_first_50_uses_of_an_action_and_then_every_97th(monkeypatch):
+    examined = []
+    findings = SimpleNamespace(examine=lambda state: None, examine_step=lambda state, action: examined.append(state))
+    monkeypatch.setattr(log_audit, "audit_model", lambda *arguments: findings)
+    audit = LogAudit(SimpleNamespace(specification=None, constants=None), (), ())
+    for use in range(1, 200):
+        audit.before_step(use, Edge("a", 0))
+    assert examined == [*range(1, 51), 97, 194]
