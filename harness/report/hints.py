@@ -122,14 +122,3 @@ class AdapterSuspected(Hint, code="adapter-suspected"):
     def sentence(self, command: Command) -> str:
         client = "the client or [http]" if self.is_toml_file else "`ask`"
         return f"No fault was injected, so first check that {client} returns the service's actual reply"
-
-
-class ControlFailed(Hint, code="control-failed"):
-    """One client violated the model through ``node``, one call at a time, so the run ended before its faults."""
-
-    template = (
-        "No fault and no concurrency were needed: one client made one call at a time, through node {node}. The cause "
-        "is {mistakes}, or a real bug such as a reply before the commit"
-    )
-    node: int
-    mistakes: str

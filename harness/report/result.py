@@ -83,7 +83,7 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
     @property
     def has_failed_control(self) -> bool:
         """Whether one client violated the model by itself, so that the run ended before its faults."""
-        return any(isinstance(hint, hints.ControlFailed) for hint in self.coded_hints)
+        return bool(self.failed_control)
 
     @property
     def fault_totals(self) -> Counter[str]:

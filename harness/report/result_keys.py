@@ -297,6 +297,8 @@ class SystemKeys(Keys):
     """How often each node with ``restart`` exited by itself, by host name."""
     adapter: SmokeTest | None = None
     """The outcome of a smoke test, which is a single run without faults."""
+    failed_control: str = ""
+    """If one client alone violated the model, so that the run ended before its faults, a sentence on the causes."""
     protocol: ProtocolOutcome | None = None
     """The check of the logged steps, if the service's file has this key."""
     lost: str = ""

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from harness.report.hints import ControlFailed, FilesLost, StartupNamesLost, SyncSuspected
-from harness.report.remarks import NO_COMMAND, Command
+from harness.report.hints import FilesLost, StartupNamesLost, SyncSuspected
+from harness.report.remarks import Command
 from harness.report.result import FAILED_RESTART, Result
 from linearizability.report import headline
 from linearizability.report.headline import NO_FAULT_YET, counts_sentence, split_reason
@@ -16,9 +16,7 @@ def _leads_with_loss(result: Result) -> bool:
 
 def _without_control(reason: str, result: Result) -> str:
     """Remove what a reason says about a failed control, which gets a statement of its own."""
-    for control in result.hint_sentences(NO_COMMAND, ControlFailed):
-        reason = reason.removesuffix(f". {control}")
-    return reason
+    return reason.removesuffix(f". {result.failed_control}")
 
 
 def title(result: Result) -> str:
@@ -40,8 +38,8 @@ def statements(result: Result, command: Command) -> list[str]:
     if _leads_with_loss(result):
         reason = result.lost
         faults = "" if result.faults_at_loss else faults  # ``lost`` names them itself
-    for control in result.hint_sentences(command, ControlFailed):
-        faults = f"{control}."
+    if result.failed_control:
+        faults = f"{result.failed_control}."
     sentences = [reason, *result.failed_restarts]
     if result.anomaly != FAILED_RESTART:
         sentences += [counts_sentence(result.violations), faults, result.lost]

@@ -25,7 +25,6 @@ from typing import Any
 
 from harness.faults.schedule import GAP_S
 from harness.faults.timeline import LEAD_IN_S, LEAD_OUT_S
-from harness.report.hints import ControlFailed
 from harness.report.result import Result
 from harness.run.params import RUNS
 from harness.systems import registry
@@ -148,8 +147,7 @@ def run_once(name: str, option: str, seed: int, duration_s: float, out: Path) ->
 
 
 def _describe_verdict(record: dict[str, Any]) -> str:
-    codes = [hint["code"] for hint in record.get("coded_hints", ())]
-    how = f" ({SEQUENTIAL})" if ControlFailed.code in codes else ""
+    how = f" ({SEQUENTIAL})" if record.get("failed_control") else ""
     return f"{record['verdict']}{how}"
 
 

@@ -36,7 +36,7 @@ from harness.campaign.real.suspects import read_timeline, suspects
 from harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, run_seeds
 from harness.faults.ledger import OUTCOMES
 from harness.report.counts import operation_totals, with_outcomes
-from harness.report.hints import ControlFailed, FaultsNotTried, FilesLost, StartupNamesLost, TierFaultsLeftOut
+from harness.report.hints import FaultsNotTried, FilesLost, StartupNamesLost, TierFaultsLeftOut
 from harness.report.remarks import HARNESS_RUN, NO_COMMAND, Command
 from harness.run.options import schedule_command
 from harness.run.params import Params
@@ -357,7 +357,8 @@ def _detail(outcome: RunOutcome) -> str:
     detail = headline(result, NO_COMMAND)[1]
     kinds = (StartupNamesLost, FilesLost) if result.beyond_ext4 else (StartupNamesLost,)
     hints = result.hint_sentences(NO_COMMAND, *kinds)
-    hints += [sentence(hint) for hint in result.hint_sentences(NO_COMMAND, ControlFailed) if hint not in detail]
+    if result.failed_control:
+        hints.append(sentence(result.failed_control))
     return " ".join([f"{detail.rstrip('.')}.", *hints]) if hints else detail
 
 

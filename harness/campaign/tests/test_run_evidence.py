@@ -9,13 +9,12 @@ import pytest
 from harness.campaign import testing
 from harness.campaign.real.report import detail_lines, write_report
 from harness.campaign.tests.fake_system import FakeSystem
-from harness.report.hints import ControlFailed
 from harness.report.remarks import HARNESS_RUN
 from harness.report.warnings import AboutFile, AboutHistory, TiersIdle
 from harness.run.tests.records import headline_text
 
 LOST = ("lost-write", 0)
-CONTROL = {"coded_hints": [ControlFailed(node=1, mistakes="a wrong route")], "contradiction": ["#7 read <b> -> null"]}
+CONTROL = {"failed_control": "No fault and no concurrency were needed", "contradiction": ["#7 read <b> -> null"]}
 
 
 def outputs(summary):

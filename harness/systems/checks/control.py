@@ -10,8 +10,6 @@ from typing import Any, NamedTuple
 
 import trio
 
-from harness.report.hints import ControlFailed
-from harness.report.remarks import NO_COMMAND
 from harness.report.result_keys import SystemKeys
 from harness.run.built_in_workloads import KEYS, WORKLOADS
 from harness.run.checker_process import HistoryCheck, check_history
@@ -46,7 +44,7 @@ MAX_FAILURES = 5
 
 
 class Control(Check):
-    _failure: ControlFailed | None = None
+    _failure = ""
 
     async def before_clients(self, clients: KeyedWorkload) -> None:
         workload = self.system.workload()
@@ -64,7 +62,10 @@ class Control(Check):
             self.run.recorder.begin_counting()
             return
 
-        self._failure = ControlFailed(node=node, mistakes=self.words.mistakes)
+        self._failure = (
+            f"No fault and no concurrency were needed: one client made one call at a time, through node {node}. "
+            f"The cause is {self.words.mistakes}, or a real bug such as a reply before the commit"
+        )
         self.context.ends_early = True
         await client.run(EVIDENCE)
         await trio.sleep(SETTLE_S)
@@ -81,11 +82,11 @@ class Control(Check):
 
     def judge(self, history: HistoryCheck) -> Found:
         if self._failure and history.verdict == "invalid":
-            yield Comment(after=f". {self._failure.sentence(NO_COMMAND)}")
+            yield Comment(after=f". {self._failure}")
 
     def describe(self, findings: Findings, keys: SystemKeys) -> None:
         if self._failure:
-            findings.hints.append(self._failure)
+            keys.failed_control = self._failure
 
 
 class LoneClient:

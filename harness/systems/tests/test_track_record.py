@@ -215,5 +215,5 @@ def test_tables_mark_a_violation_that_needed_no_fault():
     bug = next(iter(load_catalog(PUBLISHED).bugs.values()))
     assert track_record.Result(bug, hits=[campaign], misses=[campaign]).row().count(track_record.SEQUENTIAL) == 2
 
-    run = {"verdict": "invalid", "reason": "why", "coded_hints": [{"code": "control-failed"}]}
+    run = {"verdict": "invalid", "reason": "why", "failed_control": "No fault was needed"}
     assert track_record.SEQUENTIAL in expected_verdicts.row("store", "", [run])
