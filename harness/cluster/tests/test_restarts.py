@@ -26,6 +26,7 @@ def shell_node(folder, script, **options):
         ([1] * 31, False, False),  # in one fault after the other
         ([4] * 50, True, False),  # after each batch of jobs
         ([0.2] * 500, True, True),
+        ([1.9] * 100, True, True),  # its starts do not add up
         ([8] * 20, False, True),
         ([20] + [0.5] * 200, False, True),
     ],

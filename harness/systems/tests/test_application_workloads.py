@@ -1,7 +1,6 @@
 """``bank-total`` and ``counter`` find the bugs of applications, and do not blame them for a wrong set-up."""
 
 from collections import Counter
-from itertools import count
 from random import Random
 
 import pytest
@@ -13,11 +12,8 @@ from harness.run.recorded_calls import SetUpFailed
 from harness.systems import Client
 from harness.systems.checks import read_values
 from harness.systems.checks.bank import wait_for_accounts
-from harness.systems.checks.counter_digits import describe_miscount
 from harness.systems.tests.scripted_system import SITES
-from harness.systems.tests.test_shaped_workloads import Store, records, work
-from linearizability.online.tests.recordings import lines_of
-from linearizability.tests.support import sequential
+from harness.systems.tests.test_shaped_workloads import Store, work
 
 
 async def checked(store, history):
@@ -101,31 +97,6 @@ async def test_unusable_accounts_end_the_run_before_any_transfer(reply_of, messa
         await open_bank(reply_of)
 
 
-class Counters(Store):
-    """Applies its twentieth add ``times`` times, and acknowledges it. Loses many other requests and replies."""
-
-    def __init__(self, times):
-        super().__init__("counter", loss=0.3)
-        self.times = times
-        self.adds = count(1)
-
-    async def ask(self, connection, f, key, value):
-        if f == "add" and next(self.adds) == 20:
-            return self.rows.setdefault(key, []).append(self.times * value)
-        return await super().ask(connection, f, key, value)
-
-
-@pytest.mark.long
-@pytest.mark.parametrize(("times", "ending"), [(0, "is missing"), (1, ""), (2, "took effect twice")])
-async def test_one_miscounted_add_shows_among_many_unknown_ones(times, ending, tmp_path, autojump_clock):
-    history = tmp_path / "history"
-    found = await checked(Counters(times), history)
-    assert len(records(history.read_bytes(), "info")) >= 24
-    assert found.verdict == ("invalid" if ending else "valid")
-    assert describe_miscount(history, found.core).endswith(ending)
-    assert read_values.classify(history, WORKLOADS["counter"]).are_mostly("written")
-
-
 @pytest.mark.long
 @pytest.mark.parametrize(("ignored", "kind"), [({"key": "k"}, "of another key"), ({"value": 1}, "number of adds")])
 async def test_a_counter_that_ignores_part_of_its_requests_is_recognized(ignored, kind, tmp_path, autojump_clock):
@@ -142,9 +113,3 @@ def test_a_slow_recovery_repeats_no_add():
     adds = Counter(WORKLOADS["counter"].update_request(client, "progress") for _ in range(100))
     assert len(adds) == 100
     assert max(add.value for add in adds) == 10**7
-
-
-def test_a_read_of_null_names_the_missing_add(tmp_path):
-    history = tmp_path / "history"
-    history.write_text("".join(lines_of(sequential([("add", 10, None), ("read", None, None)], key="a"))))
-    assert describe_miscount(history, [2]) == "the acknowledged add of 10 (operation 0) is missing"

@@ -5,11 +5,14 @@ from types import SimpleNamespace
 
 import pytest
 
+from harness.run.backlog import Shortfall
 from harness.run.checker_process import HistoryCheck
 from harness.run.recorder import Recorder, Tally
 from harness.run.tests.conclusion import codes, concluded, idle_run
 from harness.systems import System
 from harness.systems.bypass_detection import Bypass
+from harness.systems.checks.late_updates import LateUpdates
+from harness.systems.checks.tests.support import check_of, cluster_of, invalid, outcome, routes
 from harness.systems.params import SystemParams
 from harness.systems.system import Site
 from harness.systems.system_run import SystemObserver, SystemRun
@@ -199,3 +202,15 @@ def test_tiers_that_are_all_unused_are_a_doubt_with_any_targets(targets, tmp_pat
 
     _, record = concluded(run)
     assert "tiers-unused" in [doubt["code"] for doubt in record["coded_doubts"]]
+
+
+@pytest.mark.parametrize(
+    ("is_steady", "is_total", "verdict"), [(False, True, "unknown"), (False, False, "invalid"), (True, True, "invalid")]
+)
+def test_a_restarted_worker_excuses_lost_jobs_only_if_none_has_arrived(is_steady, is_total, verdict):
+    cluster = cluster_of(4, routes=routes((4, 1)))
+    cluster.nodes[4].restart_policy = SimpleNamespace(is_steady=is_steady)
+    check = check_of(LateUpdates, cluster, Table("eventual-set"), tiers={"worker": 1})
+    check.context.has_read_everything = True
+    check.context.shortfall = Shortfall(30, was_gaining=False, is_total=is_total)
+    assert outcome(check, invalid()) == verdict

@@ -3,13 +3,23 @@
 import json
 from copy import copy
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 
 from harness.run.built_in_workloads import WORKLOADS
 from harness.run.workload import Client
 from harness.shape import KeyPool, Shape
-from harness.systems.checks.initial_data import InitialData, KeyReader, examine
+from harness.systems.checks.initial_data import EmptyKeys, InitialData, KeyReader, examine
+from harness.systems.checks.read_values import WrittenValues
+from harness.systems.checks.shared_files import DataFiles
+from harness.systems.checks.tests.support import (
+    MemoryStore,
+    check_of,
+    cluster_of,
+    invalid,
+    outcome,
+)
 from harness.systems.service.replies import typed_reply
 from harness.systems.service.tests.line_store import Store
 from harness.systems.tests.scripted_system import SITES, Scripted
@@ -82,7 +92,25 @@ async def test_workload_with_an_initial_value_is_not_examined():
     assert await examined(system) == InitialData()
 
 
-async def test_one_failed_read_does_not_hide_old_data():
+async def test_one_failed_read_does_not_hide_old_data(autojump_clock):
     system = Scripted([ConnectionResetError(), 7, *[None] * 5])
     found = await examine(KeyReader(system, {1: SITES[1]}, Shape(), 1), may_have_data=False)
     assert found.old == ("0-0", 7)
+
+
+@pytest.mark.parametrize(
+    ("model", "misses_all", "verdict", "options"),
+    [
+        ("register", False, "invalid", {"initial": "7"}),
+        ("register", True, "unknown", {"initial": "7"}),
+        ("counter", False, "unknown", {}),
+    ],
+)
+async def test_default_value_excuses_no_register_that_shows_its_writes(model, misses_all, verdict, options):
+    check = check_of(EmptyKeys, cluster_of(), MemoryStore(model, lambda *call: 7, delay_s=0))
+    check.context.need(DataFiles).other_runs = SimpleNamespace(claim=lambda name: False)
+    check.context.need(WrittenValues).miss_all_writes = misses_all
+    await check.before_workload(60, None)
+    assert outcome(check, invalid()) == f"{verdict} new-key-has-value"
+    assert check.context.check_options == options
+    assert check.context.first_generation > 0

@@ -5,8 +5,14 @@ import json
 import pytest
 
 from harness.run.workload import Request
-from harness.systems.checks.bank import page_size_of_bank
-from harness.systems.checks.paged_reads import page_size_of_sets
+from harness.systems.checks.paged_reads import PagedReads, page_size_of_sets
+from harness.systems.checks.tests.support import (
+    VALID,
+    MemoryStore,
+    invalid,
+    outcome,
+)
+from harness.systems.checks.tests.test_control import controlled
 
 
 def history(folder, calls):
@@ -23,6 +29,9 @@ def history(folder, calls):
         ((30, 34, 31), (27, 27, 26), None),
         ((30, 30), (27, 27), None),
         ((30, 34), (1, 1), None),
+        ((6, 7), (4, 4), None),
+        ((6, 7), (5, 5), 5),
+        ((5, 7), (5, 5), None),
     ],
 )
 def test_sets_are_paged_only_if_all_stop_at_one_size(tmp_path, added, read, size):
@@ -31,7 +40,13 @@ def test_sets_are_paged_only_if_all_stop_at_one_size(tmp_path, added, read, size
     assert page_size_of_sets(history(tmp_path, calls)) == size
 
 
-@pytest.mark.parametrize(("later", "size"), [("bc", 2), ("abc", None)])
-def test_bank_is_paged_if_new_accounts_only_replace_others(tmp_path, later, size):
-    calls = [(Request("read"), dict.fromkeys(accounts, 1)) for accounts in ("ab", later)]
-    assert page_size_of_bank(history(tmp_path, calls)) == size
+@pytest.mark.long
+async def test_pages_fail_the_control_and_excuse_only_losses(tmp_path, autojump_clock):
+    system = MemoryStore("set", lambda apply, *call: (reply := apply(*call)) and reply[:10])
+    control, result = await controlled(tmp_path, system)
+    check = control.context.need(PagedReads)
+    assert control.context.ends_early
+    assert outcome(check, result) == outcome(check, invalid(follows_fault=True)) == "unknown reads-paged"
+    for anomaly in ("phantom", "duplicate-element", "duplicate-delivery", "overcount"):
+        assert outcome(check, invalid(anomaly)) == "invalid reads-paged"
+    assert outcome(check, VALID) == "valid"

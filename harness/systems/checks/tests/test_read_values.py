@@ -8,7 +8,16 @@ import pytest
 from harness.run.built_in_workloads import MIXES
 from harness.run.recorder import Recorder
 from harness.run.workload import Client
-from harness.systems.checks.read_values import classify
+from harness.systems.checks.read_values import WrittenValues, classify
+from harness.systems.checks.tests.support import (
+    FAULT,
+    check_of,
+    cluster_of,
+    invalid,
+    outcome,
+    record,
+)
+from harness.systems.tests.table_system import Table
 
 
 def reads_of(tmp_path, model, read, *, swaps=True):
@@ -59,3 +68,57 @@ def test_kind_of_most_reads(tmp_path, model, read, kind, misses_all):
 @pytest.mark.parametrize("swaps", [True, False])
 def test_compare_that_never_succeeds_is_noticed(tmp_path, swaps):
     assert reads_of(tmp_path, "cas-register", lambda own, last, n: own, swaps=swaps).have_no_swap != swaps
+
+
+def reads(value, times):
+    return [("read", "a", None, value)] * times
+
+
+@pytest.mark.parametrize(
+    ("calls", "expected"),
+    [
+        (reads(2, 9), "invalid"),
+        (reads(2, 10), "unknown key-ignored"),
+        (reads(2, 59) + reads(1, 41), "invalid"),
+        (reads(2, 60) + reads(1, 40), "unknown key-ignored"),
+        (reads(1, 30) + reads(2, 60), "invalid"),
+        (reads(1, 29) + reads(2, 60), "unknown key-ignored"),
+        ([*reads(1, 1), FAULT, *reads(2, 20)], "invalid"),
+        ([*reads(None, 1), FAULT, *reads(2, 20)], "unknown key-ignored"),
+        (reads([1], 10) + reads(1, 1), "invalid"),
+        (reads([1], 10), "unknown value-wrapped"),
+        (reads(None, 9), "invalid"),
+        (reads(None, 10), "invalid writes-never-read"),
+        ([("cas", "a", [1, 3], False)] * 9, "invalid"),
+        ([("cas", "a", [1, 3], False)] * 10, "invalid cas-never-swapped"),
+    ],
+)
+def test_mistake_must_show_often_and_from_the_start(tmp_path, calls, expected):
+    check = check_of(WrittenValues)
+    record(check, tmp_path, [("write", "a", 1, None), ("write", "b", 2, None), *calls])
+    assert outcome(check, invalid(follows_fault=FAULT in calls)) == expected
+
+
+@pytest.mark.parametrize(
+    ("total", "expected"),
+    [
+        (1, "invalid"),
+        (2, "unknown amount-ignored"),
+        (8, "unknown amount-ignored"),
+        (9, "invalid"),
+        (40, "invalid"),
+        (41, "unknown key-ignored"),
+    ],
+)
+def test_sum_is_excused_only_if_no_loss_or_retry_gives_it(tmp_path, total, expected):
+    check = check_of(WrittenValues, system=Table("counter"))
+    record(check, tmp_path, [("add", "a", 10, None), *reads(total, 10)])
+    assert outcome(check, invalid()) == expected
+
+
+@pytest.mark.parametrize(("value", "expected"), [(None, "unknown node-crashed"), (1, "invalid")])
+def test_crashed_worker_is_an_excuse_only_if_no_write_has_arrived(tmp_path, value, expected):
+    check = check_of(WrittenValues, cluster_of(4), tiers={"worker": 1})
+    check.cluster.nodes[4].crashed = "exit"
+    record(check, tmp_path, [("write", "a", 1, None), *reads(value, 1)])
+    assert outcome(check, invalid()) == expected

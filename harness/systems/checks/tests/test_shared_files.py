@@ -8,8 +8,15 @@ import pytest
 import trio
 
 from harness.cluster.tracer.file_tree import Inotify
-from harness.systems.checks.shared_files import OTHER_RUN, DataFiles
-from harness.systems.checks.tests.support import check_of
+from harness.systems.checks.shared_files import OTHER_RUN, DataFiles, _SharedFile
+from harness.systems.checks.tests.support import (
+    VALID,
+    check_of,
+    cluster_of,
+    invalid,
+    outcome,
+    share_file,
+)
 from harness.systems.cluster import prepare
 from harness.systems.other_runs import OtherRuns
 from harness.systems.service.adapter import adapter_for
@@ -195,3 +202,48 @@ async def test_occasional_read_is_evidence_unless_the_file_is_named_like_a_log(t
     step = f"write('a', '../../{name}'); n % 3 or read('../../{name}')"
     async with started(tmp_path, "", step) as nodes:
         assert bool(await nodes.data_files(nodes.step)) == is_data
+
+
+@pytest.mark.parametrize(
+    ("name", "changes", "reads", "is_data"),
+    [("db", 3, 1, True), ("db", 2, 1, False), ("db", 3, 0, False), ("a.log", 10, 5, False), ("a.log", 10, 6, True)],
+)
+def test_data_changes_three_times_and_is_read(name, changes, reads, is_data):
+    check = check_of(DataFiles)
+    check._shared[name] = _SharedFile(changes=changes, polls_with_change=changes, polls_with_read=reads)
+    assert bool(check.data_files()) == is_data
+
+
+@pytest.mark.parametrize(
+    ("family", "peer_bytes", "history", "expected"),
+    [
+        ("partition", 100, invalid(), "unknown data-file-shared"),
+        ("partition", 99, invalid(), "invalid data-file-shared shared-file-suspected"),
+        ("partition", 100, invalid(follows_fault=True), "invalid data-file-shared shared-file-suspected"),
+        ("partition", 0, VALID, "unknown data-file-shared"),
+        ("kill", 100, invalid(), "invalid shared-file-suspected"),
+        ("kill", 100, VALID, "valid file-shared"),
+    ],
+)
+def test_shared_file_excuses_only_replicas_that_fail_from_the_start(family, peer_bytes, history, expected):
+    check = check_of(DataFiles, cluster_of(peer_bytes=lambda nodes: peer_bytes))
+    share_file(check, 1, 2, 3)
+    check.run.recorder.ledger.updates = 5
+    fault = check.run.recorder.ledger.start(family, "a fault")
+    assert outcome(check, history) == expected
+    assert bool(fault.unreached) == (family == "partition")
+
+
+@pytest.mark.parametrize(
+    ("history", "expected"),
+    [
+        (VALID, "valid"),
+        (invalid("phantom"), "unknown data-file-of-other-run"),
+        (invalid(follows_fault=True), "unknown data-file-of-other-run"),
+        (invalid("phantom", follows_fault=True), "invalid shared-file-suspected"),
+    ],
+)
+def test_other_run_excuses_only_losses_after_a_fault(history, expected):
+    check = check_of(DataFiles)
+    share_file(check, 1, OTHER_RUN)
+    assert outcome(check, history) == expected

@@ -1,0 +1,46 @@
+"""A bank needs usable accounts, and its reads must return them all."""
+
+import pytest
+
+from harness.report.remarks import doubt_of
+from harness.run.recorded_calls import SetUpFailed
+from harness.systems.checks.bank import Bank
+from harness.systems.checks.tests.support import (
+    MemoryStore,
+    check_of,
+    cluster_of,
+    invalid,
+    merged,
+    outcome,
+    record,
+    service,
+)
+from linearizability.models.bank_total import NEGATIVE_BALANCE, UNEXPECTED_ACCOUNT
+
+
+@pytest.mark.parametrize(
+    ("is_toml", "later", "others", "expected"),
+    [
+        (True, "bc", [], "unknown reads-paged"),
+        (True, "abc", [], "invalid accounts-appeared"),
+        (False, "bc", [], "invalid accounts-appeared"),
+        (True, "bc", [invalid(NEGATIVE_BALANCE)], "invalid reads-paged accounts-appeared"),
+    ],
+)
+def test_bank_is_paged_if_new_accounts_only_replace_others(tmp_path, is_toml, later, others, expected):
+    check = check_of(Bank, system=service(tmp_path) if is_toml else None)
+    record(check, tmp_path, [("read", None, None, dict.fromkeys(accounts, 1)) for accounts in ("ab", later)])
+    history = invalid(UNEXPECTED_ACCOUNT, others=others)
+    assert outcome(check, history) == expected
+    assert all(doubt_of(problem).size == 2 for problem in merged(check, history).problems)
+    assert outcome(check, invalid()) == "invalid"
+
+
+@pytest.mark.parametrize("unusable", [{"a": 1}, {"a": 0.99, "b": 0}, {"a": 5, "b": -0.01}, {"a": 1, "total": 1}])
+async def test_two_accounts_and_a_balance_of_one_are_the_least(unusable, autojump_clock):
+    check = check_of(Bank, cluster_of(), MemoryStore("bank-total"))
+    check.system.balances = {"a": 1, "b": 0}
+    await check.before_workload(1, None)
+    check.system.balances = unusable
+    with pytest.raises(SetUpFailed):
+        await check.before_workload(1, None)

@@ -1,0 +1,175 @@
+"""One client alone shows a mistake in the set-up, and spares what needs concurrency or a second node."""
+
+import json
+from types import SimpleNamespace
+
+import pytest
+import trio
+
+from harness.run.built_in_workloads import WORKLOADS
+from harness.run.checker_process import check_history
+from harness.run.keyed_workload import KeyedWorkload
+from harness.run.tests.conclusion import idle_run
+from harness.run.verdict import sanity_rows
+from harness.systems import NotDone
+from harness.systems.adapter_calls import SystemCaller
+from harness.systems.checks.control import Control
+from harness.systems.checks.read_values import WrittenValues
+from harness.systems.checks.registry import checks_of
+from harness.systems.checks.tests.support import (
+    VALID,
+    MemoryStore,
+    check_of,
+    cluster_of,
+    invalid,
+    merged,
+    outcome,
+    record,
+)
+from harness.systems.system_run import SystemRun
+from harness.systems.tests.scripted_system import SITES
+
+
+async def controlled(folder, system, leader=None, **params):
+    """Return the check after its calls, and the checker's result."""
+    workload = system.workload()
+    checker = {"model": workload.model, "partition_by": workload.partition_by}
+    check = check_of(Control, cluster_of(), system, checker=checker, **params)
+    check.run.observer = SimpleNamespace(leader=lambda: leader)
+    history = record(check, folder)
+    clients = KeyedWorkload(
+        check.params, check.run.recorder, lambda lane: SystemCaller(system, SITES, lane, workload.reads), workload
+    )
+    await check.before_clients(clients)
+    return check, check_history(history, 60, **checker)
+
+
+@pytest.mark.parametrize("model", [model for model in WORKLOADS if not model.startswith("eventual")])
+async def test_correct_store_passes_with_one_call_at_a_time_through_one_node(tmp_path, autojump_clock, model):
+    system = MemoryStore(model)
+    check, history = await controlled(tmp_path, system)
+    assert Control in checks_of(system)
+    assert (check.context.ends_early, history.verdict, set(system.asked)) == (False, "valid", {1})
+    types = [json.loads(line)["type"] for line in check.run.folder.history.read_text().splitlines()]
+    assert types == ["invoke", "ok"] * len(system.asked)
+    assert merged(check, invalid()).history_check.reason == "why"
+
+
+@pytest.mark.parametrize("model", ["eventual-set", "eventual-counter"])
+async def test_eventual_workload_has_no_control(tmp_path, autojump_clock, model):
+    check, _ = await controlled(tmp_path, MemoryStore(model))
+    assert (check.system.asked, check.context.ends_early) == ([], False)
+
+
+MISTAKES = {
+    "wrong route": ("register", lambda apply, f, key, value: apply(f, f + key, value), "invalid writes-never-read"),
+    "wrong reply": ("register", lambda apply, *call: "ok", "invalid writes-never-read"),
+    "swapped cas": (
+        "cas-register",
+        lambda apply, f, key, value: apply(f, key, value[::-1] if f == "cas" else value),
+        "invalid cas-never-swapped",
+    ),
+    "wrapped value": ("register", lambda apply, f, key, value: apply(f, key, {"v": value}), "unknown value-wrapped"),
+    "ignored key": ("register", lambda apply, f, key, value: apply(f, "k", value), "unknown key-ignored"),
+    "ignored amount": ("counter", lambda apply, f, key, value: apply(f, key, 1), "unknown amount-ignored"),
+    "constant idempotency key": (
+        "set",
+        lambda apply, f, key, value: apply("read", key, None) or apply(f, key, value),
+        "invalid",
+    ),
+}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("mistake", MISTAKES)
+async def test_mistake_ends_the_run_and_keeps_its_doubt(tmp_path, autojump_clock, mistake):
+    model, flaw, expected = MISTAKES[mistake]
+    check, history = await controlled(tmp_path, MemoryStore(model, flaw))
+    assert check.context.ends_early
+    assert outcome(check, history, *check.context.need(WrittenValues).judge(history)) == expected
+
+
+@pytest.mark.long
+async def test_late_worker_fails_with_both_causes_and_its_adds_are_read_in_the_end(tmp_path, autojump_clock):
+    jobs = []
+
+    def worker(apply, f, key, value):
+        if f == "add":
+            return jobs.append((trio.current_time() + 0.4, key, value))
+        return [job for due_s, of_key, job in jobs if of_key == key and due_s < trio.current_time()]
+
+    check, history = await controlled(tmp_path, MemoryStore("set", worker), leader=2)
+    assert (check.context.ends_early, set(check.system.asked)) == (True, {2})
+    reason = merged(check, history).history_check.reason
+    assert all(words in reason for words in ("No fault and no concurrency", "node 2", "the adapter", "a real bug"))
+    last_reads = check.run.folder.history.read_text().splitlines()[-7::2]
+    assert sum(len(json.loads(line)["value"]["reply"]) for line in last_reads) == len(jobs)
+
+
+class Racing(MemoryStore):
+    async def ask(self, connection, f, key, value):
+        old = await super().ask(connection, "read", key, None)
+        return old if f == "read" else await super().ask(connection, "write", key, (old or 0) + value)
+
+
+class StaleReplicas(MemoryStore):
+    async def ask(self, connection, f, key, value):
+        return await super().ask(connection, f, key, value) if connection == 1 or f != "read" else 0
+
+
+@pytest.mark.parametrize("kind", [Racing, StaleReplicas])
+async def test_bug_that_needs_a_second_client_or_node_passes(tmp_path, autojump_clock, kind):
+    check, history = await controlled(tmp_path, kind("counter"))
+    assert (check.context.ends_early, history.verdict) == (False, "valid")
+
+
+async def test_no_call_follows_an_update_of_unknown_outcome(tmp_path, autojump_clock):
+    calls = []
+
+    def reset(apply, f, key, value):
+        calls.append(f)
+        if f == "write":
+            raise ConnectionResetError
+
+    check, _ = await controlled(tmp_path, MemoryStore(flaw=reset))
+    assert (check.context.ends_early, calls[calls.index("write") :]) == (False, ["write"])
+
+
+@pytest.mark.parametrize(("failures", "calls"), [(4, 124), (5, 5)])
+async def test_five_failures_in_a_row_end_the_control_but_not_the_run(tmp_path, autojump_clock, failures, calls):
+    def refuse(apply, *call):
+        if len(system.asked) % 100 in range(1, failures + 1):
+            raise NotDone("busy")
+        return apply(*call)
+
+    system = MemoryStore(flaw=refuse)
+    check, _ = await controlled(tmp_path, system)
+    assert (check.context.ends_early, len(system.asked)) == (False, calls)
+
+
+async def test_slow_store_gets_three_seconds(tmp_path, autojump_clock):
+    check, _ = await controlled(tmp_path, MemoryStore(delay_s=0.125))
+    assert len(check.system.asked) == 24
+
+
+async def test_calls_do_not_count_toward_the_required_operations_and_updates(tmp_path, autojump_clock):
+    check, _ = await controlled(tmp_path, MemoryStore())
+    run = idle_run(SystemRun, check.params, tmp_path)
+    run.system = check.system
+    run.recorder = check.run.recorder
+    run.recorder.tallies["read"].ok += 7
+    assert sanity_rows(run.params, run.findings(VALID))[0].observed == 7
+    assert run.recorder.ledger.updates == 0
+
+
+@pytest.mark.parametrize(("hook", "starts"), [("verdict_extras", False), ("check", True), ("findings", True)])
+async def test_run_that_judges_the_history_itself_is_not_ended(tmp_path, autojump_clock, hook, starts):
+    system = MemoryStore(flaw=lambda apply, *call: 7, delay_s=0.25)
+    run = idle_run(type("OwnRun", (SystemRun,), {hook: lambda *arguments: None}), check_of(Control).params, tmp_path)
+    run.system = system
+    record(SimpleNamespace(run=run), tmp_path)
+    run._unstarted_clients = KeyedWorkload(
+        run.params, run.recorder, lambda lane: SystemCaller(system, SITES, lane), system.workload()
+    )
+    assert await run._may_start_clients() == starts
+    assert bool(system.asked) != starts

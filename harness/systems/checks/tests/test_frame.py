@@ -1,0 +1,95 @@
+"""What a run gives its checks, and how their findings reach its result."""
+
+import pytest
+
+from harness.run.checker_process import HistoryCheck, check_history
+from harness.run.tests.conclusion import concluded, idle_run
+from harness.run.words import words_of
+from harness.run.workload import FINAL_READ
+from harness.systems.checks.check import Check
+from harness.systems.checks.tests.support import (
+    FAULT,
+    VALID,
+    check_of,
+    cluster_of,
+    invalid,
+    record,
+    service,
+)
+from harness.systems.system_run import SystemRun
+from harness.systems.tests.scripted_system import SITES
+
+
+def run_of(folder, system=None, kind=SystemRun, succeeded=("read", "write"), **params):
+    check = check_of(Check, system=system, **params)
+    run = idle_run(kind, check.params, folder, succeeded)
+    run.system = check.system
+    return run
+
+
+@pytest.mark.parametrize(("position", "follows"), [(0, True), (1, True), (2, False)])
+def test_violation_follows_a_fault_that_precedes_its_last_call(tmp_path, position, follows):
+    calls = [("write", "a", 1, None), ("read", "a", None, None)]
+    calls.insert(position, FAULT)
+    result = check_history(record(check_of(Check), tmp_path, calls), 60, "register", "key")
+    assert (result.verdict, result.follows_fault, result.others) == ("invalid", follows, [])
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_each_class_of_violation_has_its_own_evidence_and_the_earliest_dates_them(tmp_path, order):
+    loss = [("add", "a", 1, None), (FINAL_READ, "a", None, [])]
+    phantom = [("add", "b", 2, None), (FINAL_READ, "b", None, [2, 9])]
+    first, second = [loss, phantom][::order]
+    result = check_history(record(check_of(Check), tmp_path, [*first, FAULT, *second]), 60, "eventual-set", "key")
+    assert not result.follows_fault
+    early, late = sorted([result, *result.others], key=lambda one: one.core)
+    assert [early.anomaly, late.anomaly] == ["lost-write", "phantom"][::order]
+    assert (early.active_faults, late.active_faults) == ([], ["pause node 1"])
+    assert all(next(iter(one.violations)) == one.anomaly for one in (early, late))
+
+
+@pytest.mark.parametrize(
+    ("seed", "params", "watches"),
+    [
+        (4, {}, True),
+        (5, {}, False),
+        (6, {}, True),
+        (10, {}, False),
+        (5, {"lose_unsynced": True}, True),
+        (5, {"faults": ("partition", "power-loss")}, True),
+        (4, {"faults": ("pause",)}, False),
+    ],
+)
+def test_every_fifth_seed_is_untraced_unless_its_faults_need_the_tracer(tmp_path, seed, params, watches):
+    run = run_of(tmp_path, seed=seed, **{"faults": ("partition", "kill")} | params)
+    assert run.cluster_options["watch_files"] == watches
+    assert watches or not any(run.cluster_options.values())
+
+
+class EditingRun(SystemRun):
+    def verdict_extras(self):
+        extras = super().verdict_extras()
+        return extras | {"warnings": ["own", *extras["warnings"][1:]]}
+
+
+@pytest.mark.parametrize(("kind", "code", "text"), [(SystemRun, "about-history", "a"), (EditingRun, "warning", "own")])
+def test_each_warning_has_its_code(tmp_path, kind, code, text):
+    _, result = concluded(run_of(tmp_path, kind=kind), HistoryCheck("valid", "", warnings=["a", "b"]))
+    assert result["warnings"] == [text, "b"]
+    assert result["coded_warnings"] == [{"code": code, "detail": text}, {"code": "about-history", "detail": "b"}]
+
+
+@pytest.mark.parametrize("succeeded", [(), ("read", "write")])
+@pytest.mark.parametrize("faults", [(), ("kill",)])
+@pytest.mark.parametrize(
+    "history", [VALID, invalid(), HistoryCheck("unknown", "why"), HistoryCheck("unknown", "why", is_unreadable=True)]
+)
+def test_verdict_on_a_toml_file_names_no_adapter(tmp_path, history, faults, succeeded):
+    system = service(tmp_path)
+    run = run_of(tmp_path, system, succeeded=succeeded, adapter=str(tmp_path / "store.toml"), faults=faults)
+    traffic = {"has_client_traffic": True, "nodes_with_clients": SITES.keys, "peer_bytes": lambda nodes: 0}
+    run.cluster = cluster_of(0, **traffic)
+    run.cluster.sites = {}
+    _, result = concluded(run, history)
+    texts = [result.get(key) for key in ("reason", "headline", "doubts", "warnings", "adapter")]
+    assert "adapter" not in str([texts, words_of(system)]).replace(str(tmp_path), "")

@@ -1,0 +1,41 @@
+"""A health check that deletes data excuses only what was read after it."""
+
+from itertools import count
+
+import pytest
+
+from harness.systems.checks.health_check import HealthCheck
+from harness.systems.checks.initial_data import EmptyKeys, KeyReader
+from harness.systems.checks.tests.support import (
+    check_of,
+    cluster_of,
+    invalid,
+    outcome,
+)
+from harness.systems.tests.scripted_system import SITES
+from harness.systems.tests.table_system import Table
+
+
+@pytest.mark.parametrize(
+    ("deletions", "rows", "core", "expected"),
+    [
+        (2, {}, [0, 10], "unknown health-check-deletes"),
+        (2, {}, [0, 9], "invalid health-check-deletes"),
+        (1, {}, [0, 10], "invalid"),
+        (2, {"0-0": 1}, [0, 10], "invalid"),
+    ],
+)
+async def test_data_must_vanish_twice(autojump_clock, deletions, rows, core, expected):
+    calls = count()
+
+    class Deleting(Table):
+        async def is_healthy(self, sites):
+            if next(calls) < deletions:
+                self.rows = {}
+
+    check = check_of(HealthCheck, cluster_of(), Deleting())
+    check.system.rows = dict(rows)
+    check.context.need(EmptyKeys).reader = KeyReader(check.system, SITES, check.params.shape, 1)
+    check.context.recovery_index = 10
+    await check.after_final_reads()
+    assert outcome(check, invalid(core=core)) == expected

@@ -1,0 +1,123 @@
+"""What the merge promises for any combination of findings."""
+
+from copy import deepcopy
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from harness.report import doubts, warnings
+from harness.report.remarks import Doubt, doubt_of
+from harness.run.checker_process import HistoryCheck
+from harness.run.verdict import Findings, decide
+from harness.systems.checks.merge import Caveat, Comment, Excuse, Violation, merge
+from harness.systems.checks.tests.support import (
+    VALID,
+    invalid,
+)
+
+ANOMALIES = ["lost-write", "phantom", "stale-read"]
+CAUSES = [
+    doubts.KeyIgnored(),
+    doubts.HealthCheckDeletes(),
+    doubts.ReadsPaged(size=5),
+    doubts.ProxiesBypassed(detail="x"),
+]
+PLAIN = [warnings.AllNodesLead(), warnings.AboutFile(detail="x")]
+POSSIBLE_CAUSE = warnings.NoPeerTraffic()
+CAVEAT = Caveat(doubts.TiersUnused(tiers=["db"]), warnings.TiersIdle(tiers=["db"], detail="x"))
+STEP = Violation(invalid("impossible-step", evidence=["line 2"]), doubts.StepsUndecided(detail="x"))
+REMARKS = [*CAUSES, *PLAIN, POSSIBLE_CAUSE, CAVEAT, STEP, Comment("a "), Comment("b ", " c")]
+
+subsets = st.sampled_from([(), ("lost-write",), ("phantom", "stale-read"), ("impossible-step",)])
+excuses = st.builds(
+    Excuse, st.sampled_from(CAUSES), subsets, subsets, st.booleans(), st.sampled_from(["", "late", "slow"])
+)
+combinations = st.lists(st.sampled_from(REMARKS) | excuses, max_size=8)
+
+
+@st.composite
+def violations(draw):
+    anomalies = draw(st.lists(st.sampled_from(ANOMALIES), min_size=1, unique=True))
+    shared = {"violations": dict.fromkeys(anomalies, 1), "follows_fault": draw(st.booleans())}
+    first, *others = (HistoryCheck("invalid", anomaly, anomaly=anomaly, **shared) for anomaly in anomalies)
+    first.others = others
+    return first
+
+
+histories = violations() | st.sampled_from([VALID, HistoryCheck("unknown", "too slow")])
+quick = settings(max_examples=60)
+
+
+def run_with(history, **fields):
+    return Findings(history, {}, {}, 0, **fields)
+
+
+def verdict(history, found):
+    return decide(merge(run_with(history), found), [])[0]
+
+
+@quick
+@given(histories, combinations, st.data())
+def test_order_does_not_matter_and_inputs_are_not_changed(history, found, data):
+    own = run_with(history, problems=["own"], warnings=PLAIN[:1])
+    before = deepcopy((own, found))
+    assert merge(own, found) == merge(own, data.draw(st.permutations(found))) == merge(own, found[::-1])
+    assert (own, found) == before
+
+
+@quick
+@given(violations(), combinations, st.data())
+def test_violation_that_no_excuse_covers_stays_invalid(history, found, data):
+    anomaly = data.draw(st.sampled_from(list(history.violations)))
+    limits = [{"only": (), "never": [anomaly]}, {"only": set(ANOMALIES) - {anomaly}}]
+    limits += [{"from_start": True}] if history.follows_fault else []
+    found = [one._replace(**data.draw(st.sampled_from(limits))) if isinstance(one, Excuse) else one for one in found]
+    result = merge(run_with(history), found)
+    assert decide(result, [])[0] == "invalid"
+    assert {anomaly, result.history_check.anomaly} <= result.history_check.violations.keys()
+    assert (POSSIBLE_CAUSE in result.warnings) == (POSSIBLE_CAUSE in found)
+
+
+@quick
+@given(violations(), combinations)
+def test_excused_violation_is_unknown_and_names_its_excuse(history, found):
+    result = merge(run_with(history), [*found, Excuse(doubts.AmountIgnored())])
+    assert (result.history_check.verdict, result.history_check.violations) == ("unknown", {})
+    assert result.history_check.reason.endswith(history.reason)
+    assert doubts.AmountIgnored() in map(doubt_of, result.problems)
+    assert POSSIBLE_CAUSE not in result.warnings
+
+
+@quick
+@given(histories, combinations)
+def test_no_doubt_plain_warning_or_violation_is_lost(history, found):
+    own = warnings.OtherWarning(detail="own")
+    result = merge(run_with(history, problems=["z", "a"], warnings=[own], workload_violations={"own": "x"}), found)
+    kept = [*map(doubt_of, result.problems), *result.warnings]
+    assert all(one in kept for one in found if one in CAUSES + PLAIN)
+    assert own in kept
+    assert result.workload_violations["own"] == "x"
+    assert result.problems.index("z") < result.problems.index("a")
+    assert len(set(result.problems)) == len(result.problems)
+    assert (CAVEAT.doubt in kept) + (CAVEAT.warning in kept) == (CAVEAT in found)
+    assert (STEP.undecided in kept) + ("impossible-step" in result.workload_violations) == (STEP in found)
+
+
+@quick
+@given(histories, combinations)
+def test_run_is_valid_exactly_if_nothing_speaks_against_it(history, found):
+    objections = [one for one in found if isinstance(one, Doubt | Caveat | Violation)]
+    assert (verdict(history, found) == "valid") == (history == VALID and not objections)
+
+
+@pytest.mark.parametrize(
+    ("only", "expected"), [((), "invalid"), (["phantom"], "invalid"), (["impossible-step"], "unknown")]
+)
+def test_violation_outside_the_history_needs_an_excuse_that_names_it(only, expected):
+    assert verdict(VALID, [STEP, Excuse(CAUSES[0], only)]) == expected
+
+
+def test_causes_precede_their_effects():
+    problems = merge(run_with(VALID, problems=["own"]), CAUSES[::-1]).problems
+    assert list(map(doubt_of, problems)) == [*CAUSES[:3], doubt_of("own"), CAUSES[3]]

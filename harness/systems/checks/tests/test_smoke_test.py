@@ -1,0 +1,28 @@
+"""A run without faults says whether the set-up works."""
+
+import pytest
+
+from harness.report import doubts
+from harness.report.result_keys import SystemKeys
+from harness.run.recorder import Tally
+from harness.run.verdict import Findings
+from harness.systems.checks.smoke_test import Smoke
+from harness.systems.checks.tests.support import (
+    VALID,
+    check_of,
+    record,
+)
+
+
+@pytest.mark.parametrize(
+    ("writes", "found", "works"),
+    [(1, [], True), (0, [], False), (1, [doubts.KeyIgnored()], False), (1, [doubts.StillCatchingUp(waited_s=1)], True)],
+)
+def test_one_success_of_each_operation_is_enough(tmp_path, writes, found, works):
+    check = check_of(Smoke, faults=())
+    record(check, tmp_path)
+    findings = Findings(VALID, {"read": Tally(ok=1), "write": Tally(ok=writes, fail=1)}, {}, 0)
+    findings.add_doubts(found)
+    keys = SystemKeys()
+    check.describe(findings, keys)
+    assert keys.adapter.works == bool(keys.adapter.go_on) == works

@@ -1,0 +1,28 @@
+"""A shared file excuses an impossible step only if no fault is known to precede it."""
+
+import pytest
+
+from harness.systems.checks.shared_files import DataFiles
+from harness.systems.checks.tests.support import (
+    VALID,
+    check_of,
+    cluster_of,
+    outcome,
+    share_file,
+)
+from harness.systems.service.tests.test_protocol import checked, finished
+
+
+@pytest.mark.parametrize(
+    ("actions", "verdict"),
+    [(["Reply"], "unknown"), (["Write", "Reply"], "unknown"), (["Write", "Sync", "Sync"], "invalid")],
+    ids=["before the fault", "around its start", "after it"],
+)
+def test_step_that_follows_a_fault_is_not_excused(tmp_path, actions, verdict):
+    result = checked(tmp_path, actions)
+    assert result.follows_fault == (verdict == "invalid")
+
+    files = check_of(DataFiles, cluster_of(peer_bytes=lambda nodes: 0))
+    share_file(files, 1, 2)
+    files.run.recorder.ledger.start("partition", "a fault")
+    assert outcome(finished(result), VALID, *files.judge(VALID)).split()[0] == verdict
