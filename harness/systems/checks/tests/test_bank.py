@@ -44,3 +44,9 @@ async def test_two_accounts_and_a_balance_of_one_are_the_least(unusable, autojum
     check.system.balances = unusable
     with pytest.raises(SetUpFailed):
         await check.before_workload(1, None)
+
+
+async def test_all_nodes_must_show_the_same_accounts(autojump_clock):
+    system = MemoryStore("bank-total", lambda *call: {"a": 1, "b": system.asked[-1] // 3})
+    with pytest.raises(SetUpFailed, match="at node 3"):
+        await check_of(Bank, cluster_of(), system).before_workload(1, None)

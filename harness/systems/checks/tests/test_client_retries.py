@@ -61,9 +61,10 @@ async def test_only_an_acknowledged_update_from_before_the_reset_is_suspected(ch
         (invalid("overcount", core=[2, 4], sources=[0]), WARNED),
     ],
 )
-async def test_update_must_be_part_of_a_violation_that_a_repeat_can_cause(history, expected):
+async def test_update_must_be_part_of_a_violation_that_a_repeat_can_cause(tmp_path, history, expected):
     check = watcher()
     await call(check)
+    record(check, tmp_path, [("add", "a", 1, None)] * 3)
     assert outcome(check, history) == expected
 
 

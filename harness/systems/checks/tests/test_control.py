@@ -30,12 +30,13 @@ from harness.systems.system_run import SystemRun
 from harness.systems.tests.scripted_system import SITES
 
 
-async def controlled(folder, system, leader=None, **params):
+async def controlled(folder, system, leader=None, options=(), **params):
     """Return the check after its calls, and the checker's result."""
     workload = system.workload()
     checker = {"model": workload.model, "partition_by": workload.partition_by}
     check = check_of(Control, cluster_of(), system, checker=checker, **params)
     check.run.observer = SimpleNamespace(leader=lambda: leader)
+    check.context.check_options.update(options)
     history = record(check, folder)
     clients = KeyedWorkload(
         check.params, check.run.recorder, lambda lane: SystemCaller(system, SITES, lane, workload.reads), workload
@@ -173,3 +174,10 @@ async def test_run_that_judges_the_history_itself_is_not_ended(tmp_path, autojum
     )
     assert await run._may_start_clients() == starts
     assert bool(system.asked) != starts
+
+
+@pytest.mark.parametrize(("default", "fails"), [(-7, False), (None, True)])
+async def test_keys_begin_with_the_value_that_another_check_has_found(tmp_path, autojump_clock, default, fails):
+    system = MemoryStore(flaw=lambda apply, *call: apply(*call) or default)
+    check, _ = await controlled(tmp_path, system, options={"initial": "-7"})
+    assert check.context.ends_early == fails

@@ -1,12 +1,17 @@
 """What a run gives its checks, and how their findings reach its result."""
 
+from pkgutil import iter_modules
+
 import pytest
 
+from harness.run.built_in_workloads import WORKLOADS
 from harness.run.checker_process import HistoryCheck, check_history
 from harness.run.tests.conclusion import concluded, idle_run
 from harness.run.words import words_of
 from harness.run.workload import FINAL_READ
+from harness.systems import checks
 from harness.systems.checks.check import Check
+from harness.systems.checks.registry import checks_of
 from harness.systems.checks.tests.support import (
     FAULT,
     VALID,
@@ -18,6 +23,7 @@ from harness.systems.checks.tests.support import (
 )
 from harness.systems.system_run import SystemRun
 from harness.systems.tests.scripted_system import SITES
+from harness.systems.tests.table_system import Table
 
 
 def run_of(folder, system=None, kind=SystemRun, succeeded=("read", "write"), **params):
@@ -93,3 +99,12 @@ def test_verdict_on_a_toml_file_names_no_adapter(tmp_path, history, faults, succ
     _, result = concluded(run, history)
     texts = [result.get(key) for key in ("reason", "headline", "doubts", "warnings", "adapter")]
     assert "adapter" not in str([texts, words_of(system)]).replace(str(tmp_path), "")
+
+
+def test_every_check_is_registered(tmp_path):
+    used = {
+        kind.__module__.rpartition(".")[2]
+        for system in (service(tmp_path), *map(Table, WORKLOADS))
+        for kind in checks_of(system)
+    }
+    assert {module.name for module in iter_modules(checks.__path__)} - used == {"check", "merge", "registry", "tests"}

@@ -7,6 +7,7 @@ import pytest
 from harness.systems.checks.health_check import HealthCheck
 from harness.systems.checks.initial_data import EmptyKeys, KeyReader
 from harness.systems.checks.tests.support import (
+    MemoryStore,
     check_of,
     cluster_of,
     invalid,
@@ -39,3 +40,10 @@ async def test_data_must_vanish_twice(autojump_clock, deletions, rows, core, exp
     check.context.recovery_index = 10
     await check.after_final_reads()
     assert outcome(check, invalid(core=core)) == expected
+
+
+async def test_system_that_drops_every_write_is_not_excused(autojump_clock):
+    check = check_of(HealthCheck, cluster_of(), MemoryStore(flaw=lambda *call: None))
+    check.context.need(EmptyKeys).reader = KeyReader(check.system, SITES, check.params.shape, 1)
+    await check.after_final_reads()
+    assert outcome(check, invalid()) == "invalid"

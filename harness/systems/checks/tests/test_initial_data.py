@@ -14,6 +14,7 @@ from harness.systems.checks.initial_data import EmptyKeys, InitialData, KeyReade
 from harness.systems.checks.read_values import WrittenValues
 from harness.systems.checks.shared_files import DataFiles
 from harness.systems.checks.tests.support import (
+    VALID,
     MemoryStore,
     check_of,
     cluster_of,
@@ -114,3 +115,23 @@ async def test_default_value_excuses_no_register_that_shows_its_writes(model, mi
     assert outcome(check, invalid()) == f"{verdict} new-key-has-value"
     assert check.context.check_options == options
     assert check.context.first_generation > 0
+
+
+@pytest.mark.parametrize(
+    ("is_claimed", "has_files", "moves"), [(False, False, False), (True, False, True), (False, True, True)]
+)
+async def test_other_run_or_outside_file_moves_the_workload(is_claimed, has_files, moves):
+    check = check_of(EmptyKeys, cluster_of(), Stores("register"))
+    files = check.context.need(DataFiles)
+    files.other_runs = SimpleNamespace(claim=lambda name: is_claimed)
+    files.had_outside_files = has_files
+    await check.before_workload(60, None)
+    assert (check.context.first_generation > 0, outcome(check, VALID)) == (moves, "valid")
+
+
+@pytest.mark.parametrize(("values", "is_default"), [(2, False), (3, True)])
+async def test_default_must_show_in_two_new_ranges_of_keys(values, is_default, autojump_clock):
+    replies = iter([7] * values)
+    system = MemoryStore(flaw=lambda *call: next(replies, None))
+    found = await examine(KeyReader(system, {1: SITES[1]}, Shape(), 1), may_have_data=False)
+    assert bool(found.default) == is_default

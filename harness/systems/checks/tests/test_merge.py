@@ -121,3 +121,14 @@ def test_violation_outside_the_history_needs_an_excuse_that_names_it(only, expec
 def test_causes_precede_their_effects():
     problems = merge(run_with(VALID, problems=["own"]), CAUSES[::-1]).problems
     assert list(map(doubt_of, problems)) == [*CAUSES[:3], doubt_of("own"), CAUSES[3]]
+
+
+@pytest.mark.parametrize(("history", "evidence"), [(VALID, ["line 2"]), (invalid(evidence=["a read"]), ["a read"])])
+def test_evidence_belongs_to_the_reported_violation(history, evidence):
+    assert merge(run_with(history), [STEP]).history_check.evidence == evidence
+
+
+@pytest.mark.parametrize(("anomaly", "expected"), [("phantom", "invalid"), ("lost-write", "unknown")])
+def test_violation_without_a_name_has_the_class_that_was_counted(anomaly, expected):
+    history = HistoryCheck("invalid", "why", violations={anomaly: 1})
+    assert verdict(history, [Excuse(CAUSES[0], never=["phantom"])]) == expected

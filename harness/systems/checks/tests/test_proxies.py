@@ -26,3 +26,10 @@ def test_toml_user_is_not_sent_to_an_adapter(tmp_path):
     record(check, tmp_path, [("read", "a", None, 1)])
     [doubt] = check.judge(VALID)
     assert not any(word in doubt.detail for word in ("adapter", "`connect`"))
+
+
+@pytest.mark.parametrize(("tiers", "expected"), [({}, "unknown proxies-bypassed"), ({"db": 1}, "valid")])
+def test_nodes_in_front_of_tiers_need_no_peer_traffic(tiers, expected):
+    check = check_of(Proxies, cluster_of(bypasses=[], has_blocked_peer_traffic=False), tiers=tiers)
+    check.run.recorder.ledger.start("partition", "a fault")
+    assert outcome(check, VALID) == expected

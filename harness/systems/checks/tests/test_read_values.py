@@ -122,3 +122,11 @@ def test_crashed_worker_is_an_excuse_only_if_no_write_has_arrived(tmp_path, valu
     check.cluster.nodes[4].crashed = "exit"
     record(check, tmp_path, [("write", "a", 1, None), *reads(value, 1)])
     assert outcome(check, invalid()) == expected
+
+
+@pytest.mark.parametrize(("model", "f", "value"), [("counter", "add", 2), ("register", "write", [10])])
+def test_no_pattern_excuses_a_violation_that_begins_after_a_fault(tmp_path, model, f, value):
+    check = check_of(WrittenValues, system=Table(model))
+    record(check, tmp_path, [(f, "a", 10, None), *reads(value, 10)])
+    assert outcome(check, invalid()).startswith("unknown")
+    assert outcome(check, invalid(follows_fault=True)).startswith("invalid")

@@ -3,6 +3,7 @@
 import subprocess
 import sys
 from contextlib import ExitStack, asynccontextmanager, closing
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -247,3 +248,14 @@ def test_other_run_excuses_only_losses_after_a_fault(history, expected):
     check = check_of(DataFiles)
     share_file(check, 1, OTHER_RUN)
     assert outcome(check, history) == expected
+
+
+@pytest.mark.parametrize(
+    ("ends_early", "expected"), [(True, "unknown data-file-shared"), (False, "invalid shared-file-suspected")]
+)
+def test_planned_faults_count_only_if_the_control_has_ended_the_run(ends_early, expected):
+    check = check_of(DataFiles, cluster_of(peer_bytes=lambda nodes: 1))
+    share_file(check, 1, 2)
+    check.run.schedule = SimpleNamespace(faults=[SimpleNamespace(family="partition")])
+    check.context.ends_early = ends_early
+    assert outcome(check, invalid()) == expected

@@ -26,3 +26,12 @@ def test_one_success_of_each_operation_is_enough(tmp_path, writes, found, works)
     keys = SystemKeys()
     check.describe(findings, keys)
     assert keys.adapter.works == bool(keys.adapter.go_on) == works
+
+
+@pytest.mark.parametrize("failure", [{"liveness": "no progress"}, {"crashes": ["node 1 exited"]}])
+def test_set_up_does_not_work_if_a_node_fails(tmp_path, failure):
+    check = check_of(Smoke, faults=(), operations=())
+    record(check, tmp_path)
+    keys = SystemKeys()
+    check.describe(Findings(VALID, {}, {}, 0, **failure), keys)
+    assert not keys.adapter.works

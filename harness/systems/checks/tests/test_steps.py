@@ -3,6 +3,7 @@
 import pytest
 
 from harness.systems.checks.shared_files import DataFiles
+from harness.systems.checks.steps import StepCheck, Steps
 from harness.systems.checks.tests.support import (
     VALID,
     check_of,
@@ -26,3 +27,8 @@ def test_step_that_follows_a_fault_is_not_excused(tmp_path, actions, verdict):
     share_file(files, 1, 2)
     files.run.recorder.ledger.start("partition", "a fault")
     assert outcome(finished(result), VALID, *files.judge(VALID)).split()[0] == verdict
+
+
+def test_undecided_steps_are_a_doubt_only_with_a_protocol():
+    assert outcome(check_of(Steps), VALID) == "valid"
+    assert outcome(finished(StepCheck("unknown", "why")), VALID) == "unknown steps-undecided"
