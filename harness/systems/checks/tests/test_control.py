@@ -178,6 +178,6 @@ async def test_run_that_judges_the_history_itself_is_not_ended(tmp_path, autojum
 
 @pytest.mark.parametrize(("default", "fails"), [(-7, False), (None, True)])
 async def test_keys_begin_with_the_value_that_another_check_has_found(tmp_path, autojump_clock, default, fails):
-    system = MemoryStore(flaw=lambda apply, *call: apply(*call) or default)
+    system = MemoryStore(flaw=lambda apply, f, *rest: apply(f, *rest) or (default if f == "read" else None))
     check, _ = await controlled(tmp_path, system, options={"initial": "-7"})
     assert check.context.ends_early == fails
