@@ -446,6 +446,9 @@ def run_command(
     )
     if system:
         params = with_system(params, system, model, option or [], adapter_faults)
+    source = context.get_parameter_source("nodes")
+    if params.crash_states and source is not None and source.name == "DEFAULT":
+        params = params.model_copy(update={"nodes": 1})
     if unsynced_loss is not None:
         implied = params.model_copy(update={"lose_unsynced": True})
         if not with_schedule_file(implied, schedule).has_power_faults:

@@ -119,6 +119,7 @@ class SupervisedNode:
         self.shutdowns: list[set[str]] = []  # for each ``shut_down``, the servers that outlived their launcher
         self.first_commands: Sequence[Sequence[str]] = ()  # the command lines of the first start
         self.crashed = ""  # why it exited by itself since the last start, or failed to start
+        self.exit_code = 0  # of the last exit by itself
         self.awaits_restart = False  # by its policy, or since a tracer that only aimed kills has withdrawn with it
         self.restart_policy: RestartPolicy | None = None
         self.on_restart: Callable[[str], None] = lambda exit_summary: None  # called for an exit that the policy covers
@@ -156,6 +157,14 @@ class SupervisedNode:
         new.on_state_change = lambda state: None
         new.on_spawn = new.on_kill = lambda: None
         new._is_ready_line = None  # without its peers, it may never be ready
+        return new
+
+    def for_recoveries(self, log_path: Path) -> Self:
+        """Like ``as_new``, but the copy keeps this node's machine, and clients reach it."""
+        new = self.as_new(log_path)
+        new.machine = self.machine
+        new.on_spawn = self.on_spawn
+        new.on_kill = self.on_kill
         return new
 
     @property
@@ -398,6 +407,7 @@ class SupervisedNode:
         """Return whether a process has newly exited by itself. If so, record it and kill the node's other processes."""
         if self.state == "down" or (returncode := self._returncode) is None:
             return False
+        self.exit_code = returncode
         disk = self.traced_disk
         was_killed_by_tracer = disk is not None and disk.has_killed_node()
         if was_killed_by_tracer and disk is not None and disk.has_workload_begun:

@@ -176,7 +176,7 @@ class Family(ABC):
     """Whether ``--faults all`` includes the family. Adding a default family changes the schedule of every seed."""
     track: Track | None = None
     """When its faults occur. None: they take nodes out of the quorum, and share a track with all faults that do."""
-    requires: ClassVar[Literal["", "disk", "delayed-syncs", "failed-syncs", "clock", "power"]] = ""
+    requires: ClassVar[Literal["", "disk", "delayed-syncs", "failed-syncs", "clock", "power", "images"]] = ""
     """``disk``: a system with ``Capabilities.disk_faults``. The others: nodes that are started for such faults."""
     min_nodes: ClassVar[int] = 1
     """The smallest cluster in which the family has an effect. A single node has no peer links."""

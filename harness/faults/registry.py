@@ -5,6 +5,7 @@ from __future__ import annotations
 from harness.faults.client_link import ClientLink
 from harness.faults.clock_step import ClockStep
 from harness.faults.corrupt_file import CorruptFile
+from harness.faults.crash_images import CrashImages
 from harness.faults.disk import DiskFailing, DiskFull, DiskHung, DiskSlow
 from harness.faults.family import Family
 from harness.faults.kill import Kill, PowerCut
@@ -33,5 +34,6 @@ FAMILIES: dict[str, Family] = {
         Rollback(),
         DiskFailing(),
         PowerCut(),
+        CrashImages(),
     )
 }

@@ -114,6 +114,8 @@ def draw_schedule(params: ScheduleParams) -> Schedule:
     """Generate the fault schedule from the seed. The same parameters always give the same schedule."""
     if params.schedule is not None:
         return Schedule(params.seed, params.duration_s, params.schedule)
+    if any(params.families[name].requires == "images" for name in params.faults):
+        return Schedule(params.seed, params.duration_s, ())
 
     topology = params.topology
     placed = place_tier_faults(params) if topology.tiers else _place_cluster_faults(params)

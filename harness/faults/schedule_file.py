@@ -13,6 +13,7 @@ import msgspec
 from harness.cluster.topology import ALL_TIERS, FRONT, Topology
 from harness.cluster.tracer.crash_points import CrashPoint
 from harness.faults.client_link import ClientLink
+from harness.faults.crash_images import NOT_SCHEDULED
 from harness.faults.family import Chain, Draw, Family, FaultPlan, group_sizes, target_names
 from harness.faults.kill import Kill
 from harness.faults.rolling_restart import RollingRestart
@@ -90,6 +91,8 @@ def _read_entries(path: Path) -> list[dict[str, Any]]:
 def _family(name: str, families: Mapping[str, Family]) -> Family:
     if name not in families:
         raise ValueError(f"unknown fault family {name!r}; expected one of {', '.join(families)}")
+    if families[name].requires == "images":
+        raise ValueError(NOT_SCHEDULED)
     return families[name]
 
 

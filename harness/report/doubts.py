@@ -272,6 +272,21 @@ class StepsUndecided(Doubt, code="steps-undecided"):
     detail: str
 
 
+class ImagesUndecided(Doubt, code="images-undecided"):
+    """Some crash images have no verdict, for example after a slow recovery, or because data lies outside them."""
+
+    detail: str
+
+
+class ImagesLeft(Doubt, code="images-left"):
+    """The search reached its time limit after ``checked`` of the ``places``."""
+
+    template = "the time for crash images ended after {checked:,} of {places:,} places; {detail}"
+    checked: int
+    places: int
+    detail: str
+
+
 class FaultsMissed(Doubt, Hint, code="faults-missed"):
     """Families did not fire, had no effect, tested nothing, or left a server running for the reason in ``unreached``.
 

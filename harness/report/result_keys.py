@@ -282,6 +282,44 @@ class ProtocolOutcome(Keys):
     """Sentences on the steps that were possible there, and on the actions that the log covers."""
 
 
+class CrashFinding(Keys):
+    anomaly: str = ""
+    """Its class, such as ``lost-write`` or ``failed-restart``."""
+    reason: str = ""
+    """What went wrong."""
+    state: str = ""
+    """The mildest state that shows it: ``kill``, ``ext4``, ``ext4-later`` or ``posix``."""
+    calls: list[str] = []
+    """The last file calls before the crash, with paths relative to the node's directory."""
+    next_call: str = ""
+    """The call that was about to begin, or empty."""
+    places: int = 0
+    """The number of places at which it was seen."""
+    lost: str = ""
+    """What the power loss has discarded, or empty after a kill."""
+    contradiction: list[str] = []
+    """One line for each call that proves it, if the node has served."""
+    folder: str = ""
+    """The subfolder of the run with the image ``data``, its ``history.jsonl`` and the recovery's ``node.log``."""
+    start: str = ""
+    """The shell command that starts the node on that image."""
+
+
+class CrashOutcome(Keys):
+    states: list[str] = []
+    """The states that were taken at each place."""
+    places: int = 0
+    """The number of distinct places in the node's file calls."""
+    unsteady: int = 0
+    """Those that gave no image, because the files kept changing."""
+    checked: int = 0
+    """Those that passed in every state, or failed in one."""
+    starts: int = 0
+    """How often the node was started on an image."""
+    findings: list[CrashFinding] = []
+    """The distinct findings, those of a kill first."""
+
+
 class SystemKeys(Keys):
     """A run with ``--system`` has the first three keys, and the others where they apply."""
 
@@ -299,6 +337,8 @@ class SystemKeys(Keys):
     """The outcome of a smoke test, which is a single run without faults."""
     failed_control: str = ""
     """If one client alone violated the model, so that the run ended before its faults, a sentence on the causes."""
+    crash_images: CrashOutcome | None = None
+    """The outcome of ``--faults crash-images``."""
     protocol: ProtocolOutcome | None = None
     """The check of the logged steps, if the service's file has this key."""
     lost: str = ""

@@ -11,11 +11,15 @@ A crash alone is only a doubt. It becomes a violation on this evidence:
 
 If nothing was discarded, there is less evidence against the files. The control must then have no error at all, and the
 run no clock steps, after which a node may rightly refuse files from the future.
+
+``harness.systems.recovery`` asks for the same evidence against a node that starts but does not serve.
 """
 
 from __future__ import annotations
 
 import re
+import shutil
+import signal
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -33,6 +37,7 @@ from harness.cluster.tracer.messages import LostFile
 from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.report.node_logs import ANSI_COLOR, MAX_COLUMNS, NUMBER, format_line
 from harness.run.disk_findings import describe_files, lost_files
+from impl.runtime.supervisor import describe_exit
 from linearizability.report.formatting import shortened, visible
 
 SLACK = 3.0
@@ -44,17 +49,62 @@ MAX_WATCH_S = 60.0
 
 LINES_SEARCHED = 200
 
+SHELL_SIGNALS = 128
+"""A shell whose child dies of a signal exits with its number plus this."""
+
 CAUSE = re.compile(r"\w(Exception|Error)(:|$)|\b(?i:panic|panicked|fatal)\b")
+PYTHON_FRAME = re.compile(r'\s+File ".*", line \d+')
+PYTHON_EXCEPTION = re.compile(r"\s*[\w.<>]+(:|$)")
 ERROR = re.compile(r"\b(error|corrupt\w*)\b", re.IGNORECASE)
 
 
 def error_line(log: str) -> str:
     """Return the line that best explains an exit: the last exception or panic, the first error, or the last line."""
-    lines = [format_line(line.strip()) for line in ANSI_COLOR.sub("", log).splitlines() if line.strip()]
-    causes = [line for line in lines if CAUSE.search(line) and "panic.go" not in line]  # a frame of Go's stack trace
+    lines = []
+    causes = []
+    frame_indent = 0  # of the frames of a Python traceback, while one lasts
+    for text in filter(str.strip, ANSI_COLOR.sub("", log).splitlines()):
+        indent = len(text) - len(text.lstrip())
+        if PYTHON_FRAME.match(text):
+            frame_indent = indent
+        if frame_indent and indent >= frame_indent:
+            continue
+
+        lines.append(format_line(text.strip()))
+        is_named = CAUSE.search(lines[-1]) and "panic.go" not in text  # a frame of Go's stack trace
+        if is_named or (frame_indent and PYTHON_EXCEPTION.match(text)):
+            causes.append(lines[-1])
+        frame_indent = 0
     errors = [line for line in lines if ERROR.search(line)]
     chosen = causes[-1:] or errors[:1] or lines[-1:]
     return visible(shortened("".join(chosen), MAX_COLUMNS))
+
+
+def exit_error(node: SupervisedNode) -> str:
+    """Return why a node has exited: the signal, if there was one, and the best line of its log."""
+    log = node.log_tail(LINES_SEARCHED)
+    code = node.exit_code
+    if code - SHELL_SIGNALS in signal.valid_signals():
+        code = SHELL_SIGNALS - code
+    if log.strip() == "(empty)":
+        return f"{describe_exit(code)}, without any output"
+    return f"{describe_exit(code)}, after: {error_line(log)}" if code < 0 else error_line(log)
+
+
+def is_same_error(one: str, other: str) -> bool:
+    return NUMBER.sub("", one) == NUMBER.sub("", other)
+
+
+def describe_failure(node: SupervisedNode, verb: str, error: str) -> str:
+    """Say what a node cannot do, such as ``restart``, and what its last crash has discarded."""
+    if lost := _lost(node):
+        files = describe_files(lost, f"{error} {node.log_tail(LINES_SEARCHED)}")
+        return f"{node.label} cannot {verb} after a power loss: {files}. Its error: {error}"
+    return f"{node.label} cannot {verb} after kill -9. Its error: {error}"
+
+
+def _lost(node: SupervisedNode) -> list[LostFile]:
+    return [] if node.traced_disk is None else lost_files(node.traced_disk)
 
 
 @dataclass
@@ -97,19 +147,21 @@ class RestartCheck:
                 if node.has_exited:
                     self._crashed_in_service.add(number)
 
+    def has_only_crashed(self, node: SupervisedNode) -> bool:
+        """Return whether a kill or a power loss has hit a node, and nothing else can have damaged its files."""
+        was_only_killed = node.node_id in self._killed and node.clock is None
+        has_failed_disk = node.traced_disk is not None and _has_failed(node.traced_disk)
+        return bool(_lost(node) or was_only_killed) and not (node.may_exit or has_failed_disk)
+
     async def start_again(self, cluster: SupervisedCluster[Any], excused: Collection[int]) -> None:
         """Start each suspect once more, while its peers still run."""
         for number, node in cluster.nodes.items():
-            disk = node.traced_disk
-            lost = [] if disk is None else lost_files(disk)
-            was_only_killed = number in self._killed and node.clock is None
-            if not node.crashed or not (lost or was_only_killed):
-                continue
-            has_failed_disk = disk is not None and _has_failed(disk)
-            has_other_damage = node.may_exit or has_failed_disk or number in excused
-            if has_other_damage or number in self._crashed_in_service:
+            is_excused = number in excused or number in self._crashed_in_service
+            if not node.crashed or is_excused or not self.has_only_crashed(node):
                 continue
 
+            disk = node.traced_disk
+            lost = _lost(node)
             self._enter(f"checking whether a {'power loss' if lost else 'kill'} keeps {node.label} from starting")
             error = await _start(node, self._watch_s.get(number, 0.0))
             has_failed_tracer = disk is not None and disk.status.problem and not disk.settings.only_aims
@@ -130,12 +182,8 @@ class RestartCheck:
             folder = short_name(failure.node.node_id, names)
             if control_in and (excuse := await self._excuse(failure, control_in / folder)):
                 self.notes.append(f"{label} {excuse}, so the cause may be its command or the set-up")
-                continue
-            if not failure.lost:
-                self.found.append(f"{label} cannot restart after kill -9. Its error: {failure.error}")
-                continue
-            files = describe_files(failure.lost, failure.node.log_tail(LINES_SEARCHED))
-            self.found.append(f"{label} cannot restart after a power loss: {files}. Its error: {failure.error}")
+            else:
+                self.found.append(describe_failure(failure.node, "restart", failure.error))
 
     async def _excuse(self, failure: _Failure, directory: Path) -> str:
         """Run the control, and return why the failure is no violation, or ""."""
@@ -146,13 +194,12 @@ class RestartCheck:
             return ""
         if not failure.lost:
             return f"also fails to start or restart in an empty directory ({error})"
-        is_same = NUMBER.sub("", error) == NUMBER.sub("", failure.error)
-        return "fails in the same way without a power loss" if is_same else ""
+        return "fails in the same way without a power loss" if is_same_error(error, failure.error) else ""
 
     async def _control_error(self, node: SupervisedNode, directory: Path) -> str | None:
         control = node.as_new(directory.with_suffix(".control.txt"))
         restart_s = self._watch_s[node.node_id]
-        with _emptied(directory):
+        with emptied(directory):
             for watch_s in (STARTUP_SLACK * self.startup_s + restart_s, restart_s):
                 try:
                     error = await _start(control, watch_s)
@@ -180,7 +227,7 @@ async def _start(node: SupervisedNode, watch_s: float) -> str | None:
         await _wait_for_exit(node)
 
     node.failures.clear()  # the first exit has been reported
-    return error_line(node.log_tail(LINES_SEARCHED)) if node.starts > starts and node.crashed else None
+    return exit_error(node) if node.starts > starts and node.crashed else None
 
 
 async def _wait_for_exit(node: SupervisedNode) -> None:
@@ -189,12 +236,13 @@ async def _wait_for_exit(node: SupervisedNode) -> None:
 
 
 @contextmanager
-def _emptied(directory: Path) -> Iterator[None]:
+def emptied(directory: Path) -> Iterator[None]:
     """Put an empty directory in this one's place during the ``with`` block, since the commands name its path."""
     original = directory.rename(directory.with_suffix(".after-loss"))
     directory.mkdir()
     try:
         yield
     finally:
+        shutil.rmtree(directory.with_suffix(".control"), ignore_errors=True)  # of an earlier control
         directory.rename(directory.with_suffix(".control"))
         original.rename(directory)

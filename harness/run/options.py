@@ -101,6 +101,8 @@ def validated_params(kind: str = "run", **fields: Any) -> Params:
 
 def check_faults(params: Params, source: str) -> None:
     """Check that the faults suit the other options. ``source`` is the option that chose them."""
+    if params.crash_states:
+        _check_crash_images(params)
     for name in params.faults:
         family = params.families.get(name)
         if not isinstance(family, DamageFamily):
@@ -122,6 +124,22 @@ def check_faults(params: Params, source: str) -> None:
     if params.file_system != "posix" and params.faults and not params.loses_power:
         message = "--file-system requires --lose-unsynced or the power-loss fault"
         raise typer.BadParameter(message, param_hint="--file-system")
+
+
+def _check_crash_images(params: Params) -> None:
+    rollback = "one node's past beside the present of the others is a rollback, which they need not survive"
+    refusals = [
+        (not params.subject.has_adapter, "--faults", "needs --system; for the chat, use --system chat"),
+        (params.topology.tiers, "--faults", f"cannot test tiers: {rollback}. Test the store in a file of its own"),
+        (len(params.faults) > 1, "--faults", "allows no other faults: an image must show the effect of one crash"),
+        (params.nodes > 1, "--nodes", f"needs a single node: {rollback}"),
+        (params.targets, "--targets", "has only one node to hit"),
+        (params.fault_duration_s, "--fault-duration", "has no faults that last"),
+        (params.unsynced_loss != "all", "--unsynced-loss", "lists its states, and draws none; use --lose-unsynced"),
+    ]
+    for applies, option, reason in refusals:
+        if applies:
+            raise typer.BadParameter(f"crash-images {reason}", param_hint=option)
 
 
 def _check_targets(params: Params) -> None:

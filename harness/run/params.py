@@ -31,6 +31,7 @@ from harness.shape import Shape, format_parts
 from impl.cli.portable_paths import portable, working_directory
 
 if TYPE_CHECKING:
+    from harness.cluster.tracer.messages import CrashState
     from harness.run.user_code import CodeFinder
     from harness.run.workload import Workload
 
@@ -259,6 +260,16 @@ class Params(BaseModel):
     def loses_power(self) -> bool:
         """Whether some faults discard unsynced writes."""
         return self.lose_unsynced or self.has_power_faults
+
+    @property
+    def crash_states(self) -> tuple[CrashState, ...]:
+        """The states of which the built-in family ``crash-images`` takes images, if it is selected."""
+        if not any(self.families[name].requires == "images" for name in self.faults):
+            return ()
+        if not self.lose_unsynced:
+            return ("kill",)
+        on_ext4: tuple[CrashState, ...] = ("kill", "ext4", "ext4-later")
+        return on_ext4 if self.file_system == "ext4" else (*on_ext4, "posix")
 
     @property
     def quorum_fault_s(self) -> tuple[float, float]:

@@ -284,6 +284,8 @@ class Run(ABC, Generic[C]):
         """Return whether faults of this family could be requested for this cluster."""
         topology = self.params.topology
         nodes = max(map(len, topology.members.values())) if family.exclusive else topology.size
+        if family.requires == "images":
+            return nodes == 1 and self.params.subject.has_adapter
         return nodes >= family.min_nodes
 
     def verdict_extras(self) -> dict[str, Any]:
@@ -312,7 +314,7 @@ class Run(ABC, Generic[C]):
         required = {self.params.families[name].requires for name in self.params.faults}
         return {
             "lose_unsynced": self.params.lose_unsynced,
-            "lose_power": "power" in required,
+            "lose_power": not required.isdisjoint(("power", "images")),
             "aim_kills": any(plan.is_aimed for plan in self.schedule.faults),
             "avoid_tracer": self._avoids_tracer,
             "delay_syncs": "delayed-syncs" in required,
@@ -436,16 +438,19 @@ class Run(ABC, Generic[C]):
                 await self._stop(cluster)
                 links.cancel_scope.cancel()
 
-    async def _stop(self, cluster: C) -> None:
+    def excused_from_restarting(self, cluster: C) -> set[int]:
         # An adapter's own fault may have changed the files or the membership of a node that it restarts.
         own = {name for name, family in self.params.families.items() if isinstance(family, AdapterFamily)}
         excused = {node for entry in self.recorder.ledger.entries if entry.family in own for node in entry.kills}
         if self.params.topology.tiers:  # what keeps a node from starting may be in a tier that it calls
             excused |= calling_nodes(cluster.links, self.params.topology)
+        return excused
+
+    async def _stop(self, cluster: C) -> None:
         try:
             for failure in cluster.take_failures():
                 self._note_crash(failure)
-            await self.restarts.start_again(cluster, excused)
+            await self.restarts.start_again(cluster, self.excused_from_restarting(cluster))
         finally:
             await cluster.stop()
         has_adapter = self.params.subject.has_adapter
@@ -463,8 +468,12 @@ class Run(ABC, Generic[C]):
             )
             await self.run_clients(cluster, params)
             await cluster.check_fault_support()  # again: a node may have started other processes
-            self.enter("stopping the nodes")
             watchers.cancel_scope.cancel()
+        await self._after_clients()
+        self.enter("stopping the nodes")
+
+    async def _after_clients(self) -> None:
+        """Do what needs the nodes to itself."""
 
     async def _wait_for_updates(self) -> None:
         ledger = self.recorder.ledger

@@ -117,7 +117,8 @@ class SystemParams(Params):
         ``ALL_FAULTS`` among the names selects the adapter's default faults.
         """
         taken = {*FAMILIES, ALL_FAULTS, "none"}
-        taken -= {"rollback", "disk-failing", "power-loss"}  # a released adapter's fault replaces the built-in family
+        # A released adapter's fault replaces a later built-in family.
+        taken -= {"rollback", "disk-failing", "power-loss", "crash-images"}
         for fault in declared:
             if not isinstance(fault, AdapterFault):
                 raise ValueError(f"`faults` of the adapter must list AdapterFault objects, but has {fault!r}")

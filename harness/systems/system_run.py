@@ -312,8 +312,12 @@ class SystemRun(Run[SystemCluster]):
                 await self._run_workload(cluster, params)
                 watching.cancel_scope.cancel()
 
+    async def _after_clients(self) -> None:
+        for check in self._run_checks:
+            await check.before_stop()
+
     async def _run_workload(self, cluster: SystemCluster, params: Params) -> None:
-        generator = self.system.workload()
+        generator = self._check_context.workload = self.system.workload()
         callers: list[SystemCaller] = []
 
         def caller_of(lane: int) -> Caller:

@@ -44,11 +44,14 @@ class DurableNames:
         self._durable = Names()
         self.unsynced: dict[Change, None] = {}
         """Oldest first."""
+        self.version = 0
+        """Grows with each change of the current or the durable tree."""
         self._latest: dict[Slot, Change] = {}
         self._waiting_for: dict[FileId, set[Change]] = {}
 
     def note(self, differences: Sequence[Difference], number: int) -> None:
         """Log changes that were seen at the same time, and that ``current`` already has."""
+        self.version += len(differences)
         changes = []
         for slot, old, new in differences:
             if slot.name == ITSELF and (old is None or not _can_be_synced(old)):
@@ -102,6 +105,7 @@ class DurableNames:
         for change in self.with_needs(changes):
             self._durable.put(change.slot, change.new)
             del self.unsynced[change]
+            self.version += 1
             if self._latest[change.slot] is change:
                 del self._latest[change.slot]
             for file in set(change.saved_by):

@@ -1,8 +1,8 @@
 """Tracks what ext4 makes durable beyond the promises of fsync(2), with data=ordered and auto_da_alloc.
 
 A sync that has metadata to write commits the journal. That saves all earlier changes of names, metadata and explicit
-sizes, and the data of files that have replaced others by a rename or a truncation. Timers are left out: they shorten
-the time in which a power loss does harm, but do not prevent the harm.
+sizes, and the data of files that have replaced others by a rename or a truncation. The journal's timer commits too,
+after 5 s, whereas other data follows only after 30 s. So a power loss may find new names without their data.
 
 An ``fdatasync``, ``msync`` or ``O_DSYNC`` write that only overwrites existing data commits nothing.
 """

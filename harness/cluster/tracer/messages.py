@@ -11,6 +11,10 @@ from harness.cluster.tracer.crash_points import CrashPoint, DiskCall
 
 SyncFault: TypeAlias = Literal["slow", "hung", "failed"]
 
+CrashState: TypeAlias = Literal["kill", "ext4", "ext4-later", "posix"]
+"""What a crash leaves, the mildest first: all writes; what ext4 has saved, before and after the timer of its journal;
+and only what was synced."""
+
 
 class UnjudgedFile(NamedTuple):
     """A file that a node has written, and that a power loss could not roll back."""
@@ -43,6 +47,26 @@ class Loss(NamedTuple):
     spared_names: tuple[str, ...] = ()  # the paths whose name or content only ``keeps_startup_names`` has saved
 
 
+class Take(NamedTuple):
+    """The crash images of one moment, at which the node was about to make a file call."""
+
+    place: tuple[str, str]  # the previous call and the coming one, without the varying parts of their paths
+    previous: str  # the former, also where the place is the end of the workload or of the run
+    at_ns: int  # of ``time.monotonic_ns``
+    calls: tuple[str, ...]  # the last few
+    next_call: str  # empty if none was about to begin
+    images: dict[CrashState, int]  # equal images have the same number
+    outside: frozenset[str]  # the files outside the directory that the workload had written
+
+
+class Takes(NamedTuple):
+    """The outcome of taking crash images."""
+
+    takes: list[Take]  # oldest first; the last is of the directory after a real kill
+    visits: Counter[tuple[str, str]]  # by place, also if it gave no steady image
+    limit: str  # describes the limit that left places without an image, if any
+
+
 @dataclass(frozen=True)
 class TracerSettings:
     """The first message to a tracer."""
@@ -60,6 +84,7 @@ class TracerSettings:
     clock_file: Path | None = None  # has the offset for Go programs; see ``harness.cluster.vdso``
     stops_at_syncs: bool = True  # False if the node is traced only for its clock or its files
     watches_files: bool = False  # the paths that the node writes are noted; see ``TakeWritten``
+    crash_states: tuple[CrashState, ...] = ()  # those of which the workload takes images
 
 
 @dataclass(frozen=True)
@@ -96,6 +121,7 @@ class PowerOff:
     """Kill what is left of the node, and discard its unsynced writes: all, or a part that is drawn from ``seed``."""
 
     seed: str | None
+    is_after_timer: bool = False  # with ``follows_ext4``, the journal has just committed by itself
 
 
 @dataclass(frozen=True)
@@ -108,7 +134,29 @@ class TakeWritten:
     """Set ``TracerStatus.written`` in the reply."""
 
 
-Request = Begin | Attach | BeginWorkload | Aim | End | PowerOff | Query | TakeWritten
+@dataclass(frozen=True)
+class EndWorkload:
+    """Take crash images now, and at no later call."""
+
+
+@dataclass(frozen=True)
+class ListTakes:
+    """The node has been killed. Set ``TracerStatus.takes`` in the reply."""
+
+
+@dataclass(frozen=True)
+class Restore:
+    """Write a crash image into the node's directory, or into the new directory ``copy``."""
+
+    image: int
+    copy: Path | None = None
+    is_fresh: bool = False  # create every file anew
+    since: int | None = None  # set ``TracerStatus.lost`` to what the image lacks of this one
+
+
+Request = (
+    Begin | Attach | BeginWorkload | Aim | End | PowerOff | Query | TakeWritten | EndWorkload | ListTakes | Restore
+)
 
 
 @dataclass
@@ -130,3 +178,7 @@ class TracerStatus:
     losses_during_sync: int = 0
     lookups: int = 0  # of names
     bytes_read: int = 0
+    taking_s: float = 0.0  # how long the node has waited for crash images
+    takes: Takes | None = None
+    lost: list[LostFile] = field(default_factory=list)
+    outside_data: set[str] = field(default_factory=set)  # the paths of ``Take.outside`` that a recovery has read

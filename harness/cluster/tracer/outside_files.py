@@ -76,6 +76,7 @@ class OutsideFiles:
         moved_caches = [sys.pycache_prefix, f"{sys.pycache_prefix}/*"] if sys.pycache_prefix else []  # nodes inherit it
         self._scratch_patterns = (*CACHES, *moved_caches, *scratch_patterns)
         self._written: dict[FileId, OpenFile] = {}
+        self._only_at_start: set[FileId] = set()
         self._had_content: set[tuple[int, int]] = set()  # at some time since the last power loss
         self._prune_at = FIRST_PRUNING
         self._names: dict[str, NameChange] = {}
@@ -97,7 +98,16 @@ class OutsideFiles:
             self._scratch_patterns += RUNTIME_FILES
         self._namespaces.append(namespace)  # when one ends, the names of its files lose their mount points
 
+    def note_workload(self, mapped: Collection[FileId]) -> None:
+        self._only_at_start = self._written.keys() - mapped
+
+    def written_by_workload(self, inside: Collection[FileId]) -> dict[str, OpenFile]:
+        """Return the files that may hold data of the workload, by path."""
+        files = (file for file in self._remaining(inside) if file.id not in self._only_at_start)
+        return {file.name: file for file in files if not self._is_scratch(file.name)}
+
     def note_write(self, file: OpenFile) -> None:
+        self._only_at_start.discard(file.id)
         self._written[file.id] = file
         self.note_size(file)
         if len(self._written) >= self._prune_at:

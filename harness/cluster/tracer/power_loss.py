@@ -32,7 +32,7 @@ from harness.cluster.tracer.durable_names import Change, DurableNames
 from harness.cluster.tracer.ext4_journal import Commit, Ext4Journal
 from harness.cluster.tracer.file_tree import BLOCK_BYTES, PAGE_BYTES, ZERO_BLOCK, Content, FileId, Rewrite, Tree
 from harness.cluster.tracer.lost_files import Image
-from harness.cluster.tracer.messages import Loss, TracerSettings, TracerStatus, UnjudgedFile
+from harness.cluster.tracer.messages import CrashState, Loss, TracerSettings, TracerStatus, UnjudgedFile
 from harness.cluster.tracer.open_file import MEMORY_FILE_SYSTEMS, OpenFile
 from harness.cluster.tracer.outside_files import OutsideFiles
 from harness.cluster.tracer.startup_content import StartupContent
@@ -93,6 +93,11 @@ class Arrival(NamedTuple):
     source: Name
 
 
+class Layout(NamedTuple):
+    tree: Tree
+    files: dict[FileId, Path]  # its regular ones
+
+
 @dataclass(eq=False)
 class Sync:
     """A sync that has begun, and what it will make durable."""
@@ -123,6 +128,7 @@ class PowerLoss:
         self._numbers = count(1)  # orders writes and the beginnings of syncs
         self.unjudged: list[UnjudgedFile] = []
 
+        self._layouts: dict[CrashState, tuple[tuple[int, int], Layout]] = {}
         self._arrivals: list[Arrival] = []
         self._synced: dict[FileId, Content] = {}
         self._dropped: dict[FileId, DroppedPages] = {}
@@ -163,6 +169,7 @@ class PowerLoss:
         """
         self._follow_names()
         self._workload_number = next(self._numbers)
+        self._outside.note_workload(self._mapped)
         if self._settings.keeps_startup_names:
             for change in self._names.unsynced:
                 if change.new is not None and change.slot.name != ITSELF:
@@ -557,20 +564,56 @@ class PowerLoss:
                     self._check_size((len(content.blocks) - 1) * BLOCK_BYTES + len(block))
         return content
 
+    # --- for crash images ---
+
+    def current_names(self) -> Layout:
+        self._follow_names()
+        return self._layout("kill")
+
+    def is_mapped(self, file: FileId) -> bool:
+        return file in self._mapped
+
+    def after_loss(self, state: CrashState) -> Image:
+        """Return the directory as a power loss would leave it now, without changing it."""
+        tree, files = self._layout("kill" if state == "ext4-later" else state)
+        content = self._synced_content if state == "posix" else self._ext4.content
+        contents = {file: content(file) for file in files}
+        if state == "ext4-later":
+            commit = self._ext4.begin_commit(next(self._numbers))
+            contents |= {file: saved for file, (_, saved) in commit.contents.items() if file in files}
+
+        for file in self._assumed_durable & files.keys():
+            self.unjudged.append(UnjudgedFile(str(files[file]), MOVED_IN, could_hide_loss=True))
+        return Image(tree, contents)
+
+    def _layout(self, state: CrashState) -> Layout:
+        """Most calls change no name, and building the tree of a thousand files would take longer than all else."""
+        committed = self._names.until(self._ext4.committed) if state == "ext4" else []
+        version = (self._names.version, len(committed))
+        if state not in self._layouts or self._layouts[state][0] != version:
+            if state == "kill":
+                tree = self._watcher.names.tree(self._directory, self._watcher.root)
+            else:
+                tree = self._names.tree(committed)
+            self._layouts[state] = (version, Layout(tree, regular_files(tree)))
+        return self._layouts[state][1]
+
     # --- after a kill ---
 
-    def roll_back(self, seed: str | None) -> None:
+    def roll_back(self, seed: str | None, *, is_after_timer: bool = False) -> None:
         """Undo what was not synced. With a seed, a random part of it stays."""
-        self._wait_for_writers()
+        self.wait_for_writers()
         current = self.scan()
+        if is_after_timer and self._settings.follows_ext4:
+            self._ext4.finish_commit(self._ext4.begin_commit(next(self._numbers)))
         surviving, on_ext4 = self._surviving_changes(seed)
         wanted = self._names.tree(surviving)
         ext4_tree = self._names.tree(on_ext4)
-        latest = {file: self._read(OpenFile(path)) for file, path in _regular_files(current).items()}
+        latest = {file: self._read(OpenFile(path)) for file, path in regular_files(current).items()}
 
         kept = {}
         kept_by_ext4 = {}
-        for file, path in _regular_files(wanted).items():
+        for file, path in regular_files(wanted).items():
             if file in self._assumed_durable:
                 self.unjudged.append(UnjudgedFile(str(path), MOVED_IN, could_hide_loss=True))
             synced = self._synced_content(file)
@@ -679,7 +722,7 @@ class PowerLoss:
                     paths[file].rename(source.path if is_on_host else source.link)
                     self._note_unsynced_below(source)
 
-    def _wait_for_writers(self) -> None:
+    def wait_for_writers(self) -> None:
         deadline_s = time.monotonic() + self._settings.writers_timeout_s
         while writer := _find_writer(self._directory):
             if time.monotonic() > deadline_s:
@@ -691,13 +734,13 @@ class PowerLoss:
         return None if seed is None else Random(os.fsencode(f"{seed} {path.relative_to(self._directory)}"))
 
 
-def _regular_files(tree: Tree) -> dict[FileId, Path]:
+def regular_files(tree: Tree) -> dict[FileId, Path]:
     return {entry.file: path for path, entry in tree.items() if stat.S_ISREG(entry.mode)}
 
 
 def _data_files(tree: Tree) -> dict[FileId, Path]:
     """Leave out the shared memory of SQLite databases, which is never synced, and is rebuilt at each start."""
-    return {file: path for file, path in _regular_files(tree).items() if not path.name.endswith("-shm")}
+    return {file: path for file, path in regular_files(tree).items() if not path.name.endswith("-shm")}
 
 
 def wait_for_tick(after_ns: int) -> None:

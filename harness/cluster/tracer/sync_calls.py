@@ -212,11 +212,11 @@ def _look_up(call: Call, argument: PathArgument, path: str) -> OpenFile | None:
 
 def named_file(call: Call) -> OpenFile | None:
     """Return the file that the only path among the arguments names, or None if there is none."""
-    argument = _only_path(call)
+    argument = only_path(call)
     return _look_up(call, argument, _path(call, argument))
 
 
-def _only_path(call: Call) -> PathArgument:
+def only_path(call: Call) -> PathArgument:
     return PathArgument(1, 0) if call.name in ("openat", "openat2") else PathArgument(0)
 
 
@@ -229,7 +229,7 @@ def written_path(call: Call) -> str | None:
     elif file := named_file(call):  # perhaps through a link
         return file.name
     else:
-        name = name_of(call, _only_path(call))
+        name = name_of(call, only_path(call))
     return None if name is None else name.path
 
 

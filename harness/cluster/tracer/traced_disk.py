@@ -25,10 +25,15 @@ from harness.cluster.tracer.messages import (
     Begin,
     BeginWorkload,
     End,
+    EndWorkload,
+    ListTakes,
+    LostFile,
     PowerOff,
     Query,
     Request,
+    Restore,
     SyncFault,
+    Takes,
     TakeWritten,
     TracerSettings,
     TracerStatus,
@@ -73,6 +78,8 @@ class TracedDisk:
 
     @property
     def feature(self) -> str:
+        if self.settings.crash_states:
+            return "--faults crash-images"
         if self.kills_cut_power:
             return "--lose-unsynced"
         return "--faults power-loss" if self.settings.loses_unsynced else "a disk fault"
@@ -157,6 +164,25 @@ class TracedDisk:
         self.has_workload_begun = True
         self._ask(BeginWorkload())
 
+    def end_workload(self) -> None:
+        self._ask(EndWorkload())
+
+    def list_takes(self) -> Takes:
+        """Return the crash images of a node that has been killed. Raises ``FaultUnsupported``."""
+        takes = self._require(ListTakes()).takes
+        assert takes is not None
+        return takes
+
+    def restore(self, request: Restore) -> list[LostFile]:
+        """Raises ``FaultUnsupported``."""
+        return self._require(request).lost
+
+    def _require(self, request: Request) -> TracerStatus:
+        status = self._ask(request)
+        if status.problem:
+            raise FaultUnsupported(self.describe_problem())
+        return status
+
     def aim(self, point: CrashPoint | None) -> None:
         """Stop the node at this point, or at none. ``status.reached`` tells when it is there."""
         self.is_aimed = point is not None
@@ -173,7 +199,9 @@ class TracedDisk:
     def power_off(self) -> None:
         """Kill what is left of the node, and roll back its directory if it loses unsynced writes."""
         self._losses += 1
-        self._ask(PowerOff(None if self.partial_loss_seed is None else f"{self.partial_loss_seed} {self._losses}"))
+        seed = None if self.partial_loss_seed is None else f"{self.partial_loss_seed} {self._losses}"
+        # A seed's parity already decides about the first start, and both kinds of seed must get both states first.
+        self._ask(PowerOff(seed, is_after_timer=(self.seed // 2 + self._losses) % 2 == 0))
 
     def query(self) -> TracerStatus:
         return self._ask(Query())

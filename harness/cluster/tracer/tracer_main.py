@@ -25,6 +25,7 @@ import msgspec
 from harness.cluster import vdso
 from harness.cluster.disk_control import DiskState, read_state
 from harness.cluster.tracer import aimed_calls
+from harness.cluster.tracer.crash_images import CrashImages
 from harness.cluster.tracer.crash_points import CallCounts, CrashPoint, DiskCall, Trigger
 from harness.cluster.tracer.downtime import Downtime
 from harness.cluster.tracer.failing_syncs import FailingSyncs
@@ -35,9 +36,12 @@ from harness.cluster.tracer.messages import (
     Begin,
     BeginWorkload,
     End,
+    EndWorkload,
+    ListTakes,
     PowerOff,
     Query,
     Request,
+    Restore,
     TakeWritten,
     TracerSettings,
     TracerStatus,
@@ -79,6 +83,7 @@ class NodeTracer:
         self._outside: OutsideFiles | None = None
         self._unjudged: dict[str, UnjudgedFile] = {}  # in the directory
         self._power: PowerLoss | None = None
+        self._images: CrashImages | None = None
         self._calls = FileCalls()
         self._watched: dict[int, tuple[Call, Watched]] = {}  # by thread
         self._held: dict[int, HeldSync] = {}  # by thread
@@ -133,6 +138,8 @@ class NodeTracer:
         status = self._status
         unjudged = []
         written: set[str] = set()
+        takes = None
+        lost = []
         with self._noting_errors():
             match request:
                 case Begin(harness_files):
@@ -142,23 +149,36 @@ class NodeTracer:
                     if self._outside is not None:
                         self._outside.note_command(process)
                 case BeginWorkload():
-                    self._has_workload_begun = True
-                    self._counts = CallCounts()
-                    if self._power is not None:
-                        self._power.note_workload()
+                    self._begin_workload()
                 case Aim(point):
                     self._aim(point)
                 case End():
                     self._end()
-                case PowerOff(seed):
-                    self._power_off(seed)
+                case PowerOff():
+                    self._power_off(request)
                 case Query(with_files=True):
                     unjudged = self._unjudged_files()
                 case TakeWritten():
                     written.update(self._written)
                     self._written.clear()
+                case EndWorkload() if self._images:
+                    self._images.end_workload()
+                case ListTakes() if self._images:
+                    takes = self._images.finish()
+                case Restore() if self._images:
+                    lost = self._images.restore(request)
+                case Query() if self._images:
+                    self._images.note_outside_reads()
         has_groups = bool(self._counts.total)
-        return replace(status, held_syncs=len(self._held), has_groups=has_groups, unjudged=unjudged, written=written)
+        return replace(
+            status,
+            held_syncs=len(self._held),
+            has_groups=has_groups,
+            unjudged=unjudged,
+            written=written,
+            takes=takes,
+            lost=lost,
+        )
 
     def _begin(self, harness_files: frozenset[str]) -> None:
         self._end()
@@ -172,6 +192,14 @@ class NodeTracer:
             self._outside = self._outside or OutsideFiles(self._settings.scratch_patterns)
             self._power = PowerLoss(self._settings, self._status, self._outside)
         self._calls = FileCalls(self._power, harness_files)
+
+    def _begin_workload(self) -> None:
+        self._has_workload_begun = True
+        self._counts = CallCounts()
+        if self._power is not None and self._outside is not None:
+            self._power.note_workload()
+            if self._settings.crash_states:
+                self._images = CrashImages(self._settings, self._status, self._power, self._outside)
 
     def _aim(self, point: CrashPoint | None) -> None:
         if point is None:
@@ -195,13 +223,13 @@ class NodeTracer:
             self._downtime.make_changes_durable(power)
         self._downtime = None
 
-    def _power_off(self, seed: str | None) -> None:
+    def _power_off(self, request: PowerOff) -> None:
         was_in_sync = self._kill()
         if was_in_sync:
             self._status.losses_during_sync += 1
         if self._power is not None and not self._status.problem:
             self._end_downtime(self._power)
-            self._power.roll_back(seed)
+            self._power.roll_back(request.seed, is_after_timer=request.is_after_timer)
             self._unjudged |= {file.path: file for file in self._power.unjudged}
         self._close_power()
 
@@ -225,6 +253,8 @@ class NodeTracer:
         self._calls = FileCalls()
 
     def _unjudged_files(self) -> list[UnjudgedFile]:
+        if self._images and self._power:
+            self._unjudged |= {file.path: file for file in self._power.unjudged}
         inside = set() if self._power is None else self._power.files_inside()
         outside = [] if self._outside is None else self._outside.unjudged(inside)
         return sorted([*self._unjudged.values(), *outside])
@@ -311,6 +341,8 @@ class NodeTracer:
         if call.name == FOREIGN_CALL:
             self._give_up(FOREIGN_PROGRAM)
         with self._noting_errors(call.thread):
+            if self._images and not self._status.problem:
+                self._images.before(call)
             return self._calls.before(call)
         return None
 

@@ -16,6 +16,7 @@ from harness.run.recorded_calls import Caller
 from harness.run.runner import Run
 from harness.run.verdict import Findings
 from harness.run.words import words_of
+from harness.run.workload import Workload
 from harness.systems.checks.merge import Finding
 from harness.systems.cluster import SystemCluster
 from harness.systems.params import SystemParams
@@ -41,7 +42,8 @@ class Context:
     check_options: dict[str, str] = field(default_factory=dict)  # for the check of the history
     ends_early: bool = False  # without the workload, the faults and the final reads
 
-    # The run sets these after the faults.
+    # The run sets these.
+    workload: Workload | None = None  # the instance that its clients use
     recovery_index: int = 0  # the length of the history when the health check was called again
     has_read_everything: bool = False
     shortfall: Shortfall | None = None
@@ -101,6 +103,9 @@ class Check:
 
     async def after_final_reads(self) -> None:
         """The clients have stopped, and the nodes are still running."""
+
+    async def before_stop(self) -> None:
+        """Nothing else uses or watches the nodes any more, so the check may kill them."""
 
     async def after_stop(self) -> None:
         """The nodes have stopped. A signal cancels this."""

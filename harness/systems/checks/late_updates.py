@@ -5,11 +5,8 @@ from __future__ import annotations
 from harness.report import doubts
 from harness.run.checker_process import HistoryCheck
 from harness.systems.checks.check import Check, Context, Found
-from harness.systems.checks.merge import Excuse
+from harness.systems.checks.merge import UNSETTLED, Excuse
 from harness.systems.checks.tiers import Tiers
-
-UNSETTLED = ("lost-write", "undercount", "impossible-sum")
-"""The anomalies that a correct, eventually consistent system shows until it has settled."""
 
 
 class LateUpdates(Check):

@@ -17,8 +17,8 @@ from harness.run.params import Params
 from harness.run.verdict import Findings
 from harness.run.workload import FINAL_READ
 from harness.systems.checks.check import Check, Context, Found
-from harness.systems.checks.late_updates import UNSETTLED, LateUpdates
-from harness.systems.checks.merge import NEVER_LOSSES, Comment
+from harness.systems.checks.late_updates import LateUpdates
+from harness.systems.checks.merge import NEVER_LOSSES, UNSETTLED, Comment
 from linearizability import Operation, Outcome, models
 from linearizability.formats import jsonl
 from linearizability.models.keyed import Keyed

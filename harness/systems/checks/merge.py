@@ -15,6 +15,9 @@ from harness.run.verdict import Findings
 NEVER_LOSSES = ("phantom", "duplicate-element", "duplicate-delivery", "overcount")
 """The anomalies that a lost write cannot cause. A stale read may be its first sign."""
 
+UNSETTLED = ("lost-write", "undercount", "impossible-sum")
+"""The anomalies that a correct, eventually consistent system shows until it has settled."""
+
 RANKS: Sequence[type[Doubt]] = (
     doubts.ExtraAnswer,
     doubts.ErrorTakenForNull,
@@ -34,6 +37,8 @@ RANKS: Sequence[type[Doubt]] = (
     doubts.ProxiesBypassed,
     doubts.NeverSucceeded,
     doubts.StepsUndecided,
+    doubts.ImagesUndecided,
+    doubts.ImagesLeft,
     doubts.StillCatchingUp,
 )
 """The doubts of checks. One doubt often causes others, and the first is the verdict's reason, so causes come first."""
@@ -44,6 +49,7 @@ class Violation(NamedTuple):
 
     check: HistoryCheck
     undecided: Doubt
+    rank: int = 0  # the lowest leads the verdict
 
 
 class Excuse(NamedTuple):
@@ -95,13 +101,18 @@ def merge(findings: Findings, found: Sequence[Finding]) -> Findings:
         remarks = [remark for remark in remarks if not isinstance(remark, PossibleCause)]
 
     violations = dict(findings.workload_violations)
-    for check, undecided in sorted((one for one in found if isinstance(one, Violation)), key=repr):
+    outside = [violation for violation in found if isinstance(violation, Violation)]
+    for check, undecided, _ in sorted(outside, key=lambda violation: (violation.rank, repr(violation))):
         if any(excuse.only and excuse.explains(check) for excuse in excuses):
             remarks.append(undecided)
             continue
         if not stands and not any(violations.values()):  # the verdict shows the evidence of its first violation
             history = replace(
-                history, evidence=check.evidence, active_faults=check.active_faults, fault_context=check.fault_context
+                history,
+                anomaly=check.anomaly,
+                evidence=check.evidence,
+                active_faults=check.active_faults,
+                fault_context=check.fault_context,
             )
         violations.setdefault(check.anomaly, check.reason)
 

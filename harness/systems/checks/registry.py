@@ -7,6 +7,7 @@ from pkgutil import resolve_name
 from harness.run.workload import BuiltInWorkload
 from harness.systems.checks import (
     client_retries,
+    crash_images,
     crash_loops,
     failed_calls,
     graceful_stops,
@@ -22,6 +23,7 @@ from harness.systems.checks import (
     smoke_test,
     steps,
     tiers,
+    unreadable_nodes,
 )
 from harness.systems.checks.check import Check
 from harness.systems.service.adapter import DescribedService
@@ -29,6 +31,7 @@ from harness.systems.system import System
 
 OF_EVERY_SYSTEM: list[type[Check]] = [
     client_retries.ClientRetries,
+    crash_images.CrashImages,
     crash_loops.CrashLoops,
     failed_calls.FailedCalls,
     graceful_stops.GracefulStops,
@@ -40,6 +43,7 @@ OF_EVERY_SYSTEM: list[type[Check]] = [
     signal_reach.SignalReach,
     smoke_test.Smoke,
     tiers.Tiers,
+    unreadable_nodes.UnreadableNodes,
 ]
 
 OF_TOML_FILES: list[type[Check]] = [

@@ -113,7 +113,7 @@ class Steps(ServiceCheck):
     def describe(self, findings: Findings, keys: SystemKeys) -> None:
         check = self._result
         if check.verdict == "valid":
-            findings.also_covered = check.reason
+            findings.cover(check.reason)
         elif check.verdict == "invalid" and IMPOSSIBLE_STEP not in findings.workload_violations:
             check = _excused(check)
 

@@ -6,6 +6,7 @@ import math
 import os
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
 from typing import Any, ClassVar, TypeAlias
@@ -167,6 +168,16 @@ class DescribedService(System):
     def stop_clients(self) -> None:
         for client in self._clients:
             client.close()
+
+    async def reconnect(self, site: Site) -> None:
+        """After a restart, each idle client has a broken connection. Keep one, and let it notice that now."""
+        idle = self._idle[site.advertise_host]
+        while len(idle) > 1:
+            idle.pop().close()
+        for client in idle:
+            with suppress(NotDone, UnknownOutcome):
+                await client.prepare()
+                await client.ask(HEALTHY, None, None)
 
     def extra_answer(self) -> str:
         """Stop the clients, and quote an answer that a program has given without a request, or return ""."""

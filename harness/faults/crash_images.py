@@ -1,0 +1,22 @@
+"""Declares the family ``crash-images``. It has no faults in the schedule; a check of the run does its work."""
+
+from __future__ import annotations
+
+from harness.faults.family import FaultMissed, FaultPlan, NodeFamily, Target
+
+NOT_SCHEDULED = "crash-images covers the whole run, and has no place in a schedule; use --faults crash-images"
+
+
+class CrashImages(NodeFamily):
+    name = "crash-images"
+    requires = "images"
+    kills = True
+
+    def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
+        return "crash images"
+
+    async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
+        raise FaultMissed(NOT_SCHEDULED)
+
+    async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
+        """Do nothing."""

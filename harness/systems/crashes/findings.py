@@ -1,0 +1,63 @@
+"""Describes a bug that crash images have shown, and saves one image of it in the run folder."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+from pathlib import Path
+
+from harness.cluster.node import SupervisedNode
+from harness.cluster.tracer.messages import Restore
+from harness.report.result import FAILED_RESTART
+from harness.report.result_keys import CrashFinding
+from harness.run.disk_findings import describe_files, printable
+from harness.systems.checks.check import Context
+from harness.systems.checks.lost_writes import COLLECTIONS, lost_writes
+from harness.systems.crashes.grouping import LOSSES, anomaly_of
+from harness.systems.crashes.histories import Histories
+from harness.systems.crashes.search import Failure
+from harness.systems.history_calls import contradiction_lines
+from linearizability.explaining.explanation import MAX_CORE_SIZE
+
+FOLDER = "crash-images"
+
+
+def save(number: int, failures: Sequence[Failure], context: Context, histories: Histories) -> CrashFinding:
+    """Blocks. The first of the ``failures`` is the example."""
+    take, state, outcome, check = failures[0]
+    cluster = context.run.cluster
+    assert cluster is not None
+    node = cluster.nodes[1]
+    assert node.traced_disk is not None
+
+    folder = context.run.folder.path.resolve() / FOLDER / str(number)
+    folder.mkdir(parents=True)
+    lost = node.traced_disk.restore(Restore(take.images[state], copy=folder / "data", since=take.images["kill"]))
+    history = folder / "history.jsonl"
+    histories.write(history, take, outcome.history)
+    (folder / "node.log").write_text(f"{outcome.log}\n", encoding="utf-8")
+
+    anomaly = anomaly_of(failures[0])
+    reason = check.reason
+    if anomaly == FAILED_RESTART and outcome.symptom:
+        reason = f"the node cannot {outcome.symptom.verb}. Its error: {outcome.symptom.error}"
+    elif anomaly in LOSSES and context.params.model_name in COLLECTIONS and context.params.partition_by == "key":
+        reason = lost_writes(history).sentence or reason
+    return CrashFinding(
+        anomaly=anomaly,
+        reason=reason,
+        state=state,
+        calls=list(map(printable, take.calls)),
+        next_call=printable(take.next_call),
+        places=len({failure.take.place for failure in failures}),
+        lost=describe_files(lost, f"{reason} {outcome.log}"),
+        contradiction=contradiction_lines(history, check.core[:MAX_CORE_SIZE], check.labels),
+        folder=f"{FOLDER}/{number}",
+        start=_start_command(node, cluster.sites[1].directory, folder / "data"),
+    )
+
+
+def _start_command(node: SupervisedNode, directory: Path, image: Path) -> str:
+    """The commands may name the node's directory, so the image takes its place."""
+    steps = [["rm", "-rf", str(directory)], ["cp", "-a", str(image), str(directory)], ["cd", str(directory)]]
+    return " && ".join(map(shlex.join, [*steps, node.first_commands[0]]))

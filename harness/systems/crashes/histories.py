@@ -1,0 +1,63 @@
+"""Joins the history up to an image's moment with the calls of its recovery, and has the usual checker judge that.
+
+The calls that were in flight at that moment stay pending. Their later outcomes belong to a future that the image never
+had, and without them the image could hold a value that nobody wrote.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import trio
+
+from harness.cluster.tracer.messages import Take
+from harness.run.built_in_workloads import WORKLOADS
+from harness.run.checked_workload import CheckedWorkload
+from harness.run.checker_process import HistoryCheck, check_history, check_in_subprocess
+from harness.run.workload import Request
+from harness.systems.checks.check import Context
+
+
+class Histories:
+    def __init__(self, context: Context, workload: CheckedWorkload) -> None:
+        self._context = context
+        self._started_ns = context.run.recorder.started_ns
+        self._file = context.run.folder.path / "nodes" / "image-history.jsonl"
+        self._lines = context.run.folder.history.read_bytes().splitlines(keepends=True)
+        self._times_ns: list[int] = []
+        self._first_use_ns: dict[Any, int] = {}
+        for record in map(msgspec.json.decode, self._lines):
+            self._times_ns.append(record["time"])
+            if record["type"] == "invoke":
+                for key in workload.keys_of(Request.from_record(record["f"], record["value"])):
+                    self._first_use_ns.setdefault(key, record["time"])
+
+    def length_at(self, take: Take) -> int:
+        return bisect_left(self._times_ns, take.at_ns - self._started_ns)
+
+    def keys_at(self, take: Take) -> list[Any]:
+        return [key for key, at_ns in self._first_use_ns.items() if at_ns < take.at_ns - self._started_ns]
+
+    def write(self, file: Path, take: Take, recovery: bytes) -> None:
+        lines = self._lines[: self.length_at(take)]
+        for record in map(msgspec.json.decode, recovery.splitlines()):
+            record["index"] = len(lines)
+            record["time"] += take.at_ns - self._started_ns
+            lines.append(msgspec.json.encode(record) + b"\n")
+        file.write_bytes(b"".join(lines))
+
+    async def check(self, take: Take, recovery: bytes) -> HistoryCheck:
+        run = self._context.run
+        params = self._context.params
+        options = {**params.check_options, **self._context.check_options}
+        arguments = (self._file, run.check_deadline_s, params.model_name, params.partition_by)
+        self.write(self._file, take, recovery)
+        try:
+            if params.model_name in WORKLOADS:  # a process of its own would take longer than the check
+                return await trio.to_thread.run_sync(check_history, *arguments, options, abandon_on_cancel=True)
+            return await check_in_subprocess(*arguments, run.machine.move_on_after, options)
+        finally:
+            self._file.unlink()

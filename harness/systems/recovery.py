@@ -1,0 +1,218 @@
+"""Starts a node on the files that a crash has left, reads every key, and writes once more.
+
+A failure is blamed on those files by the rules of ``harness.run.failed_restarts``: it recurs at another start, and not
+after a kill in an empty directory. A node that runs may only be slow, so it must also call itself healthy, and answer
+with errors for all of ``patience_s``. Timeouts never count, and neither do errors that say to wait.
+"""
+
+from __future__ import annotations
+
+import io
+import re
+from collections.abc import Callable, Collection, Iterable
+from contextlib import aclosing, suppress
+from dataclasses import replace
+from functools import partial
+from itertools import count
+from typing import Any, Literal, NamedTuple
+
+import trio
+
+from harness.cluster.fault_interface import NodeFailed
+from harness.randomness import substream
+from harness.run.checked_workload import CheckedWorkload
+from harness.run.failed_restarts import emptied, exit_error
+from harness.run.keyed_workload import CLOSING_OPERATIONS, progress_key
+from harness.run.recorded_calls import RETRY_PAUSE_S, Caller, RecordedCaller
+from harness.run.recorder import Recorder, Value
+from harness.run.workload import FINAL_READ, Client, Request
+from harness.shape import KeyPool
+from harness.systems.adapter_calls import SystemCaller, call_adapter
+from harness.systems.checks.check import Context
+from harness.systems.cluster import SystemCluster
+from harness.systems.service.adapter import DescribedService
+from linearizability.report.formatting import visible
+
+HEALTH_POLL_S = 0.02
+
+MIN_ERRORS = 3
+"""The first call after a start may fail only because of an old connection."""
+
+MAX_DEQUEUES = 100_000
+"""A damaged queue may never become empty."""
+
+FIRST_PROCESS = 10**7
+"""Above the process numbers of the run's clients, some of whose calls stay pending."""
+
+ASKS_TO_WAIT = re.compile(
+    r"\bLOADING\b|(?i:\b(status (429|50[234])|is loading|still loading|recovering|in recovery|replaying|rebuilding|"
+    r"starting|initializing|warming|in progress|not ready|not yet|try again|unavailable|leader|quorum|peers?)\b"
+    r"|timed? ?out|connection ?refused)"
+)
+
+Verb = Literal["restart", "read its data", "write"]
+
+
+class Symptom(NamedTuple):
+    """What a node cannot do. Unless that ``is_certain``, it may only need more time."""
+
+    verb: Verb
+    error: str
+    is_certain: bool = True
+
+
+def is_refusal(failure: Value) -> bool:
+    """Return whether an unsuccessful call has reached the node, and got an error that does not ask to wait."""
+    has_answer = failure.get("method") == "ask" and not failure["timed_out"]
+    return has_answer and not ASKS_TO_WAIT.search(str(failure["detail"]))
+
+
+class _Stuck(Exception):
+    def __init__(self, symptom: Symptom) -> None:
+        self.symptom = symptom
+
+
+class Recovery:
+    """Stands in for one node of a run whose clients have stopped. That node must be down."""
+
+    def __init__(self, context: Context, cluster: SystemCluster, number: int) -> None:
+        assert context.workload is not None
+        self._context = context
+        self._system = context.system
+        self._site = cluster.sites[number]
+        self._sites = {number: self._site}
+        self._reads = context.workload.reads
+        self._timeout_s = context.params.operation_timeout_s * context.run.time_scale
+        self._slow_s = 0.0
+        self._errors_s = 0.0
+        self.workload = CheckedWorkload(context.workload)
+        self.node = cluster.nodes[number].for_recoveries(self._site.directory.with_suffix(".recovery.txt"))
+        self.forget_calls()
+
+    def forget_calls(self) -> None:
+        """Begin a new ``history``."""
+        self.history = io.BytesIO()
+        self._recorder = Recorder(self.history, lanes=1)
+        params = self._context.params
+        pool = KeyPool(params.shape, self._context.first_generation)
+        number = params.clients + 1  # no client of a single node has it, so its values are new
+        self._client = Client(substream(params.seed, "recovery"), number, pool=pool)
+
+    async def attempt(self, keys: Collection[Any], *, slow_s: float, errors_s: float) -> Symptom | None:
+        """Start the node unless it runs, and use it. A step may stall for ``slow_s``, or fail for ``errors_s``."""
+        self._slow_s = slow_s
+        self._errors_s = errors_s
+        try:
+            await self._start()
+            await self._wait_until_healthy()
+            async with aclosing(SystemCaller(self._system, self._sites, 0, self._reads)) as caller:
+                await self._read_and_write(caller, keys)
+        except _Stuck as stuck:
+            return stuck.symptom
+        return None
+
+    async def stop(self) -> None:
+        with trio.CancelScope(shield=True):
+            await self.node.kill()
+        self.node.failures.clear()
+
+    async def control(self) -> Symptom | None:
+        """Set the node up in an empty directory, kill it, and return what it cannot do after that."""
+        self._slow_s = patience_s = self._system.patience_s
+        await self.stop()
+        self.forget_calls()
+        machine = self.node.machine
+        self.node.machine = machine and replace(machine)  # which sets up its files again
+        with emptied(self._site.directory):
+            try:
+                await self._start()
+                if not self._system.set_up_first:
+                    await self._wait_until_healthy()
+                await self._poll(self._system.set_up, lambda result: True)
+                await self._wait_until_healthy()
+                await self.stop()
+                return await self.attempt((), slow_s=patience_s, errors_s=patience_s)
+            except _Stuck as stuck:
+                return stuck.symptom
+            finally:
+                await self.stop()
+                self.node.machine = machine
+
+    async def _start(self) -> None:
+        try:
+            await self.node.start()
+        except NodeFailed as failure:
+            self._require_running("restart")
+            raise _Stuck(Symptom("restart", str(failure), is_certain=False)) from None
+
+    def _require_running(self, verb: Verb) -> None:
+        self.node.note_crash()
+        if self.node.crashed:
+            raise _Stuck(Symptom(verb, exit_error(self.node)))
+
+    async def _wait_until_healthy(self) -> None:
+        await self._poll(self._system.is_healthy, bool)
+        if isinstance(self._system, DescribedService):
+            with trio.move_on_after(self._timeout_s):
+                await self._system.reconnect(self._site)
+
+    async def _poll(self, method: Callable[..., Any], is_done: Callable[[Any], bool]) -> None:
+        with self.node.move_on_after(self._slow_s):
+            for attempt in count(1):
+                with trio.move_on_after(attempt * self._timeout_s), suppress(Exception):
+                    if is_done(await call_adapter(method, self._sites)):
+                        return
+                self._require_running("restart")
+                await trio.sleep(HEALTH_POLL_S)
+        self._require_running("restart")
+        raise _Stuck(Symptom("restart", f"it was not healthy after {self._slow_s:.0f} s", is_certain=False))
+
+    async def _read_and_write(self, caller: Caller, keys: Iterable[Any]) -> None:
+        """Reads alone would miss a stale lock."""
+        workload = self.workload
+        recorded = RecordedCaller(caller, self._recorder, FIRST_PROCESS + self._recorder.records)
+        own_key = progress_key(self._client.pool)
+        for key in keys:
+            if key != own_key or not workload.settle_s:
+                await self._read(recorded, key)
+        for _ in range(0 if workload.read_request(own_key) else CLOSING_OPERATIONS):
+            await self._until_done(recorded, "write", partial(workload.generate, self._client))
+
+        update = partial(workload.update_request, self._client, own_key)
+        if workload.settle_s:  # this update may show only later, so it stays out of the history
+            await self._until_done(caller, "write", update)
+        else:
+            await self._until_done(recorded, "write", update)
+            await self._read(recorded, own_key)
+
+    async def _read(self, caller: Caller, key: Any) -> None:
+        if read := self.workload.read_request(key):
+            for _ in range(MAX_DEQUEUES if self.workload.read_removes else 1):
+                if await self._until_done(caller, "read its data", lambda: read) is None:
+                    return
+
+    async def _until_done(self, caller: Caller, verb: Verb, next_request: Callable[[], Request]) -> Any:
+        """Repeat an operation until it succeeds, and return its reply. Raises ``_Stuck``."""
+        began_s = trio.current_time()
+        errors = 0  # consecutive ones that do not ask to wait
+        pause_s = HEALTH_POLL_S
+        while True:
+            self._client.operations += 1
+            request = next_request()
+            f = FINAL_READ if self.workload.settle_s and request.f == "read" else request.f
+            done = await caller.call(f, request.recorded, node=self._site.node, timeout_s=self._timeout_s)
+            if done.outcome == "ok":
+                self.workload.observe(self._client, request, done.reply)
+                return done.reply
+
+            await trio.sleep(pause_s)
+            pause_s = min(2 * pause_s, 10 * RETRY_PAUSE_S)  # each update of unknown outcome makes the check harder
+            self._require_running(verb)
+            error = visible(str(done.value["detail"])).removeprefix("UnknownOutcome: ")
+            may_pass = not is_refusal(done.value)
+            errors = 0 if may_pass else errors + 1
+            waited_s = (trio.current_time() - began_s) / self._context.run.time_scale
+            if errors >= MIN_ERRORS and waited_s >= self._errors_s:
+                raise _Stuck(Symptom(verb, error))
+            if may_pass and waited_s >= self._slow_s:
+                raise _Stuck(Symptom(verb, error, is_certain=False))
