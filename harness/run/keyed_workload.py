@@ -39,6 +39,9 @@ OPERATIONS_PER_KEY_SET = 40
 
 PROGRESS_KEY = "progress"
 
+CONTROL_GENERATION = 999_000
+"""The keys of the control begin this far above those of the workload."""
+
 FEW_KEYS = 32
 """One client reads up to this many keys at the end. With more, the pinned writers help."""
 
@@ -68,6 +71,10 @@ def progress_key(pool: KeyPool) -> str:
     return f"{PROGRESS_KEY}-{pool.first_generation}" if pool.first_generation else PROGRESS_KEY
 
 
+def control_pool(pool: KeyPool) -> KeyPool:
+    return KeyPool(pool.shape, pool.first_generation + CONTROL_GENERATION)
+
+
 @dataclass
 class Lane:
     """A client, with its caller and the result of its last operation."""
@@ -79,6 +86,7 @@ class Lane:
     reply: Any = None  # of the last successful operation
     follow_up: Request | None = None  # what the workload wants after the last successful operation
     error: str = ""  # of the last unsuccessful operation
+    is_control: bool = False
 
 
 @dataclass(frozen=True)
@@ -171,8 +179,9 @@ class KeyedWorkload:
         if may_hide_loss and (read := self._workload.read_request(request.key)):
             await self.call(lane, read, node)
 
-        self._operations += 1
-        self._keys.update(self._workload.keys_of(request))
+        if not lane.is_control:
+            self._operations += 1
+            self._keys.update(self._workload.keys_of(request))
         f = FINAL_READ if self._has_settled and request.f == "read" else request.f
         backlog = self._wait.backlog if self._wait else None
         if backlog and f == "add":
@@ -187,13 +196,21 @@ class KeyedWorkload:
         if done.outcome != "ok":
             lane.error = str(done.value.get("detail", ""))
             return False
+        if lane.is_control:  # only now, since a system may accept no keys but those of the workload
+            self._keys.update(self._workload.keys_of(request))
         lane.reply = done.value["reply"]
         lane.follow_up = self._workload.observe(lane.client, request, lane.reply)
         return True
 
-    def lane_at(self, node: int) -> Lane:
-        """Return a client, if possible one that stays on this node anyway. The system may limit its connections."""
-        return next((lane for lane in self._writers if lane.node == node), self._lanes[0])
+    def control_lane(self, node: int) -> Lane:
+        """Return a further client, with keys of its own: the workload must still race for the first update of its keys.
+
+        The system may limit its connections, so it borrows those of a client that stays on this node anyway.
+        """
+        lender = next((lane for lane in self._writers if lane.node == node), self._lanes[0])
+        number = 2 * self._params.clients - 1  # of a pinned writer of the last client, which has none
+        client = Client(substream(self._params.seed, "control"), number, pool=control_pool(lender.client.pool))
+        return Lane(client, lender.caller, is_control=True)
 
     # --- after the faults ---
 

@@ -77,7 +77,7 @@ class Recorder:
         self.last_errors: dict[str, str] = {}
         """The last error of each operation type."""
         self.replies_by_node: Counter[int] = Counter()
-        self.uncounted = 0  # the successes before ``begin_counting``
+        self.uncounted: Counter[str] = Counter()  # the successes before ``begin_counting``, by operation
         self.ledger = FaultLedger()
         self.effects_of: Callable[[str, Any, Any], list[Effect]] | None = None
         """Tells the ledger what a successful operation did, given its name, request and reply."""
@@ -95,9 +95,13 @@ class Recorder:
         return sum(tally.ok for tally in self.tallies.values())
 
     @property
+    def counted_successes(self) -> int:
+        return self.operations_succeeded - self.uncounted.total()
+
+    @property
     def never_succeeded(self) -> list[str]:
-        """The operation types that were attempted but never succeeded."""
-        return [kind for kind, tally in self.tallies.items() if tally.completed and not tally.ok]
+        """The operation types that were attempted but never succeeded, except before ``begin_counting``."""
+        return [kind for kind, tally in self.tallies.items() if tally.completed > tally.ok == self.uncounted[kind]]
 
     @property
     def records(self) -> int:
@@ -111,7 +115,7 @@ class Recorder:
 
     def begin_counting(self) -> None:
         """Keep the operations so far, which were not concurrent, from counting toward what a valid run must have."""
-        self.uncounted = self.operations_succeeded
+        self.uncounted = Counter({kind: tally.ok for kind, tally in self.tallies.items()})
         self.ledger.updates = 0
 
     def invoke(self, process: int, f: str, request: Value) -> int:

@@ -277,7 +277,7 @@ class Run(ABC, Generic[C]):
                     self.schedule = nemesis.schedule
                     save_schedule(self.folder, self.params, self.schedule)
             if self.params.in_campaign:  # with some shapes, few operations succeed
-                while 0 < self.recorder.operations_succeeded - self.recorder.uncounted < MIN_SUCCEEDED:  # noqa: ASYNC110
+                while 0 < self.recorder.counted_successes < MIN_SUCCEEDED:  # noqa: ASYNC110
                     await trio.sleep(CRASH_POLL_S)
 
     def supports(self, family: Family) -> bool:

@@ -95,7 +95,7 @@ class Recovery:
         self._recorder = Recorder(self.history, lanes=1)
         params = self._context.params
         pool = KeyPool(params.shape, self._context.first_generation)
-        number = params.clients + 1  # no client of a single node has it, so its values are new
+        number = 3 * params.clients - 1  # unused, as in ``KeyedWorkload.control_lane``, so its values are new
         self._client = Client(substream(params.seed, "recovery"), number, pool=pool)
 
     async def attempt(self, keys: Collection[Any], *, slow_s: float, errors_s: float) -> Symptom | None:

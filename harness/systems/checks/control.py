@@ -26,11 +26,12 @@ class Round(NamedTuple):
     operations: int
     longest_s: float
     own_key_share: float
+    is_strict: bool  # it ends at an update of unknown outcome, which may overlap the next call
 
 
-TEST = Round(60, 3.0, 0.75)
+TEST = Round(60, 3.0, 0.75, is_strict=True)
 
-EVIDENCE = Round(240, 10.0, 0.0)
+EVIDENCE = Round(240, 10.0, 0.0, is_strict=False)
 """Follows a violation. Other checks recognize a mistake by its pattern, such as full pages or another key's values."""
 
 MAX_CALLS_PER_S = 200
@@ -86,24 +87,27 @@ class Control(Check):
 
     def describe(self, findings: Findings, keys: SystemKeys) -> None:
         if self._failure:
+            findings.has_ended_early = True
             keys.failed_control = self._failure
 
 
 class LoneClient:
-    """Makes at most ``rate`` calls per second. It stops at an update of unknown outcome, which may still be running."""
+    """Makes at most ``rate`` calls per second."""
 
     def __init__(self, clients: KeyedWorkload, workload: Workload, node: int, rate: float) -> None:
         self._clients = clients
-        self._lane = clients.lane_at(node)
+        self._lane = clients.control_lane(node)
         self._workload = workload
         self._node = node
         self._rate = rate
         self._keys: list[Any] = []
         self._failures = 0
         self._until_s = 0.0
+        self._is_strict = True
 
     async def run(self, round: Round) -> None:
         client = self._lane.client
+        self._is_strict = round.is_strict
         self._until_s = trio.current_time() + round.longest_s
         for _ in range(round.operations):
             if self._has_stopped:
@@ -126,7 +130,8 @@ class LoneClient:
 
     @property
     def _has_stopped(self) -> bool:
-        return self._lane.is_unknown or self._failures >= MAX_FAILURES or trio.current_time() >= self._until_s
+        may_overlap = self._is_strict and self._lane.is_unknown
+        return may_overlap or self._failures >= MAX_FAILURES or trio.current_time() >= self._until_s
 
     async def _call(self, request: Request | None) -> None:
         if request is None or self._has_stopped:

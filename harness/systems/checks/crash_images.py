@@ -70,13 +70,13 @@ class CrashImages(Check):
         with trio.move_on_after(MAX_EXTENSION_S):
             while True:
                 status = await trio.to_thread.run_sync(disk.query)
-                has_enough = recorder.operations_succeeded - recorder.uncounted >= MIN_SUCCEEDED
+                has_enough = recorder.counted_successes >= MIN_SUCCEEDED
                 if not recorder.ledger.updates or (has_enough and trio.current_time() - began_s >= status.taking_s):
                     break
                 await trio.sleep(POLL_S)
 
         await trio.to_thread.run_sync(disk.end_workload)
-        succeeded = recorder.operations_succeeded - recorder.uncounted
+        succeeded = recorder.counted_successes
         if succeeded < MIN_SUCCEEDED:
             self._doubt(
                 f"only {succeeded} of at least {MIN_SUCCEEDED} operations succeeded while the images were "

@@ -18,7 +18,7 @@ import trio
 from harness.report import doubts, warnings
 from harness.run.built_in_workloads import ListAppend, Mix
 from harness.run.checker_process import HistoryCheck
-from harness.run.keyed_workload import progress_key
+from harness.run.keyed_workload import control_pool, progress_key
 from harness.shape import KeyPool, Shape
 from harness.systems.adapter_calls import SystemCaller
 from harness.systems.checks.check import Check, Context, Found
@@ -66,12 +66,14 @@ class KeyReader:
         self.workload = None if "initial" in workload.check_options else cast("Mix | ListAppend", workload)
         """None if the initial values are the user's."""
 
-    async def first_value(self, first_generation: int, *, with_progress: bool = True) -> Entry | None:
+    async def first_value(self, first_generation: int, *, with_others: bool = True) -> Entry | None:
         """Read through each node. One whose read fails twice is skipped, as the run will report that."""
         workload = self.workload
         assert workload is not None
         pool = KeyPool(self._shape, first_generation)
-        keys = pool.first_keys(workload.keys) + ([progress_key(pool)] if with_progress else [])
+        keys = pool.first_keys(workload.keys)
+        if with_others:  # an earlier run may have ended with its control
+            keys += [progress_key(pool), *control_pool(pool).first_keys(workload.keys)]
         found: dict[int, Entry] = {}
 
         async def read_through(node: int) -> None:
@@ -97,7 +99,7 @@ class KeyReader:
         """After the workload, return whether none of its first keys has a value. A queue is empty anyway."""
         if self.workload is None or self.workload.read_removes:
             return False
-        return await self.first_value(first_generation, with_progress=False) is None
+        return await self.first_value(first_generation, with_others=False) is None
 
 
 async def examine(reader: KeyReader, *, may_have_data: bool) -> InitialData:

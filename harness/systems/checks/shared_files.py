@@ -15,6 +15,7 @@ import re
 import stat
 import zlib
 from collections import defaultdict
+from collections.abc import Collection
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
@@ -56,6 +57,10 @@ HEAD_BYTES = 64 * 1024
 MIN_REPLICATION_BYTES = 10
 """The least that a peer must be sent to learn the key and the value of an update."""
 
+UNTRACED = (
+    "they ran untraced, and sent each other too little to replicate their data. Try a seed that is no multiple of 5"
+)
+
 NO_DATA = (*CACHES, "*.pyc", "*.pyc.*", "/proc/*", "/sys/*", "/var/log/*", "*.pid")
 
 LOG_NAME = re.compile(r"(?i)(log|\.out|\.err|\.txt)([.-][^/]*)?$|/logs?/[^/]*$")
@@ -93,6 +98,7 @@ class DataFiles(Check):
         self._shared: dict[str, _SharedFile] = {}
         self._followed: set[str] = set()
         self._starts = 0
+        self._is_traced = True
         self._polls_with_read = 0
         self._problem = ""  # why the files could not be watched
 
@@ -152,10 +158,10 @@ class DataFiles(Check):
             for file in self._shared.values():
                 file.changes = 0  # these were written during the start
             disks = [node.traced_disk for node in self.cluster.nodes.values()]
-            is_traced = all(disk and disk.settings.watches_files for disk in disks)
+            self._is_traced = all(disk and disk.settings.watches_files for disk in disks)
             for polls in count(1):
                 await trio.sleep(POLL_S)
-                if not is_traced and (polls <= FIRST_SCANS or polls.bit_count() == 1):
+                if not self._is_traced and (polls <= FIRST_SCANS or polls.bit_count() == 1):
                     await trio.to_thread.run_sync(self.scan)
                 await trio.to_thread.run_sync(self.poll, reads)
 
@@ -214,6 +220,11 @@ class DataFiles(Check):
         files = [f"{printable(path)} ({self.cluster.nodes[node].label})" for path, node in sorted(self.outside.items())]
         return f"{advice}. These files are outside: {', '.join(files[:FILES_NAMED])}" if files else advice
 
+    def _replicate(self, nodes: Collection[int]) -> bool:
+        """Return whether these nodes have sent each other enough to replicate the updates."""
+        needed_bytes = MIN_REPLICATION_BYTES * self.run.recorder.ledger.updates * (len(nodes) - 1)
+        return self.cluster.links.peer_bytes(nodes) >= needed_bytes
+
     def judge(self, history: HistoryCheck) -> Found:
         if self._problem:
             yield warnings.FilesNotWatched(detail=self._problem)
@@ -231,6 +242,9 @@ class DataFiles(Check):
             yield warnings.SharedFileSuspected(paths=doubt.paths, detail=detail)
 
         if not (shared := self.shared):
+            needs_replication = self.faults_between_nodes and not self.params.tiers and history.verdict == "valid"
+            if not self._is_traced and needs_replication and not self._replicate(self.cluster.nodes):
+                yield warnings.FilesNotWatched(detail=UNTRACED)
             return
         yield warnings.SharedFileSuspected(paths=shared.paths, detail=shared.finding)
         if self.faults_between_nodes:
@@ -240,8 +254,7 @@ class DataFiles(Check):
             yield Excuse(shared, only=[IMPOSSIBLE_STEP], from_start=True)
 
             # Replicas in one file overwrite each other's data. Without replication, the file is simply the only copy.
-            needed_bytes = MIN_REPLICATION_BYTES * ledger.updates * (len(shared.nodes) - 1)
-            if self.cluster.links.peer_bytes(shared.nodes) >= needed_bytes:
+            if self._replicate(shared.nodes):
                 yield Excuse(shared, from_start=True)
         elif history.verdict != "invalid":
             yield warnings.FileShared(paths=shared.paths, detail=shared.finding)
