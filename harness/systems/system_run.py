@@ -279,7 +279,7 @@ class SystemRun(Run[SystemCluster]):
 
     async def _call_fault_method(self, cluster: SystemCluster, method: str, node: int, poll: bool) -> Any:
         """Call a method of an ``AdapterFault``; with ``poll``, until it returns true. Raises ``FaultMissed``."""
-        words = self._message_words
+        words = words_of(self.system)
         last = f"{words.of(method)} did not finish within {self.system.patience_s:g} s; {words.longer('patience_s')}"
         with self.machine.move_on_after(self.system.patience_s):
             while True:

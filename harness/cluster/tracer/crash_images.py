@@ -104,6 +104,7 @@ class CrashImages:
 
     def _take(self, place: tuple[str, str], next_call: str) -> None:
         calls = tuple(text if times == 1 else f"{text} ({times:,} times)" for text, times in self._calls)
+        recent = tuple(places.kind_of(text) for text, _ in self._calls)
         for _ in range(ATTEMPTS):
             with suppress(FileNotFoundError, NotADirectoryError):  # another thread is changing a name
                 live = self._live_image()
@@ -114,7 +115,7 @@ class CrashImages:
                 again = self._live_image()
                 if again.tree is live.tree and again.contents == live.contents:
                     outside = frozenset(self._outside.written_by_workload(live.contents))
-                    take = Take(place, self._previous, at_ns, calls, next_call, {}, outside)
+                    take = Take(place, recent, at_ns, calls, next_call, {}, outside)
                     self._taken[place].append(_Taken(take, images))
                     return
 

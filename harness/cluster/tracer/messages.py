@@ -51,7 +51,7 @@ class Take(NamedTuple):
     """The crash images of one moment, at which the node was about to make a file call."""
 
     place: tuple[str, str]  # the previous call and the coming one, without the varying parts of their paths
-    previous: str  # the former, also where the place is the end of the workload or of the run
+    recent: tuple[str, ...]  # ``calls`` in that form
     at_ns: int  # of ``time.monotonic_ns``
     calls: tuple[str, ...]  # the last few
     next_call: str  # empty if none was about to begin

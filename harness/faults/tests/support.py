@@ -15,6 +15,7 @@ from harness.cluster.network.links import Links, dedicated_routes
 from harness.cluster.network.proxy import Direction
 from harness.faults.family import FaultPlan, Target
 from harness.faults.nemesis import Nemesis
+from harness.faults.registry import FAMILIES
 from harness.faults.schedule import Schedule
 from harness.run.recorder import Recorder
 from harness.systems.params import SystemParams, params_for
@@ -113,3 +114,6 @@ def cut_pairs(here):
 def system(**changes):
     values = {"seed": 1, "adapter": "store", "model": "kv", "operations": (), "fault_s": (2.5, 4.5)}
     return SystemParams(**values | changes)
+
+
+SCHEDULED = tuple(name for name in FAMILIES if name != "crash-images")

@@ -12,7 +12,7 @@ import trio
 
 from harness.faults.nemesis import Nemesis
 from harness.faults.schedule import Schedule, draw_schedule
-from harness.faults.tests.support import cut_pairs, observed, params, plan, state, target
+from harness.faults.tests.support import SCHEDULED, cut_pairs, observed, params, plan, state, target
 from harness.run.params import OPTIONAL_FAULTS
 from harness.run.recorder import Recorder
 from harness.run.tests.sample_findings import findings
@@ -96,7 +96,7 @@ async def test_a_rolling_restart_that_is_cut_short_leaves_no_node_down(autojump_
 @pytest.mark.long
 @pytest.mark.parametrize("nodes", [1, 2, 3, 5])
 def test_every_family_that_is_named_gets_its_turn(nodes):
-    named = (*SYSTEM_FAULTS, *OPTIONAL_FAULTS)
+    named = (*SYSTEM_FAULTS, *(name for name in OPTIONAL_FAULTS if name in SCHEDULED))
     for seed in range(20):
         faults = draw_schedule(params(seed=seed, nodes=nodes, faults=named, fault_s=(1.0, 2.0))).faults
         assert {fault.family for fault in faults} == set(named)

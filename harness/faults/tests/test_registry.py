@@ -11,6 +11,7 @@ from harness.cli import harness_app
 from harness.faults.family import NodeFamily, Track
 from harness.faults.registry import FAMILIES
 from harness.faults.schedule import draw_schedule
+from harness.faults.tests.support import SCHEDULED
 from harness.run.run_folder import load_params
 from harness.run.runner import Run
 from harness.systems.tests.table_system import VALID
@@ -67,5 +68,5 @@ def test_parameters_reject_an_unregistered_family():
 
 def test_every_family_is_scheduled_in_a_minute():
     for seed in range(200):
-        schedule = draw_schedule(ChatParams(seed=seed, duration_s=60, faults=tuple(FAMILIES)))
-        assert {fault.family for fault in schedule.faults} == set(FAMILIES)
+        schedule = draw_schedule(ChatParams(seed=seed, duration_s=60, faults=SCHEDULED))
+        assert {fault.family for fault in schedule.faults} == set(SCHEDULED)

@@ -12,7 +12,7 @@ from harness.faults.nemesis import Nemesis
 from harness.faults.registry import FAMILIES
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.faults.schedule_file import InvalidSchedule, read_schedule
-from harness.faults.tests.support import cut_pairs, plan, state, system, target
+from harness.faults.tests.support import SCHEDULED, cut_pairs, plan, state, system, target
 from harness.faults.tier_links import link_of, used_links, with_link
 from harness.run.recorder import Recorder
 from harness.systems.checks.tiers import left_out, unused_tiers
@@ -65,7 +65,7 @@ def test_every_default_schedule_kills_each_tier_has_each_family_and_overlaps_not
 
 @pytest.mark.parametrize("targets", [(), ("db",), ("minority",), ("all", "worker")])
 def test_schedule_of_any_family_keeps_to_its_targets_and_can_be_read_again(tmp_path, targets):
-    params = tiered(faults=tuple(FAMILIES), targets=targets, duration_s=120)
+    params = tiered(faults=SCHEDULED, targets=targets, duration_s=120)
     schedule = draw_schedule(params)
     (tmp_path / "schedule.json").write_bytes(schedule.encode())
     assert read_schedule(tmp_path / "schedule.json", params) == schedule.faults

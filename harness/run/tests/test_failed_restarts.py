@@ -175,6 +175,8 @@ class TimedNode:
     may_exit = has_exited = crashed = False
     move_on_after = staticmethod(trio.move_on_after)
 
+    exit_code = 1
+
     def __init__(self, uptimes_s):
         self.uptimes_s = uptimes_s
         self.failures = []

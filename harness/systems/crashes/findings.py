@@ -11,6 +11,7 @@ from harness.cluster.tracer.messages import Restore
 from harness.report.result import FAILED_RESTART
 from harness.report.result_keys import CrashFinding
 from harness.run.disk_findings import describe_files, printable
+from harness.run.failed_restarts import CAUSE, error_line
 from harness.systems.checks.check import Context
 from harness.systems.checks.lost_writes import COLLECTIONS, lost_writes
 from harness.systems.crashes.grouping import LOSSES, anomaly_of
@@ -41,6 +42,9 @@ def save(number: int, failures: Sequence[Failure], context: Context, histories: 
     reason = check.reason
     if anomaly == FAILED_RESTART and outcome.symptom:
         reason = f"the node cannot {outcome.symptom.verb}. Its error: {outcome.symptom.error}"
+        logged = error_line(outcome.log)
+        if CAUSE.search(logged) and logged not in reason:  # a client gets only the beginning of a long error
+            reason += f". Its log: {logged}"
     elif anomaly in LOSSES and context.params.model_name in COLLECTIONS and context.params.partition_by == "key":
         reason = lost_writes(history).sentence or reason
     return CrashFinding(

@@ -50,7 +50,9 @@ def _neighbors(failures: Sequence[Failure]) -> Iterator[list[Failure]]:
 
 
 def _calls(failure: Failure) -> set[str]:
-    return {*failure.take.place, failure.take.previous}
+    """An unsynced update stays at risk for many calls, at some of which another bug may hide its loss."""
+    take = failure.take
+    return {*take.place, *(take.recent[-1:] if failure.state == "kill" else take.recent)}
 
 
 def _best_first(failures: Sequence[Failure]) -> list[Failure]:
