@@ -85,6 +85,8 @@ class Recovery:
         self._timeout_s = context.params.operation_timeout_s * context.run.time_scale
         self._slow_s = 0.0
         self._errors_s = 0.0
+        self.is_supervised = cluster.nodes[number].restart_policy is not None
+        self.has_taken_port = partial(cluster.has_taken_port, number)
         self.workload = CheckedWorkload(context.workload)
         self.node = cluster.nodes[number].for_recoveries(self._site.directory.with_suffix(".recovery.txt"))
         self.forget_calls()
@@ -193,7 +195,8 @@ class Recovery:
 
     async def _until_done(self, caller: Caller, verb: Verb, next_request: Callable[[], Request]) -> Any:
         """Repeat an operation until it succeeds, and return its reply. Raises ``_Stuck``."""
-        began_s = trio.current_time()
+        scale = self._context.run.time_scale
+        began_s = errors_began_s = trio.current_time()
         errors = 0  # consecutive ones that do not ask to wait
         pause_s = HEALTH_POLL_S
         while True:
@@ -209,10 +212,14 @@ class Recovery:
             pause_s = min(2 * pause_s, 10 * RETRY_PAUSE_S)  # each update of unknown outcome makes the check harder
             self._require_running(verb)
             error = visible(str(done.value["detail"])).removeprefix("UnknownOutcome: ")
-            may_pass = not is_refusal(done.value)
-            errors = 0 if may_pass else errors + 1
-            waited_s = (trio.current_time() - began_s) / self._context.run.time_scale
-            if errors >= MIN_ERRORS and waited_s >= self._errors_s:
-                raise _Stuck(Symptom(verb, error))
-            if may_pass and waited_s >= self._slow_s:
+            now_s = trio.current_time()
+            if is_refusal(done.value):
+                errors += 1
+                if errors >= MIN_ERRORS and now_s - errors_began_s >= self._errors_s * scale:
+                    raise _Stuck(Symptom(verb, error))
+                continue
+
+            errors = 0
+            errors_began_s = now_s
+            if now_s - began_s >= self._slow_s * scale:
                 raise _Stuck(Symptom(verb, error, is_certain=False))

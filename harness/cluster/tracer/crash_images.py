@@ -3,14 +3,14 @@
 The images stay in the tracer's memory, where they share their blocks. A place is taken at its visits 1, 2, 4, 8 and so
 on, since nobody knows which visit is the last. Meanwhile no traced call begins, and no sync returns. But other threads
 may store into a mapping or finish a write, so the files are read twice. If both agree, the image is *steady*: it is the
-state at a moment between the two reads.
+state at a moment between the two reads. If a node with mapped files gives none, all its threads are stopped.
 """
 
 from __future__ import annotations
 
 import time
 from collections import Counter, defaultdict, deque
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 from contextlib import suppress
 from functools import cached_property
 from typing import NamedTuple
@@ -28,7 +28,10 @@ from harness.cluster.tracer.tree_watcher import TreeWatcher
 BETWEEN_READS_S = 0.005
 """Also lets a reply that is on its way reach the history, so that a sync which follows the reply is too late."""
 
-ATTEMPTS = 3
+ATTEMPTS = 4
+GENTLE_ATTEMPTS = 2
+"""These stop no thread, since a stop also holds up replies, and can cut a blocking call short."""
+
 VISITS_KEPT = 3
 CALLS_KEPT = 8
 MAX_PLACES = 2000
@@ -50,15 +53,25 @@ class _Taken(NamedTuple):
 class CrashImages:
     """Follows one node from the beginning of the workload. Methods raise ``OSError``."""
 
-    def __init__(self, settings: TracerSettings, status: TracerStatus, power: PowerLoss, outside: OutsideFiles) -> None:
+    def __init__(
+        self,
+        settings: TracerSettings,
+        status: TracerStatus,
+        power: PowerLoss,
+        outside: OutsideFiles,
+        stop_threads: Callable[[], None],
+    ) -> None:
+        self._stop_threads = stop_threads
         self._settings = settings
         self._status = status
         self._power = power
         self._outside = outside
         self._files = LiveFiles(settings.directory, power.after_loss("posix").contents)
         self._is_taking = True
+        outside.follow_names()
 
         self._calls: deque[tuple[str, int]] = deque(maxlen=CALLS_KEPT)  # each with its repetitions
+        self._kinds = places.Kinds()
         self._previous = ""
         self._visits: Counter[tuple[str, str]] = Counter()
         self._taken: defaultdict[tuple[str, str], deque[_Taken]] = defaultdict(lambda: deque(maxlen=VISITS_KEPT))
@@ -74,7 +87,7 @@ class CrashImages:
     def before(self, call: Call) -> None:
         if not (text := places.describe(call, self._settings.directory)):
             return
-        kind = places.kind_of(text)
+        kind = self._kinds.of(text)
         if self._is_taking:
             self._visit((self._previous, kind), text)
 
@@ -104,8 +117,10 @@ class CrashImages:
 
     def _take(self, place: tuple[str, str], next_call: str) -> None:
         calls = tuple(text if times == 1 else f"{text} ({times:,} times)" for text, times in self._calls)
-        recent = tuple(places.kind_of(text) for text, _ in self._calls)
-        for _ in range(ATTEMPTS):
+        recent = tuple(self._kinds.of(text) for text, _ in self._calls)
+        for attempt in range(ATTEMPTS):
+            if attempt == GENTLE_ATTEMPTS and any(map(self._power.is_mapped, self._power.current_names().files)):
+                self._stop_threads()
             with suppress(FileNotFoundError, NotADirectoryError):  # another thread is changing a name
                 live = self._live_image()
                 states = self._settings.crash_states
@@ -114,7 +129,7 @@ class CrashImages:
                 at_ns = time.monotonic_ns()
                 again = self._live_image()
                 if again.tree is live.tree and again.contents == live.contents:
-                    outside = frozenset(self._outside.written_by_workload(live.contents))
+                    outside = self._outside.visible_state(live.contents)
                     take = Take(place, recent, at_ns, calls, next_call, {}, outside)
                     self._taken[place].append(_Taken(take, images))
                     return

@@ -60,7 +60,7 @@ class LiveFiles:
         kept = {} if is_fresh else _same_paths(image, Image(current, contents))
 
         def new_id(file: FileId) -> FileId:
-            return kept.get(file) or file._replace(born_ns=-file.born_ns)  # which no current file has
+            return kept.get(file) or file._replace(born_ns=-1 - file.born_ns)  # which no current file has
 
         rewrites = {}
         for file, content in image.contents.items():

@@ -56,7 +56,7 @@ class Take(NamedTuple):
     calls: tuple[str, ...]  # the last few
     next_call: str  # empty if none was about to begin
     images: dict[CrashState, int]  # equal images have the same number
-    outside: frozenset[str]  # the files outside the directory that the workload had written
+    outside: frozenset[tuple[str, str]]  # see ``OutsideFiles.visible_state``
 
 
 class Takes(NamedTuple):

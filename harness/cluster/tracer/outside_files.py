@@ -77,6 +77,7 @@ class OutsideFiles:
         self._scratch_patterns = (*CACHES, *moved_caches, *scratch_patterns)
         self._written: dict[FileId, OpenFile] = {}
         self._only_at_start: set[FileId] = set()
+        self._since_workload: dict[str, str] | None = None  # whether a name is "new" or "removed", for crash images
         self._had_content: set[tuple[int, int]] = set()  # at some time since the last power loss
         self._prune_at = FIRST_PRUNING
         self._names: dict[str, NameChange] = {}
@@ -106,6 +107,21 @@ class OutsideFiles:
         files = (file for file in self._remaining(inside) if file.id not in self._only_at_start)
         return {file.name: file for file in files if not self._is_scratch(file.name)}
 
+    def follow_names(self) -> None:
+        """Begin to record names for ``visible_state``."""
+        self._since_workload = {}
+
+    def visible_state(self, inside: Collection[FileId]) -> frozenset[tuple[str, str]]:
+        """Return what a program can learn about the workload's changes without a read, as facts about paths."""
+        files = self.written_by_workload(inside)
+        sizes = [(path, "filled" if file.status().st_size else "empty") for path, file in files.items()]
+        return frozenset([*sizes, *(self._since_workload or {}).items()])
+
+    def _note_presence(self, name: Name, change: str) -> None:
+        changes = self._since_workload
+        if changes is not None and not self._is_scratch(name.path) and changes.setdefault(name.path, change) != change:
+            del changes[name.path]  # it is as before the workload
+
     def note_write(self, file: OpenFile) -> None:
         self._only_at_start.discard(file.id)
         self._written[file.id] = file
@@ -134,6 +150,7 @@ class OutsideFiles:
     def note_name(self, name: Name, number: int) -> None:
         self._names[name.path] = NameChange(number, name.directory)
         self._created.add(name.path)
+        self._note_presence(name, "new")
         self._check_size()
 
     def note_attributes(self, file: OpenFile, number: int) -> None:
@@ -141,6 +158,7 @@ class OutsideFiles:
         self._check_size()
 
     def forget_name(self, name: Name) -> None:
+        self._note_presence(name, "removed")
         self._created.discard(name.path)
         self._names.pop(name.path, None)
         self._attributes.pop(name.path, None)

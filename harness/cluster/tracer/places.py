@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import re
+from collections import defaultdict
 from pathlib import Path
 
 from harness.cluster.tracer import aimed_calls, sync_calls
@@ -24,11 +25,24 @@ VARYING = re.compile(
     re.VERBOSE,
 )
 
+MAX_LOOKALIKES = 8
+"""A random name may look like a word. After this many kinds of one call, depth and length, the rest count as one."""
 
-def kind_of(call: str) -> str:
-    """Remove the serial numbers and random names from a result of ``describe``."""
-    name, _, paths = call.partition(" ")
-    return f"{name} {VARYING.sub('#', paths)}".rstrip()
+
+class Kinds:
+    """Removes the serial numbers and random names from the results of ``describe``."""
+
+    def __init__(self) -> None:
+        self._lookalikes: defaultdict[str, set[str]] = defaultdict(set)
+
+    def of(self, call: str) -> str:
+        name, _, paths = call.partition(" ")
+        kind = f"{name} {VARYING.sub('#', paths)}".rstrip()
+        outline = f"{name} {re.sub('[^/ ]', '#', paths)}"
+        known = self._lookalikes[outline]
+        if len(known) < MAX_LOOKALIKES:
+            known.add(kind)
+        return kind if kind in known else outline
 
 
 def describe(call: Call, directory: Path) -> str:

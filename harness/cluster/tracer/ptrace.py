@@ -14,7 +14,7 @@ import os
 import platform
 import signal
 import struct
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from functools import cache
 from typing import NamedTuple
@@ -27,6 +27,7 @@ SYSCALL = 24
 GETREGSET = 0x4204
 SETREGSET = 0x4205
 SEIZE = 0x4206
+INTERRUPT = 0x4207
 LISTEN = 0x4208
 GET_SYSCALL_INFO = 0x420E
 
@@ -162,6 +163,8 @@ class Tracer:
         if event == EVENT_STOP and number != signal.SIGTRAP:
             _request(LISTEN, thread)  # it stays paused until SIGCONT
         elif event:
+            if event == EVENT_STOP:  # as after ``interrupt``
+                self._restart_unless_handled(thread)
             _request(CONT, thread)
         else:
             self._restart_unless_handled(thread)
@@ -198,6 +201,13 @@ class Tracer:
     def resume(self, thread: int, *, until_return: bool = False) -> None:
         with suppress(ProcessLookupError):
             _request(SYSCALL if until_return else CONT, thread)
+
+    def interrupt(self, spared: Collection[int]) -> None:
+        """Make the running threads stop soon. ``events`` resumes them."""
+        for thread in self._threads:
+            if thread not in spared and not self.is_stopped(thread):
+                with suppress(ProcessLookupError):
+                    _request(INTERRUPT, thread)
 
     def is_stopped(self, thread: int) -> bool:
         """Return whether a thread is still at its stop, and has not been killed there."""

@@ -199,7 +199,10 @@ class NodeTracer:
         if self._power is not None and self._outside is not None:
             self._power.note_workload()
             if self._settings.crash_states:
-                self._images = CrashImages(self._settings, self._status, self._power, self._outside)
+                self._images = CrashImages(self._settings, self._status, self._power, self._outside, self._stop_threads)
+
+    def _stop_threads(self) -> None:
+        self._tracer.interrupt(spared=self._watched)  # those stop when their calls return
 
     def _aim(self, point: CrashPoint | None) -> None:
         if point is None:

@@ -8,7 +8,8 @@ from typing import get_args
 
 from harness.cluster.tracer.messages import CrashState
 from harness.report.result import FAILED_RESTART
-from harness.systems.crashes.search import Failure, signature
+from harness.systems.crashes.evidence import signature
+from harness.systems.crashes.search import Failure
 
 LOSSES = ("lost-write", "stale-read", "undercount", "lost-update")
 """The anomalies as which a missing update shows, depending on what else its key has had."""

@@ -7,6 +7,7 @@ had, and without them the image could hold a value that nobody wrote.
 from __future__ import annotations
 
 from bisect import bisect_left
+from hashlib import blake2b
 from pathlib import Path
 from typing import Any
 
@@ -27,6 +28,7 @@ class Histories:
         self._started_ns = context.run.recorder.started_ns
         self._file = context.run.folder.path / "nodes" / "image-history.jsonl"
         self._lines = context.run.folder.history.read_bytes().splitlines(keepends=True)
+        self._checks: dict[tuple[int, bytes], HistoryCheck] = {}
         self._times_ns: list[int] = []
         self._first_use_ns: dict[Any, int] = {}
         for record in map(msgspec.json.decode, self._lines):
@@ -50,6 +52,13 @@ class Histories:
         file.write_bytes(b"".join(lines))
 
     async def check(self, take: Take, recovery: bytes) -> HistoryCheck:
+        """Neighboring images mostly give the same replies after the same calls, and then share a result."""
+        key = (self.length_at(take), digest(recovery))
+        if key not in self._checks:
+            self._checks[key] = await self._check(take, recovery)
+        return self._checks[key]
+
+    async def _check(self, take: Take, recovery: bytes) -> HistoryCheck:
         run = self._context.run
         params = self._context.params
         options = {**params.check_options, **self._context.check_options}
@@ -61,3 +70,9 @@ class Histories:
             return await check_in_subprocess(*arguments, run.machine.move_on_after, options)
         finally:
             self._file.unlink()
+
+
+def digest(recovery: bytes) -> bytes:
+    """Identify the calls and replies of a recovery, whatever their times."""
+    records = map(msgspec.json.decode, recovery.splitlines())
+    return blake2b(msgspec.json.encode([(record["type"], record["f"], record["value"]) for record in records])).digest()

@@ -1,0 +1,123 @@
+"""Finds out what a node does on the files in its directory, and whether a failure lasts and recurs."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import NamedTuple
+
+import trio
+
+from harness.cluster.tracer.messages import CrashState, Take
+from harness.report.node_logs import NUMBER
+from harness.run.backlog import RECENT_SHARE
+from harness.run.failed_restarts import LINES_SEARCHED
+from harness.systems.checks.merge import UNSETTLED
+from harness.systems.crashes.histories import Histories, digest
+from harness.systems.recovery import Recovery, Symptom
+
+CONFIRMATIONS = 2
+"""Once a symptom has recurred at a second start of this many images, further ones are started only once."""
+
+POLL_S = 0.25
+
+
+class Outcome(NamedTuple):
+    """What the node did on one image."""
+
+    symptom: Symptom | None
+    history: bytes
+    log: str
+    is_confirmed: bool = True
+    doubt: str = ""  # describes a failure that proves nothing against the image
+
+    @property
+    def failure(self) -> Symptom | None:
+        """The symptom, unless the node may only need more time."""
+        return self.symptom if self.symptom and self.symptom.is_certain else None
+
+
+class Evidence:
+    def __init__(self, recovery: Recovery, histories: Histories, patience_s: float) -> None:
+        self._recovery = recovery
+        self._histories = histories
+        self._patience_s = patience_s
+        self._lasting: set[str] = set()  # the errors that have lasted for all of the patience
+        self._confirmed: Counter[tuple[str, CrashState]] = Counter()
+
+    async def gather(self, take: Take, state: CrashState, slow_s: float) -> Outcome:
+        """Start the node, and once more if it fails. A step may stall for ``slow_s``."""
+        self._recovery.forget_calls()
+        self._recovery.node.log_path.unlink(missing_ok=True)
+        first = await self._run(take, slow_s)
+        if not (failure := first.failure):
+            return first
+
+        failed = f"the node could not {failure.verb} ({failure.error})"
+        if failure.verb == "restart" and self._recovery.has_taken_port():
+            return first._replace(symptom=None, doubt=f"{failed} while another program had one of its ports")
+        kind = (signature(failure), state)
+        if self._confirmed[kind] >= CONFIRMATIONS:
+            return first._replace(is_confirmed=False)
+
+        second = await self._run(take, slow_s)
+        if not second.failure:
+            return second._replace(doubt=f"{failed} until it was started once more")
+        self._confirmed[kind] += 1
+        return first  # that start may have done further damage
+
+    async def _run(self, take: Take, slow_s: float) -> Outcome:
+        recovery = self._recovery
+        try:
+            symptom = await recovery.attempt(self._histories.keys_at(take), slow_s=slow_s, errors_s=0)
+            if symptom and symptom.is_certain and signature(symptom) not in self._lasting:
+                symptom = await self._wait_out(take, symptom)
+            if recovery.workload.settle_s:
+                symptom = symptom or await self._wait_for_backlog(take, slow_s)
+                if symptom:
+                    recovery.forget_calls()  # its reads may have come too early
+            return Outcome(symptom, recovery.history.getvalue(), recovery.node.log_tail(LINES_SEARCHED))
+        finally:
+            await recovery.stop()
+
+    async def _wait_out(self, take: Take, symptom: Symptom) -> Symptom | None:
+        """Give errors all of the patience to end. So do exits, if a supervisor would start the node again."""
+        recovery = self._recovery
+        patience_s = self._patience_s
+        until_s = trio.current_time() + patience_s
+        while trio.current_time() < until_s:
+            if recovery.node.crashed:
+                if not recovery.is_supervised:
+                    return symptom
+                await recovery.stop()
+                await trio.sleep(POLL_S)
+            latest = await recovery.attempt(self._histories.keys_at(take), slow_s=patience_s, errors_s=patience_s)
+            if latest is None or not latest.is_certain:
+                return latest
+            symptom = latest
+        self._lasting.add(signature(symptom))
+        return symptom
+
+    async def _wait_for_backlog(self, take: Take, slow_s: float) -> Symptom | None:
+        """Read an eventually consistent node until it has all updates. Only the last reads count."""
+        recovery = self._recovery
+        keys = self._histories.keys_at(take)
+        gained_s = began_s = trio.current_time()
+        while (await self._histories.check(take, recovery.history.getvalue())).anomaly in UNSETTLED:
+            now_s = trio.current_time()
+            if now_s - began_s >= slow_s + recovery.workload.settle_s:
+                is_lost = slow_s == self._patience_s and now_s - gained_s > RECENT_SHARE * (now_s - began_s)
+                return None if is_lost else Symptom("read its data", "updates may still be arriving", is_certain=False)
+
+            before = digest(recovery.history.getvalue())
+            await trio.sleep(POLL_S)
+            recovery.forget_calls()
+            if symptom := await recovery.attempt(keys, slow_s=slow_s, errors_s=self._patience_s):
+                return symptom
+            if digest(recovery.history.getvalue()) != before:
+                gained_s = trio.current_time()
+        return None
+
+
+def signature(symptom: Symptom) -> str:
+    """Return what the symptoms of one bug have in common."""
+    return f"{symptom.verb} {NUMBER.sub('', symptom.error)}"
