@@ -768,11 +768,10 @@ def execute_run(
     import trio
     from rich.console import Console
 
-    from harness.report.counts import totals_sentence
     from harness.report.remarks import Command
     from harness.run.display import LiveDisplay, PlainLines
     from harness.run.runner import run
-    from harness.run.summary import headline_text, show
+    from harness.run.summary import details_text, headline_text, show
     from harness.systems.registry import SystemUnusable
     from harness.systems.run_setup import enter_network, run_class
     from linearizability.display.output import OutputLost, writing_to
@@ -799,8 +798,7 @@ def execute_run(
         display.close()
 
     result = outcome.result
-    proof = [*result.contradiction, *result.evidence]
-    details = "\n".join([*proof, totals_sentence(result), f"Run folder: {result.run_dir}"])
+    details = details_text(result)
     seconds = time.monotonic() - started
     headline = headline_text(result, command)
     check = CheckResult(params.name, Verdict(result.verdict), seconds, result.replay, headline, details)

@@ -105,7 +105,8 @@ def progress_display() -> Iterator[Callable[[str], None]]:
 
 
 def progress(summary: BaseSummary, more: str) -> str:
-    counts = (plural(summary.seeds, "seed"), f"{summary.failed} failed", plural(summary.faults, "fault"), more)
+    faults = summary.describe_survived() if summary.has_crash_images else plural(summary.faults, "fault")
+    counts = (plural(summary.seeds, "seed"), f"{summary.failed} failed", faults, more)
     return ", ".join(filter(None, counts))
 
 

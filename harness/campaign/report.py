@@ -38,8 +38,11 @@ def render(
         sections_html,
         _failures(summary),
         _coverage(summary, coverage_html),
-        section("faults", "Faults", _counts("kind", summary.faults_by_kind) or note("No fault was injected.")),
     ]
+    if not summary.has_crash_images:
+        parts.append(
+            section("faults", "Faults", _counts("kind", summary.faults_by_kind) or note("No fault was injected."))
+        )
     return document(
         f"{summary.verdict} – {kind} – Telegraft",
         f"Telegraft, {brand}",
@@ -54,7 +57,7 @@ def _banner(
     summary: BaseSummary, time: tuple[str, float], warnings: Sequence[str], more_facts: Sequence[tuple[str, str]]
 ) -> str:
     headline = {
-        "valid": f"Valid: {plural(summary.seeds, 'seed')} passed, despite {plural(summary.faults_tested, 'fault')}.",
+        "valid": f"Valid: {plural(summary.seeds, 'seed')} passed, despite {summary.describe_survived()}.",
         "invalid": f"Violation: {', '.join(summary.failures_by_property)}.",
         "unknown": "Unknown: the campaign was inconclusive.",
     }[summary.verdict]

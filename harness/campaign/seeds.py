@@ -107,6 +107,14 @@ class BaseSummary(msgspec.Struct, kw_only=True):
         """The faults that a valid campaign has survived."""
         return self.faults
 
+    @property
+    def has_crash_images(self) -> bool:
+        """Whether places were checked, in which case the number of faults means nothing."""
+        return False
+
+    def describe_survived(self) -> str:
+        return plural(self.faults_tested, "fault")
+
     def describe_faults(self, started: str) -> str:
         """Add to the text for the number of ``faults`` how many of them do not count."""
         return started

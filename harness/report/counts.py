@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 
 from harness.report.result import Result
-from harness.report.result_keys import OperationCounts
+from harness.report.result_keys import CrashOutcome, OperationCounts
 from linearizability.report.formatting import plural
 
 OPERATION_LABELS = {"ok": "ok", "rejected": "ok, rejected", "fail": "fail", "unknown": "unknown"}
@@ -32,11 +32,18 @@ def operation_outcomes(totals: Mapping[str, int]) -> str:
     return ", ".join(f"{totals[name]:,} {name}" for name in ("ok", "fail", "unknown"))
 
 
+def checked_places(outcome: CrashOutcome) -> str:
+    places = plural(outcome.places, "place")
+    return places if outcome.checked == outcome.places else f"{outcome.checked:,} of {places}"
+
+
 def totals_sentence(result: Result) -> str:
     """Return both totals as a sentence, for CI reports."""
     operations = operation_totals(result.operations.values())
     faults = result.fault_totals
     started = with_outcomes(plural(faults["all"], "fault"), faults)
+    if result.crash_images:
+        started = f"crash images of {checked_places(result.crash_images)}"
     return f"{plural(operations['all'], 'operation')} ({operation_outcomes(operations)}) and {started}."
 
 

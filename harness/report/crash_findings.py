@@ -2,13 +2,163 @@
 
 from __future__ import annotations
 
+import shlex
+import textwrap
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+import msgspec
+
+from harness.report.result import FAILED_RESTART, Result
 from harness.report.result_keys import CrashFinding, CrashOutcome
+from impl.cli.portable_paths import portable
+from linearizability.report import headline
 from linearizability.report.formatting import plural
+from linearizability.report.html_document import sentence
+
+FOLDER = "crash-images"
+"""In a run folder, it has a numbered subfolder for each finding."""
+
+METHOD = (
+    "While clients used one node, Telegraft traced its file calls, and saved the files that a crash would leave at "
+    "each distinct place. It then started the node on each such image, read everything, wrote once more, and checked "
+    "the replies against those from before the crash."
+)
+
+STATES = {
+    "kill": "Killing the process is enough. No write is discarded, so this can happen on ext4 or any file system.",
+    "ext4": "The power fails, and the disk has what ext4 wrote up to its last sync. Real ext4 can leave this state.",
+    "ext4-later": (
+        "The power fails after the journal's timer has saved the file names, but not their unsynced data. "
+        "Real ext4 can leave this state."
+    ),
+    "posix": (
+        "The power fails, and only what was synced survives. POSIX allows this state, but ext4 keeps more, and its "
+        "states did not show this finding."
+    ),
+}
+
+BRIEF_LINES = 3
+TEXT_COLUMNS = 100
+
+
+class ShownFinding(msgspec.Struct, kw_only=True):
+    """A finding in the words of every output."""
+
+    title: str
+    places: int
+    reason: str
+    state: str
+    calls: list[str]
+    next_call: str
+    lost: str
+    contradiction: list[str]
+    image: str  # empty unless it was kept
+    start: str
+    start_note: str
+    seeds: list[int] = []  # those of a campaign that have shown it
+
+    @property
+    def heading(self) -> str:
+        seen = f"at {plural(self.places, 'place')}"
+        if self.seeds:
+            seen += f" in seed {self.seeds[0]}"
+        if others := len(self.seeds[1:]):
+            seen += f", and in {plural(others, 'other seed')}"
+        return f"{sentence(self.title).removesuffix('.')} ({seen})"
+
+    def listings(self, *, is_brief: bool = False) -> dict[str, list[str]]:
+        """Return the lines of evidence, by label."""
+        crash = f"before {self.next_call}" if self.next_call else "at the end of the workload"
+        calls = self.calls[-BRIEF_LINES:] if is_brief else self.calls
+        lost = self.lost.split("; ") if self.lost else []
+        if is_brief and len(lost) > BRIEF_LINES:
+            lost[BRIEF_LINES - 1 :] = ["and more files"]
+        listings = {
+            "Last file calls": [*calls, f">>> CRASH {crash}"],
+            "Lost with the power": lost,
+            "Client calls that prove it": self.contradiction,
+        }
+        return {label: lines for label, lines in listings.items() if lines}
+
+
+def findings_of(result: Result) -> list[CrashFinding]:
+    """Return the findings that count. In an unknown run, the set-up may explain them."""
+    return result.crash_images.findings if result.crash_images and result.verdict == "invalid" else []
+
+
+def shown_findings(result: Result, folder: Path | None = None) -> list[ShownFinding]:
+    """With the run's ``folder``, leave out the images that are no longer there."""
+    shown = []
+    for finding in findings_of(result):
+        image = Path(finding.folder, "data")
+        is_kept = folder is None or (folder / image).is_dir()
+        shown.append(
+            ShownFinding(
+                title=finding_title(finding),
+                places=finding.places,
+                reason=sentence(finding.reason),
+                state=STATES.get(finding.state, finding.state),
+                calls=finding.calls,
+                next_call=finding.next_call,
+                lost=finding.lost,
+                contradiction=finding.contradiction,
+                image=portable(result.run_dir / image) if is_kept else "",
+                start=finding.start,
+                start_note=finding.start_note,
+            )
+        )
+    return shown
+
+
+def finding_lines(findings: Sequence[ShownFinding], *, is_brief: bool = False) -> Iterator[str]:
+    """Yield the findings as text, each followed by an empty line. Paths and commands are not wrapped."""
+    for number, finding in enumerate(findings, 1):
+        yield f"{number}. {finding.heading}"
+        yield from (wrapped(text, "   ") for text in (finding.reason, finding.state))
+        for label, lines in finding.listings(is_brief=is_brief).items():
+            yield from (f"   {label}:", *(f"     {line}" for line in lines))
+        yield from (f"   Image: {finding.image}", f"   Start: {finding.start}", "")
+    if findings and findings[0].start_note:
+        yield from (wrapped(findings[0].start_note), "")
+
+
+def wrapped(text: str, indent: str = "") -> str:
+    lines = textwrap.fill(text, TEXT_COLUMNS - len(indent), break_long_words=False, break_on_hyphens=False)
+    return textwrap.indent(lines, indent)
+
+
+def method_notes(result: Result, release: object) -> list[str]:
+    """Return what a reader who does not know the harness needs first. ``release`` is that of the harness."""
+    system = result.system
+    unknown = "" if system and system.version else " (version not recorded)"
+    commands = " and ".join(f"`{shlex.join(line)}`" for line in result.command_lines.get("1", ()))
+    started = f" The node's command was {commands}." if commands else ""
+    return [f"Telegraft {release} tested {system or 'the system'}{unknown}.{started}", METHOD]
+
+
+def finding_title(finding: CrashFinding) -> str:
+    if finding.anomaly == FAILED_RESTART:
+        return f"the node cannot {finding.cannot or 'recover'} after {_crash(finding)}"
+    return f"{headline.title(finding.anomaly)} after {_crash(finding)}"
+
+
+def extent(outcome: CrashOutcome) -> str:
+    """Say how far the search of an invalid run got."""
+    found = plural(len(outcome.findings), "distinct finding")
+    text = f"Crash images of {plural(outcome.checked, 'place')} in the node's file calls gave {found}."
+    if left := outcome.places - outcome.checked:
+        text += f" {plural(left, 'place was', 'places were')} left unchecked, so there may be more."
+    return text if len(outcome.states) > 1 else f"{text} Power loss was not tried, and needs --lose-unsynced."
+
+
+def _crash(finding: CrashFinding) -> str:
+    return "a kill" if finding.state == "kill" else "a power loss"
 
 
 def crash_moment(finding: CrashFinding) -> str:
     """Return a phrase such as "a kill between `openat manifest.2` and `write manifest.2`"."""
-    crash = "a kill" if finding.state == "kill" else "a power loss"
+    crash = _crash(finding)
     if not finding.next_call:
         return f"{crash} at the end of the workload"
     if not finding.calls:

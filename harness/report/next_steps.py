@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path, PurePosixPath
 
 from harness.cluster.log_reading import contains
+from harness.report.crash_findings import findings_of
 from harness.report.recorded_run import RecordedRun
 from harness.report.result import FAILED_RESTART, FAILED_SYNCS
 from impl.cli.portable_paths import portable
@@ -30,8 +31,23 @@ def next_steps(run: RecordedRun) -> str:
     """Render the "Next steps" section as HTML, or return "" unless the verdict is invalid."""
     if run.verdict.verdict != "invalid":
         return ""
-    steps = _syncs(run) + run.own_steps() + _traces(run) + _logs(run)
+    if findings_of(run.verdict) and not run.core:  # each finding ends with its own
+        return ""
+    steps = _set_up(run) + _syncs(run) + run.own_steps() + _traces(run) + _logs(run)
     return section("next-steps", "Next steps", f'<ol class="steps">{steps}</ol>')
+
+
+def _set_up(run: RecordedRun) -> str:
+    """Render the advice for a failed control."""
+    if not run.verdict.has_failed_control:
+        return ""
+    name = escaped(str(run.params.get("adapter", "")))
+    return (
+        f"<li><p>Check the set-up in <code>{name}</code>: the request of each operation, how its reply is read, and "
+        "whether the model is what the service promises.</p></li>"
+        "<li><p>Send the calls above to one node by hand. If the service itself gives these replies, and the model "
+        "is right, it has a bug.</p></li>"
+    )
 
 
 def _syncs(run: RecordedRun) -> str:

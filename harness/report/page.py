@@ -9,7 +9,9 @@ from typing import Any
 from harness.cluster.topology import short_name
 from harness.report import violation_headline
 from harness.report.configuration import configuration
-from harness.report.counts import OPERATION_LABELS, operation_totals, restart_counts, with_outcomes
+from harness.report.counts import OPERATION_LABELS, checked_places, operation_totals, restart_counts, with_outcomes
+from harness.report.crash_findings import method_notes, shown_findings
+from harness.report.crash_section import crash_section
 from harness.report.hints import FaultsNotTried, MachineBusy, RateLimited
 from harness.report.next_steps import next_steps
 from harness.report.node_logs import node_logs
@@ -44,6 +46,9 @@ def render(run: RecordedRun) -> str:
     main = [
         banner(run),
         contradictions(run),
+        crash_section(
+            shown_findings(run.verdict, run.folder), method_notes(run.verdict, run.params.get("telegraft", ""))
+        ),
         examples(run),
         evidence(run),
         protocol_steps(run),
@@ -51,7 +56,7 @@ def render(run: RecordedRun) -> str:
         next_steps(run),
         section("timeline", "Timeline", sections.timeline(run, logs, has_core)),
         section("operations", "Operations", operations(run)),
-        section("faults", "Faults", sections.faults_table(run) + fault_notes(run)),
+        "" if run.verdict.crash_images else section("faults", "Faults", sections.faults_table(run) + fault_notes(run)),
         configuration(run),
         unjudged_files(run),
         run.own_sections(),
@@ -72,6 +77,8 @@ def headline(run: RecordedRun) -> str:
         case "valid":
             tested = _with_faults(run).fault_totals["tested"]
             despite = f", despite {plural(tested, 'fault')}" if tested else ""
+            if images := run.verdict.crash_images:
+                despite = f", despite crashes at {checked_places(images)}"
             if run.verdict.guarantee:
                 return f"Valid: no violation of {run.verdict.guarantee} was found{despite}."
             return f"Valid: the history is linearizable{despite}."
@@ -105,7 +112,11 @@ def banner(run: RecordedRun) -> str:
     facts += [(label, count(totals[key])) for key, label in OPERATION_LABELS.items()]
     faults = _with_faults(run).fault_totals
     clients = {run.lane_of[op.process] for op in run.operations}
-    facts += [("clients", count(len(clients))), ("faults", with_outcomes(count(faults["all"]), faults))]
+    facts.append(("clients", count(len(clients))))
+    if verdict.crash_images:
+        facts.append(("crash images", checked_places(verdict.crash_images)))
+    else:
+        facts.append(("faults", with_outcomes(count(faults["all"]), faults)))
 
     changes = verdict.leader_changes if verdict.leader_changes is not None else max(len(run.leaders) - 1, 0)
     if verdict.has_leader:
@@ -146,6 +157,7 @@ def statements(run: RecordedRun) -> list[str]:
     texts = (
         violation_headline.statements(_with_faults(run), NO_COMMAND) if is_invalid else [verdict.reason_for(NO_COMMAND)]
     )
+    texts.append(verdict.failed_control)
     texts += verdict.hint_sentences(NO_COMMAND, FaultsNotTried)
     texts += verdict.adapter.hints if verdict.adapter else []
     if verdict.verdict == "unknown":
@@ -158,6 +170,8 @@ def statements(run: RecordedRun) -> list[str]:
 
 def contradictions(run: RecordedRun) -> str:
     """Render the section on the operations that prove the violation, or return "" if the verdict names none."""
+    if run.verdict.failed_control and run.verdict.contradiction and not run.core:
+        return section("control", "The calls of the lone client", _code_list(run.verdict.contradiction))
     if not run.core:
         return ""
     details = violation_headline.details(_with_faults(run))
@@ -183,8 +197,12 @@ def evidence(run: RecordedRun) -> str:
     """Render the requests outside the history that show the violation, or return "" if the verdict names none."""
     if not run.verdict.evidence or run.verdict.anomaly == IMPOSSIBLE_STEP:  # which has its own section
         return ""
-    items = "".join(f"<li><code>{escaped(line)}</code></li>" for line in run.verdict.evidence)
-    return section("evidence", "Evidence", f'<ol class="steps">{items}</ol>')
+    return section("evidence", "Evidence", _code_list(run.verdict.evidence))
+
+
+def _code_list(lines: list[str]) -> str:
+    items = "".join(f"<li><code>{escaped(line)}</code></li>" for line in lines)
+    return f'<ol class="steps">{items}</ol>'
 
 
 def unjudged_files(run: RecordedRun) -> str:
@@ -260,6 +278,8 @@ def differs_from_verdict(run: RecordedRun) -> bool:
 
 def families(run: RecordedRun) -> str:
     """Render an HTML table with the number of faults of each type and their total duration."""
+    if run.verdict.crash_images:
+        return ""
     present = {fault.family for fault in run.faults} | set(run.verdict.faults)
     if not present:
         return note("No fault was injected.")

@@ -43,6 +43,8 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
         if self.rate.harness_limit:
             yield hints.RateLimited(detail=self.rate.harness_limit)
 
+        if self.crash_images:  # it combines with no other fault, and each finding says what was lost
+            return
         if self.verdict == "valid" and self.faults_not_tried:
             yield hints.FaultsNotTried(families=self.faults_not_tried)
         if self.verdict == "valid" and self.system and not self.adapter:

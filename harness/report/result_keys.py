@@ -302,7 +302,11 @@ class CrashFinding(Keys):
     folder: str = ""
     """The subfolder of the run with the image ``data``, its ``history.jsonl`` and the recovery's ``node.log``."""
     start: str = ""
-    """The shell command that starts the node on that image."""
+    """The shell command that starts the node on a copy of that image."""
+    start_note: str = ""
+    """What that command does and needs."""
+    cannot: str = ""
+    """In a ``failed-restart``, what the node cannot do: ``restart``, ``read its data`` or ``write``."""
 
 
 class CrashOutcome(Keys):
@@ -346,7 +350,7 @@ class SystemKeys(Keys):
     faults_at_loss: list[str] = []
     """The faults that this sentence names."""
     contradiction: list[str] = []
-    """One line for each call of ``core``."""
+    """One line for each call of ``core``, or of a failed control."""
     guarantee: str = ""
     """What was checked, if not linearizability."""
     cycle: list[Dependency] = []

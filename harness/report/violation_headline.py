@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from harness.report.crash_findings import extent, finding_title, findings_of
 from harness.report.hints import FilesLost, StartupNamesLost, SyncSuspected
 from harness.report.remarks import Command
 from harness.report.result import FAILED_RESTART, Result
@@ -14,6 +15,10 @@ def _leads_with_loss(result: Result) -> bool:
     return bool(result.lost) and result.anomaly in ("lost-write", "")
 
 
+def _leads_with_crash_image(result: Result) -> bool:
+    return bool(findings_of(result)) and result.history_verdict != "invalid"
+
+
 def _without_control(reason: str, result: Result) -> str:
     """Remove what a reason says about a failed control, which gets a statement of its own."""
     return reason.removesuffix(f". {result.failed_control}")
@@ -21,6 +26,8 @@ def _without_control(reason: str, result: Result) -> str:
 
 def title(result: Result) -> str:
     """Return the lower-case name of the violation."""
+    if _leads_with_crash_image(result):
+        return finding_title(findings_of(result)[0])
     if result.anomaly == FAILED_RESTART and not result.unsynced_writes_lost:
         return "a node cannot restart after a kill"
     return headline.title("lost-write" if _leads_with_loss(result) else result.anomaly or result.violation_class)
@@ -28,6 +35,9 @@ def title(result: Result) -> str:
 
 def statements(result: Result, command: Command) -> list[str]:
     """Return sentences that summarize a violation: the short reason, the count per anomaly, and the active faults."""
+    if result.crash_images and _leads_with_crash_image(result):
+        return [result.reason, extent(result.crash_images)]
+
     reason = _without_control(result.reason, result)
     faults = result.fault_context
     if result.core:  # its operations are listed below the headline, with the details

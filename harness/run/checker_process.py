@@ -138,6 +138,7 @@ def check_history(
     from linearizability import HistoryError, Verdict, check
     from linearizability.formats import jsonl
     from linearizability.model import INITIAL
+    from linearizability.models.keyed import PARTITION_ADVICE
     from linearizability.report.headline import further_examples
 
     try:
@@ -147,7 +148,8 @@ def check_history(
         result = check(specification, [*operations, *recorded.failed], deadline_s=deadline_s)
         result = specification.check_recording(recorded, result, deadline_s)
     except HistoryError as error:
-        return HistoryCheck("unknown", f"the history cannot be read: {error}", is_unreadable=True)
+        problem = str(error).removesuffix(PARTITION_ADVICE)  # a run has no such option
+        return HistoryCheck("unknown", f"the history cannot be read: {problem}", is_unreadable=True)
     history_check = HistoryCheck(
         verdict=result.verdict.value,
         reason=result.reason,

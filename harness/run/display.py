@@ -77,6 +77,12 @@ class View:
     def has_leader(self) -> bool:
         return self.params.subject.has_leader
 
+    @property
+    def shows_only_phases(self) -> bool:
+        """Whether crash images are being checked. The run's own node is then down, and its clients have stopped."""
+        nodes = self.cluster.nodes.values() if self.cluster and self.params.crash_states else ()
+        return any(node.starts and node.state == "down" and not node.crashed for node in nodes)
+
     def sample(self) -> None:
         """Record the current time and number of completed operations, from which ``rate`` computes the throughput."""
         now = trio.current_time()
@@ -140,6 +146,8 @@ class PlainLines(Display):
     def refresh(self, view: View) -> None:
         if view.workload_began is None or view.elapsed_s < self._next_line_s:
             return
+        if view.shows_only_phases:
+            return
         self._next_line_s = view.elapsed_s + PLAIN_LINE_EVERY_S
         done = view.recorder.operations_completed
         leader = view.observer.leader() if view.observer is not None else None
@@ -181,6 +189,8 @@ class LiveDisplay(Display):
         )
         if view.workload_began is not None:
             head.append(f"  {view.progress}")
+        if view.shows_only_phases:
+            return Group(head)
         done = view.recorder.operations_completed
         ok = view.recorder.operations_succeeded
         fail = sum(tally.fail for tally in view.recorder.tallies.values())

@@ -9,6 +9,8 @@ class Words(NamedTuple):
     data_folder: str = "`site.directory`"
     address_advice: str = "Make `connect` use the ports in `advertise`, at `advertise_host`"
     mistakes: str = "a wrong request or reply in `ask` of the adapter, a wrong model"
+    model_advice: str = "The adapter's attribute `models` lists those it supports, out of {}, or its own `workload`"
+    padding_advice: str = "see `max_value_bytes` of adapters"
     terms: Mapping[str, str] = {}  # for the methods of ``System`` that the user has not written
 
     def of(self, member: str) -> str:

@@ -32,6 +32,7 @@ from harness.run.params import (
     Subject,
 )
 from harness.run.user_code import CodeFinder
+from harness.run.words import words_of
 from harness.run.workload import Workload
 from harness.shape import Shape
 from harness.systems import attributes
@@ -272,9 +273,9 @@ def _tiers(system: str) -> dict[str, int]:
 def _check_model(adapter: type[System], model: str) -> None:
     supported = [name for name in adapter.models if name in WORKLOADS or adapter.workload is not System.workload]
     if model not in supported:
-        where = f"The adapter's attribute `models` lists those it supports, out of {', '.join(WORKLOADS)}"
+        where = words_of(adapter).model_advice.format(", ".join(WORKLOADS))
         expected = f"; expected one of {', '.join(supported)}" if supported else ""
-        raise SystemUnusable(f"unsupported model {model!r}{expected}. {where}, or its own `workload`", "--model")
+        raise SystemUnusable(f"unsupported model {model!r}{expected}. {where}", "--model")
 
 
 def _parse_options(adapter: type[System], options: Sequence[str]) -> dict[str, str]:

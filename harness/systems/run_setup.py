@@ -12,6 +12,7 @@ from harness.faults.schedule_file import InvalidSchedule, read_schedule
 from harness.run.options import check_faults
 from harness.run.params import DEFAULT_FAULTS, Params
 from harness.run.user_code import CodeFinder, CodeNotFound
+from harness.run.words import words_of
 from harness.shape import ShapeRanges, part_name
 from harness.systems.params import params_for
 from harness.systems.registry import SystemUnusable, load
@@ -92,7 +93,8 @@ def check_shape(params: Params) -> None:
     limit = _max_value_bytes(params)
     if (params.shape.value_bytes or 0) > limit:
         problem = f"takes at most {limit} bytes" if limit else "does not pad its values"
-        raise typer.BadParameter(f"this system {problem}; see `max_value_bytes` of adapters", param_hint="--shape")
+        advice = words_of(load(params.system_name)).padding_advice
+        raise typer.BadParameter(f"this system {problem}; {advice}", param_hint="--shape")
     supported = [part_name(name) for name in shape_ranges(params)]
     if params.subject.distances:
         supported += ["round-trip-ms", "bandwidth-mbit"]

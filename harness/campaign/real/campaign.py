@@ -21,13 +21,16 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
+from importlib import metadata
 from pathlib import Path
 
 import msgspec
 import typer
 from msgspec.structs import replace
 
+from harness import report as run_report
 from harness.campaign.processes import NoResult, Results, Runner, RunnerError
+from harness.campaign.real.crash_findings import add_findings
 from harness.campaign.real.pace import Pace
 from harness.campaign.real.processes import RunOutcome, RunPlan
 from harness.campaign.real.run_warnings import RunWarning, add_warnings
@@ -36,8 +39,10 @@ from harness.campaign.real.suspects import read_timeline, suspects
 from harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, run_seeds
 from harness.faults.ledger import OUTCOMES
 from harness.report.counts import operation_totals, with_outcomes
+from harness.report.crash_findings import FOLDER, ShownFinding, coverage, method_notes
 from harness.report.hints import FaultsNotTried, FilesLost, StartupNamesLost, TierFaultsLeftOut
 from harness.report.remarks import HARNESS_RUN, NO_COMMAND, Command
+from harness.report.result_keys import CrashOutcome
 from harness.run.options import schedule_command
 from harness.run.params import Params
 from harness.run.run_folder import COUNTEREXAMPLE, NotARunFolder, RunFolder, load_params, load_schedule, update_symlink
@@ -103,12 +108,29 @@ class Summary(BaseSummary, kw_only=True):
     coded_warnings: list[RunWarning] = msgspec.field(default_factory=list)
     restarts: dict[str, int] = msgspec.field(default_factory=Counter)
     """How often each node with ``restart`` exited by itself in the seeds' runs, by host name."""
+    unknown_control: list[str] = msgspec.field(default_factory=list)
+    """Of the first unknown run whose control has failed, a sentence about that and then the calls."""
+    crash_places: int = 0
+    """The places at which crash images were checked, summed over the runs."""
+    crash_places_left: int = 0
+    crash_findings: list[ShownFinding] = msgspec.field(default_factory=list)
+    crash_method: list[str] = msgspec.field(default_factory=list)
+
+    @property
+    def has_crash_images(self) -> bool:
+        return bool(self.crash_places or self.crash_places_left)
 
     @property
     def faults_tested(self) -> int:
         return self.fault_outcomes.get("tested", self.faults)
 
+    def describe_survived(self) -> str:
+        return f"crashes at {plural(self.crash_places, 'place')}" if self.crash_places else super().describe_survived()
+
     def describe_faults(self, started: str) -> str:
+        if self.has_crash_images:
+            left = f", {self.crash_places_left:,} left unchecked" if self.crash_places_left else ""
+            return f"crashes at {plural(self.crash_places, 'place')}{left}"
         return with_outcomes(started, self.fault_outcomes)
 
 
@@ -142,6 +164,7 @@ class CampaignRun:
     _first: tuple[RunPlan, RunOutcome] | None = None
     _left_out: list[str] | None = None  # the faults of tiers that every run so far has left out
     _is_ended_by_control: bool = False
+    _crash_findings: dict[str, list[ShownFinding]] = field(default_factory=dict)
 
     def run(self) -> Summary:
         campaign = self.campaign
@@ -161,14 +184,18 @@ class CampaignRun:
         run_seeds(summary, results, self._add, self.folder, keep_going=campaign.keep_going)
         if summary.verdict is Verdict.VALID and self._left_out:
             summary.reason += f"; {TierFaultsLeftOut(faults=self._left_out).sentence(Command(None))}"
-        if summary.verdict is Verdict.VALID and summary.faults_not_tried:
+        if summary.verdict is Verdict.VALID and summary.has_crash_images:
+            states = list(map(str, params.crash_states))
+            total = CrashOutcome(states=states, checked=summary.crash_places, unsteady=summary.crash_places_left)
+            summary.reason += f"; summed over the runs, {coverage(total)}"
+        elif summary.verdict is Verdict.VALID and summary.faults_not_tried:
             command = Command(None, has_schedule=params.schedule is not None)
             summary.reason += f". {FaultsNotTried(families=summary.faults_not_tried).sentence(command)}"
         summary.replay = campaign.command(range(campaign.seeds[0], max(self._last_seed, campaign.seeds[0]) + 1))
         self.folder.write_json(self.folder.verdict, summary)
 
         if self._first:
-            explain = self._shrink if self._can_shrink else self._explain_control
+            explain = self._shrink if self._can_shrink else self._explain_unscheduled
             summary.counterexample = example = explain(*self._first)
             with suppress(ValueError):  # a recorded run is elsewhere
                 target = Path(example.folder).relative_to(self.folder.path)
@@ -178,7 +205,10 @@ class CampaignRun:
 
     @property
     def _can_shrink(self) -> bool:
-        return self._first is not None and not self._first[1].result.has_failed_control
+        if self._first is None:
+            return False
+        plan, outcome = self._first
+        return not (plan.params.crash_states or outcome.result.has_failed_control)
 
     def _plans(self) -> Iterator[RunPlan]:
         """Yield the runs that should end in time. One that does not is canceled, and is unknown or invalid."""
@@ -200,10 +230,7 @@ class CampaignRun:
             for plan, result in results:
                 if isinstance(result, RunOutcome):
                     self.pace.add(plan, result)
-                    for file, content in result.files.items():
-                        file.parent.mkdir(parents=True, exist_ok=True)
-                        file.write_bytes(content)
-                    result = replace(result, files={})
+                    result = result.unpack()
                     if plan.out != self.folder.path:
                         _prune(result.folder, keep_files=bool(result.violations))
                 yield plan, result
@@ -231,10 +258,13 @@ class CampaignRun:
             summary.restarts[host] += times
 
         self._kinds[kind] += 1
-        is_kept = self._kinds[kind] <= RUNS_KEPT
+        has_new_finding = self._add_crash_images(seed, outcome)
+        is_kept = self._kinds[kind] <= RUNS_KEPT or has_new_finding
         replay = _replay_command(outcome.folder) if is_kept else self.campaign.command(range(seed, seed + 1))
         if kind == "unknown":
             summary.without_result.append(SeedWithoutResult(seed, result.reason, replay))
+            if result.has_failed_control and not summary.unknown_control:
+                summary.unknown_control = [f"Seed {seed}: {sentence(result.failed_control)}", *result.contradiction]
         elif outcome.violations and summary.count_failure(kind):
             folder = str(outcome.folder) if is_kept else ""
             failed_seed = FailedSeed(
@@ -245,7 +275,7 @@ class CampaignRun:
 
         if is_kept:
             summary.folders[seed] = str(outcome.folder)
-        if kind == "valid" or self._kinds[kind] > 1:
+        if kind == "valid" or (self._kinds[kind] > 1 and not has_new_finding):
             _prune(outcome.folder, keep_files=is_kept)
         self.show(summary, f"{len(summary.without_result)} unknown")
 
@@ -259,9 +289,33 @@ class CampaignRun:
         add_warnings(summary.coded_warnings, outcome.result, seed, command)
         summary.warnings = [warning.describe() for warning in summary.coded_warnings]
 
-    def _explain_control(self, plan: RunPlan, outcome: RunOutcome) -> Reproduction:
+    def _add_crash_images(self, seed: int, outcome: RunOutcome) -> bool:
+        """Return whether the run has a finding that no earlier one had."""
+        summary = self.summary
+        if not (images := outcome.result.crash_images):
+            return False
+        summary.crash_places += images.checked
+        summary.crash_places_left += images.places - images.checked
+        summary.crash_method = summary.crash_method or method_notes(outcome.result, metadata.version("telegraft"))
+        new = add_findings(self._crash_findings, outcome.result, seed)
+        summary.crash_findings += new
+        return bool(new)
+
+    def _explain_unscheduled(self, plan: RunPlan, outcome: RunOutcome) -> Reproduction:
+        """Return the counterexample of a run in which no schedule had a part."""
         example = _reproduction(plan, outcome, outcome.violations[0], original_faults=0)
         example.shrinking = f"Seed {example.seed} ended before its first fault, so there is nothing to shrink."
+        if not example.control_failed:
+            example.shrinking = "Crash images have no schedule of faults, so shrinking has nothing to remove."
+
+        campaign = self.campaign
+        example.schedule = ""
+        if campaign.recorded:
+            example.retest = outcome.result.replay
+        elif campaign.budget_s < math.inf:  # its seeds have no end
+            example.retest = self.summary.replay
+        else:
+            example.retest = campaign.command(campaign.seeds)
         return example
 
     def _shrink(self, plan: RunPlan, outcome: RunOutcome) -> Reproduction:
@@ -342,22 +396,26 @@ class CampaignRun:
 
 
 def _prune(folder: Path, *, keep_files: bool) -> None:
-    """Remove a run's folder, or with ``keep_files`` only the data directories of its nodes."""
-    for path in list(folder.glob("nodes/*/")) if keep_files else [folder]:
+    """Remove a run's folder, or with ``keep_files`` only the data of its nodes and its crash images."""
+    images = list(folder.glob(FOLDER))
+    for path in [*folder.glob("nodes/*/"), *images] if keep_files else [folder]:
         shutil.rmtree(path, ignore_errors=True)
+    if images and (folder / "report.html").exists():  # it offers to start the node on them
+        with suppress(run_report.ReportError):
+            run_report.write_report(folder)
 
 
 def _replay_command(folder: Path) -> str:
     return shlex.join(["telegraft", "harness", "replay", portable(folder)])
 
 
-def _detail(outcome: RunOutcome) -> str:
+def _detail(outcome: RunOutcome, *, with_control: bool = False) -> str:
     """Return the violation with the hints that could explain it away. ``harness shrink`` shows them too."""
     result = outcome.result
     detail = headline(result, NO_COMMAND)[1]
     kinds = (StartupNamesLost, FilesLost) if result.beyond_ext4 else (StartupNamesLost,)
     hints = result.hint_sentences(NO_COMMAND, *kinds)
-    if result.failed_control:
+    if with_control and result.failed_control:
         hints.append(sentence(result.failed_control))
     return " ".join([f"{detail.rstrip('.')}.", *hints]) if hints else detail
 
@@ -372,7 +430,7 @@ def _reproduction(plan: RunPlan, outcome: RunOutcome, violation: str, original_f
     return Reproduction(
         seed=plan.params.seed,
         property=violation,
-        detail=_detail(outcome),
+        detail=_detail(outcome, with_control=True),
         faults=faults,
         original_faults=original_faults,
         duration_s=plan.params.duration_s,

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import io
 import math
 import resource
 import shutil
 import sys
+import tarfile
 import time
 from collections.abc import Iterable
 from functools import partial
@@ -19,6 +21,7 @@ from msgspec.structs import replace
 
 from harness.campaign.processes import ForkServer, Jobs, NoResult, Results, call_in_child, run_in_processes
 from harness.cluster.reaper import adopt_orphans, kill_descendants
+from harness.report.crash_findings import FOLDER
 from harness.report.result import Result
 from harness.run.display import Display
 from harness.run.params import Params
@@ -52,6 +55,17 @@ class RunOutcome(msgspec.Struct, frozen=True):
     elapsed_s: float = 0.0
     cpu_s: float = 0.0  # of the harness, the nodes and the checker
     files: dict[Path, bytes] = {}
+    crash_images: bytes = b""  # of a remote run; an archive, which keeps modes, links and empty folders
+
+    def unpack(self) -> RunOutcome:
+        """Write the files of a remote run, and return the outcome without them."""
+        for file, content in self.files.items():
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_bytes(content)
+        if self.crash_images:
+            with tarfile.open(fileobj=io.BytesIO(self.crash_images)) as archive:
+                archive.extractall(self.folder, filter="tar")
+        return replace(self, files={}, crash_images=b"")
 
     @property
     def violations(self) -> list[str]:
@@ -108,7 +122,17 @@ def _execute(plan: RunPlan, display: Display) -> RunOutcome | NoResult:
         return NoResult(f"after {time.monotonic() - started:.0f} s, {done.result.reason}")
     folder = done.folder.path
     files = {}
+    images = b""
     if plan.is_remote:  # everything but the nodes' data
         files = {file: file.read_bytes() for file in (*folder.glob("*"), *folder.glob("*/*")) if file.is_file()}
+        images = pack_images(folder)
         shutil.rmtree(folder, ignore_errors=True)
-    return RunOutcome(folder, done.result, time.monotonic() - started, files=files)
+    return RunOutcome(folder, done.result, time.monotonic() - started, files=files, crash_images=images)
+
+
+def pack_images(folder: Path) -> bytes:
+    packed = io.BytesIO()
+    if (folder / FOLDER).is_dir():
+        with tarfile.open(fileobj=packed, mode="w:gz", compresslevel=1) as archive:
+            archive.add(folder / FOLDER, FOLDER)
+    return packed.getvalue()

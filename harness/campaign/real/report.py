@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import quote
@@ -10,8 +11,10 @@ from urllib.parse import quote
 from harness.campaign import report
 from harness.campaign.cli import failure_lines, labeled, total_lines
 from harness.campaign.real.campaign import Reproduction, Summary
-from harness.campaign.seeds import load_summary
+from harness.campaign.seeds import SeedWithoutResult, load_summary
 from harness.report.counts import restart_counts
+from harness.report.crash_findings import finding_lines, wrapped
+from harness.report.crash_section import crash_section
 from harness.shape import format_parts
 from impl.cli.portable_paths import portable
 from linearizability.report import sections
@@ -31,17 +34,23 @@ COPYABLE = {
 def detail_lines(summary: Summary, *, report: bool) -> Iterator[str]:
     """Yield the lines below the verdict: warnings, the counterexample, the seeds that are not valid, and the totals."""
     yield from (f"Warning: {warning}\n" for warning in summary.warnings)
+    if summary.crash_findings:
+        yield from (*map(wrapped, summary.crash_method), "", *finding_lines(summary.crash_findings))
     if example := summary.counterexample:
-        yield from (example.shrinking, "", _heading(example), *(f"  {fault}" for fault in example.faults))
-        yield from (example.detail, *(f"  {call}" for call in example.contradiction))
+        yield example.shrinking
+        if not _is_among_findings(example, summary):
+            yield from ("", _heading(example), *(f"  {fault}" for fault in example.faults))
+            yield from (example.detail, *(f"  {call}" for call in example.contradiction))
         yield from (*([TIMES] if example.faults else []), "")
         rows = {"shape": format_parts(example.shape), "schedule": example.schedule}
         rows |= {"replay": example.replay, "test a fix": example.retest}
         rows |= {"shrink": example.shrink, "its report": example.report}
         yield from (*labeled(rows), "")
     yield from failure_lines(summary)
-    for lost in summary.without_result:
-        yield f"unknown: seed {lost.seed}: {lost.reason}\n  replay: {lost.replay}\n"
+    for seeds, lost in _unknown_by_reason(summary):
+        yield f"unknown: {seeds}: {lost.reason}\n  replay: {lost.replay}\n"
+    if summary.unknown_control:
+        yield "\n  ".join(summary.unknown_control) + "\n"
     for seed in summary.unfinished:
         yield f"Seed {seed} did not finish. Its logs are in {portable(summary.folders[seed])}/nodes\n"
     unknown = len(summary.without_result)
@@ -54,6 +63,20 @@ def detail_lines(summary: Summary, *, report: bool) -> Iterator[str]:
         "time": f"{summary.duration_s:,.0f} s",
     }
     yield from total_lines(summary, rows, report=report)
+
+
+def _is_among_findings(example: Reproduction, summary: Summary) -> bool:
+    return any(example.seed in finding.seeds for finding in summary.crash_findings)
+
+
+def _unknown_by_reason(summary: Summary) -> Iterator[tuple[str, SeedWithoutResult]]:
+    """Yield the seeds whose reasons differ only in numbers, as text, with the first of them."""
+    groups: dict[str, list[SeedWithoutResult]] = {}
+    for lost in summary.without_result:
+        groups.setdefault(re.sub(r"(?<!status )(?<!code )\b\d+([.,]\d+)*", "0", lost.reason), []).append(lost)
+    for first, *others in groups.values():
+        alike = f" (likewise {', '.join(str(lost.seed) for lost in others)})" if others else ""
+        yield f"seed {first.seed}{alike}", first
 
 
 def _heading(example: Reproduction) -> str:
@@ -72,16 +95,17 @@ def _list(items: list[str]) -> str:
 def write_report(folder: Path) -> Path:
     """Write a campaign's report.html from its verdict.json, and return its path. Raises ``NotARunFolder``."""
     summary = load_summary(folder, Summary)
-    html = ""
+    html = crash_section(summary.crash_findings, summary.crash_method)
 
     def link(text: str, run_dir: str) -> str:
         target = os.path.relpath(Path(run_dir, "report.html"), summary.run_dir)
         return f'<a href="{quote(target)}">{escaped(text)}</a>' if run_dir and (folder / target).exists() else ""
 
     if example := summary.counterexample:
-        body = f'<p class="reason">{escaped(example.shrinking)}</p><p>{escaped(_heading(example))}</p>'
-        body += _list(example.faults)
-        body += f'<p class="reason">{escaped(sentence(example.detail))}</p>'
+        body = f'<p class="reason">{escaped(example.shrinking)}</p>'
+        if not _is_among_findings(example, summary):
+            body += f"<p>{escaped(_heading(example))}</p>{_list(example.faults)}"
+            body += f'<p class="reason">{escaped(sentence(example.detail))}</p>'
         body += _list(example.contradiction)
         body += f"<p>Workload shape: {escaped(format_parts(example.shape, ', '))}.</p>" if example.shape else ""
         body += note(TIMES) if example.faults else ""
@@ -92,7 +116,12 @@ def write_report(folder: Path) -> Path:
         html += section("reproduction", "Counterexample", body)
 
     if lost := summary.without_result:
-        body = "".join(f'<p class="reason"><b>Seed {run.seed}:</b> {escaped(run.reason)}</p>' for run in lost)
+        body = "".join(
+            f'<p class="reason"><b>{seeds.capitalize()}:</b> {escaped(run.reason)}</p>'
+            for seeds, run in _unknown_by_reason(summary)
+        )
+        if control := summary.unknown_control:
+            body += f'<p class="reason">{escaped(control[0])}</p>{_list(control[1:])}'
         html += section("unknown", f"Unknown: {plural(len(lost), 'seed')}", body)
     if links := list(filter(None, (link(f"seed {seed}", run_dir) for seed, run_dir in summary.folders.items()))):
         html += section("runs", "Reports of single runs", f"<p>{', '.join(links)}</p>")

@@ -60,9 +60,16 @@ def test_failed_control_ends_the_campaign_without_shrinking(tmp_path, verdict, k
     assert len(system.plans) == runs
     for output in outputs(summary):
         assert "harness shrink" not in output
-        if verdict == LOST:
-            assert "No fault and no concurrency" in output
-            assert "#7 read <b> -> null" in output
+        assert output.count("No fault and no concurrency") == 1
+        assert "#7 read <b> -> null" in output
+        assert "--schedule" not in output
+
+
+def test_unknown_seeds_with_one_reason_share_a_paragraph(tmp_path):
+    system = FakeSystem(lambda *_: "unknown", keys=lambda seed: {"reason": f"{seed} calls: status {400 + seed // 3}"})
+    for output in outputs(system.campaign(tmp_path, range(1, 4))):
+        assert "eed 1 (likewise 2):" in output
+        assert "status 401" in output
 
 
 def test_helper_warns_without_failing_a_valid_campaign(monkeypatch):

@@ -85,6 +85,19 @@ class NodeRoot:
         except (OSError, ValueError) as error:
             raise ImageError(f"the node's files cannot be set up: {error}") from error
 
+    @property
+    def volumes(self) -> Sequence[Path]:
+        return self._volumes
+
+    @property
+    def working_directory(self) -> Path:
+        return self._working_directory
+
+    @property
+    def user_ids(self) -> tuple[int, int] | None:
+        """The node's user and group, unless they are those of the harness."""
+        return None if self._user is None else (self._user.uid, self._user.gid)
+
     def clear_memory(self) -> None:
         """Empty the node's /dev/shm, as a power loss does."""
         if self._shared_memory.exists():

@@ -18,6 +18,8 @@ from harness.run.verdict import Findings
 from harness.run.workload import Request, Workload
 from harness.systems.checks.check import Check, Found
 from harness.systems.checks.merge import Comment
+from harness.systems.history_calls import contradiction_lines
+from linearizability.explaining.explanation import MAX_CORE_SIZE
 
 
 class Round(NamedTuple):
@@ -43,9 +45,13 @@ SETTLE_S = 0.5
 MAX_FAILURES = 5
 """Consecutive unsuccessful calls that end a round. The workload will report their error."""
 
+MISSED_ADDS = ("lost-write", "stale-read", "undercount")
+"""The anomalies as which an add shows that takes effect after its reply."""
+
 
 class Control(Check):
     _failure = ""
+    _violation: HistoryCheck | None = None  # before any doubt has excused it
 
     async def before_clients(self, clients: KeyedWorkload) -> None:
         workload = self.system.workload()
@@ -64,8 +70,7 @@ class Control(Check):
             return
 
         self._failure = (
-            f"No fault and no concurrency were needed: one client made one call at a time, through node {node}. "
-            f"The cause is {self.words.mistakes}, or a real bug such as a reply before the commit"
+            f"No fault and no concurrency were needed: one client made one call at a time, through node {node}"
         )
         self.context.ends_early = True
         await client.run(EVIDENCE)
@@ -83,12 +88,28 @@ class Control(Check):
 
     def judge(self, history: HistoryCheck) -> Found:
         if self._failure and history.verdict == "invalid":
-            yield Comment(after=f". {self._failure}")
+            self._violation = history
+            yield Comment(after=f". {self._with_causes(history)}")
+
+    def _with_causes(self, history: HistoryCheck) -> str:
+        text = f"{self._failure}. The cause is {self.words.mistakes}, or a real bug such as a reply before the commit"
+        eventual = f"eventual-{self.params.model_name}"
+        if eventual in WORKLOADS and any(anomaly in MISSED_ADDS for anomaly in history.violations):
+            text += f". If an add may take effect after its reply, use the model {eventual}"
+        return text
 
     def describe(self, findings: Findings, keys: SystemKeys) -> None:
         if self._failure:
             findings.has_ended_early = True
             keys.failed_control = self._failure
+        if not (violation := self._violation):
+            return
+
+        if findings.history_check.verdict == "invalid":
+            keys.failed_control = self._with_causes(violation)
+        else:  # a doubt names the cause
+            core = violation.core[:MAX_CORE_SIZE]
+            keys.contradiction = contradiction_lines(self.run.folder.history, core, violation.labels)
 
 
 class LoneClient:

@@ -20,7 +20,8 @@ from harness.systems.checks.merge import Comment
 class FailedCalls(Check):
     def judge(self, history: HistoryCheck) -> Found:
         if history.is_unreadable:
-            yield Comment(after=f". The replies come from {describe_method(self.system.ask)}")
+            advice = f"Check that {self.words.of('models')} suits the service"
+            yield Comment(after=f". {advice}. The replies come from {describe_method(self.system.ask)}")
         if kinds := self.run.recorder.never_succeeded:
             yield from describe_failures(self.run.folder.history, kinds, self.words)
 

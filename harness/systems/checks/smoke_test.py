@@ -31,7 +31,7 @@ class Smoke(Check):
         tallies = findings.operations
         # A slow worker is no fault of the set-up.
         problems = [text for text in findings.problems if not isinstance(doubt_of(text), doubts.StillCatchingUp)]
-        works = not (findings.crashes or problems or findings.liveness)
+        works = not (findings.crashes or problems or findings.liveness or findings.history_check.is_unreadable)
         works &= all(kind in tallies and tallies[kind].ok for kind in self.params.kinds)
         found: list[Hint] = [hints.AdapterWorks(detail=format_successes(tallies))] if works else []
         if findings.leader_problem:
@@ -49,6 +49,8 @@ class Smoke(Check):
             headline = f"{self.words.name} works, but its replies could not be checked"
 
         findings.hints += found
+        if self.context.ends_early:  # the control names the possible causes itself
+            found = [hint for hint in found if not isinstance(hint, hints.AdapterSuspected)]
         keys.adapter = SmokeTest(
             works=works,
             headline=headline,

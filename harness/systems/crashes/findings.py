@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Sequence
-from pathlib import Path
 
-from harness.cluster.node import SupervisedNode
 from harness.cluster.tracer.messages import Restore
+from harness.report.crash_findings import FOLDER
 from harness.report.result import FAILED_RESTART
 from harness.report.result_keys import CrashFinding
 from harness.run.disk_findings import describe_files, printable
@@ -17,10 +16,10 @@ from harness.systems.checks.lost_writes import COLLECTIONS, lost_writes
 from harness.systems.crashes.grouping import LOSSES, anomaly_of
 from harness.systems.crashes.histories import Histories
 from harness.systems.crashes.search import Failure
+from harness.systems.crashes.start_script import SCRIPT, launch_of
 from harness.systems.history_calls import contradiction_lines
+from impl.cli.portable_paths import portable
 from linearizability.explaining.explanation import MAX_CORE_SIZE
-
-FOLDER = "crash-images"
 
 
 def save(number: int, failures: Sequence[Failure], context: Context, histories: Histories) -> CrashFinding:
@@ -37,6 +36,8 @@ def save(number: int, failures: Sequence[Failure], context: Context, histories: 
     history = folder / "history.jsonl"
     histories.write(history, take, outcome.history)
     (folder / "node.log").write_text(f"{outcome.log}\n", encoding="utf-8")
+    launch = launch_of(context.system, cluster.all_sites[1], node)
+    launch.write(folder)
 
     anomaly = anomaly_of(failures[0])
     reason = check.reason
@@ -57,11 +58,7 @@ def save(number: int, failures: Sequence[Failure], context: Context, histories: 
         lost=describe_files(lost, f"{reason} {outcome.log}"),
         contradiction=contradiction_lines(history, check.core[:MAX_CORE_SIZE], check.labels),
         folder=f"{FOLDER}/{number}",
-        start=_start_command(node, cluster.sites[1].directory, folder / "data"),
+        start=shlex.join(["sh", portable(context.run.folder.path / FOLDER / str(number) / SCRIPT)]),
+        start_note=launch.note(),
+        cannot=outcome.symptom.verb if outcome.symptom and anomaly == FAILED_RESTART else "",
     )
-
-
-def _start_command(node: SupervisedNode, directory: Path, image: Path) -> str:
-    """The commands may name the node's directory, so the image takes its place."""
-    steps = [["rm", "-rf", str(directory)], ["cp", "-a", str(image), str(directory)], ["cd", str(directory)]]
-    return " && ".join(map(shlex.join, [*steps, node.first_commands[0]]))

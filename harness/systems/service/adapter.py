@@ -75,7 +75,10 @@ def _words(file: Path, description: Description) -> Words:
         name=f"the file {file.name}",
         data_folder="their working directories or `volumes`",
         address_advice="The client must use the address in its variable HOST",
+        model_advice="A model needs a request for each of its operations. The built-in ones are {}",
+        padding_advice=f"value-bytes is not available with a TOML file such as {file.name}",
         terms={
+            "models": f"`model` in {file.name}",
             "ask": "the client program" if description.client else "the request in [http]",
             "commands": f"`command` in {file.name}",
             "connect": "connecting to `port`",

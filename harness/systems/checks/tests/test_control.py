@@ -103,6 +103,7 @@ async def test_late_worker_fails_with_both_causes_and_its_adds_are_read_in_the_e
     assert (check.context.ends_early, set(check.system.asked)) == (True, {2})
     reason = merged(check, history).history_check.reason
     assert all(words in reason for words in ("No fault and no concurrency", "node 2", "the adapter", "a real bug"))
+    assert reason.endswith("use the model eventual-set")
     last_reads = check.run.folder.history.read_text().splitlines()[-7::2]
     assert sum(len(json.loads(line)["value"]["reply"]) for line in last_reads) == len(jobs)
 

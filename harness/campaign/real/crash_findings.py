@@ -1,0 +1,30 @@
+"""Collects the findings of crash images from a campaign's runs, each once."""
+
+from __future__ import annotations
+
+import re
+
+from harness.report.crash_findings import ShownFinding, findings_of, shown_findings
+from harness.report.result import FAILED_RESTART, Result
+from harness.report.result_keys import CrashFinding
+
+_PARTICULARS = re.compile(r" \([\d,]+ times\)|[0-9a-f-]{32,}|[^\W_]*\d[^\W_]*")
+
+
+def add_findings(known: dict[str, list[ShownFinding]], result: Result, seed: int) -> list[ShownFinding]:
+    """Add a run's findings to those ``known`` by kind, and return the new ones. One run's are all distinct."""
+    new = []
+    for finding, shown in zip(findings_of(result), shown_findings(result), strict=True):
+        alike = known.setdefault(_kind(finding), [])
+        first = next((old for old in alike if seed not in old.seeds), shown)
+        first.seeds.append(seed)
+        if first is shown:
+            alike.append(shown)
+            new.append(shown)
+    return new
+
+
+def _kind(finding: CrashFinding) -> str:
+    """An error names its bug. An anomaly needs its place too."""
+    signs = [finding.reason] if finding.anomaly == FAILED_RESTART else [*finding.calls[-1:], finding.next_call]
+    return repr([finding.state == "kill", finding.anomaly, *(_PARTICULARS.sub("", sign) for sign in signs)])

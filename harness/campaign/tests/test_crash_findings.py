@@ -1,0 +1,82 @@
+"""What runs and campaigns show and keep of their crash images."""
+
+import html
+import io
+from pathlib import Path
+
+import pytest
+from rich.console import Console
+
+from harness.campaign.real.processes import RunOutcome, pack_images
+from harness.campaign.tests import fake_system
+from harness.campaign.tests.test_run_evidence import LOST, outputs
+from harness.report.crash_findings import shown_findings
+from harness.report.crash_section import crash_section
+from harness.report.remarks import HARNESS_RUN
+from harness.report.result import Result
+from harness.run.summary import details_text, headline_text, show
+
+START = f"sh {'long/' * 30}start.sh"
+LOSS = {"anomaly": "lost-write", "state": "kill", "calls": ["openat <b> log"], "next_call": "write log", "start": START}
+UNREADABLE = {"anomaly": "failed-restart", "cannot": "read its data", "state": "ext4", "lost": "index is empty"}
+
+
+def keys(*findings, checked=5):
+    outcome = {"states": ["kill"], "places": 5, "checked": checked, "findings": findings}
+    return {"crash_images": outcome, "core": [], "faults": {"crash-images": 1}}
+
+
+class Store(fake_system.FakeSystem):
+    def _record(self, *arguments):
+        outcome = super()._record(*arguments)
+        (outcome.folder / "crash-images/1/data").mkdir(parents=True)
+        return outcome
+
+
+@pytest.fixture(autouse=True)
+def only_crash_images(monkeypatch):
+    params = fake_system.params_of(1).model_copy(update={"faults": ("crash-images",), "nodes": 1})
+    monkeypatch.setattr(fake_system, "params_of", lambda seed: params.model_copy(update={"seed": seed}))
+
+
+def test_run_shows_each_finding_in_every_output():
+    result = Result(verdict="invalid", reason="why", **keys(UNREADABLE, LOSS, checked=3))
+    console = Console(file=io.StringIO(), width=60)
+    show(result, HARNESS_RUN, console)
+    page = crash_section(shown_findings(result), [])
+    assert "<b>" not in page
+    for text in (console.file.getvalue(), details_text(result), html.unescape(page)):
+        assert all(part in text for part in ("openat <b> log", "CRASH before write log", "index is empty", START))
+        assert "crash-images 1" not in text
+
+    headline = headline_text(result, HARNESS_RUN)
+    assert headline.startswith("INVALID  The node cannot read its data after a power loss.")
+    assert "2 places were left" in headline
+
+
+def test_page_offers_no_start_on_a_removed_image(tmp_path):
+    assert START not in crash_section(shown_findings(Result(verdict="invalid", **keys(LOSS)), tmp_path), [])
+
+
+def test_campaign_shows_each_finding_once_and_keeps_its_image(tmp_path):
+    store = Store(lambda *_: LOST, keys=lambda seed: keys(LOSS, UNREADABLE) if seed == 3 else keys(LOSS))
+    summary = store.campaign(tmp_path, range(1, 4), keep_going=True, shrink_s=900)
+    assert len(store.plans) == 3
+    assert [finding.seeds for finding in summary.crash_findings] == [[1, 2, 3], [3]]
+    assert [Path(folder, "crash-images").exists() for folder in summary.folders.values()] == [True, False, True]
+    assert summary.counterexample.retest == "run 1..3"
+    for output in outputs(summary):
+        assert output.count("CRASH") == 2
+        assert "nothing to remove" in output
+
+
+def test_valid_campaign_counts_its_places(tmp_path):
+    summary = Store(lambda *_: "valid", keys=lambda _: keys()).campaign(tmp_path, range(1, 3))
+    assert "10 places" in summary.reason
+    assert "all,power-loss" not in summary.reason
+
+
+def test_remote_images_keep_their_empty_folders(tmp_path):
+    (tmp_path / "there/crash-images/1/data/wal").mkdir(parents=True)
+    RunOutcome(tmp_path / "here", Result(verdict="invalid"), crash_images=pack_images(tmp_path / "there")).unpack()
+    assert (tmp_path / "here/crash-images/1/data/wal").is_dir()

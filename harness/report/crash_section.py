@@ -1,0 +1,35 @@
+"""Writes the report section on the findings of crash images, for a run and for a campaign."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from harness.report.crash_findings import ShownFinding
+from linearizability.report.formatting import escaped
+from linearizability.report.html_document import block, note, section
+from linearizability.report.sections import copyable
+
+
+def crash_section(findings: Sequence[ShownFinding], notes: Iterable[str]) -> str:
+    """Render the section, or return "" without findings."""
+    html = "".join(_finding(number, finding) for number, finding in enumerate(findings, 1))
+    return html and section("crash-images", "Findings", "".join(map(_paragraph, notes)) + html)
+
+
+def _finding(number: int, finding: ShownFinding) -> str:
+    html = f"<h3>{number}. {escaped(finding.heading)}</h3>"
+    html += _paragraph(finding.reason) + _paragraph(finding.state)
+    html += "".join(_listing(label, lines) for label, lines in finding.listings().items())
+    if not finding.image:
+        return html + note("The image was not kept. Repeat the run to get one.")
+    html += _paragraph(f"The image is in {finding.image}. {finding.start_note}")
+    return html + copyable("", f"start-{number}", finding.start)
+
+
+def _paragraph(text: str) -> str:
+    return f'<p class="reason">{escaped(text)}</p>'
+
+
+def _listing(label: str, lines: list[str]) -> str:
+    text = block("\n".join(lines))
+    return f'<details open class="listing"><summary>{label}</summary><pre>{text}</pre></details>'

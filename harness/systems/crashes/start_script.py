@@ -1,0 +1,134 @@
+"""Writes the shell script that starts a node on a copy of a crash image, without the harness."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from harness.cluster.node import HOST, SupervisedNode
+from harness.systems.service.adapter import DescribedService
+from harness.systems.system import Site, System
+
+SCRIPT = "start.sh"
+
+
+@dataclass
+class Launch:
+    """How a node is started."""
+
+    directory: Path
+    commands: Sequence[Sequence[str]]
+    ports: Sequence[int] = ()
+    variables: Mapping[str, str] = field(default_factory=dict)
+    address: str = ""  # in the run's own network, which ends with the run
+    volumes: Sequence[Path] = ()
+    files: dict[Path, str] = field(default_factory=dict)  # those outside the directory and the volumes
+    user: tuple[int, int] | None = None  # with its group
+    container_image: Path | None = None
+
+    def write(self, folder: Path) -> None:
+        """Write the script into the folder that has the image ``data``."""
+        for number, text in enumerate(self.files.values(), 1):
+            file = folder / f"file-{number}"
+            file.write_text(self._local(text), encoding="utf-8")
+            file.chmod(0o755 if text.startswith("#!") else 0o644)
+
+        lines = [
+            "#!/bin/sh",
+            "# Starts the node on a new copy of the crash image beside this file.",
+            "set -e",
+            'image=$(CDPATH= cd -- "$(dirname -- "$0")" && pwd -P)',
+            'copy="$image/copy"',
+            "# The files may name the node's directory, so the copy replaces that unless this folder has moved.",
+            f'if [ "$image" = {shlex.quote(str(folder))} ]; then copy={shlex.quote(str(self.directory))}; fi',
+            'rm -rf "$copy"',
+            'mkdir -p "$copy"',
+            'cp -a "$image/data/." "$copy"',
+            'cd "$copy"',
+            *(self._in_container() if self.container_image else self._on_host()),
+        ]
+        (folder / SCRIPT).write_bytes(os.fsencode("\n".join(lines) + "\n"))
+
+    def note(self) -> str:
+        """Say what the script does, and what it needs."""
+        text = "The script starts the node on a new copy of the image"
+        text += f", on port {', '.join(map(str, self.ports))}." if self.ports else "."
+        if self.container_image:
+            return f"{text} Load {self.container_image.name} into Docker first, and set IMAGE to its name."
+        if targets := [str(target) for _, target in self._mounts()]:
+            text += f" It mounts the node's files with unshare, so these paths must exist: {', '.join(targets)}."
+        return text
+
+    def _mounts(self) -> Iterator[tuple[str, Path]]:
+        """Yield each source as a shell word, with its target."""
+        yield from ((f'"$copy"{shlex.quote(str(volume))}', volume) for volume in self.volumes)
+        yield from ((f'"$image/file-{number}"', path) for number, path in enumerate(self.files, 1))
+
+    def _on_host(self) -> Iterator[str]:
+        yield f'export PATH={shlex.quote(os.environ.get("PATH", os.defpath))}:"$PATH"'
+        mounts = [f"mount --bind {source} {shlex.quote(str(target))}" for source, target in self._mounts()]
+        prefix = ["env", *self._assignments()] if self.variables else []
+        if mounts or self.user:
+            uid, gid = self.user or (os.geteuid(), os.getegid())
+            prefix = ["unshare", f"--map-user={uid}", f"--map-group={gid}", *prefix]
+        if mounts:
+            yield "export image copy"
+            set_up = shlex.quote("\n".join([*mounts, 'exec "$@"']))
+            prefix = ["unshare --map-root-user --mount sh -ec", set_up, "sh", *prefix]
+
+        server, *others = (" ".join([*prefix, *map(self._word, command)]) for command in self.commands)
+        if not others:
+            yield f"exec {server}"
+            return
+        yield f"{server} & server=$! others="
+        yield "trap 'kill $server $others 2>/dev/null || true' EXIT INT TERM"
+        yield from (f'{command} & others="$others $!"' for command in others)
+        yield "wait $server"
+
+    def _in_container(self) -> Iterator[str]:
+        program, *arguments = map(self._word, self.commands[0])
+        words = ["exec docker run --rm --network host"]
+        if self.user:
+            words.append('--user "$(id -u):$(id -g)"' if os.geteuid() else f"--user {self.user[0]}:{self.user[1]}")
+            if not os.geteuid():  # in the run, the node's user has owned all its files
+                yield f'chown -R {self.user[0]}:{self.user[1]} "$copy"'
+        words += [f"--volume {source}:{shlex.quote(str(target))}" for source, target in self._mounts()]
+        words += [f"--env {assignment}" for assignment in self._assignments()]
+        yield " ".join([*words, "--entrypoint", program, '"${IMAGE:?set it to the container image}"', *arguments])
+
+    def _assignments(self) -> list[str]:
+        return [self._word(f"{name}={value}") for name, value in self.variables.items()]
+
+    def _word(self, text: str) -> str:
+        return '"$copy"'.join(map(shlex.quote, self._local(text).split(str(self.directory))))
+
+    def _local(self, text: str) -> str:
+        return re.sub(rf"\b{re.escape(self.address)}\b", HOST, text) if self.address else text
+
+
+def launch_of(system: System, site: Site, node: SupervisedNode) -> Launch:
+    """Return how the node is restarted. An adapter's first start may have other commands, which create its files."""
+    launch = Launch(site.directory, node.commands(), sorted(set(site.bind.values())))
+    if not (machine := node.machine):
+        return launch
+
+    launch.address = site.advertise_host
+    launch.variables = {"HOSTNAME": machine.host_name, **machine.variables}
+    launch.volumes = machine.root.volumes
+    launch.user = machine.root.user_ids
+    texts = [*machine.variables.values(), *(word for command in launch.commands for word in command)]
+    if isinstance(system, DescribedService):
+        program = system.program_of(site)
+        launch.container_image = program.image
+        for name, text in program.keys.files.items():
+            path = machine.root.working_directory / program.expand(name, site)
+            texts.append(program.expand(text, site))
+            if not any(map(path.is_relative_to, (site.directory, *launch.volumes))):
+                launch.files[path] = texts[-1]
+    if any(machine.host_name in text for text in texts):
+        launch.files[Path("/etc/hosts")] = f"{HOST} localhost {machine.host_name}\n"
+    return launch

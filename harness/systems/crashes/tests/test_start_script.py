@@ -1,0 +1,24 @@
+"""The script that starts a node on a crash image."""
+
+import subprocess
+
+import pytest
+
+from harness.systems.crashes.start_script import SCRIPT, Launch
+
+
+@pytest.mark.parametrize("has_moved", [False, True])
+def test_each_start_has_the_image_the_variables_and_all_commands(tmp_path, has_moved):
+    folder = tmp_path / "it's 1"
+    (folder / "data").mkdir(parents=True)
+    (folder / "data/log").write_text("saved ")
+    directory = tmp_path / "pruned nodes/1"
+    server = 'until [ -e helped ]; do sleep 0.01; done; cat "$0"; echo "$BIND"; echo more >> log'
+    commands = [["sh", "-c", server, f"{directory}/log"], ["touch", "helped"]]
+    Launch(directory, commands, variables={"BIND": "10.0.0.1:80 $x"}, address="10.0.0.1").write(folder)
+    if has_moved:
+        folder = folder.rename(tmp_path / "download")
+
+    for _ in range(2):
+        assert subprocess.check_output(["sh", folder / SCRIPT], timeout=60) == b"saved 127.0.0.1:80 $x\n"
+    assert directory.exists() != has_moved
