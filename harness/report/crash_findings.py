@@ -118,8 +118,10 @@ def finding_lines(findings: Sequence[ShownFinding], *, is_brief: bool = False) -
         yield from (wrapped(text, "   ") for text in (finding.reason, finding.state))
         for label, lines in finding.listings(is_brief=is_brief).items():
             yield from (f"   {label}:", *(f"     {line}" for line in lines))
-        yield from (f"   Image: {finding.image}", f"   Start: {finding.start}", "")
-    if findings and findings[0].start_note:
+        if finding.image:
+            yield from (f"   Image: {finding.image}", f"   Start: {finding.start}")
+        yield ""
+    if findings and findings[0].image:
         yield from (wrapped(findings[0].start_note), "")
 
 

@@ -84,6 +84,7 @@ def headline(run: RecordedRun) -> str:
             return f"Valid: the history is linearizable{despite}."
         case "invalid":
             is_linearizable = run.verdict.history_verdict == "valid" and not run.verdict.guarantee
+            is_linearizable &= not run.verdict.crash_images  # each image has a history of its own
             history = " The client history is linearizable." if is_linearizable else ""
             return f"Violation: {violation_headline.title(_with_faults(run))}.{history}"
         case _:

@@ -297,7 +297,7 @@ class CampaignRun:
         summary.crash_places += images.checked
         summary.crash_places_left += images.places - images.checked
         summary.crash_method = summary.crash_method or method_notes(outcome.result, metadata.version("telegraft"))
-        new = add_findings(self._crash_findings, outcome.result, seed)
+        new = add_findings(self._crash_findings, outcome, seed)
         summary.crash_findings += new
         return bool(new)
 

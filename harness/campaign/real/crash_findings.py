@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import re
 
+from harness.campaign.real.processes import RunOutcome
 from harness.report.crash_findings import ShownFinding, findings_of, shown_findings
-from harness.report.result import FAILED_RESTART, Result
+from harness.report.result import FAILED_RESTART
 from harness.report.result_keys import CrashFinding
 
 _PARTICULARS = re.compile(r" \([\d,]+ times\)|[0-9a-f-]{32,}|[^\W_]*\d[^\W_]*")
 
 
-def add_findings(known: dict[str, list[ShownFinding]], result: Result, seed: int) -> list[ShownFinding]:
+def add_findings(known: dict[str, list[ShownFinding]], outcome: RunOutcome, seed: int) -> list[ShownFinding]:
     """Add a run's findings to those ``known`` by kind, and return the new ones. One run's are all distinct."""
+    result = outcome.result
     new = []
-    for finding, shown in zip(findings_of(result), shown_findings(result), strict=True):
+    for finding, shown in zip(findings_of(result), shown_findings(result, outcome.folder), strict=True):
         alike = known.setdefault(_kind(finding), [])
         first = next((old for old in alike if seed not in old.seeds), shown)
         first.seeds.append(seed)
