@@ -16,6 +16,7 @@ from harness.report.result import IMPOSSIBLE_STEP
 from harness.run.params import Params
 from harness.run.recorder import CLUSTER, NEMESIS
 from harness.run.run_folder import RunFolder
+from harness.systems.checks.lost_writes import lost_writes
 
 MAX_SUSPECTS = 3
 """The most faults in a first guess."""
@@ -31,6 +32,8 @@ class Timeline:
     """When each fault really started and, if it did, ended, by the clock of the history."""
     started_before: list[int] = field(default_factory=list)
     """For each operation or step that proves the violation, how many faults had started when it ended."""
+    started_at_loss: int = 0
+    """How many faults had started with the kill that the verdict blames for lost writes, or 0."""
 
 
 def read_timeline(params: Params, outcome: RunOutcome) -> Timeline:
@@ -67,6 +70,10 @@ def read_timeline(params: Params, outcome: RunOutcome) -> Timeline:
             elif event["index"] in core:
                 open_core.add(process)
 
+    if outcome.result.faults_at_loss:
+        kill_s = lost_writes(RunFolder(outcome.folder, outcome.folder).history, params).kill_s
+        timeline.started_at_loss = sum(kill_s is not None and span_s[0] <= kill_s for span_s in timeline.spans_s)
+
     protocol = outcome.result.protocol
     if protocol and outcome.result.anomaly == IMPOSSIBLE_STEP:
         at_s = max((step.span_ns[1] / 1e9 for step in protocol.last_steps if step.span_ns), default=0)
@@ -85,6 +92,8 @@ def suspects(params: Params, timeline: Timeline) -> Iterator[Sequence[FaultPlan]
     # A write is lost in the fault during or after it, or while a node recovers from the one before.
     near_write = [(first, 0), (first, -1), (first, 1)]
     anchors = [(last, 0), *near_write] if last < total else [*near_write, (last, 0)]  # a final read points at no fault
+    if timeline.started_at_loss:
+        anchors.insert(0, (timeline.started_at_loss, 0))
 
     removing = [fault for fault in timeline.faults if params.families[fault.family].removes_nodes or fault.callers]
     for size in range(1, MAX_SUSPECTS + 1):

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+import math
+from bisect import bisect_right
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -22,6 +24,7 @@ from harness.systems.checks.merge import NEVER_LOSSES, UNSETTLED, Comment
 from linearizability import Operation, Outcome, models
 from linearizability.formats import jsonl
 from linearizability.models.keyed import Keyed
+from linearizability.report.fault_intervals import Fault
 from linearizability.report.headline import faults_at
 from linearizability.report.history_view import HistoryView
 from linearizability.report.violation_counts import violations
@@ -52,12 +55,20 @@ class Loss(NamedTuple):
     having: frozenset[int | None] = frozenset()
 
 
+class Window(NamedTuple):
+    """When a lost write was last known to exist, and when it was first missed after that, by the history's clock."""
+
+    seen: int
+    missed: float = math.inf
+
+
 class LostWrites(NamedTuple):
     """A sentence about lost writes, empty if there are none, the faults that it names, and the first write's index."""
 
     sentence: str = ""
     faults: tuple[str, ...] = ()
     first: int = 0
+    kill_s: float | None = None  # the start of the kill that it names as a later cause
 
     def follows(self, check: HistoryCheck) -> bool:
         """Return whether the history's earliest violation is another one than this loss."""
@@ -80,7 +91,8 @@ def lost_writes(history: Path, params: Params | None = None, when: str = "") -> 
         lost = list(_lost_adds(recorded.operations, nodes))
     else:
         found = violations(Keyed(models.find("unordered-queue"), "key"), recorded.operations)
-        lost = [Loss(op) for anomaly, op in found if anomaly == "lost-write"]
+        with_keys = {op.index: op for op in recorded.operations}
+        lost = [Loss(with_keys[op.index]) for anomaly, op in found if anomaly == "lost-write"]
     if not lost:
         return LostWrites()
     message = f"{len(lost):,} of {len(writes):,} acknowledged {f}s {'is' if len(lost) == 1 else 'are'} missing"
@@ -97,32 +109,95 @@ def lost_writes(history: Path, params: Params | None = None, when: str = "") -> 
         share = "all" if len(worst) == len(lost) else f"{len(worst):,}"
         message += f"{share} of them were acknowledged by {who} between {worst[0].at_s:.1f} and {worst[-1].at_s:.1f} s"
     # The first and the last write of an episode may just touch a fault that the others do not.
-    described = _with_faults(message, worst[len(worst) // 2].operation, HistoryView(recorded), params)
+    typical = worst[len(worst) // 2].operation
+    windows = _windows(lost, recorded.operations, nodes)
+    described = _with_faults(message, typical, windows, HistoryView(recorded), params)
     return described._replace(first=min(loss.operation.index for loss in lost))
 
 
-def _with_faults(message: str, write: Operation, recording: HistoryView, params: Params | None) -> LostWrites:
-    """Name the faults during a lost write, and the next kill if that may have erased it.
+def _windows(
+    lost: Sequence[Loss], operations: Sequence[Operation], nodes: Mapping[int, int | None]
+) -> dict[int, Window]:
+    """Return the window of each lost write, by its index."""
+    reads: dict[Any, list[Operation]] = defaultdict(list)
+    for op in operations:
+        finds_empty_queue = op.input[0] == "dequeue" and op.output is None
+        if op.index in nodes and (op.input[0] in ("read", FINAL_READ) or finds_empty_queue):
+            reads[op.input[1]["key"]].append(op)
+    losses: dict[Any, list[Loss]] = defaultdict(list)
+    for loss in lost:
+        losses[loss.operation.input[1]["key"]].append(loss)
+
+    is_eventual = any(op.input[0] == FINAL_READ for op in operations)
+    windows = {}
+    for key, of_key in losses.items():
+        last_reads: dict[Any, dict[int | None, int]] = defaultdict(dict)  # by element and node
+        for read in reads[key]:
+            for element in read.output or ():
+                last_reads[as_value(element)][nodes[read.index]] = read.call
+
+        for write, _, having in of_key:
+            shown = last_reads[as_value(write.input[1].get("value"))]
+            holders = shown.keys() - having
+            seen = max([write.ret or 0, *(shown[node] for node in holders)])
+            if not is_eventual:  # otherwise, and on other nodes, a write that was never read may only be late
+                holders |= {nodes[write.index]} - having
+            later = reads[key][bisect_right(reads[key], seen, key=lambda read: read.call) :]
+            missed = next((read.ret for read in later if nodes[read.index] in holders), None)
+            windows[write.index] = Window(seen, missed or math.inf)
+    return windows
+
+
+def _within(window: Window, faults: Sequence[Fault], origin: int) -> list[Fault]:
+    seen = window.seen - origin
+    return [fault for fault in faults if fault.end_or(seen) >= seen and fault.start <= window.missed - origin]
+
+
+def _likeliest(suspects: Sequence[Fault], others: Sequence[Sequence[Fault]]) -> Fault:
+    """Choose among the kills that may have erased a write, given those of every lost write.
+
+    A key that is read again only at the end fits every kill. So prefer the first that alone explains some loss.
+    """
+    certain = {kills[0].start for kills in others if len(kills) == 1}
+    explained = Counter(kill.start for kills in others for kill in kills)
+    most_common = max(suspects, key=lambda kill: explained[kill.start])
+    return next((kill for kill in suspects if kill.start in certain), most_common)
+
+
+def _with_faults(
+    message: str, write: Operation, windows: Mapping[int, Window], recording: HistoryView, params: Params | None
+) -> LostWrites:
+    """Name the faults during a lost write unless it outlived them, and a kill after the last read that still had it.
 
     With tiers, an acknowledged job is still on its way, so the replies that are dropped next may have carried it.
     """
-    active = faults_at(recording.faults, [write], recording.origin).active
+    origin = recording.origin
+    window = windows[write.index]
+    families = {name: family for name, family in (params.families if params else FAMILIES).items() if family.kills}
+    kills = [fault for fault in recording.faults if fault.family in families]
+
+    # A deposed leader may still show its writes for a moment after the fault.
+    recent = _within(Window(window.seen - round(SAME_EPISODE_S * 1e9)), recording.faults, origin)
+    was_read = window.seen != write.ret
+    active = faults_at(recent if was_read else recording.faults, [write], origin).active
     message += f", during: {'; '.join(active)}" if active else ""
-    kills = {name: family for name, family in (params.families if params else FAMILIES).items() if family.kills}
-    later = [fault for fault in recording.faults if fault.start > recording.ticks(write.ret or 0)]
+
+    later = [
+        fault for fault in _within(window, recording.faults, origin) if fault.start > recording.ticks(write.ret or 0)
+    ]
     suspects = []
     if params and params.subject.tiers and not active and later and later[0].kind == LOSE_REPLIES:
         suspects.append(later[0])
-    for fault in later:
-        if fault.family not in kills:
-            continue
-        loses_writes = (params is not None and params.lose_unsynced) or kills[fault.family].requires == "power"
-        if loses_writes or not active:
-            suspects.append(fault)
-            break
+    erasing = [fault for fault in later if fault.family in families]
+    if active and not (params and params.lose_unsynced):
+        erasing = [fault for fault in erasing if families[fault.family].requires == "power"]
+    kill_s = None
+    if erasing:
+        suspects.append(_likeliest(erasing, [_within(other, kills, origin) for other in windows.values()]))
+        kill_s = (suspects[-1].start + origin) / 1e9
     if suspects:
         message += ", before: " + "; ".join(f"{fault.description} at {fault.start / 1e9:.1f} s" for fault in suspects)
-    return LostWrites(message, (*active, *(fault.description for fault in suspects)))
+    return LostWrites(message, (*active, *(fault.description for fault in suspects)), kill_s=kill_s)
 
 
 def _name(node: int | None) -> str:

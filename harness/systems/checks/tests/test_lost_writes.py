@@ -4,8 +4,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from harness.campaign.real.suspects import read_timeline, suspects
+from harness.faults.tests.support import plan
+from harness.report.result import Result
+from harness.run.recorder import Recorder
 from harness.systems.checks.late_updates import LateUpdates
-from harness.systems.checks.lost_writes import Losses, _episodes
+from harness.systems.checks.lost_writes import Losses, _episodes, lost_writes
 from harness.systems.checks.tests.support import (
     VALID,
     check_of,
@@ -40,3 +44,50 @@ def test_writes_that_may_still_arrive_are_not_counted(tmp_path, unsettled):
     check.context.need(LateUpdates).unsettled = unsettled
     record(check, tmp_path, [("add", "a", 1, None), ("read", "a", None, [])])
     assert bool(merged(check, invalid()).lost) != bool(unsettled)
+
+
+def write_history(folder, steps, update="add", read="read"):
+    """Record a step every two seconds: ``a+1`` adds to a key, ``a=12`` reads two elements, and ``K1`` is a kill."""
+    with (path := folder / "history.jsonl").open("wb") as stream:
+        recorder = Recorder(stream, lanes=1, clock_ns=iter(range(0, 10**12, 10**9)).__next__)
+        for step in steps.split():
+            if step in ("start", "end"):
+                recorder.nemesis("slow-link", {"phase": step, "description": "delay", "nodes": [1]})
+            elif step[0] == "K":
+                for phase in ("start", "end"):
+                    recorder.nemesis("kill", {"phase": phase, "description": step, "nodes": [1]})
+            else:
+                values = list(map(int, step[2:]))
+                f = update if "+" in step else read
+                request = {"key": step[0]} | ({"value": values[0]} if f == update else {})
+                recorder.invoke(0, f, request)
+                recorder.complete(0, "ok", {"request": request, "reply": values if f == "read" else None, "node": 1})
+    return path
+
+
+@pytest.mark.parametrize(
+    ("steps", "blamed"),
+    [
+        ("a+1 K1 a=1 K2 a= K3 a=", ("K2",)),
+        ("c+1 c+2 K1 a+3 K2 a=3 K3 a= K4 c=", ("K3",)),  # like a key of the control, c is read only at the end
+        ("a+1 K1 a= b+2 K2 b=", ("K1",)),
+        ("a+1 a= K1 a=", ()),
+        ("start a+1 end a=1 a=1 K1 a=", ("K1",)),
+        ("start a+1 end a=1 K1 a=", ("delay",)),
+    ],
+)
+def test_blame_begins_at_the_last_read_that_had_the_value(tmp_path, steps, blamed):
+    assert lost_writes(write_history(tmp_path, steps)).faults == blamed
+
+
+def test_old_element_of_a_queue_is_lost_with_the_newer_ones(tmp_path):
+    history = write_history(tmp_path, "c+1 K1 a+2 K2 a= K3 c=", "enqueue", "dequeue")
+    assert lost_writes(history).faults == ("K2",)
+
+
+def test_shrinking_begins_with_the_blamed_kill(tmp_path):
+    write_history(tmp_path, "a+1 K1 a=1 K2 K3 a=")
+    schedule = tuple(plan("kill", "one", index=index) for index in range(3))
+    params = check_of(Losses).params.model_copy(update={"schedule": schedule})
+    outcome = SimpleNamespace(folder=tmp_path, result=Result.model_construct(core=[0], faults_at_loss=["K2"]))
+    assert next(suspects(params, read_timeline(params, outcome))) == [schedule[1]]
