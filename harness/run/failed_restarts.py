@@ -21,7 +21,7 @@ import re
 import shutil
 import signal
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -54,6 +54,7 @@ SHELL_SIGNALS = 128
 
 CAUSE = re.compile(r"\w(Exception|Error)(:|$)|\b(?i:panic|panicked|fatal)\b")
 PYTHON_FRAME = re.compile(r'\s+File ".*", line \d+')
+DUMPED_FRAME = re.compile(r'", line \d+ in ')  # of faulthandler, whose cause precedes its frames
 PYTHON_EXCEPTION = re.compile(r"\s*[\w.<>]+(:|$)")
 ERROR = re.compile(r"\b(error|corrupt\w*)\b", re.IGNORECASE)
 
@@ -61,19 +62,26 @@ ERROR = re.compile(r"\b(error|corrupt\w*)\b", re.IGNORECASE)
 def error_line(log: str) -> str:
     """Return the line that best explains an exit: the last exception or panic, the first error, or the last line."""
     lines = []
-    causes = []
+    causes: list[str] = []
+    ends_in_exception = False
+    is_unfinished = False  # the message of an exception follows on the next line
     frame_indent = 0  # of the frames of a Python traceback, while one lasts
     for text in filter(str.strip, ANSI_COLOR.sub("", log).splitlines()):
         indent = len(text) - len(text.lstrip())
         if PYTHON_FRAME.match(text):
             frame_indent = indent
+            ends_in_exception = not DUMPED_FRAME.search(text)
         if frame_indent and indent >= frame_indent:
             continue
 
         lines.append(format_line(text.strip()))
         is_named = CAUSE.search(lines[-1]) and "panic.go" not in text  # a frame of Go's stack trace
-        if is_named or (frame_indent and PYTHON_EXCEPTION.match(text)):
+        is_exception = bool(frame_indent and ends_in_exception and PYTHON_EXCEPTION.match(text))
+        if is_unfinished:
+            causes[-1] += f" {lines[-1]}"
+        elif is_named or is_exception:
             causes.append(lines[-1])
+        is_unfinished = is_exception and lines[-1].endswith(":")
         frame_indent = 0
     errors = [line for line in lines if ERROR.search(line)]
     chosen = causes[-1:] or errors[:1] or lines[-1:]
@@ -124,6 +132,8 @@ class RestartCheck:
         self.notes: list[str] = []
         self.startup_s = 0.0
         """How long the cluster took to become ready. A control that is killed earlier may have done nothing yet."""
+        self.try_requests: Callable[[SupervisedNode], Awaitable[None]] | None = None
+        """Examines a suspect that stays up while no client calls it. It may stop the cluster."""
         self._replies = replies
         self._enter = enter
         self._started: dict[int, tuple[float, int]] = {}  # the time and the replies so far, while a node runs
@@ -155,6 +165,7 @@ class RestartCheck:
 
     async def start_again(self, cluster: SupervisedCluster[Any], excused: Collection[int]) -> None:
         """Start each suspect once more, while its peers still run."""
+        idle = []
         for number, node in cluster.nodes.items():
             is_excused = number in excused or number in self._crashed_in_service
             if not node.crashed or is_excused or not self.has_only_crashed(node):
@@ -165,12 +176,17 @@ class RestartCheck:
             self._enter(f"checking whether a {'power loss' if lost else 'kill'} keeps {node.label} from starting")
             error = await _start(node, self._watch_s.get(number, 0.0))
             has_failed_tracer = disk is not None and disk.status.problem and not disk.settings.only_aims
+            if error is None and not has_failed_tracer:
+                idle.append(node)
             if error is None or has_failed_tracer:
                 continue
             if not cluster.has_taken_port(number):
                 self._failures.append(_Failure(node, lost, error))
             else:
                 self.notes.append(f"{node.label} cannot restart while another program has one of its ports")
+
+        if idle and self.try_requests:
+            await self.try_requests(idle[0])
 
     async def conclude(self, *, control_in: Path | None, names: Mapping[int, str] = NO_TIERS.names) -> None:
         """Set ``found``. The cluster must have stopped, so that the control cannot affect it.

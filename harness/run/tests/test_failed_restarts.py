@@ -5,6 +5,7 @@ import math
 import socket
 from collections import Counter
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -16,7 +17,7 @@ from harness.faults.tests.support import target
 from harness.report import write_report
 from harness.report.tests.fixtures import History
 from harness.run.disk_findings import LOSSES_NOTED, loss_notes, power_loss_record
-from harness.run.failed_restarts import RestartCheck, error_line
+from harness.run.failed_restarts import RestartCheck, error_line, exit_error
 from harness.run.runner import Run
 from harness.run.tests.records import headline_text, verdict_record
 from harness.run.tests.sample_findings import PARAMS, findings, verdict
@@ -164,6 +165,29 @@ def test_the_error_line_is_the_cause_and_not_what_follows_it(lines):
     assert error_line("\n".join(lines)) == lines[1]
 
 
+TRACEBACK = 'Traceback (most recent call last):\n  File "error.pxi", line 9, in check\n    raise FatalError\n'
+DUMP = 'Fatal Python error: Aborted\n\nCurrent thread 0x1 (most recent call first):\n  File "a.py", line 1 in f\n'
+
+
+@pytest.mark.parametrize(
+    ("code", "log", "error"),
+    [
+        (1, f"{TRACEBACK}lib.Invalid: no header\nstopping", "lib.Invalid: no header"),
+        (1, f"{TRACEBACK}KeyError: 1\n\nDuring handling, another occurred:\n\n{TRACEBACK}Damaged", "Damaged"),
+        (1, f"{TRACEBACK}Damaged: no header\n  at byte 0\nhint: restore it", "Damaged: no header"),
+        (1, f"{TRACEBACK}Damaged: \n  no header\nstopping", "Damaged: no header"),
+        (-6, DUMP, "signal SIGABRT, after: Fatal Python error: Aborted"),
+        (134, f"{DUMP}Aborted", "signal SIGABRT, after: Fatal Python error: Aborted"),
+        (139, "Segmentation fault", "signal SIGSEGV, after: Segmentation fault"),
+        (-11, "(empty)", "signal SIGSEGV, without any output"),
+        (255, "(empty)", "exit code 255, without any output"),
+    ],
+)
+def test_the_error_names_the_signal_and_the_last_exception(code, log, error):
+    tail = "\n".join(f"  {line}" for line in log.splitlines())
+    assert exit_error(SimpleNamespace(exit_code=code, log_tail=lambda lines: tail)) == error
+
+
 class TimedNode:
     """Exits after each of ``uptimes_s`` in turn, without a process. It also serves as its own control."""
 
@@ -232,6 +256,9 @@ async def test_a_start_has_worked_once_it_outlasts_the_watch(
         await node.kill()
         check.node_changed(node)
 
+    check.try_requests = AsyncMock()
     await check.start_again(SimpleNamespace(nodes={1: node}, has_taken_port=lambda number: False), ())
     await check.conclude(control_in=tmp_path if later_uptimes_s[1:] else None)
     assert bool(check.found) == is_violation
+    has_stayed_up = later_uptimes_s[0] in (6.55, 60.55)
+    assert check.try_requests.called == has_stayed_up

@@ -6,6 +6,9 @@ Many stores open their files only at the first request. ``harness.systems.recove
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Iterator
+from contextlib import ExitStack
+from typing import Any
 
 import msgspec
 
@@ -15,6 +18,9 @@ from harness.run.workload import FINAL_READ, Request
 from harness.systems.checks.check import Check, Context
 from harness.systems.history_calls import recorded_calls
 from harness.systems.recovery import Recovery, Symptom, is_refusal
+
+UPDATES = None
+"""Stands for all updates through a node. They move on to other keys, whereas each key is read again at the end."""
 
 
 class UnreadableNodes(Check):
@@ -26,24 +32,30 @@ class UnreadableNodes(Check):
     def node_changed(self, node: SupervisedNode) -> None:
         now = self.run.recorder.records
         if node.state == "down":
-            self._down_at[node.node_id] = now
+            if not node.has_exited:
+                self._down_at.setdefault(node.node_id, now)
         elif node.node_id in self._down_at:
             self._outages[node.node_id].append((self._down_at.pop(node.node_id), now))
 
+    async def before_workload(self, timeout_s: float, until_final_reads: ExitStack) -> None:
+        self.run.restarts.try_requests = self._examine  # a node that exits at its first request may end the run early
+
     async def before_stop(self) -> None:
-        nodes = self.cluster.nodes
-        has_missing_peer = any(node.state != "up" for node in nodes.values())
-        if not self.run.liveness or has_missing_peer or self.context.workload is None:
+        if not self.run.liveness or self.context.workload is None:
+            return
+        for number in sorted(self.cluster.sites.keys() - self.run.excused_from_restarting(self.cluster)):
+            node = self.cluster.nodes[number]
+            if self.run.restarts.has_only_crashed(node) and self._fails_since_crash(number):
+                await self._examine(node)
+                return
+
+    async def _examine(self, node: SupervisedNode) -> None:
+        number = node.node_id
+        has_missing_peer = any(other.state != "up" for other in self.cluster.nodes.values())
+        if has_missing_peer or number not in self.cluster.sites or self.context.workload is None:
             return
 
         restarts = self.run.restarts
-        suspects = self.cluster.sites.keys() - self.run.excused_from_restarting(self.cluster)
-        failing = self._failing_since_crash()
-        number = next((n for n in sorted(suspects & failing) if restarts.has_only_crashed(nodes[n])), None)
-        if number is None:
-            return
-
-        node = nodes[number]
         node.on_state_change = lambda state: None  # this kill is no fault
         self.run.enter(f"checking whether a crash keeps {node.label} from serving")
         await node.crash(cuts_power=False)
@@ -60,31 +72,47 @@ class UnreadableNodes(Check):
         else:
             restarts.found.append(describe_failure(node, symptom.verb, symptom.error))
 
-    def _failing_since_crash(self) -> set[int]:
-        """Return the nodes at which some request has failed for good, and first did so after a crash.
+    def _fails_since_crash(self, number: int) -> bool:
+        """Return whether some request to a node fails for good, and each such request first did so after a crash.
 
         A node that begins to fail by itself, for example with a full disk, has had no crash since its last success.
         """
-        succeeded: dict[tuple[int, str, str], int] = {}  # the last index, by node, operation and key
-        failed: dict[tuple[int, str, str], int] = {}  # the index of the first error since then
+        created: dict[str, int] = {}  # the index of each key's first success, through any node
+        succeeded: dict[str | None, int] = {}  # the last index, for the reads of each key and for ``UPDATES``
+        failed: dict[str | None, int] = {}  # the index of the first error since then
+        for record, key, is_read in self._completions():
+            call = key if is_read else UPDATES
+            if record["type"] == "ok":
+                created.setdefault(key, record["index"])
+            if record["value"].get("node") != number:
+                continue
+            if record["type"] == "ok":
+                succeeded[call] = record["index"]
+                failed.pop(call, None)
+            elif is_refusal(record["value"]):
+                failed.setdefault(call, record["index"])
+
+        def has_crashed(since: int, until: int) -> bool:
+            return any(since < up and down <= until for down, up in self._outages[number])
+
+        if not all(has_crashed(succeeded.get(call, 0), index) for call, index in failed.items()):
+            return False
+        has_unread_key = any(has_crashed(index, failed[key]) for key, index in created.items() if key in failed)
+        return has_unread_key or bool(failed.keys() & succeeded.keys())
+
+    def _completions(self) -> Iterator[tuple[dict[str, Any], str, bool]]:
+        """Yield each completion with each of its keys, and whether it is the workload's read of that key."""
+        workload = self.context.workload
+        assert workload is not None
         with self.run.folder.history.open("rb") as lines:
             for record in map(msgspec.json.decode, lines):
-                value = record["value"]
-                if record["type"] == "invoke" or "request" not in value:
+                if record["type"] == "invoke" or "request" not in record["value"]:
                     continue
                 f = "read" if record["f"] == FINAL_READ else record["f"]
-                call = (value["node"], f, str(Request.from_record(f, value["request"]).key))
-                if record["type"] == "ok":
-                    succeeded[call] = record["index"]
-                    failed.pop(call, None)
-                elif is_refusal(value):
-                    failed.setdefault(call, record["index"])
-
-        return {
-            call[0]
-            for call, index in failed.items()
-            if call in succeeded and any(succeeded[call] < up and down <= index for down, up in self._outages[call[0]])
-        }
+                request = Request.from_record(f, record["value"]["request"])
+                for key in workload.keys_of(request):
+                    is_read = msgspec.json.encode(workload.read_request(key)) == msgspec.json.encode(request)
+                    yield record, str(key), is_read
 
     async def _start_again(self, recovery: Recovery) -> Symptom | None:
         requests = (request for kind, request, _ in recorded_calls(self.run.folder.history) if kind == "ok")
