@@ -199,7 +199,9 @@ async def _reach(point: CrashPoint, disks: Mapping[int, TracedDisk], target: Tar
     await wait(point.wait_ms / 1000, nodes=1)
     await wait(GRACE_S, nodes=len(disks))
     for disk in disks.values():
-        await trio.to_thread.run_sync(disk.aim, CrashPoint(point.moment, hold_ms=point.hold_ms))
+        await trio.to_thread.run_sync(
+            disk.aim, CrashPoint(point.moment, hold_ms=point.hold_ms, after_timer=point.after_timer)
+        )
     await wait(GRACE_S, nodes=len(disks))
 
     calls = await trio.to_thread.run_sync(_reached_calls, disks)
@@ -209,7 +211,9 @@ async def _reach(point: CrashPoint, disks: Mapping[int, TracedDisk], target: Tar
         await trio.sleep_forever()
 
     hold = f", with syncs held for {point.hold_ms} ms" if point.hold_ms else ""
-    return f"just {point.moment} {' or '.join(dict.fromkeys(calls))}{hold}"
+    is_at_copy = any(disk.status.reached and disk.status.has_reached_copy for disk in disks.values())
+    moment = "before" if is_at_copy else point.moment
+    return f"just {moment} {' or '.join(dict.fromkeys(calls))}{hold}"
 
 
 def _reached_calls(disks: Mapping[int, TracedDisk]) -> list[str]:

@@ -36,6 +36,8 @@ class CrashPoint(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     wait_ms: Milliseconds = 3000  # for a matching call
     hold_ms: Milliseconds = 0  # from the call to the kill, in which premature replies reach their clients
     keeps_power: bool = False  # makes this a plain kill in a fault that otherwise cuts the power
+    # The journal has just saved the names; a point with a group prefers an unsynced copy. Plain kills omit the key.
+    after_timer: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 class DiskCall(NamedTuple):

@@ -15,6 +15,14 @@ from typing import NamedTuple
 from harness.cluster.tracer.file_tree import Content, FileId
 
 
+def follows_timer(seed: int, turn: int) -> bool:
+    """Return whether the timer commits just before this power loss of a run. The two states take turns.
+
+    A seed's parity already decides about the first start, so both kinds of seed must get each state first.
+    """
+    return (seed // 2 + turn) % 2 == 1
+
+
 class Extra(NamedTuple):
     """Something of a file that the next commit saves."""
 
@@ -44,6 +52,10 @@ class Ext4Journal:
 
     def note_replacement(self, file: FileId, number: int) -> None:
         self._extras[file] = Extra(number, None)
+
+    def flushes(self, file: FileId) -> bool:
+        """Return whether the next commit saves all data of this file."""
+        return file in self._extras and self._extras[file].size is None
 
     def note_size(self, file: FileId, size: int, number: int) -> None:
         if file not in self._extras or self._extras[file].size is not None:

@@ -121,7 +121,7 @@ class PowerOff:
     """Kill what is left of the node, and discard its unsynced writes: all, or a part that is drawn from ``seed``."""
 
     seed: str | None
-    is_after_timer: bool = False  # with ``follows_ext4``, the journal has just committed by itself
+    is_after_timer: bool = False  # the journal has just committed by itself
 
 
 @dataclass(frozen=True)
@@ -174,6 +174,7 @@ class TracerStatus:
     has_failed_sync: bool = False  # since the node's last start
     held_syncs: int = 0  # those that are waiting now
     has_groups: bool = False  # whether the node has synced or renamed anything during the workload
+    has_reached_copy: bool = False  # ``reached`` is a sync during which the node relies on an unsynced copy
     reached: DiskCall | None = None  # the call of the current crash point, once it has come
     losses_during_sync: int = 0
     lookups: int = 0  # of names

@@ -21,7 +21,7 @@ import time
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from itertools import count
+from itertools import count, islice
 from pathlib import Path
 from random import Random
 from typing import NamedTuple
@@ -45,6 +45,9 @@ MAX_REMOVED_BYTES = 32 * 2**20
 
 FIRST_CLEANUP = 1024
 """After this many changes of names, or as many as there are files, removed files are forgotten."""
+
+RECENT_CHANGES = 64
+"""How many changes of names, and how many unsynced files, are searched for an unsynced copy at each sync."""
 
 CLOCK_POLL_S = 0.0005
 WRITERS_POLL_S = 0.01
@@ -143,6 +146,7 @@ class PowerLoss:
         self._startup_content = StartupContent()
 
         self._last_write: dict[FileId, int] = {}  # of the files with unsynced writes
+        self._unsynced_since: dict[FileId, int] = {}  # the first such write, of those below the directory
         self._truncations: dict[FileId, Truncation] = {}
         self._mapped: set[FileId] = set()  # these can be written unseen
         self._synced_elsewhere: set[FileId] = set()  # files that were synced while they had no name in the directory
@@ -204,6 +208,8 @@ class PowerLoss:
         self._before_change(file, is_below=is_below)
         if not is_synchronous:
             self._last_write[file.id] = next(self._numbers)
+            if is_below:
+                self._unsynced_since.setdefault(file.id, self._last_write[file.id])
 
     def needs_spans(self, file: OpenFile) -> bool:
         """Return whether it matters which bytes a write covers: after a sync has failed, or while one still may."""
@@ -387,6 +393,7 @@ class PowerLoss:
 
         for file in sync.whole_files:
             self._assumed_durable.discard(file)
+            self._unsynced_since.pop(file, None)
             if self._last_write.get(file, sync.number) < sync.number:
                 del self._last_write[file]
         self._synced_elsewhere.update(sync.outside)
@@ -509,6 +516,7 @@ class PowerLoss:
         for file in self._names.forget_removed():
             self._ext4.forget(file, sys.maxsize)
             self._dropped.pop(file, None)
+            self._unsynced_since.pop(file, None)
             if file in self._synced:
                 self._held_bytes -= self._synced.pop(file).held_bytes
                 self._synced_elsewhere.add(file)
@@ -600,13 +608,41 @@ class PowerLoss:
 
     # --- after a kill ---
 
+    def relies_on_unsynced_copy(self) -> bool:
+        """Return whether synced data has lost its name, not yet durably, after a younger file got unsynced data.
+
+        A compaction without a sync looks like this. Only a loss that keeps the new names shows its bug. The answer
+        merely chooses between possible crashes, so a wrong guess raises no false alarm.
+        """
+        follows_ext4 = self._settings.follows_ext4
+        copies = [
+            (file, since)
+            for file, since in islice(reversed(self._unsynced_since.items()), RECENT_CHANGES)
+            if self._watcher.has_name(file) and not (follows_ext4 and self._ext4.flushes(file))
+        ]
+        for change in islice(reversed(self._names.unsynced), RECENT_CHANGES):
+            if not copies or (follows_ext4 and change.number <= self._ext4.committed):
+                break
+            if change.old is None or change.slot.name == ITSELF or not self._synced_content(change.old.file).size:
+                continue
+            old = change.old.file
+            if any(file != old and file.born_ns >= old.born_ns and since < change.number for file, since in copies):
+                return True
+        return False
+
     def roll_back(self, seed: str | None, *, is_after_timer: bool = False) -> None:
-        """Undo what was not synced. With a seed, a random part of it stays."""
+        """Undo what was not synced. With a seed, a random part of it stays.
+
+        After the journal's timer, all names stay. Beyond ext4 that would mostly hide missing syncs of directories, so
+        there it needs an unsynced copy.
+        """
         self.wait_for_writers()
         current = self.scan()
-        if is_after_timer and self._settings.follows_ext4:
+        if is_after_timer and (self._settings.follows_ext4 or self.relies_on_unsynced_copy()):
             self._ext4.finish_commit(self._ext4.begin_commit(next(self._numbers)))
-        surviving, on_ext4 = self._surviving_changes(seed)
+            surviving = on_ext4 = list(self._names.unsynced)
+        else:
+            surviving, on_ext4 = self._surviving_changes(seed)
         wanted = self._names.tree(surviving)
         ext4_tree = self._names.tree(on_ext4)
         latest = {file: self._read(OpenFile(path)) for file, path in regular_files(current).items()}

@@ -19,6 +19,7 @@ from typing import TypeVar
 from harness.cluster.fault_interface import FaultUnsupported
 from harness.cluster.tracer import aimed_calls, ptrace, seccomp, sync_calls
 from harness.cluster.tracer.crash_points import CrashPoint
+from harness.cluster.tracer.ext4_journal import follows_timer
 from harness.cluster.tracer.messages import (
     Aim,
     Attach,
@@ -73,6 +74,7 @@ class TracedDisk:
         self._connection: Connection | None = None
         self._lock = threading.RLock()
         self._losses = 0
+        self._is_after_timer = False
         self._has_traced_start = False
         self._taken: Counter[SyncFault] = Counter()
 
@@ -186,11 +188,13 @@ class TracedDisk:
     def aim(self, point: CrashPoint | None) -> None:
         """Stop the node at this point, or at none. ``status.reached`` tells when it is there."""
         self.is_aimed = point is not None
+        self._is_after_timer = point is not None and point.after_timer is True
         self._ask(Aim(point))
 
     def hold_syncs(self) -> None:
         """Let only a few more syncs return, so that the coming power loss strikes during one."""
-        self.aim(CrashPoint(call="sync", skip=PASSING_SYNCS[(self.seed + self._losses) % len(PASSING_SYNCS)]))
+        skip = PASSING_SYNCS[(self.seed + self._losses) % len(PASSING_SYNCS)]
+        self.aim(CrashPoint(call="sync", skip=skip, after_timer=follows_timer(self.seed, self._losses)))
 
     def end(self) -> None:
         """Note that the node is down. A later power loss can still discard what it has not synced."""
@@ -200,8 +204,7 @@ class TracedDisk:
         """Kill what is left of the node, and roll back its directory if it loses unsynced writes."""
         self._losses += 1
         seed = None if self.partial_loss_seed is None else f"{self.partial_loss_seed} {self._losses}"
-        # A seed's parity already decides about the first start, and both kinds of seed must get both states first.
-        self._ask(PowerOff(seed, is_after_timer=(self.seed // 2 + self._losses) % 2 == 0))
+        self._ask(PowerOff(seed, is_after_timer=self._is_after_timer))
 
     def query(self) -> TracerStatus:
         return self._ask(Query())

@@ -89,6 +89,7 @@ class NodeTracer:
         self._held: dict[int, HeldSync] = {}  # by thread
         self._written: deque[str] = deque(maxlen=MAX_WRITTEN_PATHS)
         self._is_running = False
+        self._has_seen_copy = False  # see ``PowerLoss.relies_on_unsynced_copy``
         self._has_workload_begun = False
         self._downtime: Downtime | None = None  # after a plain kill
 
@@ -321,6 +322,8 @@ class NodeTracer:
         if call.name in RENAMES or (watched is not None and watched.is_sync):
             disk_call = aimed_calls.decode(call, self._settings.directory)
             self._counts.add(disk_call, time.monotonic())
+            if self._has_workload_begun and not self._has_seen_copy:
+                self._has_seen_copy = self._is_at_copy(disk_call)
 
         if self._settings.only_aims and self._trigger is None:  # saves the second stop
             self._tracer.resume(call.thread)
@@ -356,10 +359,20 @@ class NodeTracer:
         """Return whether this is the moment of the crash point, and if so record it."""
         if call is None or self._trigger is None or self._status.reached is not None:
             return False
-        if self._trigger.point.moment != moment or not self._trigger.fires_at(call):
-            return False
-        self._status.reached = call
-        return True
+
+        point = self._trigger.point
+        awaits_copy = point.after_timer is True and point.group is not None and self._has_seen_copy
+        if awaits_copy:
+            is_reached = moment == "before" and self._is_at_copy(call)
+        else:
+            is_reached = moment == point.moment and self._trigger.fires_at(call)
+        if is_reached:
+            self._status.reached = call
+            self._status.has_reached_copy = awaits_copy
+        return is_reached
+
+    def _is_at_copy(self, call: DiskCall) -> bool:
+        return call.kind == "sync" and self._power is not None and self._power.relies_on_unsynced_copy()
 
     def _return_from(self, thread: int, call: DiskCall | None) -> None:
         """Let a call that has taken effect return, unless the kill is to follow it at once."""

@@ -200,3 +200,32 @@ async def test_the_schedule_ends_early_if_the_cluster_never_recovers(autojump_cl
         await nemesis.run()
     assert (nemesis.fired, nemesis.active) == ({"kill": 1}, {})
     assert "ended early" in nemesis.notes[0]
+
+
+@pytest.mark.parametrize(("succeeds", "waits"), [(False, 1), (True, 3)])
+async def test_a_wait_in_vain_is_not_repeated_until_something_succeeds(succeeds, waits, autojump_clock):
+    recorder = Recorder(io.BytesIO(), lanes=1)
+    faults = tuple(plan("kill", "one", index=index, start_ms=10_000 * index) for index in range(3))
+    limits = []
+
+    async def call(outcome, after_s):
+        await trio.sleep(after_s)
+        recorder.complete(0, outcome, {"reply": None, "node": 1})
+
+    def announce(plan, description, started):
+        recorder.invoke(0, "read", {})
+        nursery.start_soon(call, "ok" if started and succeeds else "fail", 0 if started else 3)
+
+    def limit():
+        limits.append(trio.CancelScope())
+        return limits[-1]
+
+    async with trio.open_nursery() as nursery:
+        await Nemesis(Schedule(1, 30, faults), target(), recorder, announce, recovery_limit=limit).run()
+    assert len(limits) == waits
+
+
+@pytest.mark.parametrize(("seed", "first"), [(1, False), (2, True), (3, True), (4, False)])
+def test_every_second_power_loss_follows_the_timer(seed, first):
+    faults = draw_schedule(ChatParams(seed=seed, faults=("power-loss",), duration_s=30)).faults
+    assert [fault.crashes[0].after_timer for fault in faults[:3]] == [first, not first, first]

@@ -149,3 +149,22 @@ async def test_a_node_that_runs_a_setuid_program_during_the_workload_restarts_on
     finally:
         await cluster.stop()
     assert (node.starts, crashes) == (starts, [])
+
+
+@pytest.mark.long
+def test_a_loss_after_the_timer_waits_for_a_sync_during_an_unsynced_copy(machine, home):
+    (home / "0").write_bytes(b"data")
+    body = """for n in (1, 2):
+    input()
+    for _ in range(3): os.fsync(os.open('.', os.O_RDONLY))
+    copy = put(str(n), b'data'); os.remove(str(n - 1)); os.fsync(copy)
+    print(flush=True)"""
+    with machine.running(body) as program:
+        machine.disk.begin_workload()
+        proceed(program)
+        program.stdout.readline()
+        machine.disk.aim(CrashPoint("after", group=0, after_timer=True))
+        proceed(program)
+        wait_until(lambda: machine.disk.query().reached)
+        machine.disk.power_off()
+    assert machine.files() == {"2": b""}
