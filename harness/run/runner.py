@@ -277,8 +277,16 @@ class Run(ABC, Generic[C]):
                     self.schedule = nemesis.schedule
                     save_schedule(self.folder, self.params, self.schedule)
             if self.params.in_campaign:  # with some shapes, few operations succeed
-                while 0 < self.recorder.counted_successes < MIN_SUCCEEDED:  # noqa: ASYNC110
+                await self._wait_for_successes()
+
+    async def _wait_for_successes(self) -> None:
+        """Extend the workload until enough operations have succeeded, unless a fault has stopped them for good."""
+        while 0 < (succeeded := self.recorder.counted_successes) < MIN_SUCCEEDED:
+            with trio.move_on_after(WARM_UP_S) as limit:
+                while self.recorder.counted_successes == succeeded:  # noqa: ASYNC110
                     await trio.sleep(CRASH_POLL_S)
+            if limit.cancelled_caught:
+                return
 
     def supports(self, family: Family) -> bool:
         """Return whether faults of this family could be requested for this cluster."""

@@ -4,7 +4,9 @@ from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
+import trio
 
+from harness.run.runner import WARM_UP_S, Run
 from harness.run.workload import Request
 from harness.systems.checks import unreadable_nodes
 from harness.systems.checks.tests.support import check_of, cluster_of, record
@@ -79,3 +81,9 @@ async def test_node_that_exited_is_tried_with_requests_and_a_control(excuse, tmp
     await check.before_workload(1, None)
     await check.run.restarts.try_requests(check.cluster.nodes[1])
     assert check.run.restarts.found == ([] if excuse else FOUND)
+
+
+async def test_campaign_stops_waiting_for_successes_that_never_come(autojump_clock):
+    run = SimpleNamespace(recorder=SimpleNamespace(counted_successes=1))
+    with trio.fail_after(2 * WARM_UP_S):
+        await Run._wait_for_successes(run)
