@@ -57,9 +57,7 @@ HEAD_BYTES = 64 * 1024
 MIN_REPLICATION_BYTES = 10
 """The least that a peer must be sent to learn the key and the value of an update."""
 
-UNTRACED = (
-    "they ran untraced, and sent each other too little to replicate their data. Try a seed that is no multiple of 5"
-)
+UNTRACED = "they ran untraced, and nothing shows that each has its own data. Try a seed that is no multiple of 5"
 
 NO_DATA = (*CACHES, "*.pyc", "*.pyc.*", "/proc/*", "/sys/*", "/var/log/*", "*.pid")
 
@@ -225,6 +223,11 @@ class DataFiles(Check):
         needed_bytes = MIN_REPLICATION_BYTES * self.run.recorder.ledger.updates * (len(nodes) - 1)
         return self.cluster.links.peer_bytes(nodes) >= needed_bytes
 
+    def _seem_separate(self) -> bool:
+        """Heartbeats alone can pass for replication, so the nodes must also have files in their own folders."""
+        paths = (path for site in self.cluster.sites.values() for path in site.directory.rglob("*"))
+        return self._replicate(self.cluster.nodes) and any(map(os.path.isfile, paths))
+
     def judge(self, history: HistoryCheck) -> Found:
         if self._problem:
             yield warnings.FilesNotWatched(detail=self._problem)
@@ -243,7 +246,7 @@ class DataFiles(Check):
 
         if not (shared := self.shared):
             needs_replication = self.faults_between_nodes and not self.params.tiers and history.verdict == "valid"
-            if not self._is_traced and needs_replication and not self._replicate(self.cluster.nodes):
+            if not self._is_traced and needs_replication and not self._seem_separate():
                 yield warnings.FilesNotWatched(detail=UNTRACED)
             return
         yield warnings.SharedFileSuspected(paths=shared.paths, detail=shared.finding)

@@ -1,5 +1,7 @@
 """Neither the control nor a run without the tracer hides what the workload would show."""
 
+from types import SimpleNamespace
+
 import pytest
 import trio
 
@@ -75,9 +77,15 @@ async def test_unknown_outcome_does_not_end_the_evidence(tmp_path, autojump_cloc
     assert len(writes) > 2
 
 
-@pytest.mark.parametrize(("is_traced", "sent", "warns"), [(False, 19, True), (False, 20, False), (True, 0, False)])
-def test_untraced_nodes_that_replicate_nothing_get_a_warning(is_traced, sent, warns):
+@pytest.mark.parametrize(
+    ("is_traced", "sent", "has_file", "warns"),
+    [(False, 19, True, True), (False, 20, True, False), (False, 20, False, True), (True, 0, False, False)],
+)
+def test_untraced_nodes_that_replicate_nothing_get_a_warning(is_traced, sent, has_file, warns, tmp_path):
+    if has_file:
+        (tmp_path / "data").touch()
     check = check_of(DataFiles, cluster_of(peer_bytes=lambda nodes: sent))
+    check.cluster.sites = {1: SimpleNamespace(directory=tmp_path)}
     check._is_traced = is_traced
     check.run.recorder.ledger.start("partition", "node 1 cut off", (), ())
     check.run.recorder.ledger.updates = 1
