@@ -1,0 +1,170 @@
+"""The images that a tracer takes of small programs, and how it restores them."""
+
+import os
+import struct
+from types import SimpleNamespace
+
+import pytest
+
+from harness.cluster.tracer import crash_images, file_tree, live_files, places
+from harness.cluster.tracer.crash_images import END_OF_WORKLOAD, CrashImages
+from harness.cluster.tracer.file_tree import BLOCK_BYTES
+from harness.cluster.tracer.lost_files import Image
+from harness.cluster.tracer.messages import Restore, TracerSettings, TracerStatus
+from harness.cluster.tracer.outside_files import OutsideFiles
+from harness.cluster.tracer.power_loss import Layout
+from harness.cluster.tracer.tests.traced_programs import proceed
+
+STATES = ("kill", "ext4", "ext4-later", "posix")
+
+
+@pytest.fixture
+def machine(make_machine):
+    return make_machine(crash_states=STATES, keeps_startup_names=True)
+
+
+def takes_of(machine, set_up, workload):
+    with machine.running(f"{set_up}\nsay('set up')\ninput()\n{workload}") as program:
+        assert program.stdout.readline() == b"set up\n"
+        machine.disk.begin_workload()
+        proceed(program)
+        assert program.stdout.readline() == b"ready\n"
+        machine.disk.end_workload()
+    machine.disk.end()
+    return machine.disk.list_takes().takes
+
+
+def files_at(machine, take, state="kill", **options):
+    machine.disk.restore(Restore(take.images[state], **options))
+    return machine.files()
+
+
+@pytest.mark.long
+def test_repeated_calls_and_the_end_are_places_with_an_image_of_each_state(machine):
+    workload = "for _ in range(10): os.write(log, b'x')\nos.fsync(put('a', b'a')); put('b', b'b')"
+    takes = takes_of(machine, "log = put('log', b'')", workload)
+    repeated = [take for take in takes if take.place == ("write log", "write log")]
+    assert [len(files_at(machine, take)["log"]) for take in repeated] == [2, 4, 8]
+    assert repeated[-1].calls == ("write log (8 times)",)
+
+    assert (takes[-2].place, takes[-2].images) == (END_OF_WORKLOAD, takes[-1].images)
+    assert [files_at(machine, takes[-2], state) for state in STATES] == [
+        {"log": 10 * b"x", "a": b"a", "b": b"b"},
+        {"log": b"", "a": b"a"},
+        {"log": b"", "a": b"a", "b": b""},
+        {"log": b""},
+    ]
+
+
+@pytest.mark.long
+def test_restore_undoes_a_recovery_keeps_links_and_modes_and_spares_unchanged_files(machine, home):
+    workload = r"""
+put('a', b'a'); os.link('a', 'hard'); os.symlink('a', 'soft'); put(b'-\xff\n *', b'odd')
+os.mkdir('d'); put('d/fixed', b'f'); os.chmod('d/fixed', 0o400); os.chmod('d', 0o500)"""
+    first, *_, last = takes_of(machine, "put('same', b's'); put('patched', b'p')", workload)
+    expected = machine.files()
+    same = file_tree.identify(home / "same")
+    assert files_at(machine, first) == {"same": b"s", "patched": b"p"}
+
+    for is_fresh in (False, True):
+        for name in ("patched", "hard", "extra"):
+            (home / name).write_bytes(b"!")
+        assert files_at(machine, last, is_fresh=is_fresh) == expected
+        assert (home / "a").samefile(home / "hard")
+        assert os.readlink(home / "soft") == "a"
+        assert [(home / name).stat().st_mode & 0o777 for name in ("d", "d/fixed")] == [0o500, 0o400]
+        assert (file_tree.identify(home / "same") != same) == is_fresh
+
+
+@pytest.mark.long
+def test_busy_mapping_gives_images_that_are_not_torn(machine):
+    set_up = "counters = memoryview(mmap.mmap(put('map', b'1' * 2**20), 0)).cast('q'); log = put('log', b'')"
+    workload = """
+first = counters[0]
+if not os.fork():
+    while True: counters[0] += 1; counters[-1] += 1
+while counters[0] == first: pass
+for _ in range(5): os.write(log, b'x')"""
+    takes = takes_of(machine, set_up, workload)
+    assert len(takes) > 3
+    for take in takes:
+        first, last = struct.unpack(f"q{2**20 - 16}xq", files_at(machine, take)["map"])
+        assert first - last in (0, 1)
+
+
+@pytest.mark.long
+def test_changes_outside_are_noted_and_count_as_data_once_read_or_mapped(machine, tmp_path):
+    set_up = "put('../config', b'c'); put('../old', b'o'); kept = mmap.mmap(put('../mapped', b'm'), 0)"
+    workload = """
+os.fsync(put('../synced', b's')); put('../messages', b'm'); put('../journal', b'j'); emptied = put('../emptied', b'e')
+os.mkdir('../marker'); os.mkdir('inside'); os.rmdir('../marker')
+os.remove('../journal'); os.remove('../old'); os.ftruncate(emptied, 0); put('../tmp', b't'); os.remove('../tmp')"""
+    first, *_, last = takes_of(machine, set_up, workload)
+    changed = {os.path.basename(path) for path, _ in first.outside ^ last.outside}
+    assert changed == {"marker", "journal", "old", "emptied"}
+
+    (tmp_path / "config").read_text()
+    (tmp_path / "synced").read_text()
+    (tmp_path / "messages").write_text("started")
+    assert set(map(os.path.basename, machine.disk.query().outside_data)) == {"mapped", "synced"}
+
+
+@pytest.fixture
+def images(tmp_path, monkeypatch):
+    """Follows a file ``data``, and may hold 10 bytes. A call is its own description."""
+    (tmp_path / "data").touch()
+    layout = Layout({}, {file_tree.identify(tmp_path / "data"): tmp_path / "data"})
+    power = SimpleNamespace(current_names=lambda: layout, is_mapped=bool, wait_for_writers=lambda: None)
+    power.after_loss = lambda state: Image({}, {})
+    monkeypatch.setattr(places, "describe", lambda call, directory: call)
+    monkeypatch.setattr(crash_images, "TAKES_PER_SIZE_CHECK", 1)
+    monkeypatch.setattr(crash_images, "MAX_PLACES", 3)
+    settings = TracerSettings(tmp_path, tmp_path, max_data_bytes=5, crash_states=("kill",))
+    outside = OutsideFiles(())
+    images = CrashImages(settings, TracerStatus(), power, outside, lambda: None)
+    yield images
+    outside.close()
+    images._reads.close()
+
+
+@pytest.mark.parametrize(
+    ("calls", "size", "is_limited"),
+    [("abc", 0, False), ("abcd", 0, True), ("ab", 5, False), ("ab", 6, True), ("aaaaa", 5, False)],
+)
+def test_places_and_memory_are_limited(images, tmp_path, calls, size, is_limited):
+    for number, call in enumerate(calls):
+        (tmp_path / "data").write_text(str(number) * size)
+        images.before(call)
+    assert bool(images.finish().limit) == is_limited
+
+
+@pytest.mark.parametrize(("changes", "steady"), [(crash_images.ATTEMPTS - 1, 2), (crash_images.ATTEMPTS, 1)])
+def test_image_needs_two_equal_reads(images, tmp_path, monkeypatch, changes, steady):
+    values = iter(range(1, changes + 1))
+    monkeypatch.setattr("time.sleep", lambda _: (tmp_path / "data").write_text(str(next(values, changes))))
+    images.before("write data")
+    takes = images.finish()
+    assert (len(takes.visits), len(takes.takes)) == (2, steady)
+
+
+@pytest.mark.parametrize(("beyond_ns", "is_mapped", "is_read"), [(1, False, False), (0, False, True), (1, True, True)])
+def test_only_a_quiet_unmapped_file_is_not_read_again(tmp_path, monkeypatch, beyond_ns, is_mapped, is_read):
+    path = tmp_path / "data"
+    path.write_bytes(b"x" * BLOCK_BYTES)
+    monkeypatch.setattr(file_tree, "file_clock_ns", lambda: path.stat().st_ctime_ns + live_files.QUIET_NS + beyond_ns)
+    files = live_files.LiveFiles(tmp_path, {})
+    first, second = (files.read({"id": path}, lambda file: is_mapped)["id"] for _ in range(2))
+    assert (first is not second) == is_read
+    assert first.blocks[0] is second.blocks[0]
+
+
+@pytest.mark.parametrize("name", ["0012", "a7f", "tmpab_cdefg", "xKqPzw", "abcdefab-abcd-4bcd-abcd-abcdefabcdef"])
+def test_varying_word_is_removed_from_the_path_only(name):
+    assert places.Kinds().of(f"pwrite64 Backup/{name}.log") == "pwrite64 Backup/#.log"
+
+
+def test_many_names_of_one_length_count_as_random():
+    kinds = places.Kinds()
+    calls = [f"write {letter}.log" for letter in "abcdefghijkl"]
+    assert len(set(map(kinds.of, calls))) == places.MAX_LOOKALIKES + 1
+    assert [kinds.of(call) for call in (calls[0], "write manifest")] == [calls[0], "write manifest"]

@@ -1,0 +1,167 @@
+"""A node and a disk whose images are scripted, for the real check, search, recovery and checker."""
+
+import json
+import math
+from collections import Counter
+from contextlib import ExitStack
+from dataclasses import dataclass
+from types import SimpleNamespace
+
+import trio
+
+from harness.cluster.tracer.messages import Take, Takes, TracerSettings, TracerStatus
+from harness.run.workload import Request
+from harness.systems.checks.crash_images import CrashImages
+from harness.systems.checks.tests.support import check_of
+from harness.systems.tests.table_system import Table
+
+PATIENCE_S = 20
+
+HISTORY = [(10, "invoke", 1), (20, "ok", 1), (30, "invoke", 2), (40, "ok", 2)]
+"""The time, type and value of each record. All are updates of one key."""
+
+
+@dataclass(frozen=True)
+class Files:
+    """What the node does on an image."""
+
+    value: int | None = 2
+    exits: float = 0  # at this many starts
+    trouble: str = ""  # "unhealthy", "closed", "silent", "backlog", "locked", or the text of an error
+    for_s: float = math.inf
+    loads_s: float = 0  # before the trouble
+    reads_outside: bool = False
+
+
+GOOD = Files()
+BROKEN = Files(exits=math.inf)
+
+
+def take(previous="write log", coming="fsync log", at_ns=50, outside=(), **images):
+    return Take((previous, coming), (previous,), at_ns, (previous,), coming, images, frozenset(outside))
+
+
+class Store(Table):
+    """Serves as the system, its node and its traced disk. An image's number is its ``Files``."""
+
+    patience_s = PATIENCE_S
+    machine = step_log = restart_policy = None
+    copied = empty = GOOD
+    is_port_taken = is_up = crashed = False
+    starts = 0
+    exit_code = 1
+    limit = ""
+    unsteady = 0
+    move_on_after = staticmethod(trio.move_on_after)
+
+    def __init__(self, folder, takes, model):
+        super().__init__(model)
+        self.directory = folder / "nodes/1"
+        self.directory.mkdir(parents=True)
+        (self.directory / "data").touch()
+        self.log_path = folder / "log"
+        self.settings = TracerSettings(self.directory, folder)
+        self.status = TracerStatus()
+        self.traced_disk = self
+        self.failures = []
+        self.takes = takes
+        self.restored = [takes[-1].images["kill"]]
+        self.exits = 0
+
+    # --- the disk ---
+
+    def query(self):
+        return self.status
+
+    def end_workload(self): ...
+
+    def list_takes(self):
+        places = [*(one.place for one in self.takes), *(("busy", str(n)) for n in range(self.unsteady))]
+        return Takes(self.takes, Counter(places), self.limit)
+
+    def restore(self, request):
+        self.restored.append(self.copied if request.is_fresh else request.image)
+        self.exits = 0
+
+    # --- the node ---
+
+    def for_recoveries(self, log_path):
+        return self
+
+    async def start(self):
+        if self.is_up:
+            return
+        self.files = self.restored[-1] if (self.directory / "data").exists() else self.empty
+        self.starts += 1
+        self.started_s = trio.current_time()
+        self.crashed = self.exits < self.files.exits
+        self.exits += self.crashed
+        self.is_up = not self.crashed
+        self.rows = {"k": self.files.value}
+        if self.files.reads_outside:
+            self.status.outside_data.add("/elsewhere/log")
+
+    async def kill(self, cuts_power=False):
+        self.is_up = False
+
+    crash = kill
+
+    def note_crash(self): ...
+
+    def log_tail(self, lines):
+        return "fatal: damaged"
+
+    # --- the system ---
+
+    @property
+    def trouble(self):
+        age_s = trio.current_time() - self.started_s - self.files.loads_s
+        return "LOADING" if age_s < 0 else self.files.trouble * (age_s < self.files.for_s)
+
+    async def is_healthy(self, sites):
+        await trio.sleep(0.2)
+        return self.is_up and self.trouble != "unhealthy"
+
+    async def connect(self, site):
+        if self.trouble == "closed":
+            raise OSError("closed")
+        return 1
+
+    async def ask(self, connection, f, key, value):
+        if self.model == "eventual-set":
+            return None if f == "add" else [1] if self.trouble == "backlog" else [1, 2]
+        if self.trouble == "silent":
+            await trio.sleep_forever()
+        if self.trouble and (self.trouble != "locked" or f == "write"):
+            raise OSError(self.trouble)
+        return await super().ask(connection, f, key, value)
+
+
+def prepared(folder, takes, *, real=GOOD, model="register", **traits):
+    """Return the check of a run that has taken these images, and whose last kill has left ``real``."""
+    takes = [*takes, take("the end of the run", "", 60, kill=real)]
+    has_power = any(len(one.images) > 1 for one in takes)
+    for one in takes * has_power:
+        one.images.update(dict.fromkeys(("ext4", "ext4-later", "posix"), one.images["kill"]) | one.images)
+    store = Store(folder, takes, model)
+    vars(store).update(traits)
+
+    sites = {1: SimpleNamespace(node=1, directory=store.directory)}
+    cluster = SimpleNamespace(nodes={1: store}, sites=sites, has_taken_port=lambda node: store.is_port_taken)
+    check = check_of(CrashImages, cluster, store, nodes=1, faults=("crash-images",), lose_unsynced=has_power)
+    check.context.workload = store.workload()
+    check.context.has_read_everything = True
+    vars(check.run).update(time_scale=1, check_deadline_s=60, deadline=math.inf)
+    check.run.display = SimpleNamespace(expect_delay=lambda delay_s: None)
+    check.run.folder = SimpleNamespace(path=folder, history=folder / "history.jsonl")
+    check.run.recorder.started_ns = 0
+
+    f = "write" if model == "register" else "add"
+    with check.run.folder.history.open("w") as file:
+        for index, (at_ns, kind, written) in enumerate(HISTORY):
+            request = Request(f, "k", written).recorded
+            value = request if kind == "invoke" else {"request": request, "reply": None, "node": 1}
+            record = {"index": index, "time": at_ns, "process": 0, "type": kind, "f": f, "value": value}
+            print(json.dumps(record), file=file)
+    check.before_start(cluster, ExitStack())
+    return check

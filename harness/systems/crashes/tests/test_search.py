@@ -1,0 +1,181 @@
+"""The verdicts of the check on scripted images, in virtual time."""
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+import trio
+import typer
+
+from harness.run.options import check_faults
+from harness.run.verdict import MIN_SUCCEEDED
+from harness.systems.checks import crash_images
+from harness.systems.crashes.grouping import anomaly_of
+from harness.systems.crashes.search import riskiest_first
+from harness.systems.crashes.tests.stand_ins import BROKEN, GOOD, PATIENCE_S, Files, prepared, take
+from harness.systems.params import SystemParams
+
+LOST = Files(value=1)
+
+
+@pytest.fixture
+def search(tmp_path, monkeypatch):
+    async def at_once(function, *arguments, **options):  # the clock would jump while a thread works
+        return function(*arguments)
+
+    async def search(*takes, **traits):
+        check = prepared(tmp_path, takes, **traits)
+        await check.before_faults()
+        await check.before_stop()
+        found = check._outcome.findings
+        doubts = " ".join(doubt.detail for doubt in check._doubts)
+        verdict = " ".join(anomaly_of(failures[0]) for failures in found) or ("unknown" if doubts else "valid")
+        return SimpleNamespace(verdict=verdict, doubts=doubts, found=found, store=check.system, outcome=check._outcome)
+
+    monkeypatch.setattr(trio.to_thread, "run_sync", at_once)
+    monkeypatch.setattr(crash_images, "save", lambda number, failures, *rest: failures)
+    monkeypatch.setattr(crash_images, "CrashOutcome", SimpleNamespace)
+    return search
+
+
+@pytest.mark.parametrize(
+    ("at_ns", "value", "is_valid"), [(29, 2, False), (31, 2, True), (39, 1, True), (41, 1, False), (41, 2, True)]
+)
+async def test_only_a_call_in_flight_may_or_may_not_be_in_the_image(search, autojump_clock, at_ns, value, is_valid):
+    result = await search(take(at_ns=at_ns, kill=Files(value)))
+    assert (not result.found, result.doubts) == (is_valid, "")
+
+
+async def test_equal_images_share_a_start_but_not_a_verdict(search, autojump_clock):
+    result = await search(take("a", "b", 25, kill=LOST), take("c", "d", 45, kill=LOST))
+    assert [failure.take.at_ns for failures in result.found for failure in failures] == [45]
+    assert result.store.restored.count(LOST) == 1
+
+
+async def test_earlier_visit_is_checked_too(search, autojump_clock):
+    assert (await search(take(at_ns=45, kill=LOST), take(kill=GOOD))).verdict == "stale-read"
+
+
+@pytest.mark.parametrize("trouble", ["unhealthy", "closed", "silent", "status 503", "corrupt", "locked"])
+@pytest.mark.parametrize("for_s", [PATIENCE_S - 3, PATIENCE_S + 4])
+async def test_only_errors_that_outlast_the_patience_are_a_violation(search, autojump_clock, trouble, for_s):
+    lasting = "failed-restart" if trouble in ("corrupt", "locked") else "unknown"
+    result = await search(take(kill=Files(trouble=trouble, for_s=for_s)))
+    assert result.verdict == ("valid" if for_s < PATIENCE_S else lasting)
+
+
+@pytest.mark.parametrize(("for_s", "verdict"), [(PATIENCE_S - 3, "valid"), (3 * PATIENCE_S, "lost-write")])
+async def test_backlog_gets_all_of_the_patience(search, autojump_clock, for_s, verdict):
+    assert (await search(take(kill=Files(trouble="backlog", for_s=for_s)), model="eventual-set")).verdict == verdict
+
+
+@pytest.mark.parametrize(
+    ("exits", "policy", "verdict"),
+    [(1, None, "unknown"), (2, None, "failed-restart"), (5, "restart", "valid"), (999, "restart", "failed-restart")],
+)
+async def test_exit_must_recur_and_only_a_supervisor_excuses_it(search, autojump_clock, exits, policy, verdict):
+    assert (await search(take(kill=Files(exits=exits)), restart_policy=policy)).verdict == verdict
+
+
+async def test_known_symptom_gets_no_second_start(search, autojump_clock):
+    result = await search(*(take(str(n), kill=replace(BROKEN, value=n)) for n in range(3)))
+    assert [[failure.outcome.is_confirmed for failure in bug] for bug in result.found] == [[True, True, False]]
+
+
+@pytest.mark.parametrize(
+    ("traits", "doubt"),
+    [
+        ({"real": BROKEN}, ""),
+        ({"real": BROKEN, "empty": BROKEN}, "empty directory"),
+        ({"real": Files(trouble="unhealthy")}, "in time"),
+        ({"copied": BROKEN}, "not on a copy"),
+        ({"copied": LOST}, "not on a copy"),
+        ({"copied": Files(loads_s=PATIENCE_S / 2)}, ""),
+        ({"is_port_taken": True}, "its ports"),
+    ],
+)
+async def test_failure_counts_only_if_the_controls_pass(search, autojump_clock, traits, doubt):
+    result = await search(take(kill=BROKEN), **traits)
+    assert result.verdict == ("unknown" if doubt else "failed-restart")
+    assert doubt in result.doubts
+
+
+async def test_read_outside_withdraws_earlier_findings(search, autojump_clock):
+    result = await search(take("a", kill=LOST), take("b", kill=Files(reads_outside=True)))
+    assert result.verdict == "unknown"
+    assert "/elsewhere/log" in result.doubts
+
+
+@pytest.mark.parametrize(("files", "verdict"), [(GOOD, "valid"), (BROKEN, "unknown")])
+async def test_name_that_has_since_changed_outside_excuses_a_failure(search, autojump_clock, files, verdict):
+    assert (await search(take(outside=[("/marker", "new")], kill=files))).verdict == verdict
+
+
+async def test_neighbors_are_one_finding_with_its_mildest_state_and_first_place(search, autojump_clock):
+    neighbors = [take("b", "c", kill=LOST), take("a", "b", kill=LOST)]
+    result = await search(*neighbors, take("x", "y", kill=LOST), take("c", "d", kill=GOOD, ext4=LOST, posix=LOST))
+    examples = [(bug[0].take.place[0], bug[0].state, len(bug)) for bug in result.found]
+    assert examples == [("a", "kill", 2), ("x", "kill", 1), ("c", "ext4", 1)]
+
+
+async def test_power_loss_is_tried_before_the_next_kill_and_the_real_files_return(search, autojump_clock):
+    later, kill = Files(for_s=1), Files(for_s=2)
+    result = await search(take("a", kill=GOOD, **{"ext4-later": later}), take("b", kill=kill))
+    assert result.store.restored == [GOOD, later, kill, GOOD]
+    assert result.store.settings.keeps_startup_names
+
+
+@pytest.mark.parametrize(("places", "verdict"), [(8, "valid"), (12, "unknown")])
+async def test_time_limit_leaves_the_run_unknown(search, autojump_clock, places, verdict):
+    slow = Files(trouble="unhealthy", for_s=PATIENCE_S - 1)
+    result = await search(*(take(str(n), kill=replace(slow, loads_s=n / 1000)) for n in range(1, places)), real=slow)
+    assert result.verdict == verdict
+    assert (result.outcome.checked < places) == ("patience_s" in result.doubts) == (verdict == "unknown")
+
+
+@pytest.mark.parametrize(
+    ("traits", "verdict"), [({"unsteady": 2}, "valid"), ({"unsteady": 3}, "unknown"), ({"limit": "full"}, "unknown")]
+)
+async def test_most_places_need_an_image(search, autojump_clock, traits, verdict):
+    assert (await search(take(kill=GOOD), **traits)).verdict == verdict
+
+
+@pytest.mark.usefixtures("search")
+@pytest.mark.parametrize(("missing", "extension_s"), [(0, 7), (1, crash_images.MAX_EXTENSION_S)])
+async def test_workload_makes_up_for_the_takes_and_must_not_starve(tmp_path, autojump_clock, missing, extension_s):
+    check = prepared(tmp_path, [])
+    check.system.status.taking_s = 7
+    check.run.recorder = SimpleNamespace(counted_successes=MIN_SUCCEEDED - missing, ledger=SimpleNamespace(updates=1))
+    await check.after_faults()
+    assert (round(trio.current_time()), len(check._doubts)) == (extension_s, missing)
+
+
+def test_rare_places_after_new_names_come_first_and_their_siblings_later():
+    visits = {
+        ("openat new", "write new"): 1,
+        ("rename new to log", "fsync ."): 9,
+        ("openat new", "write log"): 2,
+        ("write new", "rename new to log"): 3,
+        ("write log", "fsync log"): 1,
+    }
+    assert riskiest_first(dict(reversed(visits.items()))) == list(visits)
+
+
+@pytest.mark.parametrize(
+    ("change", "reason"),
+    [
+        ({"nodes": 2}, "single node"),
+        ({"tiers": {"db": 1}}, "tiers"),
+        ({"faults": ("crash-images", "pause")}, "no other faults"),
+        ({"targets": ("leader",)}, "only one node"),
+        ({"fault_duration_s": (1, 2)}, "that last"),
+        ({"unsynced_loss": "random"}, "draws none"),
+        ({"file_system": "ext4"}, "requires --lose-unsynced"),
+    ],
+)
+def test_unsuitable_option_is_refused_with_the_reason(change, reason):
+    fields = {"seed": 1, "adapter": "table", "model": "register", "operations": ("read", "write")}
+    fields |= {"nodes": 1, "faults": ("crash-images",)}
+    check_faults(SystemParams(**fields), "--faults")
+    with pytest.raises(typer.BadParameter, match=reason):
+        check_faults(SystemParams(**fields | change), "--faults")
