@@ -6,6 +6,7 @@ had, and without them the image could hold a value that nobody wrote.
 
 from __future__ import annotations
 
+import math
 from bisect import bisect_left
 from hashlib import blake2b
 from pathlib import Path
@@ -31,11 +32,19 @@ class Histories:
         self._checks: dict[tuple[int, bytes], HistoryCheck] = {}
         self._times_ns: list[int] = []
         self._first_use_ns: dict[Any, int] = {}
+        self._first_update_ns = math.inf
+        assert context.workload is not None
         for record in map(msgspec.json.decode, self._lines):
             self._times_ns.append(record["time"])
             if record["type"] == "invoke":
                 for key in workload.keys_of(Request.from_record(record["f"], record["value"])):
                     self._first_use_ns.setdefault(key, record["time"])
+            elif record["type"] == "ok" and record["f"] not in context.workload.reads:
+                self._first_update_ns = min(self._first_update_ns, record["time"])
+
+    def has_update_at(self, take: Take) -> bool:
+        """Before the first acknowledged update, a checker may find nothing to check, and a crash can lose nothing."""
+        return self._first_update_ns < take.at_ns - self._started_ns
 
     def length_at(self, take: Take) -> int:
         return bisect_left(self._times_ns, take.at_ns - self._started_ns)

@@ -155,7 +155,7 @@ class Search:
             self._slow.append((take, state))
         elif outcome.doubt:
             self.problems.append(f"{_describe(take, state)}, {outcome.doubt}")
-        elif check.verdict == "unknown":
+        elif check.verdict == "unknown" and self.histories.has_update_at(take):
             self.problems.append(f"{_describe(take, state)}, the history has no verdict: {check.reason}")
         else:
             self._passed.add((take.place, state))

@@ -129,7 +129,8 @@ class Store(Table):
 
     async def ask(self, connection, f, key, value):
         if self.model == "eventual-set":
-            return None if f == "add" else [1] if self.trouble == "backlog" else [1, 2]
+            members = [1] if self.trouble == "backlog" else [1, 2][: self.files.value]
+            return None if f == "add" else members
         if self.trouble == "silent":
             await trio.sleep_forever()
         if self.trouble and (self.trouble != "locked" or f == "write"):

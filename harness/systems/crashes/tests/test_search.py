@@ -7,9 +7,11 @@ import pytest
 import trio
 import typer
 
+from harness.run.checker_process import HistoryCheck
 from harness.run.options import check_faults
 from harness.run.verdict import MIN_SUCCEEDED
 from harness.systems.checks import crash_images
+from harness.systems.crashes import histories
 from harness.systems.crashes.grouping import anomaly_of
 from harness.systems.crashes.search import riskiest_first
 from harness.systems.crashes.tests.stand_ins import BROKEN, GOOD, PATIENCE_S, Files, prepared, take
@@ -50,6 +52,16 @@ async def test_equal_images_share_a_start_but_not_a_verdict(search, autojump_clo
     result = await search(take("a", "b", 25, kill=LOST), take("c", "d", 45, kill=LOST))
     assert [failure.take.at_ns for failures in result.found for failure in failures] == [45]
     assert result.store.restored.count(LOST) == 1
+
+
+async def test_image_before_the_first_update_needs_no_verdict(search, autojump_clock):
+    assert (await search(take(at_ns=19, kill=Files(value=0)), model="eventual-set")).verdict == "valid"
+
+
+async def test_image_after_an_update_needs_a_verdict(search, autojump_clock, monkeypatch):
+    monkeypatch.setattr(histories, "check_history", lambda *arguments: HistoryCheck("unknown", "too hard"))
+    result = await search(take(at_ns=21, kill=LOST))
+    assert (result.verdict, result.outcome.checked) == ("unknown", 0)
 
 
 async def test_earlier_visit_is_checked_too(search, autojump_clock):
@@ -125,6 +137,7 @@ async def test_power_loss_is_tried_before_the_next_kill_and_the_real_files_retur
     assert result.store.settings.keeps_startup_names
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("places", "verdict"), [(8, "valid"), (12, "unknown")])
 async def test_time_limit_leaves_the_run_unknown(search, autojump_clock, places, verdict):
     slow = Files(trouble="unhealthy", for_s=PATIENCE_S - 1)
