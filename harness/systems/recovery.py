@@ -89,6 +89,7 @@ class Recovery:
         self.has_taken_port = partial(cluster.has_taken_port, number)
         self.workload = CheckedWorkload(context.workload)
         self.node = cluster.nodes[number].for_recoveries(self._site.directory.with_suffix(".recovery.txt"))
+        self.node.starts = cluster.nodes[number].starts  # a first start may create the database
         self.forget_calls()
 
     def forget_calls(self) -> None:
@@ -125,6 +126,8 @@ class Recovery:
         self.forget_calls()
         machine = self.node.machine
         self.node.machine = machine and replace(machine)  # which sets up its files again
+        starts = self.node.starts
+        self.node.starts = 0
         with emptied(self._site.directory):
             try:
                 await self._start()
@@ -139,6 +142,7 @@ class Recovery:
             finally:
                 await self.stop()
                 self.node.machine = machine
+                self.node.starts += starts
 
     async def _start(self) -> None:
         try:

@@ -105,7 +105,7 @@ class CrashImages(Check):
             await self._search(search)
         finally:
             with trio.CancelScope(shield=True):  # an interrupted run keeps what it has found
-                await trio.to_thread.run_sync(self._conclude, search, takes, recovery.node.starts)
+                await trio.to_thread.run_sync(self._conclude, search, takes, recovery.node.starts - node.starts)
                 await trio.to_thread.run_sync(self._disk.restore, Restore(takes.takes[-1].images["kill"]))
 
     async def _search(self, search: Search) -> None:

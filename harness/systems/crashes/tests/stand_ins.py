@@ -4,6 +4,7 @@ import json
 import math
 from collections import Counter
 from contextlib import ExitStack
+from copy import copy
 from dataclasses import dataclass
 from types import SimpleNamespace
 
@@ -48,7 +49,8 @@ class Store(Table):
     machine = step_log = restart_policy = None
     copied = empty = GOOD
     is_port_taken = is_up = crashed = False
-    starts = 0
+    starts = 1
+    reconnections = 0
     exit_code = 1
     limit = ""
     unsteady = 0
@@ -86,11 +88,16 @@ class Store(Table):
     # --- the node ---
 
     def for_recoveries(self, log_path):
+        self.starts = 0
         return self
 
     async def start(self):
         if self.is_up:
             return
+        if not self.starts:
+            assert not any(self.directory.iterdir()), "the database exists"
+            (self.directory / "created").touch()
+        assert any(self.directory.iterdir()), "there is no database"
         self.files = self.restored[-1] if (self.directory / "data").exists() else self.empty
         self.starts += 1
         self.started_s = trio.current_time()
@@ -122,6 +129,9 @@ class Store(Table):
         await trio.sleep(0.2)
         return self.is_up and self.trouble != "unhealthy"
 
+    async def reconnect(self, site):
+        self.reconnections += 1
+
     async def connect(self, site):
         if self.trouble == "closed":
             raise OSError("closed")
@@ -147,8 +157,10 @@ def prepared(folder, takes, *, real=GOOD, model="register", **traits):
     store = Store(folder, takes, model)
     vars(store).update(traits)
 
+    original = copy(store)
+    original.for_recoveries = store.for_recoveries
     sites = {1: SimpleNamespace(node=1, directory=store.directory)}
-    cluster = SimpleNamespace(nodes={1: store}, sites=sites, has_taken_port=lambda node: store.is_port_taken)
+    cluster = SimpleNamespace(nodes={1: original}, sites=sites, has_taken_port=lambda node: store.is_port_taken)
     check = check_of(CrashImages, cluster, store, nodes=1, faults=("crash-images",), lose_unsynced=has_power)
     check.context.workload = store.workload()
     check.context.has_read_everything = True

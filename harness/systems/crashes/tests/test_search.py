@@ -14,7 +14,7 @@ from harness.systems.checks import crash_images
 from harness.systems.crashes import histories
 from harness.systems.crashes.grouping import anomaly_of
 from harness.systems.crashes.search import riskiest_first
-from harness.systems.crashes.tests.stand_ins import BROKEN, GOOD, PATIENCE_S, Files, prepared, take
+from harness.systems.crashes.tests.stand_ins import BROKEN, GOOD, PATIENCE_S, Files, Store, prepared, take
 from harness.systems.params import SystemParams
 
 LOST = Files(value=1)
@@ -62,6 +62,12 @@ async def test_image_after_an_update_needs_a_verdict(search, autojump_clock, mon
     monkeypatch.setattr(histories, "check_history", lambda *arguments: HistoryCheck("unknown", "too hard"))
     result = await search(take(at_ns=21, kill=LOST))
     assert (result.verdict, result.outcome.checked) == ("unknown", 0)
+
+
+async def test_client_programs_reconnect_after_each_start(search, autojump_clock, monkeypatch):
+    monkeypatch.setattr("harness.systems.recovery.DescribedService", Store)
+    result = await search(take(at_ns=25, kill=LOST))
+    assert result.store.reconnections == result.outcome.starts == 2
 
 
 async def test_earlier_visit_is_checked_too(search, autojump_clock):

@@ -50,8 +50,6 @@ def test_two_bugs_give_two_findings_with_an_image_each(store, tmp_path):
     assert unsynced["state"] != "kill"
     assert len(list(tmp_path.glob("latest/crash-images/*/data"))) == 2
     assert [path.name for path in tmp_path.glob("latest/crash-images/1/data/*")] == ["new"]
-    for history in tmp_path.glob("latest/crash-images/*/history.jsonl"):  # no client has kept an old connection
-        assert {json.loads(line)["type"] for line in history.read_text().splitlines()} == {"invoke", "ok"}
 
 
 @pytest.mark.nightly
