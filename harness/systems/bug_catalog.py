@@ -10,6 +10,8 @@ import shlex
 import shutil
 import subprocess
 import sys
+from collections.abc import Collection
+from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Annotated, TypeVar
 
@@ -91,11 +93,20 @@ class Bug(msgspec.Struct, forbid_unknown_fields=True):
     title: str
     system: str  # as for ``--system``; a path starts at the file's folder
     software: str  # the affected version
-    anomalies: Annotated[list[str], msgspec.Meta(min_length=1)]  # a campaign finds the bug if it reports one of these
+    anomalies: Annotated[list[str], msgspec.Meta(min_length=1)]  # glob patterns; see ``is_among``
     report: str = ""  # the address of the public report
     flags: str = ""  # of ``telegraft harness run``
     environment: dict[Variable, str] = {}  # of the harness, whose nodes inherit it
     control: Control | None = None
+
+    def is_among(self, findings: Collection[str]) -> bool:
+        """Return whether one of ``anomalies`` matches a finding, and none that begins with "!" does."""
+        matching = [
+            pattern
+            for pattern in self.anomalies
+            if any(fnmatchcase(finding, pattern.removeprefix("!")) for finding in findings)
+        ]
+        return bool(matching) and not any(pattern.startswith("!") for pattern in matching)
 
 
 class Catalog(msgspec.Struct, forbid_unknown_fields=True):

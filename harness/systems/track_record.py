@@ -2,7 +2,7 @@
 
 Campaigns use fresh seeds, so that no result depends on a lucky choice. A control runs as many seeds as the successful
 campaigns needed in all: if it had the bug, it would show it about once for each of them. A control may set
-that number instead. One that is the same for several bugs runs only once.
+that number instead. A campaign or a control that is the same for several bugs runs only once.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from statistics import median
 from typing import Any, NamedTuple
 
 from harness.report.result import Result as RunResult
+from harness.report.result_keys import CrashFinding
 from harness.run.run_folder import RunFolder
 from harness.systems import registry
 from harness.systems.bug_catalog import Bug, Catalog, Control
@@ -113,11 +114,19 @@ def _describe_miss(record: dict[str, Any]) -> str:
 
 
 def _anomalies(record: dict[str, Any]) -> set[str]:
-    """Return all anomalies in the first invalid run of a campaign, whose own verdict names only one."""
+    """Return the anomalies and crash findings of a campaign's first invalid run. Its own verdict names only one."""
     if not record["failures"]:
         return set()
     folder = Path(record["failures"][0]["folder"])
-    return set(RunResult.model_validate_json(RunFolder(folder, folder).verdict.read_bytes()).violations)
+    result = RunResult.model_validate_json(RunFolder(folder, folder).verdict.read_bytes())
+    crashes = result.crash_images.findings if result.crash_images else []
+    return {*result.violations, *map(_describe_crash, crashes)}
+
+
+def _describe_crash(finding: CrashFinding) -> str:
+    """The bugs of one store often have the same anomaly, and differ only in their state, place or error."""
+    last_call = finding.calls[-1] if finding.calls else ""
+    return f"{finding.state} {finding.anomaly} after {last_call}: {finding.reason}"
 
 
 @dataclass
@@ -130,6 +139,8 @@ class TrackRecord:
     out: Path
     software: Path
     installs: bool = False
+    _installed: set[str] = field(default_factory=set, init=False)
+    _searches: dict[tuple[Setup, int], dict[str, Any]] = field(default_factory=dict, init=False)
     _controls: dict[tuple[Setup, int], dict[str, Any]] = field(default_factory=dict, init=False)
 
     def print_table(self, names: Sequence[str]) -> set[ExitCode]:
@@ -152,9 +163,12 @@ class TrackRecord:
         result.version = self._require(bug.software, bug.system)
         result.control_version = self._require(fixed, bug.system)
 
-        for _ in range(self.rounds):
-            record = self._campaign(name, Setup.of(bug, Control()), ["--minutes", f"{self.minutes:g}"])
-            records = result.hits if _anomalies(record) & set(bug.anomalies) else result.misses
+        setup = Setup.of(bug, Control())
+        for number in range(self.rounds):
+            if (setup, number) not in self._searches:
+                self._searches[setup, number] = self._campaign(name, setup, ["--minutes", f"{self.minutes:g}"])
+            record = self._searches[setup, number]
+            records = result.hits if bug.is_among(_anomalies(record)) else result.misses
             records.append(record)
 
         if bug.control:
@@ -183,14 +197,20 @@ class TrackRecord:
     def _require(self, name: str, system: str) -> str:
         """Return the exact version of this software, after installing it if that is allowed. Raises ``NotRun``."""
         software = self.catalog.software[name]
+        if self.installs and software.pip and not software.version and name not in self._installed:
+            self._install(name)  # without a version to compare, only pip can tell what is missing
         try:
             return self._version(name, system)
         except NotRun as error:
             if not (self.installs and software.install_commands(self.software / name)):
                 raise NotRun(f"{error}. For {name}, {software.advice}") from None
-        if problem := software.install(self.software / name):
-            raise NotRun(f"{name}: {problem}")
+        self._install(name)
         return self._version(name, system)
+
+    def _install(self, name: str) -> None:
+        if problem := self.catalog.software[name].install(self.software / name):
+            raise NotRun(f"{name}: {problem}")
+        self._installed.add(name)
 
     def _version(self, name: str, system: str) -> str:
         software = self.catalog.software[name]

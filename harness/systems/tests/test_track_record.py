@@ -67,7 +67,7 @@ def measure(tmp_path, capsys):
 def script(tmp_path, monkeypatch):
     """Replace the campaigns. Each outcome is a verdict, or the anomalies of an invalid run."""
 
-    def replace(*outcomes):
+    def replace(*outcomes, **keys):
         calls = []
 
         def run_harness(flags, variables):
@@ -77,7 +77,7 @@ def script(tmp_path, monkeypatch):
             record = {"verdict": outcome, "reason": "why", "first_seed": 70, "seeds": 4, "duration_s": len(calls) ** 2}
             record |= {"failures": [], "without_result": [{}] if outcome == "unknown" else []}
             if isinstance(outcome, list):
-                result = {"verdict": "invalid", "violations": dict.fromkeys(outcome, 1)}
+                result = {"verdict": "invalid", "violations": dict.fromkeys(outcome, 1), **keys}
                 (tmp_path / "verdict.json").write_text(json.dumps(result))
                 record |= {"verdict": "invalid", "failures": [{"property": outcome[0], "folder": str(tmp_path)}]}
             return record
@@ -131,6 +131,39 @@ def test_bugs_selected_by_their_first_word_get_their_variables_and_share_a_contr
     assert [line.split()[0] for _, line in calls] == ["BUG=one", "BUG=", "BUG=two"]
     assert "--seeds 70..79 " in calls[1][1]
     assert (status, row) == (0, "| two | 1.1.5 | 1 of 1 | 9 s |  | `BUG=''` | valid, 4 seeds |")
+
+
+CRASHES = [
+    {"state": "kill", "anomaly": "lost-write", "calls": ["write log", "rename log to old"], "reason": "3 are missing"},
+    {"state": "ext4", "anomaly": "failed-restart", "reason": "empty manifest"},
+]
+
+
+@pytest.mark.parametrize(
+    ("patterns", "hits"),
+    [
+        (["kill lost-write after rename log *"], 1),
+        (["ext4 *: empty manifest", "!posix *"], 1),
+        (["kill * after write log*"], 0),
+        (["ext4 lost-write *"], 0),
+        (["ext4 *", "!kill *"], 0),
+    ],
+)
+def test_bugs_of_one_setup_share_a_campaign_and_each_needs_its_own_finding(measure, script, patterns, hits):
+    calls = script(LOST, "valid", crash_images={"findings": CRASHES})
+    second = SWITCHED.replace("app-NAME", "app-second").replace(json.dumps(LOST), json.dumps(patterns))
+    _, row = measure("app", "--rounds", "1", catalog=CATALOG + SWITCHED + second)
+    assert f"| {hits} of 1 |" in row
+    assert len(calls) == 2
+
+
+@pytest.mark.parametrize(("flags", "expected"), [(["--install"], ["old"]), ([], [])])
+def test_package_without_a_version_is_installed_once_on_request(measure, script, monkeypatch, flags, expected):
+    script(LOST, "valid")
+    installed = []
+    monkeypatch.setattr(Software, "install", lambda _, prefix: installed.append(prefix.name))
+    measure("app", "--rounds", "1", *flags, catalog=CATALOG.replace('version = "1.1", ', "") + SWITCHED)
+    assert installed == expected
 
 
 @pytest.mark.parametrize(
