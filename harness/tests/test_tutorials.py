@@ -34,6 +34,8 @@ def test_commands_print_what_the_page_shows(name, installation, tmp_path):
     page = (DOCS / name).read_text("utf-8").partition(HARNESS_SECTION)[0]
     if "curl " in page and shutil.which("curl") is None:
         pytest.skip("this page needs curl (Debian: apt install curl)")
+    if name == "faults/libraries.md" and (obstacle := private_network.describe_obstacle()):
+        pytest.skip(obstacle)
     shutil.copytree(DOCS / "examples", tmp_path / "docs/examples")
     write_files(tmp_path, USER_MODULES)
     with_extra = f"PYTHONPATH=$PYTHONPATH:{shlex.quote(str(installation.addition('verify')))}"
