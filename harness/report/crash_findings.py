@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 import textwrap
 from collections.abc import Iterator, Sequence
@@ -38,6 +39,13 @@ STATES = {
     ),
 }
 
+REMINDER = "Check that a compaction or checkpoint is among these calls. Code that did not run was not tested."
+ATTACH = "For a maintainer, attach the run's report.html and the folder that has the finding's start.sh."
+
+REPETITIONS = re.compile(r" \([\d,]+ times\)$")
+SIZES = re.compile(r" \([^()]* before, [^()]* after\)")
+
+BRIEF_KINDS = 10
 BRIEF_LINES = 3
 TEXT_COLUMNS = 100
 
@@ -56,6 +64,7 @@ class ShownFinding(msgspec.Struct, kw_only=True):
     image: str  # empty unless it was kept
     start: str
     start_note: str
+    log: list[str] = []
     seeds: list[int] = []  # those of a campaign that have shown it
 
     @property
@@ -77,7 +86,8 @@ class ShownFinding(msgspec.Struct, kw_only=True):
         listings = {
             "Last file calls": [*calls, f">>> CRASH {crash}"],
             "Lost with the power": lost,
-            "Client calls that prove it": self.contradiction,
+            "Client calls that prove it, numbered as in the image's own history.jsonl": self.contradiction,
+            "End of its node.log": [] if is_brief else self.log,
         }
         return {label: lines for label, lines in listings.items() if lines}
 
@@ -106,6 +116,7 @@ def shown_findings(result: Result, folder: Path | None = None) -> list[ShownFind
                 image=portable(result.run_dir / image) if is_kept else "",
                 start=finding.start,
                 start_note=finding.start_note,
+                log=finding.log,
             )
         )
     return shown
@@ -122,7 +133,7 @@ def finding_lines(findings: Sequence[ShownFinding], *, is_brief: bool = False) -
             yield from (f"   Image: {finding.image}", f"   Start: {finding.start}")
         yield ""
     if findings and findings[0].image:
-        yield from (wrapped(findings[0].start_note), "")
+        yield from (wrapped(findings[0].start_note), ATTACH, "")
 
 
 def wrapped(text: str, indent: str = "") -> str:
@@ -160,12 +171,31 @@ def _crash(finding: CrashFinding) -> str:
 
 def crash_moment(finding: CrashFinding) -> str:
     """Return a phrase such as "a kill between `openat manifest.2` and `write manifest.2`"."""
-    crash = _crash(finding)
+    # The cause of a power loss's damage is a missing sync, which may be long before the last calls.
+    lost = f" ({SIZES.sub('', finding.lost)})" if finding.lost else ""
+    return f"{_crash(finding)} {_place(finding)}{lost}"
+
+
+def _place(finding: CrashFinding) -> str:
     if not finding.next_call:
-        return f"{crash} at the end of the workload"
+        return "at the end of the workload"
     if not finding.calls:
-        return f"{crash} before `{finding.next_call}`"
-    return f"{crash} between `{finding.calls[-1]}` and `{finding.next_call}`"
+        return f"before `{finding.next_call}`"
+    last_call = REPETITIONS.sub("", finding.calls[-1])
+    if last_call == finding.next_call:
+        return f"between two calls of `{last_call}`"
+    return f"between `{last_call}` and `{finding.next_call}`"
+
+
+def covered_calls(result: Result) -> list[str]:
+    """Return the kinds of file calls that a valid verdict covers."""
+    return result.crash_images.call_kinds if result.crash_images and result.verdict == "valid" else []
+
+
+def covered_lines(kinds: Sequence[str]) -> list[str]:
+    """Name the first few kinds of file calls."""
+    more = f", and {len(kinds) - BRIEF_KINDS:,} more in verdict.json" if kinds[BRIEF_KINDS:] else ""
+    return [f"File calls covered: {', '.join(kinds[:BRIEF_KINDS])}{more}.", REMINDER] if kinds else []
 
 
 def coverage(outcome: CrashOutcome) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from harness.report.crash_findings import ShownFinding
+from harness.report.crash_findings import ATTACH, REMINDER, ShownFinding
 from linearizability.report.formatting import escaped
 from linearizability.report.html_document import block, note, section
 from linearizability.report.sections import copyable
@@ -13,7 +13,15 @@ from linearizability.report.sections import copyable
 def crash_section(findings: Sequence[ShownFinding], notes: Iterable[str]) -> str:
     """Render the section, or return "" without findings."""
     html = "".join(_finding(number, finding) for number, finding in enumerate(findings, 1))
+    if any(finding.image for finding in findings):
+        html += _paragraph(ATTACH)
     return html and section("crash-images", "Findings", "".join(map(_paragraph, notes)) + html)
+
+
+def covered_section(kinds: list[str]) -> str:
+    """Render the kinds of file calls that a valid verdict covers, or return "" without any."""
+    html = _paragraph(REMINDER) + _listing("Kinds of calls; # is the varying part of a name", kinds)
+    return section("file-calls", "File calls covered", html) if kinds else ""
 
 
 def _finding(number: int, finding: ShownFinding) -> str:

@@ -10,8 +10,8 @@ from harness.cluster.topology import short_name
 from harness.report import violation_headline
 from harness.report.configuration import configuration
 from harness.report.counts import OPERATION_LABELS, checked_places, operation_totals, restart_counts, with_outcomes
-from harness.report.crash_findings import method_notes, shown_findings
-from harness.report.crash_section import crash_section
+from harness.report.crash_findings import covered_calls, method_notes, shown_findings
+from harness.report.crash_section import covered_section, crash_section
 from harness.report.hints import FaultsNotTried, MachineBusy, RateLimited
 from harness.report.next_steps import next_steps
 from harness.report.node_logs import node_logs
@@ -49,6 +49,7 @@ def render(run: RecordedRun) -> str:
         crash_section(
             shown_findings(run.verdict, run.folder), method_notes(run.verdict, run.params.get("telegraft", ""))
         ),
+        covered_section(covered_calls(run.verdict)),
         examples(run),
         evidence(run),
         protocol_steps(run),

@@ -307,6 +307,8 @@ class CrashFinding(Keys):
     """What that command does and needs."""
     cannot: str = ""
     """In a ``failed-restart``, what the node cannot do: ``restart``, ``read its data`` or ``write``."""
+    log: list[str] = []
+    """In a ``failed-restart``, the last lines of its ``node.log``."""
 
 
 class CrashOutcome(Keys):
@@ -320,6 +322,8 @@ class CrashOutcome(Keys):
     """Those that passed in every state, or failed in one."""
     starts: int = 0
     """How often the node was started on an image."""
+    call_kinds: list[str] = []
+    """The distinct file calls before which an image was taken, rarest first. ``#`` is the varying part of a name."""
     findings: list[CrashFinding] = []
     """The distinct findings, those of a kill first."""
 

@@ -127,12 +127,16 @@ def check_faults(params: Params, source: str) -> None:
 
 
 def _check_crash_images(params: Params) -> None:
-    rollback = "one node's past beside the present of the others is a rollback, which they need not survive"
+    rollback = "an image takes only one node back in time, which even a correct cluster need not survive"
     refusals = [
         (not params.subject.has_adapter, "--faults", "needs --system; for the chat, use --system chat"),
         (params.topology.tiers, "--faults", f"cannot test tiers: {rollback}. Test the store in a file of its own"),
         (len(params.faults) > 1, "--faults", "allows no other faults: an image must show the effect of one crash"),
-        (params.nodes > 1, "--nodes", f"needs a single node: {rollback}"),
+        (
+            params.nodes > 1,
+            "--nodes",
+            f"needs a single node: {rollback}. Use --nodes 1, or --faults kill for a cluster",
+        ),
         (params.targets, "--targets", "has only one node to hit"),
         (params.fault_duration_s, "--fault-duration", "has no faults that last"),
         (params.unsynced_loss != "all", "--unsynced-loss", "lists its states, and draws none; use --lose-unsynced"),

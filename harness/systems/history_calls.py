@@ -14,7 +14,8 @@ from harness.run.recorder import NEMESIS
 from harness.run.workload import Request
 from linearizability import Operation
 from linearizability.formats import jsonl
-from linearizability.report.formatting import shortened
+from linearizability.report.formatting import plural, shortened
+from linearizability.values import as_value
 
 QUOTED_CHARACTERS = 60
 
@@ -23,6 +24,9 @@ VALUE_CHARACTERS = 40
 
 TRANSACTION_CHARACTERS = 160
 """The same for a transaction, whose steps are all part of the evidence."""
+
+PLAIN_UPDATES = ("add", "remove", "write", "enqueue")
+"""Their replies need no value."""
 
 ENDINGS = {"fail": "not done", "info": "no answer"}
 
@@ -56,6 +60,7 @@ def contradiction_lines(history: Path, core: Collection[int], labels: Mapping[in
     """
     calls: dict[Any, Mapping[str, Any]] = {}
     found: list[str] = []
+    answered: list[Request] = []
     with history.open("rb") as lines:
         for record in map(msgspec.json.decode, lines):
             if record["type"] == "invoke" and record["index"] in core:
@@ -65,11 +70,25 @@ def contradiction_lines(history: Path, core: Collection[int], labels: Mapping[in
                 details = record["value"]
                 ending = ENDINGS.get(record["type"], "answered")
                 if record["type"] == "ok" and call["index"] not in labels:
-                    ending += f" {_short(call['f'], details['reply'])}"
+                    request = Request.from_record(call["f"], call["value"])
+                    ending = _describe_reply(request, details["reply"], answered)
+                    answered.append(request)
                 found.append(
                     f"{_describe_call(call, labels)} to {record['time'] / 1e9:.3f} s, node {details['node']}: {ending}"
                 )
     return found + [f"{_describe_call(call, labels)} s on: no answer" for call in calls.values()]
+
+
+def _describe_reply(request: Request, reply: Any, earlier: Collection[Request]) -> str:
+    """A truncated set cannot show that an element is absent, so name those of the ``earlier`` adds that it lacks."""
+    if reply is None and request.f in PLAIN_UPDATES:
+        return "acknowledged"
+    text = _short(request.f, reply)
+    if isinstance(reply, list) and text.endswith("..."):
+        added = [value for f, key, value in earlier if f == "add" and key == request.key]
+        if absent := [quoted(value) for value in added if as_value(value) not in map(as_value, reply)]:
+            text = f"{plural(len(reply), 'element')}, without {', '.join(absent)}"
+    return f"answered {text}"
 
 
 def _describe_call(call: Mapping[str, Any], labels: Mapping[int, str]) -> str:

@@ -113,6 +113,8 @@ class Summary(BaseSummary, kw_only=True):
     crash_places: int = 0
     """The places at which crash images were checked, summed over the runs."""
     crash_places_left: int = 0
+    crash_call_kinds: list[str] = msgspec.field(default_factory=list)
+    """The distinct file calls before which any run took an image."""
     crash_findings: list[ShownFinding] = msgspec.field(default_factory=list)
     crash_method: list[str] = msgspec.field(default_factory=list)
 
@@ -296,6 +298,7 @@ class CampaignRun:
             return False
         summary.crash_places += images.checked
         summary.crash_places_left += images.places - images.checked
+        summary.crash_call_kinds = list(dict.fromkeys([*summary.crash_call_kinds, *images.call_kinds]))
         summary.crash_method = summary.crash_method or method_notes(outcome.result, metadata.version("telegraft"))
         new = add_findings(self._crash_findings, outcome, seed)
         summary.crash_findings += new

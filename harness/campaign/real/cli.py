@@ -72,8 +72,9 @@ def recorded_campaign(path: Path, finder: CodeFinder, shrink_s: float, *, report
     """Return the campaign that only shrinks the run in ``path``. Raises ``BadParameter``."""
     try:
         params = load_params(path)
-        if not params.crash_states:
-            params = params.with_schedule(load_schedule(path, params).faults)
+        if params.crash_states:
+            raise ValueError("each finding of crash images is a single crash, so there is nothing to remove")
+        params = params.with_schedule(load_schedule(path, params).faults)
         outcome = RunOutcome(path.resolve(), Result.model_validate_json(RunFolder(path, path).verdict.read_bytes()))
         if not outcome.violations:
             raise ValueError(f"its verdict is {outcome.result.verdict}, not invalid")

@@ -13,8 +13,8 @@ from harness.campaign.cli import failure_lines, labeled, total_lines
 from harness.campaign.real.campaign import Reproduction, Summary
 from harness.campaign.seeds import SeedWithoutResult, load_summary
 from harness.report.counts import restart_counts
-from harness.report.crash_findings import finding_lines, wrapped
-from harness.report.crash_section import crash_section
+from harness.report.crash_findings import covered_lines, finding_lines, wrapped
+from harness.report.crash_section import covered_section, crash_section
 from harness.shape import format_parts
 from impl.cli.portable_paths import portable
 from linearizability.report import sections
@@ -46,7 +46,11 @@ def detail_lines(summary: Summary, *, report: bool) -> Iterator[str]:
         rows |= {"replay": example.replay, "test a fix": example.retest}
         rows |= {"shrink": example.shrink, "its report": example.report}
         yield from (*labeled(rows), "")
-    yield from failure_lines(summary)
+    explained = {seed for finding in summary.crash_findings for seed in finding.seeds}
+    if any(failure.seed not in explained for failure in summary.failures):
+        yield from failure_lines(summary)
+    if covered := covered_lines(_covered_calls(summary)):
+        yield from (*map(wrapped, covered), "")
     for seeds, lost in _unknown_by_reason(summary):
         yield f"unknown: {seeds}: {lost.reason}\n  replay: {lost.replay}\n"
     if summary.unknown_control:
@@ -63,6 +67,10 @@ def detail_lines(summary: Summary, *, report: bool) -> Iterator[str]:
         "time": f"{summary.duration_s:,.0f} s",
     }
     yield from total_lines(summary, rows, report=report)
+
+
+def _covered_calls(summary: Summary) -> list[str]:
+    return summary.crash_call_kinds if summary.verdict == "valid" else []
 
 
 def _is_among_findings(example: Reproduction, summary: Summary) -> bool:
@@ -95,7 +103,7 @@ def _list(items: list[str]) -> str:
 def write_report(folder: Path) -> Path:
     """Write a campaign's report.html from its verdict.json, and return its path. Raises ``NotARunFolder``."""
     summary = load_summary(folder, Summary)
-    html = crash_section(summary.crash_findings, summary.crash_method)
+    html = crash_section(summary.crash_findings, summary.crash_method) + covered_section(_covered_calls(summary))
 
     def link(text: str, run_dir: str) -> str:
         target = os.path.relpath(Path(run_dir, "report.html"), summary.run_dir)

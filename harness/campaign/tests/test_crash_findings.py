@@ -2,6 +2,7 @@
 
 import html
 import io
+import json
 from pathlib import Path
 
 import pytest
@@ -10,11 +11,13 @@ from rich.console import Console
 from harness.campaign.real.processes import RunOutcome, pack_images
 from harness.campaign.tests import fake_system
 from harness.campaign.tests.test_run_evidence import LOST, outputs
-from harness.report.crash_findings import shown_findings
+from harness.report.crash_findings import crash_moment, shown_findings
 from harness.report.crash_section import crash_section
 from harness.report.remarks import HARNESS_RUN
 from harness.report.result import Result
+from harness.report.result_keys import CrashFinding
 from harness.run.summary import details_text, headline_text, show
+from harness.systems.history_calls import contradiction_lines
 
 START = f"sh {'long/' * 30}start.sh"
 LOSS = {"anomaly": "lost-write", "state": "kill", "calls": ["openat <b> log"], "next_call": "write log", "start": START}
@@ -22,7 +25,7 @@ UNREADABLE = {"anomaly": "failed-restart", "cannot": "read its data", "state": "
 
 
 def keys(*findings, checked=5):
-    outcome = {"states": ["kill"], "places": 5, "checked": checked, "findings": findings}
+    outcome = {"states": ["kill"], "places": 5, "checked": checked, "findings": findings, "call_kinds": ["fsync wal"]}
     return {"crash_images": outcome, "core": [], "faults": {"crash-images": 1}}
 
 
@@ -72,6 +75,7 @@ def test_campaign_shows_each_finding_once_and_keeps_its_image(tmp_path):
 
 def test_valid_campaign_counts_its_places(tmp_path):
     summary = Store(lambda *_: "valid", keys=lambda _: keys()).campaign(tmp_path, range(1, 3))
+    assert all("fsync wal" in output and "compaction" in output for output in outputs(summary))
     assert "10 places" in summary.reason
     assert "all,power-loss" not in summary.reason
 
@@ -80,3 +84,34 @@ def test_remote_images_keep_their_empty_folders(tmp_path):
     (tmp_path / "there/crash-images/1/data/wal").mkdir(parents=True)
     RunOutcome(tmp_path / "here", Result(verdict="invalid"), crash_images=pack_images(tmp_path / "there")).unpack()
     assert (tmp_path / "here/crash-images/1/data/wal").is_dir()
+
+
+def test_power_loss_names_what_was_lost():
+    lost = "snap was gone (4 bytes before, absent after)"
+    finding = CrashFinding(state="posix", calls=["write wal (9 times)"], next_call="write wal", lost=lost)
+    assert crash_moment(finding) == "a power loss between two calls of `write wal` (snap was gone)"
+
+
+def test_failed_restart_quotes_its_log():
+    result = Result(verdict="invalid", **keys(UNREADABLE | {"log": ["in <module>"]}))
+    assert "in <module>" in details_text(result)
+    assert "in &lt;module&gt;" in crash_section(shown_findings(result), [])
+
+
+@pytest.mark.parametrize("added", [49, 50])
+def test_proof_names_only_an_absent_element(tmp_path, added):
+    records = []
+    for index, (f, value, reply) in enumerate([("add", added, None), ("read", None, list(range(50)))]):
+        call = {
+            "type": "invoke",
+            "index": index,
+            "process": 0,
+            "time": 0,
+            "f": f,
+            "value": {"key": "a", "value": value},
+        }
+        records += [call, call | {"type": "ok", "value": {"node": 1, "reply": reply}}]
+    (tmp_path / "history").write_text("\n".join(map(json.dumps, records)))
+    add, read = contradiction_lines(tmp_path / "history", [0, 1], {})
+    assert add.endswith("acknowledged")
+    assert read.endswith(f"50 elements, without {added}") == (added == 50)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import time
+from collections import Counter
 from contextlib import ExitStack
 from dataclasses import replace
 
@@ -14,9 +15,11 @@ from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.faults.crash_images import CrashImages as Family
 from harness.faults.ledger import Entry
 from harness.report.crash_findings import coverage, crash_moment
-from harness.report.doubts import ImagesLeft, ImagesUndecided
+from harness.report.doubts import DiskNotTracked, ImagesLeft, ImagesUndecided
+from harness.report.remarks import doubt_of
 from harness.report.result_keys import CrashOutcome, SystemKeys
 from harness.run.checker_process import HistoryCheck
+from harness.run.disk_findings import printable
 from harness.run.verdict import MIN_SUCCEEDED, Findings
 from harness.systems.checks.check import Check, Context, Found
 from harness.systems.checks.merge import Violation
@@ -147,6 +150,11 @@ class CrashImages(Check):
         for problem in search.problems[:1]:
             self._doubt(problem)
 
+        visits: Counter[str] = Counter()
+        for previous, kind in search.takes:
+            if kind:  # no call follows the end of the workload
+                visits[printable(kind)] += takes.visits[previous, kind]
+
         groups = enumerate(group(search.failures), 1)
         self._outcome = CrashOutcome(
             states=list(self.params.crash_states),
@@ -154,6 +162,7 @@ class CrashImages(Check):
             unsteady=unsteady,
             checked=search.checked,
             starts=starts,
+            call_kinds=sorted(visits, key=lambda kind: (visits[kind], kind)),
             findings=[save(number, failures, self.context, search.histories) for number, failures in groups],
         )
 
@@ -168,6 +177,8 @@ class CrashImages(Check):
             yield Violation(check, ImagesUndecided(detail=f"the set-up may explain this: {reason}"), rank)
 
     def describe(self, findings: Findings, keys: SystemKeys) -> None:
+        if self._doubts:  # if the node's directory has no data, these say where it is
+            findings.problems.sort(key=lambda problem: isinstance(doubt_of(problem), DiskNotTracked))
         if self._outcome:
             keys.crash_images = self._outcome
             findings.cover(coverage(self._outcome))

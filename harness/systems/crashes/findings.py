@@ -20,6 +20,10 @@ from harness.systems.crashes.start_script import SCRIPT, launch_of
 from harness.systems.history_calls import contradiction_lines
 from impl.cli.portable_paths import portable
 from linearizability.explaining.explanation import MAX_CORE_SIZE
+from linearizability.report.formatting import shortened
+
+LOG_LINES = 20
+LOG_COLUMNS = 300
 
 
 def save(number: int, failures: Sequence[Failure], context: Context, histories: Histories) -> CrashFinding:
@@ -48,6 +52,7 @@ def save(number: int, failures: Sequence[Failure], context: Context, histories: 
             reason += f". Its log: {logged}"
     elif anomaly in LOSSES and context.params.model_name in COLLECTIONS and context.params.partition_by == "key":
         reason = lost_writes(history).sentence or reason
+    log = outcome.log.expandtabs(4).splitlines()[-LOG_LINES:] if anomaly == FAILED_RESTART else []
     return CrashFinding(
         anomaly=anomaly,
         reason=reason,
@@ -60,5 +65,6 @@ def save(number: int, failures: Sequence[Failure], context: Context, histories: 
         folder=f"{FOLDER}/{number}",
         start=shlex.join(["sh", portable(context.run.folder.path / FOLDER / str(number) / SCRIPT)]),
         start_note=launch.note(),
+        log=[shortened(printable(line), LOG_COLUMNS) for line in log],
         cannot=outcome.symptom.verb if outcome.symptom and anomaly == FAILED_RESTART else "",
     )

@@ -45,23 +45,32 @@ class Launch:
             'copy="$image/copy"',
             "# The files may name the node's directory, so the copy replaces that unless this folder has moved.",
             f'if [ "$image" = {shlex.quote(str(folder))} ]; then copy={shlex.quote(str(self.directory))}; fi',
+            'mkdir -p "$(dirname -- "$copy")"',
+            "# The findings of a run share that directory. The node inherits this lock, and holds it until it exits.",
+            'exec 9>"$copy.lock"',
+            'command -v flock >/dev/null || { echo "This script needs flock, from util-linux." >&2; exit 1; }',
+            'flock -n 9 || { echo "The node of another start.sh still runs in $copy. Stop it first." >&2; exit 1; }',
+            'echo "Replacing $copy with a copy of $image/data." >&2',
             'rm -rf "$copy"',
             'mkdir -p "$copy"',
             'cp -a "$image/data/." "$copy"',
             'cd "$copy"',
+            f'echo "Starting the node{self._on_ports()}. Stop it with Ctrl-C." >&2',
             *(self._in_container() if self.container_image else self._on_host()),
         ]
         (folder / SCRIPT).write_bytes(os.fsencode("\n".join(lines) + "\n"))
 
     def note(self) -> str:
         """Say what the script does, and what it needs."""
-        text = "The script starts the node on a new copy of the image"
-        text += f", on port {', '.join(map(str, self.ports))}." if self.ports else "."
+        text = f"The script replaces the node's files with a copy of the image, and starts it{self._on_ports()}."
         if self.container_image:
             return f"{text} Load {self.container_image.name} into Docker first, and set IMAGE to its name."
         if targets := [str(target) for _, target in self._mounts()]:
             text += f" It mounts the node's files with unshare, so these paths must exist: {', '.join(targets)}."
         return text
+
+    def _on_ports(self) -> str:
+        return f" on port {', '.join(map(str, self.ports))}" if self.ports else ""
 
     def _mounts(self) -> Iterator[tuple[str, Path]]:
         """Yield each source as a shell word, with its target."""

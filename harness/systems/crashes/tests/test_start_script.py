@@ -22,3 +22,14 @@ def test_each_start_has_the_image_the_variables_and_all_commands(tmp_path, has_m
     for _ in range(2):
         assert subprocess.check_output(["sh", folder / SCRIPT], timeout=60) == b"saved 127.0.0.1:80 $x\n"
     assert directory.exists() != has_moved
+
+
+def test_second_start_leaves_the_files_of_a_running_node(tmp_path):
+    (tmp_path / "data").mkdir()
+    Launch(tmp_path / "node", [["sh", "-c", "touch $$; echo $$; cat"]]).write(tmp_path)
+    command = ["sh", tmp_path / SCRIPT]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as first:
+        file = tmp_path / "node" / first.stdout.readline().strip()
+        second = subprocess.run(command, input=b"", capture_output=True, check=False)
+    assert file.is_file()
+    assert b"Stop it first" in second.stderr
