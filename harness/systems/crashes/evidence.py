@@ -16,7 +16,8 @@ from harness.systems.crashes.histories import Histories, digest
 from harness.systems.recovery import Recovery, Symptom
 
 CONFIRMATIONS = 2
-"""Once a symptom has recurred at a second start of this many images, further ones are started only once."""
+"""Once a symptom has recurred at a second start of this many images of a power loss, further ones are started only
+once. After a kill, the same symptom at another place may be another bug."""
 
 POLL_S = 0.25
 
@@ -56,7 +57,7 @@ class Evidence:
         if failure.verb == "restart" and self._recovery.has_taken_port():
             return first._replace(symptom=None, doubt=f"{failed} while another program had one of its ports")
         kind = (signature(failure), state)
-        if self._confirmed[kind] >= CONFIRMATIONS:
+        if state != "kill" and self._confirmed[kind] >= CONFIRMATIONS:
             return first._replace(is_confirmed=False)
 
         second = await self._run(take, slow_s)

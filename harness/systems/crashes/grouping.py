@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
-from typing import get_args
+from collections.abc import Iterator, Sequence
+from typing import TypeAlias, get_args
 
+from harness.cluster.tracer.aimed_calls import SYNCS
 from harness.cluster.tracer.messages import CrashState
 from harness.report.result import FAILED_RESTART
 from harness.systems.crashes.evidence import signature
@@ -14,46 +15,61 @@ from harness.systems.crashes.search import Failure
 LOSSES = ("lost-write", "stale-read", "undercount", "lost-update")
 """The anomalies as which a missing update shows, depending on what else its key has had."""
 
+Located: TypeAlias = tuple[Failure, set[str]]
+"""A failure and the calls near it."""
+
+ANYWHERE = "any call"
+
 
 def anomaly_of(failure: Failure) -> str:
     check = failure.check
     return next(iter(check.violations), check.anomaly) if check.verdict == "invalid" else FAILED_RESTART
 
 
-def group(failures: Iterable[Failure]) -> list[list[Failure]]:
+def group(failures: Sequence[Failure]) -> list[list[Failure]]:
     """Return the failures of each bug, beginning with its best example. The bugs of milder states come first.
 
-    A power loss fails only at places where a kill has passed, so it shows another bug, even with the same symptom. An
-    error names its bug. An anomaly does not, so its places must also be neighbors.
-    """
-    alike = defaultdict(list)
-    for failure in failures:
-        anomaly = anomaly_of(failure)
-        symptom = failure.outcome.symptom
-        error = signature(symptom) if symptom and anomaly == FAILED_RESTART else ""
-        alike[failure.state == "kill", anomaly in LOSSES or anomaly, error].append(failure)
+    A power loss is tried only where a kill has passed, so it shows another bug, even with the same symptom. But it may
+    just return to the last sync, after which a kill fails too.
 
-    groups = [part for (_, _, error), same in alike.items() for part in ([same] if error else _neighbors(same))]
+    The places of one bug are neighbors, since two files that are rewritten in place may well give the same error. Only
+    an unsynced file can cause its error anywhere.
+    """
+    failed_kills = {(failure.take.place[0], _symptom(failure)) for failure in failures if failure.state == "kill"}
+    alike: defaultdict[tuple[bool, str, str], list[Located]] = defaultdict(list)
+    for failure in failures:
+        take = failure.take
+        anomaly, error = _symptom(failure)
+        last_sync = next((call for call in reversed(take.recent) if call.partition(" ")[0] in SYNCS), None)
+        if failure.state == "kill":
+            alike[True, anomaly, error].append((failure, {*take.place, *take.recent[-1:]}))
+        elif last_sync and (last_sync, (anomaly, error)) in failed_kills:
+            alike[True, anomaly, error].append((failure, {last_sync}))
+        else:  # an unsynced update stays at risk for many calls, at some of which another bug may hide its loss
+            alike[False, anomaly, error].append((failure, {ANYWHERE} if error else {*take.place, *take.recent}))
+
+    groups = [part for same in alike.values() for part in _neighbors(same)]
     groups = [_best_first(part) for part in groups if any(failure.outcome.is_confirmed for failure in part)]
     return sorted(groups, key=lambda part: (_harshness(part[0]), -len(part), part[0].take.place))
 
 
-def _neighbors(failures: Sequence[Failure]) -> Iterator[list[Failure]]:
-    """Split failures into the sets whose places are connected by the calls that they share."""
-    left = list(failures)
+def _symptom(failure: Failure) -> tuple[str, str]:
+    """Return the anomaly and any error, in a form that the failures of one bug share."""
+    anomaly = anomaly_of(failure)
+    symptom = failure.outcome.symptom
+    error = signature(symptom) if symptom and anomaly == FAILED_RESTART else ""
+    return LOSSES[0] if anomaly in LOSSES else anomaly, error
+
+
+def _neighbors(located: Sequence[Located]) -> Iterator[list[Failure]]:
+    """Split failures into the sets that are connected by the calls that they share."""
+    left = list(located)
     while left:
         part = [left.pop()]
-        for failure in part:  # the list grows during the loop
-            calls = _calls(failure)
-            part += [other for other in left if calls & _calls(other)]
-            left = [other for other in left if not calls & _calls(other)]
-        yield part
-
-
-def _calls(failure: Failure) -> set[str]:
-    """An unsynced update stays at risk for many calls, at some of which another bug may hide its loss."""
-    take = failure.take
-    return {*take.place, *(take.recent[-1:] if failure.state == "kill" else take.recent)}
+        for _, calls in part:  # the list grows during the loop
+            part += [(other, near) for other, near in left if calls & near]
+            left = [(other, near) for other, near in left if not calls & near]
+        yield [failure for failure, _ in part]
 
 
 def _best_first(failures: Sequence[Failure]) -> list[Failure]:

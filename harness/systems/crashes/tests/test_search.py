@@ -96,7 +96,7 @@ async def test_exit_must_recur_and_only_a_supervisor_excuses_it(search, autojump
 
 
 async def test_known_symptom_gets_no_second_start(search, autojump_clock):
-    result = await search(*(take(str(n), kill=replace(BROKEN, value=n)) for n in range(3)))
+    result = await search(*(take(str(n), kill=GOOD, ext4=replace(BROKEN, value=n)) for n in range(3)))
     assert [[failure.outcome.is_confirmed for failure in bug] for bug in result.found] == [[True, True, False]]
 
 
@@ -134,6 +134,18 @@ async def test_neighbors_are_one_finding_with_its_mildest_state_and_first_place(
     result = await search(*neighbors, take("x", "y", kill=LOST), take("c", "d", kill=GOOD, ext4=LOST, posix=LOST))
     examples = [(bug[0].take.place[0], bug[0].state, len(bug)) for bug in result.found]
     assert examples == [("a", "kill", 2), ("x", "kill", 1), ("c", "ext4", 1)]
+
+
+async def test_kills_with_one_error_at_separate_places_are_separate_findings(search, autojump_clock):
+    result = await search(*(take(f"openat {n}", f"write {n}", kill=replace(BROKEN, value=n)) for n in range(3)))
+    assert len(result.found) == 3
+
+
+@pytest.mark.parametrize(("last_sync", "findings"), [("fsync log", 1), ("fsync index", 2)])
+async def test_power_loss_that_returns_to_a_failing_kill_is_no_new_finding(search, autojump_clock, last_sync, findings):
+    later = take("unlink lock", "openat lock", kill=GOOD, ext4=BROKEN)._replace(recent=(last_sync, "unlink lock"))
+    result = await search(take("fsync log", "unlink lock", kill=BROKEN), later)
+    assert len(result.found) == findings
 
 
 async def test_power_loss_is_tried_before_the_next_kill_and_the_real_files_return(search, autojump_clock):
