@@ -55,7 +55,7 @@ SHELL_SIGNALS = 128
 CAUSE = re.compile(r"\w(Exception|Error)(:|$)|\b(?i:panic|panicked|fatal)\b")
 PYTHON_FRAME = re.compile(r'\s+File ".*", line \d+')
 DUMPED_FRAME = re.compile(r'", line \d+ in ')  # of faulthandler, whose cause precedes its frames
-PYTHON_EXCEPTION = re.compile(r"\s*[\w.<>]+(:|$)")
+PYTHON_EXCEPTION = re.compile(r"\s*(?!SystemExit|KeyboardInterrupt)[\w.<>]+(:|$)")
 ERROR = re.compile(r"\b(error|corrupt\w*)\b", re.IGNORECASE)
 
 
@@ -65,6 +65,7 @@ def error_line(log: str) -> str:
     causes: list[str] = []
     ends_in_exception = False
     is_unfinished = False  # the message of an exception follows on the next line
+    is_ignored = False  # as in an exit handler
     frame_indent = 0  # of the frames of a Python traceback, while one lasts
     for text in filter(str.strip, ANSI_COLOR.sub("", log).splitlines()):
         indent = len(text) - len(text.lstrip())
@@ -76,12 +77,15 @@ def error_line(log: str) -> str:
 
         lines.append(format_line(text.strip()))
         is_named = CAUSE.search(lines[-1]) and "panic.go" not in text  # a frame of Go's stack trace
-        is_exception = bool(frame_indent and ends_in_exception and PYTHON_EXCEPTION.match(text))
+        is_exception = bool(frame_indent and ends_in_exception and not is_ignored and PYTHON_EXCEPTION.match(text))
         if is_unfinished:
             causes[-1] += f" {lines[-1]}"
         elif is_named or is_exception:
             causes.append(lines[-1])
+        elif causes and not CAUSE.search(causes[-1]) and ERROR.search(text):  # the program went on after the exception
+            causes.pop()
         is_unfinished = is_exception and lines[-1].endswith(":")
+        is_ignored = text.lstrip().startswith("Exception ignored") or (is_ignored and not frame_indent)
         frame_indent = 0
     errors = [line for line in lines if ERROR.search(line)]
     chosen = causes[-1:] or errors[:1] or lines[-1:]

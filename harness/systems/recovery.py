@@ -45,9 +45,15 @@ FIRST_PROCESS = 10**7
 """Above the process numbers of the run's clients, some of whose calls stay pending."""
 
 ASKS_TO_WAIT = re.compile(
-    r"\bLOADING\b|(?i:\b(status (429|50[234])|is loading|still loading|recovering|in recovery|replaying|rebuilding|"
-    r"starting|initializing|warming|in progress|not ready|not yet|try again|unavailable|leader|quorum|peers?)\b"
-    r"|timed? ?out|connection ?refused)"
+    r"""
+      \b(status\ (429|50[234]) | recovering | in\ recovery | replaying | rebuilding | warming | in\ progress)\b
+    | \b(not\ ready | not\ yet | try\ again | retry | later | please\ wait | temporarily | busy | unavailable)\b
+    | \b(leader | quorum | peers?)\b
+    | timed?\ ?out | connection\ ?refused
+    | \bstarting\b(?!\ (at|from|with)\b)                               # not "string starting at line 1"
+    | (?<!error\ )(?<!while\ )(?<!failed\ )\b(loading|initializing)\b  # not "error loading the index"
+    """,
+    re.IGNORECASE | re.VERBOSE,
 )
 
 Verb = Literal["restart", "read its data", "write"]
@@ -178,7 +184,7 @@ class Recovery:
         workload = self.workload
         recorded = RecordedCaller(caller, self._recorder, FIRST_PROCESS + self._recorder.records)
         own_key = progress_key(self._client.pool)
-        for key in keys:
+        for key in dict.fromkeys([*keys, own_key]):  # an earlier start may have written it
             if key != own_key or not workload.settle_s:
                 await self._read(recorded, key)
         for _ in range(0 if workload.read_request(own_key) else CLOSING_OPERATIONS):

@@ -210,7 +210,7 @@ def restore(current: Tree, wanted: Tree, rewrites: Mapping[FileId, Rewrite]) -> 
     touched |= {path.parent for path in touched if path not in stays}
 
     for path in touched & current.keys():
-        if stat.S_ISDIR(current[path].mode) or stat.S_ISREG(current[path].mode):
+        if stat.S_ISDIR(current[path].mode) or (stat.S_ISREG(current[path].mode) and path in stays):
             _make_writable(path, current[path])
     for path, entry in reversed(current.items()):  # a directory comes after its content
         if path in stays:

@@ -80,13 +80,15 @@ class LiveFiles:
 
 def _same_paths(wanted: Image, current: Image) -> dict[FileId, FileId]:
     """Map each regular file to the one that has its path now, unless either has several names."""
-    names, current_names = (Counter(entry.file for entry in image.tree.values()) for image in (wanted, current))
-    pairs = ((entry.file, current.tree[path].file) for path, entry in wanted.tree.items() if path in current.tree)
-    return {
-        file: now
-        for file, now in pairs
-        if file in wanted.contents and now in current.contents and names[file] == current_names[now] == 1
-    }
+    names = Counter(entry.file for entry in wanted.tree.values())
+    kept = {}
+    for path, entry in wanted.tree.items():
+        now = current.tree.get(path)
+        if now is None or entry.file not in wanted.contents or now.file not in current.contents:
+            continue
+        if names[entry.file] == os.lstat(path).st_nlink == 1:  # a user's file may be linked here
+            kept[entry.file] = now.file
+    return kept
 
 
 def write_copy(image: Image, top: Path, copy: Path) -> None:

@@ -19,7 +19,6 @@ from typing import TypeVar
 from harness.cluster.fault_interface import FaultUnsupported
 from harness.cluster.tracer import aimed_calls, ptrace, seccomp, sync_calls
 from harness.cluster.tracer.crash_points import CrashPoint
-from harness.cluster.tracer.ext4_journal import follows_timer
 from harness.cluster.tracer.messages import (
     Aim,
     Attach,
@@ -194,7 +193,7 @@ class TracedDisk:
     def hold_syncs(self) -> None:
         """Let only a few more syncs return, so that the coming power loss strikes during one."""
         skip = PASSING_SYNCS[(self.seed + self._losses) % len(PASSING_SYNCS)]
-        self.aim(CrashPoint(call="sync", skip=skip, after_timer=follows_timer(self.seed, self._losses)))
+        self.aim(CrashPoint(call="sync", skip=skip))
 
     def end(self) -> None:
         """Note that the node is down. A later power loss can still discard what it has not synced."""

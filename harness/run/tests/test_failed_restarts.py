@@ -262,3 +262,15 @@ async def test_a_start_has_worked_once_it_outlasts_the_watch(
     assert bool(check.found) == is_violation
     has_stayed_up = later_uptimes_s[0] in (6.55, 60.55)
     assert check.try_requests.called == has_stayed_up
+
+
+@pytest.mark.parametrize(
+    ("log", "chosen"),
+    [
+        ("TRACE_queue.Empty\nerror: corrupt log", "error: corrupt log"),
+        ("TRACEValueError: bad sum\nException ignored in atexit\nTRACEstore.Closed: closed", "ValueError: bad sum"),
+        ("TRACEValueError: bad sum\nTRACESystemExit: 3", "ValueError: bad sum"),
+    ],
+)
+def test_an_exception_that_is_not_the_cause_is_not_quoted(log, chosen):
+    assert error_line(log.replace("TRACE", 'Traceback:\n  File "a.py", line 3, in f\n')) == chosen

@@ -33,8 +33,8 @@ from linearizability.report.formatting import plural
 SEARCH_PATIENCES = 10
 """The time limit of the search, as a multiple of ``patience_s``."""
 
-EARLIER_VISITS_S = 15.0
-"""A search that has taken less than this spends the rest on earlier visits of its places."""
+SPARE_S = 15.0
+"""A search that has taken less than this spends the rest on second starts, and on earlier visits of its places."""
 
 MAX_EXTENSION_S = 60.0
 """How much longer the workload may run, to make up for the time that the images have taken."""
@@ -127,7 +127,9 @@ class CrashImages(Check):
             with trio.move_on_after(limit_s) as limit:
                 await search.check_places(lambda: self._show(search))
                 if not search.failures and not search.problems:
-                    await search.check_earlier_visits(began_s + min(EARLIER_VISITS_S, limit_s / 2))
+                    until_s = began_s + min(SPARE_S, limit_s / 2)
+                    await search.check_second_starts(until_s)
+                    await search.check_earlier_visits(until_s)
         except Undecided as reason:
             self._doubt(str(reason))
         if limit.cancelled_caught:

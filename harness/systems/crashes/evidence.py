@@ -30,6 +30,7 @@ class Outcome(NamedTuple):
     log: str
     is_confirmed: bool = True
     doubt: str = ""  # describes a failure that proves nothing against the image
+    follows_kill: bool = False  # the node had recovered, made an update, and been killed
 
     @property
     def failure(self) -> Symptom | None:
@@ -45,10 +46,14 @@ class Evidence:
         self._lasting: set[str] = set()  # the errors that have lasted for all of the patience
         self._confirmed: Counter[tuple[str, CrashState]] = Counter()
 
-    async def gather(self, take: Take, state: CrashState, slow_s: float) -> Outcome:
-        """Start the node, and once more if it fails. A step may stall for ``slow_s``."""
-        self._recovery.forget_calls()
-        self._recovery.node.log_path.unlink(missing_ok=True)
+    async def gather(self, take: Take, state: CrashState, slow_s: float, *, goes_on: bool = False) -> Outcome:
+        """Start the node, and once more if it fails. A step may stall for ``slow_s``.
+
+        ``goes_on`` continues the history of the last start.
+        """
+        if not goes_on:
+            self._recovery.forget_calls()
+            self._recovery.node.log_path.unlink(missing_ok=True)
         first = await self._run(take, slow_s)
         if not (failure := first.failure):
             return first

@@ -52,6 +52,8 @@ def save(number: int, failures: Sequence[Failure], context: Context, histories: 
             reason += f". Its log: {logged}"
     elif anomaly in LOSSES and context.params.model_name in COLLECTIONS and context.params.partition_by == "key":
         reason = lost_writes(history).sentence or reason
+    if outcome.follows_kill:
+        reason = f"the node recovers and accepts an update, but after a second kill, {reason}"
     log = outcome.log.expandtabs(4).splitlines()[-LOG_LINES:] if anomaly == FAILED_RESTART else []
     return CrashFinding(
         anomaly=anomaly,

@@ -105,6 +105,19 @@ class Search:
                 show()
         await self._judge_slow_ones()
 
+    async def check_second_starts(self, until_s: float) -> None:
+        """A recovery that skips half a record, and appends behind it, loses its new updates only at the next start."""
+        for place in riskiest_first({place: self._visits[place] for place in self.takes}):
+            if trio.current_time() >= until_s or self._recovery.workload.settle_s:  # whose update is in no history
+                return
+            take = self.takes[place][0]
+            await self._restore(Restore(take.images["kill"]))
+            outcome = await self._recover(take, "kill", self._slow_s)
+            if not outcome.symptom:
+                outcome = await self._recover(take, "kill", self._slow_s, goes_on=True)
+                outcome = outcome._replace(follows_kill=True)
+            await self._judge_outcome(take, "kill", outcome)
+
     async def check_earlier_visits(self, until_s: float) -> None:
         """The same calls may leave other states, such as in the middle of a series of writes."""
         for takes in sorted(self.takes.values(), key=len, reverse=True):
@@ -141,7 +154,9 @@ class Search:
         if image not in self._outcomes:
             await self._restore(Restore(image))
             self._outcomes[image] = await self._recover(self._latest_use[image], state, self._slow_s)
-        outcome = self._outcomes[image]
+        await self._judge_outcome(take, state, self._outcomes[image])
+
+    async def _judge_outcome(self, take: Take, state: CrashState, outcome: Outcome) -> None:
         check = await self.histories.check(take, outcome.history)
 
         if check.verdict == "invalid" or outcome.failure:
@@ -185,8 +200,8 @@ class Search:
                 )
         self._has_control = True
 
-    async def _recover(self, take: Take, state: CrashState, slow_s: float) -> Outcome:
-        outcome = await self._evidence.gather(take, state, slow_s)
+    async def _recover(self, take: Take, state: CrashState, slow_s: float, *, goes_on: bool = False) -> Outcome:
+        outcome = await self._evidence.gather(take, state, slow_s, goes_on=goes_on)
         if read := (await trio.to_thread.run_sync(self._disk.query)).outside_data:
             self.failures.clear()
             raise Undecided(f"a recovery read data from after the crash: {_outside(read)}")

@@ -12,10 +12,11 @@ import time
 from contextlib import suppress
 from itertools import count
 from pathlib import Path
+from runpy import run_path
 from socketserver import StreamRequestHandler, ThreadingTCPServer
 from threading import Lock, Thread
 
-from line_store import Store
+Store = run_path(str(Path(__file__).parents[2] / "service/tests/line_store.py"))["Store"]
 
 COMPACTION_INTERVAL = 10
 

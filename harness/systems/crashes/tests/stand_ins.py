@@ -31,6 +31,7 @@ class Files:
     trouble: str = ""  # "unhealthy", "closed", "silent", "backlog", "locked", or the text of an error
     for_s: float = math.inf
     loads_s: float = 0  # before the trouble
+    is_torn: bool = False  # each start loses what the last one has written
     reads_outside: bool = False
 
 
@@ -83,6 +84,7 @@ class Store(Table):
 
     def restore(self, request):
         self.restored.append(self.copied if request.is_fresh else request.image)
+        self.rows = {}
         self.exits = 0
 
     # --- the node ---
@@ -104,7 +106,7 @@ class Store(Table):
         self.crashed = self.exits < self.files.exits
         self.exits += self.crashed
         self.is_up = not self.crashed
-        self.rows = {"k": self.files.value}
+        self.rows = ({} if self.files.is_torn else self.rows or {}) | {"k": self.files.value}
         if self.files.reads_outside:
             self.status.outside_data.add("/elsewhere/log")
 
@@ -150,7 +152,7 @@ class Store(Table):
 
 def prepared(folder, takes, *, real=GOOD, model="register", **traits):
     """Return the check of a run that has taken these images, and whose last kill has left ``real``."""
-    takes = [*takes, take("the end of the run", "", 60, kill=real)]
+    takes = [*takes, take("the end of the run", "", 60, kill=real)._replace(recent=("fsync log",))]
     has_power = any(len(one.images) > 1 for one in takes)
     for one in takes * has_power:
         one.images.update(dict.fromkeys(("ext4", "ext4-later", "posix"), one.images["kill"]) | one.images)

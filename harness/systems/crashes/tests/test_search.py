@@ -67,7 +67,7 @@ async def test_image_after_an_update_needs_a_verdict(search, autojump_clock, mon
 async def test_client_programs_reconnect_after_each_start(search, autojump_clock, monkeypatch):
     monkeypatch.setattr("harness.systems.recovery.DescribedService", Store)
     result = await search(take(at_ns=25, kill=LOST))
-    assert result.store.reconnections == result.outcome.starts == 2
+    assert result.store.reconnections == result.outcome.starts == 6  # two images, each started once and then twice
 
 
 async def test_earlier_visit_is_checked_too(search, autojump_clock):
@@ -151,7 +151,8 @@ async def test_power_loss_that_returns_to_a_failing_kill_is_no_new_finding(searc
 async def test_power_loss_is_tried_before_the_next_kill_and_the_real_files_return(search, autojump_clock):
     later, kill = Files(for_s=1), Files(for_s=2)
     result = await search(take("a", kill=GOOD, **{"ext4-later": later}), take("b", kill=kill))
-    assert result.store.restored == [GOOD, later, kill, GOOD]
+    assert result.store.restored[:3] == [GOOD, later, kill]
+    assert result.store.restored[-1] == GOOD
     assert result.store.settings.keeps_startup_names
 
 
@@ -210,3 +211,21 @@ def test_unsuitable_option_is_refused_with_the_reason(change, reason):
     check_faults(SystemParams(**fields), "--faults")
     with pytest.raises(typer.BadParameter, match=reason):
         check_faults(SystemParams(**fields | change), "--faults")
+
+
+async def test_update_after_a_recovery_must_survive_the_next_start(search, autojump_clock):
+    [[failure]] = (await search(take(kill=Files(is_torn=True)))).found
+    assert failure.outcome.follows_kill
+
+
+@pytest.mark.parametrize(
+    ("error", "verdict"),
+    [
+        ("Loading data", "unknown"),
+        ("the server is starting up", "unknown"),
+        ("Error loading the index", "failed-restart"),
+        ("Unterminated string starting at line 1", "failed-restart"),
+    ],
+)
+async def test_only_an_error_that_asks_to_wait_is_no_evidence(search, autojump_clock, error, verdict):
+    assert (await search(take(kill=Files(trouble=error)))).verdict == verdict

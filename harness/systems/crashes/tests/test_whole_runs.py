@@ -10,7 +10,6 @@ import pytest
 
 from harness.cluster.tracer.tests.traced_programs import wait_until
 from harness.systems.harness_process import run_harness
-from harness.systems.service.tests import line_store
 from harness.systems.service.tests.conftest import flags as flags
 from harness.systems.service.tests.local_service import PROGRAM
 from harness.systems.service.tests.test_protocol import MODEL, PROTOCOL
@@ -29,7 +28,7 @@ def store(flags, tmp_path):
         (tmp_path / "outside").mkdir()
         command = ["sh", "-c", f'{script}\nexec "$@"', "sh", *STORE, model, "$here/outside", *traits.split()]
         text = f'command = {json.dumps(command)}\nport = 8000\nhas_leader = false\nmodel = "{model}"\n{PROGRAM}\n'
-        text += f'environment.PYTHONPATH = "{Path(line_store.__file__).parent}"\n{keys}'
+        text += keys
         return flags(text, "--faults=crash-images", "--nodes=1", "--clients=4", "--duration=2", *options)
 
     return store
