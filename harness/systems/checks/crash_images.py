@@ -133,6 +133,7 @@ class CrashImages(Check):
         except Undecided as reason:
             self._doubt(str(reason))
         if limit.cancelled_caught:
+            advice = f"{search.started:,} of about {search.images:,} images were started; {advice}"
             self._doubts.append(ImagesLeft(checked=search.checked, places=len(search.takes), detail=advice))
 
     def _show(self, search: Search) -> None:

@@ -28,6 +28,8 @@ RESHAPING_CALLS = (*OPENS, *NAME_CALLS, "truncate", "ftruncate")
 PASSES: tuple[tuple[CrashState, ...], ...] = (("kill", "ext4-later"), ("ext4", "posix"))
 """With little time, all kills first would leave none for a power loss."""
 
+SAMPLED_PLACES = 12
+
 SLOW_FACTOR = 4
 MIN_SLOW_S = 3.0
 """A recovery that takes this long, and ``SLOW_FACTOR`` times as long as the first, is put off until the end."""
@@ -99,6 +101,10 @@ class Search:
 
         self._slow_s = min(max(SLOW_FACTOR * first_s, MIN_SLOW_S), self._patience_s)
         places = riskiest_first({place: self._visits[place] for place in self.takes})
+        # A missing sync shows at most places, so a few get every state before a large store uses up the time.
+        for take in (self._last, *(self.takes[place][0] for place in places[:: len(places) // SAMPLED_PLACES + 1])):
+            await self._judge_take(take, self._states)
+            show()
         for states in PASSES:
             for place in places:
                 await self._judge_take(self.takes[place][0], states)

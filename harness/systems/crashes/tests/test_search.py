@@ -213,6 +213,13 @@ def test_unsuitable_option_is_refused_with_the_reason(change, reason):
         check_faults(SystemParams(**fields | change), "--faults")
 
 
+async def test_large_store_gets_each_state_somewhere_before_the_time_ends(search, autojump_clock):
+    kills = [Files(loads_s=2, for_s=n) for n in range(150)]
+    result = await search(*(take(str(n), kill=kill, ext4=LOST) for n, kill in enumerate(kills)))
+    assert "patience_s" in result.doubts
+    assert result.found[0][0].state == "ext4"
+
+
 async def test_update_after_a_recovery_must_survive_the_next_start(search, autojump_clock):
     [[failure]] = (await search(take(kill=Files(is_torn=True)))).found
     assert failure.outcome.follows_kill
