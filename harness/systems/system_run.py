@@ -298,7 +298,7 @@ class SystemRun(Run[SystemCluster]):
             await self._set_up(cluster, retry=True)
         if why := await self._wait_until_healthy(cluster, at_start=True):
             for check in self._run_checks:
-                await check.after_failed_start()
+                await check.at_early_end()
             raise SetUpFailed(f"the cluster did not become healthy{why}; {_log_tails(cluster)}")
         if not self.system.set_up_first:
             await self._set_up(cluster)
@@ -341,6 +341,8 @@ class SystemRun(Run[SystemCluster]):
         try:
             await self.work(workload, cluster)
             if self._check_context.ends_early:
+                for check in self._run_checks:
+                    await check.at_early_end()
                 return
             if self.params.is_smoke_test and self.recorder.never_succeeded:
                 return  # the smoke test has already failed

@@ -76,8 +76,8 @@ class Check:
     async def while_running(self) -> None:
         """Runs beside the nodes, and is canceled once they have stopped."""
 
-    async def after_failed_start(self) -> None:
-        """The cluster has not become healthy."""
+    async def at_early_end(self) -> None:
+        """The cluster has not become healthy, or a check has set ``ends_early``."""
 
     async def before_workload(self, timeout_s: float, until_final_reads: ExitStack) -> None:
         """The cluster is healthy and set up. ``timeout_s`` limits an operation. May raise ``SetUpFailed``."""

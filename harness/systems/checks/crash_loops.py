@@ -32,7 +32,7 @@ class CrashLoops(Check):
                 if node.restart_policy is not None and number not in self._working:
                     nursery.start_soon(self._watch, node, node.restart_policy)
 
-    after_failed_start = after_final_reads = after_faults
+    at_early_end = after_final_reads = after_faults
 
     async def _watch(self, node: SupervisedNode, policy: RestartPolicy) -> None:
         number = node.node_id

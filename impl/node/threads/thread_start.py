@@ -15,7 +15,7 @@ T = TypeVar("T")
 log = structlog.get_logger()
 
 
-async def pause_after_failed_start(error: Exception, *, is_first: bool) -> None:
+async def pause_at_early_end(error: Exception, *, is_first: bool) -> None:
     if is_first:
         log.warning(
             "a thread cannot start; will retry",
@@ -43,4 +43,4 @@ async def run_once_started(
         except RuntimeError as error:
             if has_begun:
                 raise
-            await pause_after_failed_start(error, is_first=next(failures) == 0)
+            await pause_at_early_end(error, is_first=next(failures) == 0)

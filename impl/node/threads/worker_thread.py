@@ -21,7 +21,7 @@ from typing import Any, Protocol, TypeVar, cast
 
 import trio
 
-from impl.node.threads.thread_start import pause_after_failed_start
+from impl.node.threads.thread_start import pause_at_early_end
 from impl.runtime.event_loop import Readable
 
 T = TypeVar("T")
@@ -104,7 +104,7 @@ class WorkerThread(Worker):
             try:
                 self._start()
             except (OSError, RuntimeError) as error:
-                await pause_after_failed_start(error, is_first=is_first)
+                await pause_at_early_end(error, is_first=is_first)
                 is_first = False
         return self._is_done
 

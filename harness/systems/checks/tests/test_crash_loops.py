@@ -11,7 +11,7 @@ from harness.systems.checks.tests.support import (
 )
 
 
-@pytest.mark.parametrize("hook", ["after_faults", "after_failed_start", "after_final_reads"])
+@pytest.mark.parametrize("hook", ["after_faults", "at_early_end", "after_final_reads"])
 @pytest.mark.parametrize(
     ("uptimes_s", "sends", "loops"),
     [
