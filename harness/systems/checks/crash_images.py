@@ -133,6 +133,8 @@ class CrashImages(Check):
         except Undecided as reason:
             self._doubt(str(reason))
         if limit.cancelled_caught:
+            if search.slow_recovery:  # which may be what has used up the time
+                self._doubt(search.slow_recovery)
             advice = f"{search.started:,} of about {search.images:,} images were started; {advice}"
             self._doubts.append(ImagesLeft(checked=search.checked, places=len(search.takes), detail=advice))
 

@@ -21,7 +21,7 @@ from harness.run.words import words_of
 from harness.systems.checks.check import Context
 from harness.systems.crashes.evidence import Evidence, Outcome
 from harness.systems.crashes.histories import Histories
-from harness.systems.recovery import Recovery
+from harness.systems.recovery import Recovery, Symptom
 
 RESHAPING_CALLS = (*OPENS, *NAME_CALLS, "truncate", "ftruncate")
 
@@ -53,6 +53,8 @@ class Search:
         self.failures: list[Failure] = []
         self.problems: list[str] = []
         """Why single images have no verdict."""
+        self.slow_recovery = ""
+        """Describes the last recovery that did not end in time."""
         self.histories = Histories(context, recovery.workload)
         self._patience_s = context.system.patience_s
         self._longer = words_of(context.system).longer("patience_s")
@@ -97,7 +99,7 @@ class Search:
         first_s = trio.current_time() - began_s
         await self._judge(self._last, "kill")
         if self._slow:
-            raise Undecided(self._describe_slow(self._last, "kill"))
+            raise Undecided(self.slow_recovery)
 
         self._slow_s = min(max(SLOW_FACTOR * first_s, MIN_SLOW_S), self._patience_s)
         places = riskiest_first({place: self._visits[place] for place in self.takes})
@@ -147,12 +149,10 @@ class Search:
         for take, state in slow:
             await self._judge_take(take, (state,))
             if self._slow:  # the others would take as long, and could not make the run valid
-                self.problems.append(self._describe_slow(*self._slow.pop()))
+                self.problems.append(self.slow_recovery)
                 return
 
-    def _describe_slow(self, take: Take, state: CrashState) -> str:
-        symptom = self._outcomes[take.images[state]].symptom
-        assert symptom is not None
+    def _describe_slow(self, take: Take, state: CrashState, symptom: Symptom) -> str:
         return f"{_describe(take, state)}, the node did not {symptom.verb} in time ({symptom.error}); {self._longer}"
 
     async def _judge(self, take: Take, state: CrashState) -> None:
@@ -174,6 +174,7 @@ class Search:
                 self.failures.append(Failure(take, state, outcome, check))
         elif outcome.symptom:
             self._slow.append((take, state))
+            self.slow_recovery = self._describe_slow(take, state, outcome.symptom)
         elif outcome.doubt:
             self.problems.append(f"{_describe(take, state)}, {outcome.doubt}")
         elif check.verdict == "unknown" and self.histories.has_update_at(take):

@@ -2,6 +2,7 @@
 
 import json
 from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 import trio
@@ -182,3 +183,14 @@ async def test_keys_begin_with_the_value_that_another_check_has_found(tmp_path, 
     system = MemoryStore(flaw=lambda apply, f, *rest: apply(f, *rest) or (default if f == "read" else None))
     check, _ = await controlled(tmp_path, system, options={"initial": "-7"})
     assert check.context.ends_early == fails
+
+
+async def test_checks_still_observe_the_nodes_after_a_failed_control(tmp_path):
+    run = idle_run(SystemRun, check_of(Control).params, tmp_path)
+    run.system = MemoryStore()
+    run.work = AsyncMock()
+    observer = Mock(at_early_end=AsyncMock())
+    run._check_context.checks = {Control: observer}
+    run._check_context.ends_early = True
+    await run._run_workload(SimpleNamespace(sites=SITES), run.params)
+    observer.at_early_end.assert_awaited_once()
