@@ -17,7 +17,7 @@ SERVER = "sh -c " + shlex.quote("trap 'echo flushed; exit' TERM; sleep 60 & echo
 
 def with_socket(code):
     return shlex.join(
-        [sys.executable, "-Sc", f"import _socket, os, time; s = _socket.socket(); {code}; time.sleep(60)"]
+        [sys.executable, "-P", "-Sc", f"import _socket, os, time; s = _socket.socket(); {code}; time.sleep(60)"]
     )
 
 

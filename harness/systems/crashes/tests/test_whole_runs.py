@@ -18,7 +18,7 @@ from harness.systems.service.tests.test_workload_file import WORKLOAD
 
 pytestmark = pytest.mark.long
 
-STORE = [sys.executable, "-S", str(Path(__file__).with_name("log_store.py"))]
+STORE = [sys.executable, "-P", "-S", str(Path(__file__).with_name("log_store.py"))]
 POWER = "--lose-unsynced"
 
 
