@@ -21,7 +21,7 @@ from harness.run.words import words_of
 from harness.systems.checks.check import Context
 from harness.systems.crashes.evidence import Evidence, Outcome
 from harness.systems.crashes.histories import Histories
-from harness.systems.recovery import Recovery, Symptom
+from harness.systems.recovery import Recovery
 
 RESHAPING_CALLS = (*OPENS, *NAME_CALLS, "truncate", "ftruncate")
 
@@ -120,11 +120,13 @@ class Search:
                 return
             take = self.takes[place][0]
             await self._restore(Restore(take.images["kill"]))
-            outcome = await self._recover(take, "kill", self._slow_s)
+            outcome = await self._recover(take, "kill", self._patience_s)
             if not outcome.symptom:
-                outcome = await self._recover(take, "kill", self._slow_s, goes_on=True)
-                outcome = outcome._replace(follows_kill=True)
+                second = await self._recover(take, "kill", self._patience_s, goes_on=True)
+                outcome = second._replace(follows_kill=True, doubt=outcome.doubt or second.doubt)
             await self._judge_outcome(take, "kill", outcome)
+            if self._give_up_on_slow_one():
+                return
 
     async def check_earlier_visits(self, until_s: float) -> None:
         """The same calls may leave other states, such as in the middle of a series of writes."""
@@ -148,12 +150,16 @@ class Search:
             self._outcomes.pop(take.images[state], None)
         for take, state in slow:
             await self._judge_take(take, (state,))
-            if self._slow:  # the others would take as long, and could not make the run valid
-                self.problems.append(self.slow_recovery)
+            if self._give_up_on_slow_one():
                 return
 
-    def _describe_slow(self, take: Take, state: CrashState, symptom: Symptom) -> str:
-        return f"{_describe(take, state)}, the node did not {symptom.verb} in time ({symptom.error}); {self._longer}"
+    def _give_up_on_slow_one(self) -> bool:
+        """Return whether a recovery has outlasted the patience. Others would too, and could not make the run valid."""
+        if not self._slow:
+            return False
+        self._slow.clear()
+        self.problems.append(self.slow_recovery)
+        return True
 
     async def _judge(self, take: Take, state: CrashState) -> None:
         image = take.images[state]
@@ -164,21 +170,22 @@ class Search:
 
     async def _judge_outcome(self, take: Take, state: CrashState, outcome: Outcome) -> None:
         check = await self.histories.check(take, outcome.history)
+        when = _describe(take, state) + (", a recovery and a second kill" if outcome.follows_kill else "")
 
         if check.verdict == "invalid" or outcome.failure:
             # A recovery can look for a journal or a marker without reading it.
             if changed := {path for path, _ in take.outside ^ self._last.outside}:
-                self.problems.append(f"{_describe(take, state)}, the node failed, but {_outside(changed)}")
+                self.problems.append(f"{when}, the node failed, but {_outside(changed)}")
             else:
                 await self._require_control()
                 self.failures.append(Failure(take, state, outcome, check))
-        elif outcome.symptom:
+        elif symptom := outcome.symptom:
             self._slow.append((take, state))
-            self.slow_recovery = self._describe_slow(take, state, outcome.symptom)
+            self.slow_recovery = f"{when}, the node did not {symptom.verb} in time ({symptom.error}); {self._longer}"
         elif outcome.doubt:
-            self.problems.append(f"{_describe(take, state)}, {outcome.doubt}")
+            self.problems.append(f"{when}, {outcome.doubt}")
         elif check.verdict == "unknown" and self.histories.has_update_at(take):
-            self.problems.append(f"{_describe(take, state)}, the history has no verdict: {check.reason}")
+            self.problems.append(f"{when}, the history has no verdict: {check.reason}")
         else:
             self._passed.add((take.place, state))
 

@@ -33,6 +33,8 @@ class Files:
     loads_s: float = 0  # before the trouble
     is_torn: bool = False  # each start loses what the last one has written
     reads_outside: bool = False
+    recovered: "Files | None" = None  # what the first start leaves for the next
+    repeated: "Files | None" = None  # what happens when the same image is tried again
 
 
 GOOD = Files()
@@ -83,7 +85,8 @@ class Store(Table):
         return Takes(self.takes, Counter(places), self.limit)
 
     def restore(self, request):
-        self.restored.append(self.copied if request.is_fresh else request.image)
+        files = self.copied if request.is_fresh else request.image
+        self.restored.append(files.repeated if files.repeated and files in self.restored else files)
         self.rows = {}
         self.exits = 0
 
@@ -101,6 +104,8 @@ class Store(Table):
             (self.directory / "created").touch()
         assert any(self.directory.iterdir()), "there is no database"
         self.files = self.restored[-1] if (self.directory / "data").exists() else self.empty
+        if self.rows and self.files.recovered:
+            self.files = self.files.recovered
         self.starts += 1
         self.started_s = trio.current_time()
         self.crashed = self.exits < self.files.exits

@@ -225,6 +225,19 @@ async def test_update_after_a_recovery_must_survive_the_next_start(search, autoj
     assert failure.outcome.follows_kill
 
 
+@pytest.mark.parametrize("trouble", ["unhealthy", "silent"])
+@pytest.mark.parametrize(("for_s", "verdict"), [(PATIENCE_S - 3, "valid"), (PATIENCE_S + 4, "unknown")])
+async def test_second_start_must_end_within_the_patience(search, autojump_clock, trouble, for_s, verdict):
+    result = await search(take(kill=Files(recovered=Files(trouble=trouble, for_s=for_s))))
+    assert result.verdict == verdict
+    assert ("second kill" in result.doubts) == (verdict == "unknown")
+
+
+async def test_second_start_keeps_the_doubt_of_the_first(search, autojump_clock):
+    result = await search(take(kill=Files(repeated=Files(exits=1))))
+    assert "until it was started once more" in result.doubts
+
+
 @pytest.mark.parametrize(
     ("error", "verdict"),
     [
