@@ -23,9 +23,10 @@ import signal
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeAlias, TypeVar
 
 import trio
 
@@ -39,6 +40,10 @@ from harness.report.node_logs import ANSI_COLOR, MAX_COLUMNS, NUMBER, format_lin
 from harness.run.disk_findings import describe_files, lost_files
 from impl.runtime.supervisor import describe_exit
 from linearizability.report.formatting import shortened, visible
+
+E = TypeVar("E")
+Step: TypeAlias = Callable[[], Awaitable[E | None]]
+"""Starts a node, and returns its error, if it has one."""
 
 SLACK = 3.0
 """A start has worked if the node runs this many times as long as when it last exited, plus ``SLACK_S``."""
@@ -209,26 +214,45 @@ class RestartCheck:
         """Run the control, and return why the failure is no violation, or ""."""
         if not await trio.Path(directory).is_dir():
             return "has no directory"
-        error = await self._control_error(failure.node, directory)
+        node = failure.node.as_new(directory.with_suffix(".control.txt"))
+        restart_s = self._watch_s[node.node_id]
+        first_s = STARTUP_SLACK * self.startup_s + restart_s
+        # Without its peers the node may never serve, so it only has to keep running.
+        error = await run_control(node, directory, partial(_start, node, first_s), partial(_start, node, restart_s))
+        if not node.starts:
+            error = "its program cannot be started"
         if error is None:
             return ""
         if not failure.lost:
             return f"also fails to start or restart in an empty directory ({error})"
         return "fails in the same way without a power loss" if is_same_error(error, failure.error) else ""
 
-    async def _control_error(self, node: SupervisedNode, directory: Path) -> str | None:
-        control = node.as_new(directory.with_suffix(".control.txt"))
-        restart_s = self._watch_s[node.node_id]
-        with emptied(directory):
-            for watch_s in (STARTUP_SLACK * self.startup_s + restart_s, restart_s):
+
+async def run_control(node: SupervisedNode, directory: Path, start: Step[E], restart: Step[E]) -> E | None:
+    """Start a stopped node as if for the first time, kill it, and restart it. Return the first error."""
+    machine = node.machine
+    starts = node.starts
+    node.machine = machine and replace(machine)  # which sets up its files again
+    node.starts = 0
+    try:
+        with _emptied(directory):
+            for step in (start, restart):
                 try:
-                    error = await _start(control, watch_s)
+                    if (error := await step()) is not None:
+                        return error
                 finally:
-                    with trio.CancelScope(shield=True):
-                        await control.kill()
-                if error is not None:
-                    return error
-        return None if control.starts else "its program cannot be started"
+                    await stop_quietly(node)
+        return None
+    finally:
+        node.machine = machine
+        node.starts += starts
+
+
+async def stop_quietly(node: SupervisedNode) -> None:
+    """Kill a node, even if the run is being cancelled, and forget its exits."""
+    with trio.CancelScope(shield=True):
+        await node.kill()
+    node.failures.clear()
 
 
 def _has_failed(disk: TracedDisk) -> bool:
@@ -256,7 +280,7 @@ async def _wait_for_exit(node: SupervisedNode) -> None:
 
 
 @contextmanager
-def emptied(directory: Path) -> Iterator[None]:
+def _emptied(directory: Path) -> Iterator[None]:
     """Put an empty directory in this one's place during the ``with`` block, since the commands name its path."""
     original = directory.rename(directory.with_suffix(".after-loss"))
     directory.mkdir()

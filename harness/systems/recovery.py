@@ -11,7 +11,6 @@ import io
 import re
 from collections.abc import Callable, Collection, Iterable
 from contextlib import aclosing, suppress
-from dataclasses import replace
 from functools import partial
 from itertools import count
 from typing import Any, Literal, NamedTuple
@@ -21,7 +20,7 @@ import trio
 from harness.cluster.fault_interface import NodeFailed
 from harness.randomness import substream
 from harness.run.checked_workload import CheckedWorkload
-from harness.run.failed_restarts import emptied, exit_error
+from harness.run.failed_restarts import exit_error, run_control, stop_quietly
 from harness.run.keyed_workload import CLOSING_OPERATIONS, progress_key
 from harness.run.recorded_calls import RETRY_PAUSE_S, Caller, RecordedCaller
 from harness.run.recorder import Recorder, Value
@@ -121,34 +120,26 @@ class Recovery:
         return None
 
     async def stop(self) -> None:
-        with trio.CancelScope(shield=True):
-            await self.node.kill()
-        self.node.failures.clear()
+        await stop_quietly(self.node)
 
     async def control(self) -> Symptom | None:
         """Set the node up in an empty directory, kill it, and return what it cannot do after that."""
         self._slow_s = patience_s = self._system.patience_s
         await self.stop()
         self.forget_calls()
-        machine = self.node.machine
-        self.node.machine = machine and replace(machine)  # which sets up its files again
-        starts = self.node.starts
-        self.node.starts = 0
-        with emptied(self._site.directory):
-            try:
-                await self._start()
-                if not self._system.set_up_first:
-                    await self._wait_until_healthy()
-                await self._poll(self._system.set_up, lambda result: True)
+        restart = partial(self.attempt, (), slow_s=patience_s, errors_s=patience_s)
+        return await run_control(self.node, self._site.directory, self._set_up, restart)
+
+    async def _set_up(self) -> Symptom | None:
+        try:
+            await self._start()
+            if not self._system.set_up_first:
                 await self._wait_until_healthy()
-                await self.stop()
-                return await self.attempt((), slow_s=patience_s, errors_s=patience_s)
-            except _Stuck as stuck:
-                return stuck.symptom
-            finally:
-                await self.stop()
-                self.node.machine = machine
-                self.node.starts += starts
+            await self._poll(self._system.set_up, lambda result: True)
+            await self._wait_until_healthy()
+        except _Stuck as stuck:
+            return stuck.symptom
+        return None
 
     async def _start(self) -> None:
         try:

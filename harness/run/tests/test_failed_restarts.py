@@ -203,6 +203,7 @@ class TimedNode:
 
     def __init__(self, uptimes_s):
         self.uptimes_s = uptimes_s
+        self.machine = None
         self.failures = []
 
     async def start(self):
@@ -222,7 +223,7 @@ class TimedNode:
         return "bad header"
 
     def as_new(self, log):
-        return self
+        return TimedNode(self.uptimes_s[self.starts :])
 
 
 @pytest.mark.parametrize(

@@ -15,8 +15,7 @@ from harness.cluster.tracer.traced_disk import TracedDisk
 from harness.faults.crash_images import CrashImages as Family
 from harness.faults.ledger import Entry
 from harness.report.crash_findings import coverage, crash_moment
-from harness.report.doubts import DiskNotTracked, ImagesLeft, ImagesUndecided
-from harness.report.remarks import doubt_of
+from harness.report.doubts import ImagesLeft, ImagesUndecided
 from harness.report.result_keys import CrashOutcome, SystemKeys
 from harness.run.checker_process import HistoryCheck
 from harness.run.disk_findings import printable
@@ -182,8 +181,6 @@ class CrashImages(Check):
             yield Violation(check, ImagesUndecided(detail=f"the set-up may explain this: {reason}"), rank)
 
     def describe(self, findings: Findings, keys: SystemKeys) -> None:
-        if self._doubts:  # if the node's directory has no data, these say where it is
-            findings.problems.sort(key=lambda problem: isinstance(doubt_of(problem), DiskNotTracked))
         if self._outcome:
             keys.crash_images = self._outcome
             findings.cover(coverage(self._outcome))

@@ -32,13 +32,14 @@ RANKS: Sequence[type[Doubt]] = (
     doubts.SocketShared,
     doubts.NodeCrashed,
     doubts.ReadsPaged,
-    Problem,  # stands for all that the run's own phases raise, which keep the order in which they occurred
+    Problem,  # stands for the others of the run's own phases, which keep the order in which they occurred
     doubts.TiersUnused,
     doubts.ProxiesBypassed,
     doubts.NeverSucceeded,
     doubts.StepsUndecided,
     doubts.ImagesUndecided,
     doubts.ImagesLeft,
+    doubts.DiskNotTracked,  # if the node's directory has no data, the doubts above say why
     doubts.StillCatchingUp,
 )
 """The doubts of checks. One doubt often causes others, and the first is the verdict's reason, so causes come first."""

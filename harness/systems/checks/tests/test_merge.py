@@ -132,3 +132,10 @@ def test_evidence_belongs_to_the_reported_violation(history, evidence):
 def test_violation_without_a_name_has_the_class_that_was_counted(anomaly, expected):
     history = HistoryCheck("invalid", "why", violations={anomaly: 1})
     assert verdict(history, [Excuse(CAUSES[0], never=["phantom"])]) == expected
+
+
+def test_doubt_about_images_precedes_that_of_an_unused_directory():
+    causes = [doubts.ImagesUndecided(detail="the data is elsewhere"), doubts.DiskNotTracked(detail="no write")]
+    own = run_with(VALID)
+    own.add_doubts(causes[1:])
+    assert list(map(doubt_of, merge(own, causes[:1]).problems)) == causes
