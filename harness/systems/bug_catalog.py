@@ -38,6 +38,7 @@ class Software(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     debian: str = ""
     conda: str = ""  # from conda-forge
     pip: str = ""
+    npm: str = ""
     programs: str = "bin"  # a glob pattern for the folder of its programs, within its environment
 
     def has_version(self, found: str) -> bool:
@@ -47,6 +48,11 @@ class Software(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         """Return the value of PATH that selects this version, if it is installed in ``prefix``."""
         folders = sorted(prefix.absolute().glob(self.programs))
         return os.pathsep.join([*map(str, folders), os.environ.get("PATH", os.defpath)])
+
+    def variables(self, prefix: Path) -> dict[str, str]:
+        """Return the environment variables that select this version, if it is installed in ``prefix``."""
+        libraries = {"NODE_PATH": str(prefix.absolute() / "node_modules")} if self.npm else {}
+        return {"PATH": self.search_path(prefix), **libraries}
 
     def install_commands(self, prefix: Path) -> list[list[str]]:
         """Return the commands that install it in ``prefix``. There are none for Debian's packages, which need root."""
@@ -58,6 +64,8 @@ class Software(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         if self.pip:
             pip = [f"{folder}/bin/python", "-P", "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
             return [[sys.executable, "-P", "-m", "venv", folder], [*pip, *self.pip.split()]]
+        if self.npm:
+            return [["npm", "install", "--no-audit", "--no-fund", "--prefix", folder, *self.npm.split()]]
         return []
 
     def install(self, prefix: Path) -> str:
@@ -75,7 +83,7 @@ class Software(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     @property
     def advice(self) -> str:
-        if self.conda or self.pip:
+        if self.conda or self.pip or self.npm:
             return "add --install"
         return f"run `apt install {self.debian}`" if self.debian else "put it first on PATH"
 

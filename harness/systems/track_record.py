@@ -2,7 +2,8 @@
 
 Campaigns use fresh seeds, so that no result depends on a lucky choice. A control runs as many seeds as the successful
 campaigns needed in all: if it had the bug, it would show it about once for each of them. A control may set
-that number instead. A campaign or a control that is the same for several bugs runs only once.
+that number instead. It runs them all even after a violation, which may have another cause than the bug.
+A campaign or a control that is the same for several bugs runs only once.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from __future__ import annotations
 import os
 import shlex
 import sys
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -30,6 +32,9 @@ HEADER = "| bug | version | found | median time | misses | control | its verdict
 
 SEQUENTIAL = "with one client and no faults"
 """Marks a violation at the start of a run. It may be the expected one, but a broken set-up looks the same."""
+
+PROCESSING_STOPPED = "processing-stopped"
+"""Stands for a hang among a bug's ``anomalies``. A hang and single lost jobs are both a ``lost-write``."""
 
 
 class NotRun(Exception):
@@ -86,7 +91,7 @@ class Result:
             f"{median(record['duration_s'] for record in self.hits):.0f} s" if self.hits else "",
             "; ".join(misses),
             self._describe_control(),
-            f"{self.control['verdict']}, {plural(self.control['seeds'], 'seed')}" if self.control else "",
+            self._describe_control_runs(self.control) if self.control else "",
         ]
         return "| " + " | ".join(" ".join(cell.split()).replace("|", r"\|") for cell in cells) + " |"
 
@@ -98,6 +103,20 @@ class Result:
         variables = [f"{name}={shlex.quote(value)}" for name, value in control.environment.items()]
         changes = " ".join([*variables, control.flags]).strip()
         return f"{version} `{changes}`" if changes else version
+
+    def _describe_control_runs(self, record: dict[str, Any]) -> str:
+        kept = [failure for failure in record["failures"] if failure["folder"]]
+        others = Counter(failure["property"] for failure in kept if not self.bug.is_among(_anomalies(failure)))
+
+        details = [f"{len(kept) - others.total() or 'none'} with this bug"] if kept else []
+        details += [f"{count} with {anomaly} instead" for anomaly, count in others.items()]
+        if removed := len(record["failures"]) - len(kept):  # a long campaign keeps only its first runs of each kind
+            details.append(f"{removed} invalid but not examined")
+        if unknown := len(record["without_result"]):
+            details.append(f"{unknown} unknown")
+
+        summary = f"{record['verdict']}, {plural(record['seeds'], 'seed')}"
+        return f"{summary}: {', '.join(details)}" if details else summary
 
 
 def _needed_only_one_client(record: dict[str, Any]) -> bool:
@@ -113,14 +132,13 @@ def _describe_miss(record: dict[str, Any]) -> str:
     return f"nothing in {plural(record['seeds'], 'seed')}{unknown}"
 
 
-def _anomalies(record: dict[str, Any]) -> set[str]:
-    """Return the anomalies and crash findings of a campaign's first invalid run. Its own verdict names only one."""
-    if not record["failures"]:
-        return set()
-    folder = Path(record["failures"][0]["folder"])
+def _anomalies(failure: dict[str, Any]) -> set[str]:
+    """Return all that an invalid run found. Its campaign names only one anomaly."""
+    folder = Path(failure["folder"])
     result = RunResult.model_validate_json(RunFolder(folder, folder).verdict.read_bytes())
     crashes = result.crash_images.findings if result.crash_images else []
-    return {*result.violations, *map(_describe_crash, crashes)}
+    hangs = [PROCESSING_STOPPED] if getattr(result, "processing_stopped", None) else []
+    return {*result.violations, *hangs, *map(_describe_crash, crashes)}
 
 
 def _describe_crash(finding: CrashFinding) -> str:
@@ -162,13 +180,17 @@ class TrackRecord:
         fixed = (bug.control and bug.control.software) or bug.software
         result.version = self._require(bug.software, bug.system)
         result.control_version = self._require(fixed, bug.system)
+        if fixed != bug.software:  # a service in a TOML file reports no version, but the row must tell the two apart
+            result.version = result.version or bug.software
+            result.control_version = result.control_version or fixed
 
         setup = Setup.of(bug, Control())
         for number in range(self.rounds):
             if (setup, number) not in self._searches:
                 self._searches[setup, number] = self._campaign(name, setup, ["--minutes", f"{self.minutes:g}"])
             record = self._searches[setup, number]
-            records = result.hits if bug.is_among(_anomalies(record)) else result.misses
+            is_hit = any(bug.is_among(_anomalies(failure)) for failure in record["failures"][:1])
+            records = result.hits if is_hit else result.misses
             records.append(record)
 
         if bug.control:
@@ -179,7 +201,7 @@ class TrackRecord:
         first = (result.hits or result.misses)[0]["first_seed"]
         count = control.seeds or max(self.rounds, sum(record["seeds"] for record in result.hits))
         if (setup, count) not in self._controls:
-            seeds = ["--seeds", f"{first}..{first + count - 1}"]
+            seeds = ["--seeds", f"{first}..{first + count - 1}", "--keep-going"]
             self._controls[setup, count] = self._campaign(f"{name}/control", setup, seeds)
         return self._controls[setup, count]
 
@@ -197,8 +219,8 @@ class TrackRecord:
     def _require(self, name: str, system: str) -> str:
         """Return the exact version of this software, after installing it if that is allowed. Raises ``NotRun``."""
         software = self.catalog.software[name]
-        if self.installs and software.pip and not software.version and name not in self._installed:
-            self._install(name)  # without a version to compare, only pip can tell what is missing
+        if self.installs and (software.pip or software.npm) and not software.version and name not in self._installed:
+            self._install(name)  # without a version to compare, only the installer can tell what is missing
         try:
             return self._version(name, system)
         except NotRun as error:
@@ -214,6 +236,8 @@ class TrackRecord:
 
     def _version(self, name: str, system: str) -> str:
         software = self.catalog.software[name]
+        if software.npm and not (self.software / name).is_dir():  # an adapter checks only that Node.js is there
+            raise NotRun(f"{self.software / name} does not exist")
         try:
             with self._selected(name):
                 found = registry.create(system).version()
@@ -226,10 +250,13 @@ class TrackRecord:
 
     @contextmanager
     def _selected(self, name: str) -> Iterator[None]:
-        """Put this software first on PATH, where adapters look for their programs."""
-        before = os.environ.get("PATH", os.defpath)
-        os.environ["PATH"] = self.catalog.software[name].search_path(self.software / name)
+        """Put this software where adapters look for their programs, and those for their libraries."""
+        variables = self.catalog.software[name].variables(self.software / name)
+        before = {variable: os.environ[variable] for variable in variables if variable in os.environ}
+        os.environ.update(variables)
         try:
             yield
         finally:
-            os.environ["PATH"] = before
+            for variable in variables:
+                del os.environ[variable]
+            os.environ.update(before)

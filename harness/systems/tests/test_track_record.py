@@ -181,6 +181,86 @@ def test_missed_bug_or_control_that_is_not_valid_shows_in_the_status(measure, sc
     assert measure("--rounds", "2")[0] == status
 
 
+QUEUE = """
+[software]
+queue-1.npm = "small-queue@1"
+queue-2.npm = "small-queue@2"
+
+[bugs.hangs]
+title = "Hangs"
+system = "store.py"
+software = "queue-1"
+anomalies = ["processing-stopped"]
+control = { software = "queue-2", seeds = 7 }
+"""
+
+
+@pytest.fixture
+def queue(tmp_path, monkeypatch):
+    """Replace npm and the campaigns. Each letter is a run: valid, unknown, with a lost job, or with a hang."""
+    (tmp_path / "store.py").write_text(ADAPTER.partition("    def version")[0] + "    version = lambda self: ''")
+    monkeypatch.setattr(Software, "install", lambda _, prefix: prefix.mkdir())
+    monkeypatch.delenv("NODE_PATH", raising=False)
+
+    def failure(number, letter, is_kept):
+        stop = {"at_s": 9.0, "adds": 40, "fault": "kill broker", "tiers": ["worker"]} if letter == "h" else None
+        result = {"verdict": "invalid", "violations": {"lost-write": 1}, "processing_stopped": stop}
+        folder = tmp_path / str(number)
+        folder.mkdir()
+        (folder / "verdict.json").write_text(json.dumps(result))
+        return {"property": "lost-write", "folder": str(folder) if is_kept else ""}
+
+    def replace(letters, kept=7):
+        runs = enumerate(letters)
+        libraries = []
+
+        def run_harness(flags, _):
+            libraries.append(os.environ["NODE_PATH"])
+            first, last = map(int, flags[flags.index("--seeds") + 1].split("..")) if "--seeds" in flags else (1, 1)
+            batch = [next(runs) for _ in range(last - first + 1 if "--keep-going" in flags else 1)]
+            invalid = [run for run in batch if run[1] in "lh"]
+            failures = [failure(*run, index < kept) for index, run in enumerate(invalid)]
+            unknown = [{} for _, letter in batch if letter == "u"]
+            verdict = "invalid" if failures else "unknown" if unknown else "valid"
+            record = {"verdict": verdict, "reason": "why", "first_seed": first, "seeds": len(batch), "duration_s": 1}
+            return record | {"failures": failures, "without_result": unknown}
+
+        monkeypatch.setattr(track_record, "run_harness", run_harness)
+        return libraries
+
+    return replace
+
+
+@pytest.mark.parametrize(
+    ("control", "status", "cell"),
+    [
+        ("vvvvvvv", 0, "valid, 7 seeds"),
+        ("vvvvvvu", 3, "unknown, 7 seeds: 1 unknown"),
+        ("lvlvvvu", 1, "invalid, 7 seeds: none with this bug, 2 with lost-write instead, 1 unknown"),
+        ("llllllh", 1, "invalid, 7 seeds: 1 with this bug, 6 with lost-write instead"),
+    ],
+)
+def test_row_tells_a_hang_from_lost_jobs_in_all_seeds_of_the_control(measure, queue, control, status, cell):
+    queue("hlh" + control)
+    row = f"| Hangs | queue-1 | 2 of 3 | 1 s | lost-write instead | queue-2 | {cell} |"
+    assert measure("--rounds", "3", "--install", catalog=QUEUE) == (status, row)
+
+
+def test_control_counts_the_runs_that_its_campaign_did_not_keep(measure, queue):
+    queue("hllllllh", kept=5)
+    _, row = measure("--rounds", "1", "--install", catalog=QUEUE)
+    assert row.endswith("5 with lost-write instead, 2 invalid but not examined |")
+
+
+def test_npm_packages_must_be_installed_and_are_selected_only_for_their_campaigns(measure, queue, tmp_path):
+    libraries = queue("hvvvvvvv")
+    assert "For queue-1, add --install" in measure(catalog=QUEUE)[1]
+
+    measure("--rounds", "1", "--install", catalog=QUEUE)
+    assert libraries[:2] == [str(tmp_path / "software" / name / "node_modules") for name in ("queue-1", "queue-2")]
+    assert "NODE_PATH" not in os.environ
+
+
 @pytest.mark.parametrize(("software", "advice"), [("old", "add --install"), ("new", "apt install small-store")])
 def test_wrong_version_runs_nothing_and_says_how_to_install(measure, script, tmp_path, software, advice):
     calls = script()
