@@ -8,6 +8,7 @@ A campaign or a control that is the same for several bugs runs only once.
 
 from __future__ import annotations
 
+import json
 import os
 import shlex
 import sys
@@ -34,7 +35,7 @@ SEQUENTIAL = "with one client and no faults"
 """Marks a violation at the start of a run. It may be the expected one, but a broken set-up looks the same."""
 
 PROCESSING_STOPPED = "processing-stopped"
-"""Stands for a hang among a bug's ``anomalies``. A hang and single lost jobs are both a ``lost-write``."""
+"""The code of a hint, which ``anomalies`` may name. A hang and single lost jobs are both a ``lost-write``."""
 
 
 class NotRun(Exception):
@@ -135,9 +136,13 @@ def _describe_miss(record: dict[str, Any]) -> str:
 def _anomalies(failure: dict[str, Any]) -> set[str]:
     """Return all that an invalid run found. Its campaign names only one anomaly."""
     folder = Path(failure["folder"])
-    result = RunResult.model_validate_json(RunFolder(folder, folder).verdict.read_bytes())
+    stored = RunFolder(folder, folder).verdict.read_bytes()
+    result = RunResult.model_validate_json(stored)
     crashes = result.crash_images.findings if result.crash_images else []
-    hangs = [PROCESSING_STOPPED] if getattr(result, "processing_stopped", None) else []
+
+    # Without a time, processing never began, which suggests a broken set-up.
+    hints = json.loads(stored).get("coded_hints", [])
+    hangs = [hint["code"] for hint in hints if hint["code"] == PROCESSING_STOPPED and hint["at_s"] is not None]
     return {*result.violations, *hangs, *map(_describe_crash, crashes)}
 
 

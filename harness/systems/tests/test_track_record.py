@@ -197,14 +197,15 @@ control = { software = "queue-2", seeds = 7 }
 
 @pytest.fixture
 def queue(tmp_path, monkeypatch):
-    """Replace npm and the campaigns. Each letter is a run: valid, unknown, with a lost job, or with a hang."""
+    """Replace npm and the campaigns. Each letter is a run: valid, unknown, a lost job, a hang, or no job done."""
     (tmp_path / "store.py").write_text(ADAPTER.partition("    def version")[0] + "    version = lambda self: ''")
     monkeypatch.setattr(Software, "install", lambda _, prefix: prefix.mkdir())
     monkeypatch.delenv("NODE_PATH", raising=False)
 
     def failure(number, letter, is_kept):
-        stop = {"at_s": 9.0, "adds": 40, "fault": "kill broker", "tiers": ["worker"]} if letter == "h" else None
-        result = {"verdict": "invalid", "violations": {"lost-write": 1}, "processing_stopped": stop}
+        stop = {"code": "processing-stopped", "adds": 40, "faults": [], "tiers": ["worker"], "logs": []}
+        hints = {"l": [], "h": [stop | {"at_s": 9.0}], "n": [stop | {"at_s": None}]}[letter]
+        result = {"verdict": "invalid", "violations": {"lost-write": 1}, "coded_hints": hints}
         folder = tmp_path / str(number)
         folder.mkdir()
         (folder / "verdict.json").write_text(json.dumps(result))
@@ -218,7 +219,7 @@ def queue(tmp_path, monkeypatch):
             libraries.append(os.environ["NODE_PATH"])
             first, last = map(int, flags[flags.index("--seeds") + 1].split("..")) if "--seeds" in flags else (1, 1)
             batch = [next(runs) for _ in range(last - first + 1 if "--keep-going" in flags else 1)]
-            invalid = [run for run in batch if run[1] in "lh"]
+            invalid = [run for run in batch if run[1] in "lhn"]
             failures = [failure(*run, index < kept) for index, run in enumerate(invalid)]
             unknown = [{} for _, letter in batch if letter == "u"]
             verdict = "invalid" if failures else "unknown" if unknown else "valid"
@@ -236,7 +237,7 @@ def queue(tmp_path, monkeypatch):
     [
         ("vvvvvvv", 0, "valid, 7 seeds"),
         ("vvvvvvu", 3, "unknown, 7 seeds: 1 unknown"),
-        ("lvlvvvu", 1, "invalid, 7 seeds: none with this bug, 2 with lost-write instead, 1 unknown"),
+        ("lvnvvvu", 1, "invalid, 7 seeds: none with this bug, 2 with lost-write instead, 1 unknown"),
         ("llllllh", 1, "invalid, 7 seeds: 1 with this bug, 6 with lost-write instead"),
     ],
 )
