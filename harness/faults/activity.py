@@ -11,6 +11,9 @@ from harness.faults.family import Target
 ACTIVITY_S = 10.0
 """The longest wait for a sign of work. A node may have nothing to send, so the faults then go on."""
 
+WORKING_S = 2.0
+"""A start whose traffic spans this time has done more than greet another tier."""
+
 POLL_S = 0.02
 
 

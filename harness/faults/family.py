@@ -14,9 +14,10 @@ from __future__ import annotations
 import random
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Hashable, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, ClassVar, Literal, TypeAlias, get_args
+from typing import Any, ClassVar, Literal, Protocol, TypeAlias, get_args
 
 import msgspec
 
@@ -101,6 +102,20 @@ async def _no_adapter(method: str, node: int, poll: bool) -> Any:
     raise FaultMissed("the run has no adapter")
 
 
+class Jobs(Protocol):
+    """The acknowledged adds of an eventual model that no read has shown yet."""
+
+    waiting: int
+    worked_s: float
+    """The latest time on trio's clock after which a job is known to have been finished."""
+
+    def watching(self) -> AbstractContextManager[None]:
+        """Make the clients look for the jobs often."""
+
+    def draining(self) -> AbstractContextManager[None]:
+        """Make them stop adding too."""
+
+
 @dataclass(frozen=True)
 class Target:
     """The cluster into which faults are injected. ``leader`` returns the node last seen to lead, or None."""
@@ -111,6 +126,7 @@ class Target:
     call_adapter: Callable[[str, int, bool], Awaitable[Any]] = _no_adapter
     """Calls the named method of the adapter for a node; with True, until it returns true. Raises ``FaultMissed``."""
     topology: Topology = NO_TIERS
+    jobs: Jobs | None = None
 
 
 @dataclass(frozen=True)

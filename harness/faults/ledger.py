@@ -1,7 +1,8 @@
 """Decides which faults of a run count.
 
 A fault is *tested* if it took effect, acknowledged updates were at stake, and they were read afterwards. It is *missed*
-if it took no effect, and otherwise *untested*. So is a kill or a pause that did not reach the server of each victim.
+if it took no effect, and otherwise *untested*. So is a kill or a pause that did not reach the server of each victim,
+and a fault on workers that had not begun to work.
 
 An update is at stake from its acknowledgment until it is overwritten or removed. It tests a fault if it was
 acknowledged before the fault's *exposure* ended, and was still at stake for a read that was invoked after the exposure
@@ -32,6 +33,7 @@ class Unreached:
 
     reason: str
     doubt: str = ""  # set if the run cannot be valid, whatever its other faults have tested
+    is_harmless: bool = False  # the run can be valid with its other faults, even if it had to test this family
 
 
 @dataclass(eq=False)

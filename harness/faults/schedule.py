@@ -28,6 +28,7 @@ from harness.cluster.tracer.ext4_journal import follows_timer
 from harness.faults.chain import draw_chain
 from harness.faults.family import Draw, FaultPlan, Track
 from harness.faults.kill import Kill, draw_crashes
+from harness.faults.outage import is_outage
 from harness.faults.tier_schedule import place_tier_faults
 from harness.faults.timeline import Placed, ScheduleParams, Slot, fault_interval, track_slots, tracks_of
 from harness.randomness import substream
@@ -66,6 +67,11 @@ class Schedule(msgspec.Struct, frozen=True):
     seed: int
     duration_s: float
     faults: tuple[FaultPlan, ...]
+
+    @property
+    def overrun_s(self) -> float:
+        """How long its outages go on after ``duration_s``."""
+        return max([0.0, *(plan.end_ms / 1000 - self.duration_s for plan in self.faults if is_outage(plan))])
 
     def encode(self) -> bytes:
         """Return the content of schedule.json."""
@@ -128,7 +134,7 @@ def draw_schedule(params: ScheduleParams) -> Schedule:
             start_ms=round(fault.slot.start_s * 1000),
             duration_ms=round(fault.slot.duration_s * 1000),
             family=fault.family,
-            order=_shuffled(order_rng, topology.nodes_of(fault.draw.tier)),
+            order=fault.order or _shuffled(order_rng, topology.nodes_of(fault.draw.tier)),
             seed=params.seed,
             strength_offset=strength_offset,
             **asdict(fault.draw),
@@ -171,7 +177,7 @@ def _overlaps(plan: FaultPlan, plans: Iterable[FaultPlan], params: ScheduleParam
 def _with_crashes(plan: FaultPlan, params: ScheduleParams, turns: Iterator[int]) -> FaultPlan:
     """Return the plan with its crash points, if it is a kill and this run aims those. ``turns`` counts power losses."""
     family = params.families[plan.family]
-    if not isinstance(family, Kill):
+    if not isinstance(family, Kill) or is_outage(plan):
         return plan
     is_aimed_seed = params.aims_kills and params.seed % UNAIMED_EVERY != 0
     if not is_aimed_seed and not params.loses_power:

@@ -16,6 +16,7 @@ from harness.faults.client_link import ClientLink
 from harness.faults.crash_images import NOT_SCHEDULED
 from harness.faults.family import Chain, Draw, Family, FaultPlan, group_sizes, target_names
 from harness.faults.kill import Kill
+from harness.faults.outage import is_outage
 from harness.faults.rolling_restart import RollingRestart
 from harness.faults.schedule import GAP_S
 from harness.faults.timeline import LEAD_IN_S, ScheduleParams, fault_length_s
@@ -179,7 +180,7 @@ def _check(plan: FaultPlan, params: ScheduleParams) -> None:
     _check_victims(plan, family, params.topology.nodes_of(plan.tier))
     if plan.start_ms < 0 or plan.duration_ms <= 0:
         raise ValueError("its start must not be negative, and its duration must be positive")
-    if plan.end_ms > params.duration_s * 1000:
+    if plan.end_ms > (MAX_TIME_S if is_outage(plan) else params.duration_s) * 1000:
         raise ValueError(f"it ends after the run of {params.duration_s:g} s; pass --duration {plan.end_ms // 1000 + 2}")
 
 
@@ -198,7 +199,7 @@ def _check_tiers(plan: FaultPlan, family: Family, topology: Topology) -> None:
     has_callers = set(callers).issubset(topology.nodes_of(ALL_TIERS))
     if not topology.tiers or not has_callers or not plan.fits(topology):
         raise ValueError("it is for other nodes; use the tiers and the --nodes of the run that saved it")
-    if plan.callers and not isinstance(family, ClientLink | RollingRestart):
+    if plan.callers and not isinstance(family, Kill if is_outage(plan) else ClientLink | RollingRestart):
         raise ValueError(f"{plan.family} has no callers; remove `callers`")
     if family.exclusive and len(topology.members.get(plan.tier, ())) < family.min_nodes:
         raise ValueError(f"{plan.family} may hit only a minority of one tier with at least {family.min_nodes} nodes")

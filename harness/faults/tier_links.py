@@ -44,6 +44,14 @@ def calling_nodes(links: Links, topology: Topology) -> set[int]:
     return {node for tier in tiers for node in topology.members[tier]}
 
 
+def worker_nodes(links: Links, topology: Topology) -> set[int]:
+    """Return the nodes behind the front, except those of the tiers that are called and call no other."""
+    tier_of = topology.tier_of
+    called = {tier_of(callee) for caller, callee in links.reply_bytes() if tier_of(caller) != tier_of(callee)}
+    callers = calling_nodes(links, topology)
+    return {node for node in topology.names if node in callers or tier_of(node) not in called}
+
+
 def link_of(plan: FaultPlan, topology: Topology) -> TierLink | None:
     """Return the link that was chosen for a plan, if any."""
     if isinstance(plan.callers, str) or not plan.callers:

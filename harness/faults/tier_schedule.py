@@ -4,6 +4,7 @@ An application's bugs show when one particular tier or link fails while the othe
 would often miss it. So the schedule begins as a list of wanted faults, the most important first: a kill of each tier,
 dropped replies on each link, one fault of every other family, and replies that come late. It takes those that fit, adds
 random ones if there is time left, and runs them one at a time. Within each ``Stage``, their order is random.
+The outages of ``harness.faults.outage`` follow after ``duration_s``, so they displace nothing.
 
 The gaps are short, because the schedule stops after each fault until the tiers are at work again.
 Disk faults, clock steps and slow links keep their own timelines, and go through the tiers in turn.
@@ -21,6 +22,7 @@ from harness.cluster.topology import ALL_TIERS, FRONT
 from harness.faults.client_link import LOSE_REPLIES, ClientLink
 from harness.faults.family import Callers, Draw, Family, group_sizes
 from harness.faults.kill import Kill
+from harness.faults.outage import OUTAGE_S, UNDER_LOAD, WHEN_IDLE
 from harness.faults.partial_partition import PartialPartition
 from harness.faults.partition import Partition
 from harness.faults.rolling_restart import GRACEFUL, RollingRestart
@@ -61,7 +63,7 @@ class Wanted(NamedTuple):
 def place_tier_faults(params: ScheduleParams) -> list[Placed]:
     """Return the faults in the order in which they start."""
     planner = _Planner(params)
-    placed = [*planner.main_timeline(), *planner.other_timelines()]
+    placed = [*planner.main_timeline(), *planner.other_timelines(), *planner.outages()]
     return sorted(placed, key=lambda fault: (fault.slot.start_s, fault.family))
 
 
@@ -239,6 +241,24 @@ class _Planner:
         for fault, more_s in chosen:
             duration_s = fault.length_s[0] + granted_share * more_s
             yield Placed(Slot(start_s, duration_s), fault.family, fault.draw)
+            start_s += duration_s + GAP_S
+
+    def outages(self) -> Iterator[Placed]:
+        params = self._params
+        topology = params.topology
+        kill = next((family for family in self._families if isinstance(family, Kill)), None)
+        tiers = {each.tier for each in targeted(params) if not each.role}  # a role stands for other sets of nodes
+        if kill is None or not tiers:
+            return
+
+        tier = min(tiers) if len(tiers) == 1 else ALL_TIERS
+        order = tuple(sorted(topology.nodes_of(tier), key=lambda node: topology.tier_of(node) not in tiers))
+        count = sum(len(topology.members[name]) for name in tiers)
+        duration_s = params.fault_duration_s[1] if params.fault_duration_s else OUTAGE_S
+        start_s = params.duration_s
+        for kind in (UNDER_LOAD, WHEN_IDLE) if params.has_jobs else (UNDER_LOAD,):
+            draw = Draw(kind, "anyone", count, tier=tier, callers="all")
+            yield Placed(Slot(start_s, duration_s), kill.name, draw, order)
             start_s += duration_s + GAP_S
 
     def other_timelines(self) -> Iterator[Placed]:

@@ -56,6 +56,9 @@ class ScheduleParams(Protocol):
     @property
     def loses_power(self) -> bool: ...
 
+    @property
+    def has_jobs(self) -> bool: ...
+
 
 @dataclass(frozen=True)
 class Slot:
@@ -70,6 +73,7 @@ class Placed:
     slot: Slot
     family: str
     draw: Draw
+    order: tuple[int, ...] = ()  # of the nodes as victims, unless it is random
 
 
 def fault_length_s(family: Family, params: ScheduleParams) -> tuple[float, float]:

@@ -32,7 +32,7 @@ class FaultsNotTried(Hint, code="faults-not-tried"):
 
 
 class TierFaultsLeftOut(Hint, code="tier-faults-left-out"):
-    """These kills of a tier, or losses of replies between two tiers, did not fit into the run or tested nothing."""
+    """These kills of a tier, outages, or losses of replies between tiers did not fit into the run or tested nothing."""
 
     faults: list[str]
 
@@ -53,6 +53,57 @@ class TryAgain(Hint, code="try-again"):
 
     def sentence(self, command: Command) -> str:
         return f"try another seed or a longer --duration{command.redirect('--seed', '--duration')}"
+
+
+class RunLonger(Hint, code="run-longer"):
+    """The system or the clients were too slow for this run. This is only the ``advice`` of ``too-few``."""
+
+    def sentence(self, command: Command) -> str:
+        return (
+            f"use a longer --duration, or a higher --rate if you have set it{command.redirect('--duration', '--rate')}"
+        )
+
+
+class ProcessingStopped(Hint, code="processing-stopped"):
+    """None of the last ``adds`` arrived. ``at_s`` is when the work stopped, or null if no add ever arrived.
+
+    ``faults`` were active then, or came last. ``logs`` names the files of the ``tiers`` that should have done the work.
+    """
+
+    at_s: float | None
+    adds: int
+    faults: list[str]
+    tiers: list[str]
+    logs: list[str]
+
+    @property
+    def title(self) -> str:
+        return "processing never began" if self.at_s is None else "processing stopped"
+
+    def sentence(self, command: Command) -> str:
+        when = "" if self.at_s is None else f" at about {self.at_s:.1f} s"
+        cause = f", after: {'; '.join(self.faults)}" if self.faults else ""
+        return (
+            f"{self.title}{when}{cause}. None of the last {self.adds:,} acknowledged adds arrived within `patience_s`. "
+            f"Read the logs of {' and '.join(self.tiers)} ({', '.join(self.logs)})"
+        )
+
+
+class JobsNotArrived(Hint, code="jobs-not-arrived"):
+    """No read ever showed the missing adds. ``logs`` names the files of the nodes that should have processed them."""
+
+    patience_s: float
+    logs: list[str]
+
+    @property
+    def title(self) -> str:
+        return "acknowledged jobs did not arrive"
+
+    def sentence(self, command: Command) -> str:
+        return (
+            f"The missing jobs had not arrived within `patience_s` ({self.patience_s:g} s). They may be lost, or may "
+            "wait in the queue until a lease expires; to tell which, make the lease shorter than `patience_s`"
+        )
 
 
 class SyncSuspected(Hint, code="sync-suspected"):

@@ -12,8 +12,10 @@ from pathlib import Path, PurePosixPath
 
 from harness.cluster.log_reading import contains
 from harness.report.crash_findings import findings_of
+from harness.report.hints import ProcessingStopped
 from harness.report.recorded_run import RecordedRun
 from harness.report.result import FAILED_RESTART, FAILED_SYNCS
+from harness.report.violation_headline import fate_of_jobs
 from impl.cli.portable_paths import portable
 from linearizability.history import Operation
 from linearizability.report.formatting import escaped
@@ -33,7 +35,7 @@ def next_steps(run: RecordedRun) -> str:
         return ""
     if findings_of(run.verdict) and not run.core:  # each finding ends with its own
         return ""
-    steps = _set_up(run) + _syncs(run) + run.own_steps() + _traces(run) + _logs(run)
+    steps = _set_up(run) + _syncs(run) + run.own_steps() + _traces(run) + (_jobs(run) or _logs(run))
     return section("next-steps", "Next steps", f'<ol class="steps">{steps}</ol>')
 
 
@@ -80,6 +82,27 @@ def _traces(run: RecordedRun) -> str:
         return ""
     check = shlex.join(["telegraft", "model", "trace", portable(run.verdict.run_dir or "runs/latest")])
     return f"<li><p>Validate the recorded traces. {TRACE_PURPOSE}</p>{copyable('', 'trace', check)}</li>"
+
+
+def _jobs(run: RecordedRun) -> str:
+    """Render the advice for missing jobs. The nodes that acknowledged them are rarely the cause."""
+    if not (fate := fate_of_jobs(run.verdict)):
+        return ""
+    folder = PurePosixPath(portable(run.verdict.run_dir)) / "nodes"
+    files = [str(folder / name) for name in fate.logs]
+    if isinstance(fate, ProcessingStopped):
+        command = copyable("", "logs", shlex.join(["tail", "-n", "40", *files]))
+        return (
+            f"<li><p>Read how the logs of {escaped(' and '.join(fate.tiers))} end. Look for a lost connection that "
+            f"was never opened again, or that was opened without a new subscription.</p>{command}</li>"
+            "<li><p>If a worker only waits long between attempts to connect, raise <code>patience_s</code>.</p></li>"
+        )
+    return (
+        f"<li><p>Look for the missing jobs in the broker’s data in <code>{escaped(str(folder))}</code>. If they are "
+        "still there, make the queue’s lease shorter than <code>patience_s</code>, and run again.</p></li>"
+        "<li><p>If they are gone, look for a job that is acknowledged before it is stored or done. Begin with "
+        f"<code>{escaped(', '.join(fate.logs))}</code> in that folder.</p></li>"
+    )
 
 
 def _logs(run: RecordedRun) -> str:

@@ -80,9 +80,13 @@ def node_logs(run: RecordedRun) -> str:
 
 def intervals(run: RecordedRun) -> list[tuple[int, int]]:
     """Return the sorted, disjoint time intervals around the operations that prove a violation and concurrent faults."""
+    moments = [_times(op, run) for op in run.core]
+    if (stopped_s := run.verdict.processing_stopped_s) is not None:
+        at = run.ticks(round(stopped_s * NS_PER_S))
+        moments.append((at, at + MARGIN_NS))
+
     spans: list[tuple[int, int]] = []
-    for op in run.core:
-        begin, end = _times(op, run)
+    for begin, end in moments:
         around = [fault for fault in run.faults if fault.start <= end and fault.end_or(run.end) >= begin]
         begin = min([begin, *(fault.start for fault in around)]) - MARGIN_NS
         end = max([end, *(fault.end_or(run.end) for fault in around)]) + MARGIN_NS

@@ -9,6 +9,7 @@ from typing import Self
 from pydantic import model_validator
 
 from harness.report import doubts, hints, warnings
+from harness.report.hints import ProcessingStopped
 from harness.report.remarks import HARNESS_RUN, Command, Hint, Suspicion
 from harness.report.result_keys import CommonKeys, PowerLossKeys, ReportKeys, ScenarioKeys, SystemKeys
 
@@ -81,6 +82,11 @@ class Result(ReportKeys, ScenarioKeys, PowerLossKeys, SystemKeys, CommonKeys):
             steps = [self.protocol.reason] if self.protocol else []
             return "; ".join([self.history_reason, *steps, *missed])
         return self.reason
+
+    @property
+    def processing_stopped_s(self) -> float | None:
+        """When an application's workers stopped for good, if they did."""
+        return next((hint.at_s for hint in self.coded_hints if isinstance(hint, ProcessingStopped)), None)
 
     @property
     def has_failed_control(self) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from harness.report.crash_findings import extent, finding_title, findings_of
-from harness.report.hints import FilesLost, StartupNamesLost, SyncSuspected
+from harness.report.hints import FilesLost, JobsNotArrived, ProcessingStopped, StartupNamesLost, SyncSuspected
 from harness.report.remarks import Command
 from harness.report.result import FAILED_RESTART, Result
 from linearizability.report import headline
@@ -12,7 +12,14 @@ from linearizability.report.headline import NO_FAULT_YET, counts_sentence, split
 
 def _leads_with_loss(result: Result) -> bool:
     """Return whether writes were lost, and no other violation came first."""
-    return bool(result.lost) and result.anomaly in ("lost-write", "")
+    return bool(result.lost) and (result.anomaly in ("lost-write", "") or bool(fate_of_jobs(result)))
+
+
+def fate_of_jobs(result: Result) -> ProcessingStopped | JobsNotArrived | None:
+    """Return what happened to the missing jobs, if they are the violation that the verdict names."""
+    if result.anomaly not in ("lost-write", "undercount"):
+        return None
+    return next((hint for hint in result.coded_hints if isinstance(hint, ProcessingStopped | JobsNotArrived)), None)
 
 
 def _leads_with_crash_image(result: Result) -> bool:
@@ -28,6 +35,8 @@ def title(result: Result) -> str:
     """Return the lower-case name of the violation."""
     if _leads_with_crash_image(result):
         return finding_title(findings_of(result)[0])
+    if fate := fate_of_jobs(result):
+        return fate.title
     if result.anomaly == FAILED_RESTART and not result.unsynced_writes_lost:
         return "a node cannot restart after a kill"
     return headline.title("lost-write" if _leads_with_loss(result) else result.anomaly or result.violation_class)
@@ -52,7 +61,8 @@ def statements(result: Result, command: Command) -> list[str]:
         faults = f"{result.failed_control}."
     sentences = [reason, *result.failed_restarts]
     if result.anomaly != FAILED_RESTART:
-        sentences += [counts_sentence(result.violations), faults, result.lost]
+        is_only_jobs = fate_of_jobs(result) and len(result.violations) == 1  # the count would call them lost
+        sentences += ["" if is_only_jobs else counts_sentence(result.violations), faults, result.lost]
     if result.protocol and result.protocol.verdict == "invalid":  # a violation in the history comes first
         sentences.append(result.protocol.reason)
     sentences += result.hint_sentences(command, SyncSuspected, StartupNamesLost, FilesLost)

@@ -17,6 +17,7 @@ import trio
 from harness.randomness import substream
 from harness.run.backlog import Backlog, Shortfall
 from harness.run.checked_workload import CheckedWorkload
+from harness.run.job_flow import JobFlow
 from harness.run.operation_effects import OperationEffects
 from harness.run.params import Params
 from harness.run.recorded_calls import (
@@ -115,7 +116,9 @@ class KeyedWorkload:
         pinned_writers: int = 0,
         wait: BacklogWait | None = None,
         first_generation: int = 0,
+        jobs: JobFlow | None = None,
     ) -> None:
+        self._jobs = jobs
         self._params = params
         self._workload = CheckedWorkload(workload)
         self.nodes = list(range(1, params.nodes + 1))
@@ -155,11 +158,20 @@ class KeyedWorkload:
 
     async def _work(self, lane: Lane) -> None:
         async def act() -> bool:
+            if self._jobs and not await self._take_turn(lane, self._jobs):
+                return False
             await self._act(lane)
             return lane.node is not None and lane.is_unknown
 
         rate = self._params.rate_per_client * (PINNED_SHARE if lane.node else 1)
         await repeat_at_rate(act, rate, self._params.shape, lane.client.rng, lambda: self._stopping)
+
+    async def _take_turn(self, lane: Lane, jobs: JobFlow) -> bool:
+        """Look for jobs if that is due, and return whether the client may go on."""
+        key = jobs.take_read()
+        if key is not None and (read := self._workload.read_request(key)):
+            await self.call(lane, read, lane.node)
+        return not self._stopping and jobs.take_turn()
 
     async def _act(self, lane: Lane) -> bool:
         """Execute a client's next random operation and return whether it succeeded."""
@@ -186,6 +198,7 @@ class KeyedWorkload:
         backlog = self._wait.backlog if self._wait else None
         if backlog and f == "add":
             backlog.note_call(request)
+        called_s = trio.current_time()
         done = await lane.caller.call(f, request.recorded, node=node, timeout_s=self.timeout_s)
         if backlog and f == "add":
             backlog.note_outcome(request, done.outcome)
@@ -199,6 +212,10 @@ class KeyedWorkload:
         if lane.is_control:  # only now, since a system may accept no keys but those of the workload
             self._keys.update(self._workload.keys_of(request))
         lane.reply = done.value["reply"]
+        if self._jobs and f == "add":
+            self._jobs.note_add(request, called_s)
+        elif self._jobs and not self._stopping:
+            self._jobs.note_read(request.key, lane.reply, called_s)
         lane.follow_up = self._workload.observe(lane.client, request, lane.reply)
         return True
 

@@ -306,6 +306,16 @@ class Params(BaseModel):
     # --- the workload ---
 
     @property
+    def has_jobs(self) -> bool:
+        """Whether the system has tiers, and the adds of a built-in workload may take effect after their replies."""
+        return False
+
+    @property
+    def paces_adds(self) -> bool:
+        """Whether the clients slow down while the workers lag; see ``harness.run.job_flow``."""
+        return False
+
+    @property
     def planned_s(self) -> float | None:
         """The workload's duration in seconds, or None if the run follows a scripted scenario."""
         return self.duration_s
@@ -361,7 +371,9 @@ class Params(BaseModel):
         parts += ["--clients", str(self.clients)]
         for name, value in self._own_load.items():
             parts += [f"--{name}", str(value)]
-        parts += ["--rate", f"{self.rate_per_client:g}", *faults]
+        if not self.paces_adds:
+            parts += ["--rate", f"{self.rate_per_client:g}"]
+        parts += faults
         if self.shape.parts:
             parts += ["--shape", format_parts(self.shape.parts, ",")]
         if self.fault_ports:

@@ -86,6 +86,9 @@ MAX_WAITING = 2.0
 WARM_UP_S = 20.0
 """How long the schedule waits for the first updates. After that, faults may still reveal a violation."""
 
+EXTENSION_S = 120.0
+"""The most of its unused waiting time that a short run spends on reaching enough operations."""
+
 FAILURES_SHOWN_AFTER = 10
 """The error of an operation type is shown once this many of its calls have ended, if none has succeeded."""
 
@@ -219,9 +222,10 @@ class Run(ABC, Generic[C]):
         self.machine = LoadMonitor(self.processes)
         self.rate = RateMonitor(params.clients * params.rate_per_client * params.shape.mean_rate_factor)
         self.time_scale = min(self.machine.slowdown, MAX_TIME_SCALE)
-        planned_s = None if params.planned_s is None else params.planned_s * self._schedule_scale
+        planned_s = None if params.planned_s is None else (params.planned_s + schedule.overrun_s) * self._schedule_scale
         self.view = View(params, recorder, planned_s)
         self._avoids_tracer = False
+        self._faults_deadline_s = math.inf  # on trio's clock
         self._scope = trio.CancelScope()  # the phase that a signal cancels
         self._faults_scope: trio.CancelScope | None = None  # set from the first fault until the nodes are restarted
 
@@ -271,13 +275,14 @@ class Run(ABC, Generic[C]):
         longest_s = self.params.duration_s * (self.time_scale + MAX_WAITING) + nemesis.longest_stops_s
         with self.machine.move_on_after(longest_s):
             try:
-                await nemesis.run()
+                await nemesis.run(self._faults_deadline_s)
             finally:
                 if nemesis.schedule != self.schedule:
                     self.schedule = nemesis.schedule
                     save_schedule(self.folder, self.params, self.schedule)
-            if self.params.in_campaign:  # with some shapes, few operations succeed
-                await self._wait_for_successes()
+            if self.params.in_campaign or not self.params.may_be_short:  # a slow system completes few operations
+                with self.machine.move_on_after(max(MAX_WAITING * self.params.duration_s, EXTENSION_S)):
+                    await self._wait_for_successes()
 
     async def _wait_for_successes(self) -> None:
         """Extend the workload until enough operations have succeeded, unless a fault has stopped them for good."""

@@ -78,6 +78,7 @@ class SystemParams(Params):
     has_leader: bool = True
     tiers: dict[str, int] = pydantic.Field(default_factory=dict)  # the size of each
     faults: tuple[str, ...] = SYSTEM_FAULTS
+    is_rate_fixed: bool = True  # by the user, or by the release that saved the run
 
     # These have no effect. They are released arguments, and keys of params.json.
     chats: int = DEFAULT_CHATS
@@ -103,6 +104,15 @@ class SystemParams(Params):
             tiers=self.tiers,
             loads=TIER_LOADS if self.tiers else (),
         )
+
+    @property
+    def has_jobs(self) -> bool:
+        workload = WORKLOADS.get(self.model)
+        return bool(self.tiers and workload and workload.settle_s)
+
+    @property
+    def paces_adds(self) -> bool:
+        return self.has_jobs and not self.is_rate_fixed and self.rate_per_client == DEFAULT_RATE
 
     @property
     def all_options(self) -> dict[str, str]:
@@ -249,6 +259,7 @@ def params_for(
     fields |= {"faults": faults, "fault_s": adapter.fault_s, "has_leader": adapter.has_leader, "tiers": tiers}
     if "operation_timeout_s" not in params.model_fields_set:
         fields["operation_timeout_s"] = adapter.operation_timeout_s
+    fields["is_rate_fixed"] = "rate_per_client" in params.model_fields_set
     described = SystemParams(**fields)
     try:
         described.check_targets()

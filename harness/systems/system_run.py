@@ -31,6 +31,7 @@ from harness.run.built_in_workloads import Mix
 from harness.run.checker_process import HistoryCheck
 from harness.run.client_log import logging_to
 from harness.run.failed_restarts import LINES_SEARCHED, error_line
+from harness.run.job_flow import JobFlow
 from harness.run.keyed_workload import BacklogWait, KeyedWorkload
 from harness.run.node_status import StatusObserver
 from harness.run.params import DEFAULT_CLIENTS, Params
@@ -158,6 +159,7 @@ class SystemRun(Run[SystemCluster]):
     _shown_obstacle = ""
     _quiet_until_s = 0.0  # no obstacle is shown before then
     _unstarted_clients: KeyedWorkload | None = None
+    _jobs: JobFlow | None = None
     _promotion_note = ""
     _scheduled_leader_changes = 0  # those before the promotion
 
@@ -253,13 +255,15 @@ class SystemRun(Run[SystemCluster]):
             check.node_changed(node)
 
     def fault_target(self, cluster: SystemCluster, observer: StatusObserver) -> Target:
-        return replace(super().fault_target(cluster, observer), call_adapter=partial(self._call_fault_method, cluster))
+        call_adapter = partial(self._call_fault_method, cluster)
+        return replace(super().fault_target(cluster, observer), call_adapter=call_adapter, jobs=self._jobs)
 
     async def inject_faults(self, cluster: SystemCluster, observer: StatusObserver) -> None:
         cluster.links.replies_before_workload = cluster.links.reply_bytes()
         for check in self._run_checks:
             await check.before_faults()
-        with trio.move_on_after(self._time_for_faults_s()) as limit:
+        self._faults_deadline_s = trio.current_time() + self._time_for_faults_s()
+        with trio.move_on_at(self._faults_deadline_s) as limit:
             await super().inject_faults(cluster, observer)
         if limit.cancelled_caught:
             self.display.expect_delay(CLOSING_S)  # a busy machine may need longer, and only the verdict is missing
@@ -269,7 +273,7 @@ class SystemRun(Run[SystemCluster]):
     def _time_for_faults_s(self) -> float:
         """A schedule for tiers waits for their restarts, so a campaign cannot foresee its length.
 
-        A run that is canceled has no final reads, and so shows no lost write. It had better leave out its last faults.
+        A run that is canceled has no final reads, and so shows no lost write. It had better leave out some faults.
         """
         if not self.params.tiers or self.params.schedule is not None:
             return math.inf
@@ -327,6 +331,8 @@ class SystemRun(Run[SystemCluster]):
                 caller = check.watching(caller, generator.reads)
             return caller
 
+        if params.has_jobs and type(generator) is Mix:
+            self._jobs = JobFlow(is_counter=generator.increments, is_paced=params.paces_adds, initial=self._initial)
         workload = KeyedWorkload(
             params,
             self.recorder,
@@ -336,6 +342,7 @@ class SystemRun(Run[SystemCluster]):
             PINNED_WRITERS,
             self._backlog_wait(generator),
             self._check_context.first_generation,
+            self._jobs,
         )
         self._unstarted_clients = workload
         try:
@@ -370,6 +377,10 @@ class SystemRun(Run[SystemCluster]):
                 await check.before_clients(clients)
         return not self._check_context.ends_early
 
+    @property
+    def _initial(self) -> Any:
+        return json.loads(self.params.check_options.get("initial", "null"))
+
     def _backlog_wait(self, generator: Workload) -> BacklogWait | None:
         """Return the wait for missing adds, if the workload is a built-in one for an eventually consistent system."""
         if type(generator) is not Mix or not generator.settle_s:
@@ -380,8 +391,7 @@ class SystemRun(Run[SystemCluster]):
             if missing:
                 self._note_obstacle(missing, f"waiting, after {waited_s:.0f} of {self.system.patience_s:g} s: ")
 
-        initial = json.loads(self.params.check_options.get("initial", "null"))
-        backlog = Backlog(is_counter=generator.increments, initial=initial)
+        backlog = Backlog(is_counter=generator.increments, initial=self._initial)
         return BacklogWait(backlog, self.system.patience_s, self.display.expect_delay, show)
 
     @contextmanager

@@ -353,7 +353,7 @@ class CampaignRun:
                 with closing(self._run(repeats)) as results:
                     for _, result in results:
                         if isinstance(result, RunOutcome):
-                            fresh.append(shrinker.violation in result.violations)
+                            fresh.append(shrinker.reproduces(result))
                         show(f"reproduced in {sum(fresh)} of {len(fresh)}")
             except KeyboardInterrupt:  # keep the smallest schedule so far
                 self.summary.interrupted = True

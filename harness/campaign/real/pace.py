@@ -112,4 +112,4 @@ def _shape_overhead_s(plan: RunPlan) -> float:
 def _planned_s(plan: RunPlan) -> float:
     distance = plan.params.distance
     waiting_s = OVERHEAD_ROUND_TRIPS * distance.round_trip_s if distance else 0.0
-    return plan.params.duration_s + OVERHEAD_S + waiting_s
+    return plan.params.duration_s + draw_schedule(plan.params).overrun_s + OVERHEAD_S + waiting_s

@@ -104,6 +104,7 @@ class RunShrinker(BaseShrinker[RunPlan, RunOutcome]):
         ]
         super().__init__(plan, outcome, runner, passes)
         self.violation = outcome.violations[0]
+        self._has_stopped = outcome.result.processing_stopped_s is not None
         self._fits = fits
         self._scores = {repr(plan.params): Score(plan, 1, [outcome])}
 
@@ -124,10 +125,16 @@ class RunShrinker(BaseShrinker[RunPlan, RunOutcome]):
             return []
         return [replace(candidate, attempt=candidate.attempt + SMALL_ATTEMPTS * more) for more in range(count)]
 
+    def reproduces(self, outcome: RunOutcome) -> bool:
+        """A worker that hangs has the same anomaly as one lost job, which another schedule may cause."""
+        if self._has_stopped and outcome.result.processing_stopped_s is None:
+            return False
+        return self.violation in outcome.violations
+
     def accepts(self, plan: RunPlan, outcome: RunOutcome) -> bool:
         score = self._scores.setdefault(repr(plan.params), Score(plan))
         score.attempts += 1
-        if is_hit := self.violation in outcome.violations:
+        if is_hit := self.reproduces(outcome):
             score.hits.append(outcome)
         return is_hit
 

@@ -33,7 +33,7 @@ class Timeline:
     started_before: list[int] = field(default_factory=list)
     """For each operation or step that proves the violation, how many faults had started when it ended."""
     started_at_loss: int = 0
-    """How many faults had started with the kill that the verdict blames for lost writes, or 0."""
+    """How many faults had started with the one that the verdict blames for lost writes, or 0."""
 
 
 def read_timeline(params: Params, outcome: RunOutcome) -> Timeline:
@@ -70,7 +70,9 @@ def read_timeline(params: Params, outcome: RunOutcome) -> Timeline:
             elif event["index"] in core:
                 open_core.add(process)
 
-    if outcome.result.faults_at_loss:
+    if (stopped_s := outcome.result.processing_stopped_s) is not None:
+        timeline.started_at_loss = sum(round(span_s[0], 3) <= stopped_s for span_s in timeline.spans_s)
+    elif outcome.result.faults_at_loss:
         kill_s = lost_writes(RunFolder(outcome.folder, outcome.folder).history, params).kill_s
         timeline.started_at_loss = sum(kill_s is not None and span_s[0] <= kill_s for span_s in timeline.spans_s)
 

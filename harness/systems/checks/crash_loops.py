@@ -12,9 +12,8 @@ import trio
 
 from harness.cluster.node import CRASH_POLL_S, SupervisedNode
 from harness.cluster.restart_policy import STEADY_S, RestartPolicy
+from harness.faults.activity import WORKING_S
 from harness.systems.checks.check import Check, Context
-
-WORKING_S = 2.0
 
 LAST_RESTARTS = 3
 """How often a node may exit during the check. Its database may still be starting."""

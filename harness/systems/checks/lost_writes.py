@@ -11,8 +11,12 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from harness.cluster.topology import FRONT, short_name
 from harness.faults.client_link import LOSE_REPLIES
 from harness.faults.registry import FAMILIES
+from harness.faults.tier_links import worker_nodes
+from harness.report.hints import JobsNotArrived, ProcessingStopped
+from harness.report.remarks import HARNESS_RUN
 from harness.report.result_keys import SystemKeys
 from harness.run.checker_process import HistoryCheck
 from harness.run.params import Params
@@ -21,6 +25,7 @@ from harness.run.workload import FINAL_READ
 from harness.systems.checks.check import Check, Context, Found
 from harness.systems.checks.late_updates import LateUpdates
 from harness.systems.checks.merge import NEVER_LOSSES, UNSETTLED, Comment
+from harness.systems.missing_jobs import MissingJobs
 from linearizability import Operation, Outcome, models
 from linearizability.formats import jsonl
 from linearizability.models.keyed import Keyed
@@ -295,6 +300,36 @@ class Losses(Check):
             lost = (
                 lost_writes(self.run.folder.history, self.params, self._late.after_wait) if is_certain else LostWrites()
             )
-            findings.lost = "" if lost.follows(findings.history_check) else lost.sentence
+            is_first = is_certain and not lost.follows(findings.history_check)
+            if self.params.has_jobs and self.context.shortfall and not self._late.unsettled:
+                lost = self._with_fate(lost, findings)
+            findings.lost = lost.sentence if is_first else ""
             keys.lost = lost.sentence
             keys.faults_at_loss = list(lost.faults)
+
+    def _with_fate(self, lost: LostWrites, findings: Findings) -> LostWrites:
+        """Add a hint on what happened to the missing jobs, and return the description with it."""
+        recorded = jsonl.read(self.run.folder.history)
+        jobs = MissingJobs(recorded.operations, is_counter=not self._can_count)
+        topology = self.params.topology
+        workers = sorted(worker_nodes(self.cluster.links, topology) or topology.members[FRONT])
+        logs = [f"{short_name(node, topology.names)}.log" for node in workers]
+
+        if stop := jobs.stop(HistoryView(recorded)):
+            stopped = ProcessingStopped(
+                at_s=round(stop.at_s, 3) if jobs.has_arrivals else None,
+                adds=stop.adds,
+                faults=[fault.description for fault in stop.faults],
+                tiers=list(dict.fromkeys(map(topology.tier_of, workers))),
+                logs=logs,
+            )
+            findings.hints.append(stopped)
+            also = f". Adds that a read had shown are gone too: {lost.sentence or 'a counter has fallen'}"
+            sentence = stopped.sentence(HARNESS_RUN) + (also if jobs.have_vanished else "")
+            return lost._replace(sentence=sentence, faults=tuple(stopped.faults))
+        if jobs.have_vanished or findings.history_check.anomaly == "impossible-sum":  # it may be a repeated add
+            return lost
+
+        late = JobsNotArrived(patience_s=self.system.patience_s, logs=logs)
+        findings.hints.append(late)
+        return lost._replace(sentence=". ".join(filter(None, [lost.sentence, late.sentence(HARNESS_RUN)])))

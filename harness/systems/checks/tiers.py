@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 
 from harness.cluster.network.links import Links
-from harness.cluster.topology import ALL_TIERS, FRONT, Topology
+from harness.cluster.topology import ALL_TIERS, FRONT, Topology, list_nodes
+from harness.faults import outage
 from harness.faults.activity import wait_until
 from harness.faults.client_link import ClientLink
 from harness.faults.family import FaultPlan
 from harness.faults.kill import Kill
+from harness.faults.ledger import Entry
 from harness.faults.tier_links import TierLink, calling_nodes, link_of, used_links
 from harness.report import doubts, hints, warnings
 from harness.report.remarks import HARNESS_RUN
@@ -45,7 +47,9 @@ def left_out(params: Params, used: Collection[TierLink], tested: Collection[Faul
     tiers = [tier for tier in params.targets or topology.members if tier in topology.members]
     for family in params.faults:
         if isinstance(params.families[family], Kill):
-            hit = {plan.tier for plan in tested if plan.family == family}
+            hit = {plan.tier for plan in tested if plan.family == family and not outage.is_outage(plan)}
+            for plan in filter(outage.is_outage, tested):
+                hit.update(map(topology.tier_of, plan.order[: plan.count] if plan.family == family else ()))
             yield from (f"{family} of {_label(tier)}" for tier in tiers if hit.isdisjoint((tier, ALL_TIERS)))
 
     if ClientLink.name in params.faults:
@@ -61,16 +65,20 @@ def _label(tier: str) -> str:
 
 class Tiers(Check):
     _used_links: Collection[TierLink] = ()
+    _outages: Collection[FaultPlan] = ()  # as planned
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._files = context.need(DataFiles)
+        self._early: dict[Entry, set[int]] = {}  # the workers that a fault hit before they had begun
 
     def unused(self) -> list[str]:
         sharing = [writers - {OTHER_RUN} for writers in self._files.data_files().values()]
         return unused_tiers(self.cluster.links, self.params.topology, sharing)
 
     async def before_faults(self) -> None:
+        self._outages = tuple(filter(outage.is_outage, self.run.schedule.faults))
+
         # The front may be healthy while a tier is still installing itself.
         if self.params.tiers and self.run.schedule.faults and self.run.observer:
             await wait_until(lambda: not self.unused(), self.run.fault_target(self.cluster, self.run.observer))
@@ -83,6 +91,8 @@ class Tiers(Check):
         if not params.tiers or not self.run.recorder.operations_succeeded:
             return
 
+        if self.run.nemesis:
+            self._early = self.run.nemesis.workers.judge()
         if unused := self.unused():
             doubt = doubts.TiersUnused(tiers=unused)
             warning = warnings.TiersIdle(tiers=unused, detail=doubt.sentence(HARNESS_RUN))
@@ -95,8 +105,20 @@ class Tiers(Check):
 
     def describe(self, findings: Findings, keys: SystemKeys) -> None:
         recorder = self.run.recorder
+        for entry, nodes in self._early.items():
+            if not entry.unreached:
+                workers = list_nodes(sorted(nodes), self.params.topology.names)
+                findings.fault_notes.append(f"{entry.description} ({workers} had not begun to work)")
         if self.params.tiers and self.params.schedule is None and self.run.nemesis and recorder.operations_succeeded:
             started = self.run.nemesis.started
             tested = [plan for plan, entry in started.items() if recorder.ledger.outcome(entry) == "tested"]
-            if faults := list(left_out(self.params, self._used_links, tested)):
+            tested = [plan for plan in tested if plan.index not in self.run.nemesis.undrained]
+            if faults := [*left_out(self.params, self._used_links, tested), *self._outages_left_out(tested)]:
                 findings.hints.append(hints.TierFaultsLeftOut(faults=faults))
+
+    def _outages_left_out(self, tested: Collection[FaultPlan]) -> Iterator[str]:
+        called = {node for link in self._used_links for node in self.params.topology.members[link.callee]}
+        for plan in self._outages:
+            is_possible = not called.isdisjoint(plan.order[: plan.count])
+            if is_possible and all(other.index != plan.index for other in tested):
+                yield "the outage for idle workers" if plan.kind == outage.WHEN_IDLE else "the outage under load"
