@@ -23,6 +23,9 @@ MIN_STOPPED = 10
 DELAY_NS = 1_000_000_000
 """A fault that begins this long after the last known work may have interrupted the next job."""
 
+MAX_UNREAD_NS = 3_000_000_000
+"""A later read says little about when a job arrived, since a retired key is read again only at the end."""
+
 FAULTS_SHOWN = 2
 
 
@@ -30,6 +33,7 @@ class _Progress(NamedTuple):
     """What the reads of one key show, by the history's clock."""
 
     worked: int = 0  # some add arrived after this
+    shown: int = 0  # and before this
     covered: int = 0  # no add that was called after this arrived
     has_vanished: bool = False
 
@@ -66,8 +70,10 @@ class MissingJobs:
             return None
 
         # With a backlog, the work went on after these adds began. Without one, it ended before them.
-        earliest = max((key.worked for key in self._keys), default=0)
-        latest = max(earliest, min(add.ret or 0 for add in unprocessed))
+        last = max(self._keys, default=_Progress())
+        earliest = last.worked
+        first_unprocessed = min(add.ret or 0 for add in unprocessed)
+        latest = max(min(last.shown, earliest + MAX_UNREAD_NS), first_unprocessed)
         origin = recording.origin
         begun = [fault for fault in recording.faults if fault.start + origin <= latest + DELAY_NS]
         during = [fault for fault in begun if fault.end_or(recording.end) + origin >= earliest]
@@ -86,18 +92,19 @@ def _by_key(operations: Sequence[Operation]) -> defaultdict[Any, list[Operation]
 def _set_progress(adds: Sequence[Operation], reads: Sequence[Operation]) -> _Progress:
     seen: set[Any] = set()
     final: list[set[Any]] = []
-    worked = previous_call = 0
+    worked = shown = previous_call = 0
     for read in reads:
         elements = set(map(as_value, read.output or ()))
         if not elements <= seen:
             worked = previous_call
+            shown = read.ret or 0
         seen |= elements
         previous_call = read.call
         if read.input[0] == FINAL_READ:
             final.append(elements)
 
     covered = max((add.call for add in adds if as_value(add.input[1].get("value")) in seen), default=0)
-    return _Progress(max(worked, covered), covered, any(elements != seen for elements in final))
+    return _Progress(max(worked, covered), shown, covered, any(elements != seen for elements in final))
 
 
 def _counter_progress(adds: Sequence[Operation], reads: Sequence[Operation]) -> _Progress:
@@ -111,4 +118,4 @@ def _counter_progress(adds: Sequence[Operation], reads: Sequence[Operation]) -> 
     before, first = next((before, read) for (before, _), (read, total) in rises if total == highest)
     covered = max((add.call for add in adds if add.call < (first.ret or 0)), default=0)
     has_vanished = any(total < highest for read, total in sums if read.input[0] == FINAL_READ)
-    return _Progress(before.call, covered, has_vanished)
+    return _Progress(before.call, first.ret or 0, covered, has_vanished)

@@ -49,13 +49,14 @@ def test_every_default_schedule_kills_each_tier_has_each_family_and_overlaps_not
     callers = set()
     for seed in range(20):
         faults = draw_schedule(tiered(seed=seed)).faults
-        killed = {node for fault in faults if fault.family == "kill" for node in fault.order[: fault.count]}
+        killed = {node for fault in faults[:-1] if fault.family == "kill" for node in fault.order[: fault.count]}
         assert killed == set(range(1, 9))
         assert {fault.family for fault in faults} == set(TIER_FAULTS)
         assert {fault.kind for fault in faults if fault.family == "rolling-restart"} == {"graceful"}
         assert all(one.end_ms < following.start_ms for one, following in pairwise(faults))
         assert (faults[0].kind, faults[0].callers, faults[0].reset) == ("lose-replies", "all", True)
-        assert faults[-1].end_ms < 30_000
+        assert faults[-2].end_ms < 30_000
+        assert faults[-1].kind == "outage"
 
         lost = [fault.callers for fault in faults if fault.callers and fault.reset]
         assert len(lost) >= 6

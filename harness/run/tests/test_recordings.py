@@ -11,8 +11,10 @@ import json
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 from rich.console import Console
 
+from harness.faults.outage import is_outage
 from harness.faults.schedule import draw_schedule
 from harness.report.counts import totals_sentence
 from harness.report.remarks import HARNESS_RUN
@@ -35,7 +37,10 @@ def test_fixed_seeds_give_the_recorded_schedules(folder):
     digest = hashlib.sha256()
     for seed in range(5):
         for changes in ({}, {"faults": params.default_faults, "duration_s": 60}):
-            digest.update(draw_schedule(params.model_copy(update={"seed": seed, **changes})).encode())
+            schedule = draw_schedule(params.model_copy(update={"seed": seed, **changes}))
+            if params.subject.tiers:  # the recordings end before the outages, which have tests of their own
+                schedule = replace(schedule, faults=tuple(fault for fault in schedule.faults if not is_outage(fault)))
+            digest.update(schedule.encode())
     assert digest.hexdigest() == (folder / "schedules.sha256").read_text().strip()
 
 

@@ -146,7 +146,8 @@ class WithoutFinalReads(Workload):
 async def test_one_early_kill_of_a_correct_node_is_tested(model, settings, tmp_path, autojump_clock):
     record = await killed_at_once(tmp_path, model, **settings)
     succeeded = sum(tally["ok"] for tally in record["operations"].values()) - record["in_control"]
-    too_few = [f"too few operations that succeeded: {succeeded} of at least 200"]
+    advice = "use a longer --duration, or a higher --rate if you have set it"
+    too_few = [f"too few operations that succeeded: {succeeded} of at least 200 ({advice})"]
     assert record["doubts"] == (too_few if succeeded < 200 else [])
     assert record["fault_outcomes"] == {"kill": {"tested": 1, "untested": 0, "missed": 0}}
 

@@ -44,14 +44,16 @@ def saved_faults(record):
 
 
 def test_default_faults_find_a_retry_of_the_last_round_trip_and_save_their_links(flags):
-    arguments = flags(application("retries"), "--duration=4")
+    arguments = flags(application("retries"), "--duration=4", "--fault-duration=0.5..1.2")
     record = run_harness([flag for flag in arguments if flag != "--no-report"])
     assert record["anomaly"] == "duplicate-element", record["reason"]
     assert record["node_names"] == {"3": "db"}
     assert Path(record["run_dir"], "nodes/db/rows").exists()
     assert "kill -9 of db" in Path(record["report"]).read_text()
 
-    links = [fault for fault in saved_faults(record) if "callers" in fault]
+    *others, loaded, idle = saved_faults(record)
+    assert [fault["order"][: fault["count"]] for fault in (loaded, idle)] == [[3], [3]]
+    links = [fault for fault in others if "callers" in fault]
     assert links
     assert all(fault["tier"] == "db" and set(fault["callers"]) <= {1, 2} for fault in links)
     assert record["replay"].startswith("telegraft harness replay")

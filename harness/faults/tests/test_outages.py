@@ -1,0 +1,166 @@
+"""A schedule for tiers ends with outages, and its faults wait for the workers. The application is a stand-in."""
+
+import io
+import math
+from dataclasses import replace
+
+import pytest
+import trio
+
+from harness.faults.nemesis import Nemesis
+from harness.faults.outage import is_outage, with_victims
+from harness.faults.schedule import Schedule, draw_schedule
+from harness.faults.schedule_file import read_schedule
+from harness.faults.tests.support import plan
+from harness.faults.tests.test_tiers import running, tiered
+from harness.run.checker_process import HistoryCheck
+from harness.run.recorder import Recorder
+from harness.run.tests.test_job_flow import Queue
+from harness.run.verdict import Findings, decide
+
+DB = (3, 4, 5)
+WORKERS = (7, 8)
+
+
+def outages(**changes):
+    return [fault for fault in draw_schedule(tiered(**{"model": "eventual-set"} | changes)).faults if is_outage(fault)]
+
+
+def kill(nodes, index=0):
+    start_ms = 1000 + 3000 * index
+    return plan("kill", "all", index=index, start_ms=start_ms, aim="anyone", order=nodes, count=len(nodes))
+
+
+class Application:
+    """Each worker greets the database when it starts, and takes jobs after its time in ``warm_up_s``."""
+
+    def __init__(self, warm_up_s=(0, 0), hangs=False, has_jobs=True):
+        self.queue = Queue()
+        self.target = replace(running([(1, 3), (7, 3), (8, 3)]), jobs=self.queue.flow if has_jobs else None)
+        self.recorder = Recorder(io.BytesIO(), lanes=1)
+        self.warm_up_s = dict(zip(WORKERS, warm_up_s, strict=True))
+        self.hangs = hangs
+        self.has_heartbeats = False
+        self.starts = []  # the time and the backlog at each fault
+
+    async def serve(self):
+        nodes = self.target.cluster.nodes
+        links = dict(self.target.cluster.links.between_nodes())
+        ledger = self.recorder.ledger
+        up_s = dict.fromkeys(WORKERS, 0.0)
+        is_hung = False
+        while True:
+            await trio.sleep(0.2)
+            if nodes[3].state == "down":
+                is_hung = self.hangs
+                continue
+            for number in WORKERS:
+                up_s[number] = up_s[number] + 0.2 if nodes[number].state == "up" else 0
+                is_working = up_s[number] > self.warm_up_s[number] and not is_hung
+                if is_working:
+                    self.queue.finish()
+                if is_working or 0 < up_s[number] < 1 or self.has_heartbeats:
+                    links[number, 3].counts.forward_bytes += 1
+            for _ in range(5):
+                self.queue.step()
+            links[1, 3].counts.forward_bytes += 1
+            links[1, 3].counts.backward_bytes += 1
+            ledger.acknowledge([("add", "a"), ("read", "a")], ledger.tick())
+
+    async def run(self, faults, deadline_s=math.inf):
+        def announce(plan, description, started):
+            if started:
+                self.starts.append((trio.current_time(), len(self.queue.jobs)))
+
+        self.nemesis = Nemesis(Schedule(1, 2, tuple(faults)), self.target, self.recorder, announce)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self.serve)
+            await self.nemesis.run(deadline_s)
+            nursery.cancel_scope.cancel()
+        self.nemesis.workers.judge()
+        return [self.recorder.ledger.outcome(entry) for entry in self.recorder.ledger.entries]
+
+
+@pytest.mark.parametrize(
+    ("changes", "lengths_s"),
+    [
+        ({}, [10, 10]),
+        ({"model": "set", "duration_s": 2}, [10]),
+        ({"fault_duration_s": (1, 2)}, [2, 2]),
+        ({"faults": ("power-loss",)}, [10, 10]),
+        ({"faults": ("pause", "rolling-restart")}, []),
+        ({"targets": ("minority",)}, []),
+        ({"tiers": {}}, []),
+    ],
+)
+def test_schedule_with_tiers_and_kills_ends_with_outages(changes, lengths_s):
+    assert [fault.duration_ms / 1000 for fault in outages(**changes)] == lengths_s
+
+
+@pytest.mark.parametrize(
+    ("calls", "targets", "first", "last"),
+    [
+        ([(1, 3), (7, 6)], (), (*DB, 6), (*DB, 6)),
+        ([(1, 3), (7, 6)], ("cache", "worker"), (6,), (6,)),
+        ([(1, 3), (7, 6)], ("worker",), None, None),
+        ([(7, 6), (6, 3)], (), (*DB, 6), DB),
+        ([(7, 1), (1, 3)], (), DB, DB),
+        ([(7, 1)], (), (1, 2), (1, 2)),
+        ([(3, 4)], (), None, None),
+    ],
+)
+def test_outage_hits_the_targets_that_others_call(calls, targets, first, last):
+    drawn = outages(targets=targets)[0]
+    completed = [with_victims(drawn, running(calls), is_last=is_last) for is_last in (False, True)]
+    assert [fault and fault.order[: fault.count] for fault in completed] == [first, last]
+
+
+async def test_first_outage_meets_a_backlog_and_the_second_none_also_in_a_replay(autojump_clock, tmp_path):
+    faults = outages(duration_s=2)
+    for _ in range(2):
+        application = Application()
+        assert await application.run(faults) == ["tested", "tested"]
+        assert [bool(backlog) for _, backlog in application.starts] == [True, False]
+        ledger = application.recorder.ledger
+        assert ledger.updates - ledger.updates_until_healed >= 20
+
+        (tmp_path / "schedule.json").write_bytes(application.nemesis.schedule.encode())
+        faults = read_schedule(tmp_path / "schedule.json", tiered(duration_s=2))
+        assert [fault.callers for fault in faults] == [(1, 2, *WORKERS)] * 2
+
+
+async def test_no_second_outage_follows_once_the_workers_hang(autojump_clock):
+    application = Application(hangs=True)
+    await application.run(outages(duration_s=2))
+    assert [fault.kind for fault in application.nemesis.schedule.faults] == ["outage"]
+    assert "no jobs were being finished" in application.nemesis.notes[0]
+
+
+async def test_other_faults_make_way_for_the_outages(autojump_clock):
+    application = Application()
+    last = outages(duration_s=90)
+    await application.run([*(kill(DB, index) for index in range(25)), *last], deadline_s=50)
+    assert trio.current_time() < 50
+    *others, first, second = application.nemesis.schedule.faults
+    assert (first.kind, second.kind) == ("outage", "idle-outage")
+    assert 2 <= len(others) == len(application.starts) - 2
+
+
+@pytest.mark.parametrize(("has_jobs", "has_heartbeats"), [(True, False), (True, True), (False, False)])
+async def test_each_kill_waits_until_the_workers_have_begun_again(autojump_clock, has_jobs, has_heartbeats):
+    application = Application((8, 8), has_jobs=has_jobs)
+    application.has_heartbeats = has_heartbeats
+    assert await application.run([kill(WORKERS), kill(WORKERS, 1)]) == ["tested", "tested"]
+    (first_s, _), (second_s, _) = application.starts
+    assert 8 < first_s < 12
+    assert 10 < second_s - first_s < 14
+
+
+async def test_idle_worker_is_awaited_once_and_its_faults_neither_count_nor_spoil_the_run(autojump_clock):
+    application = Application((0, math.inf))
+    assert await application.run([kill((8,)), kill((8,), 1), kill((7,), 2)]) == ["untested", "untested", "tested"]
+    assert application.starts[-1][0] < 30
+
+    unreached = application.recorder.ledger.unreached()
+    findings = Findings(HistoryCheck("valid", ""), {}, {"kill": 2}, 0, unreached=unreached, faults_required=("kill",))
+    assert decide(findings, []) == ("valid", "requested faults tested nothing: kill (worker2 had not begun to work)")

@@ -1,0 +1,107 @@
+"""The verdict tells a stop of the processing from jobs that did not arrive, and both from data that vanished."""
+
+from collections import Counter
+from itertools import count
+from types import SimpleNamespace
+
+import pytest
+
+from harness.campaign.real.processes import RunOutcome, RunPlan
+from harness.campaign.real.shrink import RunShrinker
+from harness.campaign.real.suspects import read_timeline
+from harness.faults.tests.support import plan, system
+from harness.report.next_steps import next_steps
+from harness.report.remarks import HARNESS_RUN
+from harness.report.result_keys import SystemKeys
+from harness.run.backlog import Shortfall
+from harness.run.recorder import Recorder
+from harness.run.summary import headline_text
+from harness.run.verdict import Findings, result_of
+from harness.run.workload import FINAL_READ, Request
+from harness.systems.checks.lost_writes import Losses
+from harness.systems.checks.tests.support import check_of, cluster_of, invalid
+from harness.systems.tests.table_system import Table
+
+MANY = "+" * 10
+
+
+def write_history(stream, steps, is_counter):
+    """``+`` adds a job, ``!`` does the oldest and reads, ``-`` drops it, ``/`` erases results, and a letter kills."""
+    recorder = Recorder(stream, lanes=1, clock_ns=count(0, 10**9).__next__)
+    queue = []
+    done = []
+
+    def call(f, value=None):
+        request = Request(f, "a", value).recorded
+        reply = len(done) if is_counter else done
+        recorder.invoke(0, f, request)
+        recorder.complete(0, "ok", {"request": request, "reply": None if f == "add" else reply, "node": 1})
+
+    for number, step in enumerate(steps):
+        if step == "+":
+            queue.append(number)
+            call("add", 1 if is_counter else number)
+        elif step == "!":
+            call("read")
+            done.append(queue.pop(0))
+            call("read")
+        elif step == "-":
+            queue.pop(0)
+        elif step == "/":
+            done.clear()
+        else:
+            for phase in ("start", "end"):
+                recorder.nemesis("kill", {"phase": phase, "description": f"kill {step}", "nodes": [1]})
+    call(FINAL_READ)
+
+
+def result_after(folder, steps, model="eventual-set"):
+    is_counter = model == "eventual-counter"
+    cluster = cluster_of(5, reply_bytes=lambda: Counter([(1, 4), (5, 4)]))
+    check = check_of(Losses, cluster, Table(model), tiers={"broker": 1, "shipper": 1})
+    check.context.shortfall = Shortfall(60, False)
+    check.run.folder = SimpleNamespace(history=folder / "history.jsonl")
+    with check.run.folder.history.open("wb") as stream:
+        write_history(stream, steps, is_counter)
+
+    findings = Findings(invalid("undercount" if is_counter else "lost-write"), {}, {}, 0)
+    check.describe(findings, keys := SystemKeys())
+    return result_of(check.params, findings, run_dir="run", replay="", duration_s=1, extras=keys.record())
+
+
+@pytest.mark.parametrize(("model", "anomaly"), [("eventual-set", "lost-write"), ("eventual-counter", "undercount")])
+@pytest.mark.parametrize(
+    ("steps", "title", "words"),
+    [
+        (f"A+!B{MANY}C", "Processing stopped", "after: kill B. None of the last 10 "),
+        (f"+++A++!B{MANY}C", "Processing stopped", "after: kill B. "),
+        (f"+!B{MANY}", "Processing stopped", "logs of shipper (shipper.log)"),
+        (f"+!B/{MANY}", "Processing stopped", "are gone too"),
+        (f"A{MANY}", "Processing never began", "shipper"),
+        (f"+!B{MANY[1:]}", "Acknowledged jobs did not arrive", "within `patience_s`"),
+        (f"{MANY}A----------+!", "Acknowledged jobs did not arrive", "may be lost, or may wait in the queue"),
+    ],
+)
+def test_headline_says_what_happened_to_the_jobs(tmp_path, model, anomaly, steps, title, words):
+    result = result_after(tmp_path, steps, model)
+    text = headline_text(result, HARNESS_RUN)
+    assert text.startswith(f"INVALID  {title}.")
+    assert words in text
+    assert "lost write" not in text
+    assert result.anomaly == anomaly
+    assert "shipper.log" in next_steps(SimpleNamespace(verdict=result, own_steps=str, params={}))
+
+
+@pytest.mark.parametrize("model", ["eventual-set", "eventual-counter"])
+def test_no_lease_explains_a_result_that_was_read_and_is_gone(tmp_path, model):
+    assert "lease" not in headline_text(result_after(tmp_path, "+!+!A/+!", model), HARNESS_RUN)
+
+
+def test_shrinking_begins_with_the_fault_at_the_stop_and_takes_no_lost_job_for_it(tmp_path):
+    lost = RunOutcome(tmp_path, result_after(tmp_path, "+A-+!"))
+    stopped = RunOutcome(tmp_path, result_after(tmp_path, f"+A-+!B{MANY}C"))
+    params = system().with_schedule(plan("kill", "one", index=index) for index in range(3))
+    assert read_timeline(params, stopped).started_at_loss == 2
+
+    shrinker = RunShrinker(RunPlan(params, tmp_path), stopped, None, [], None)
+    assert [shrinker.accepts(shrinker.plan, outcome) for outcome in (stopped, lost)] == [True, False]
