@@ -196,6 +196,8 @@ def _with_faults(
     erasing = [fault for fault in later if fault.family in families]
     if active and not (params and params.lose_unsynced):
         erasing = [fault for fault in erasing if families[fault.family].requires == "power"]
+    if params and params.has_jobs and not was_read:  # it fits every later kill, but it would not have waited so long
+        del erasing[1:]
     kill_s = None
     if erasing:
         suspects.append(_likeliest(erasing, [_within(other, kills, origin) for other in windows.values()]))

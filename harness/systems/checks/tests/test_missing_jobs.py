@@ -97,6 +97,10 @@ def test_no_lease_explains_a_result_that_was_read_and_is_gone(tmp_path, model):
     assert "lease" not in headline_text(result_after(tmp_path, "+!+!A/+!", model), HARNESS_RUN)
 
 
+def test_job_that_never_arrived_is_blamed_on_the_next_kill(tmp_path):
+    assert result_after(tmp_path, "+A-+!B+C-+!").faults_at_loss == ["kill A"]
+
+
 def test_shrinking_begins_with_the_fault_at_the_stop_and_takes_no_lost_job_for_it(tmp_path):
     lost = RunOutcome(tmp_path, result_after(tmp_path, "+A-+!"))
     stopped = RunOutcome(tmp_path, result_after(tmp_path, f"+A-+!B{MANY}C"))
