@@ -141,6 +141,13 @@ class RecordedCaller:
         parts = whole.value.get("parts") or [Completion(whole.outcome, whole.value | {"request": r}) for r in requests]
         return [self._complete(process, part) for process, part in zip(processes, parts, strict=True)]
 
+    async def call_unrecorded(self, f: str, request: Value, *, node: int, timeout_s: float) -> Completion:
+        return await self._caller.call(f, request, node=node, timeout_s=timeout_s)
+
+    def record(self, f: str, request: Value, completion: Completion) -> None:
+        """Record an earlier call as if it happened now. No call that began after it may be in the history yet."""
+        self._complete(self._invoke(f, request), completion)
+
     def _invoke(self, f: str, request: Value) -> int:
         process = self._idle.pop() if self._idle else next(self._unused)
         self._recorder.invoke(process, f, request)

@@ -6,16 +6,19 @@ each mistake. It cannot tell a mistake from a bug that needs no concurrency, so 
 
 from __future__ import annotations
 
+from copy import deepcopy
 from typing import Any, NamedTuple
 
 import trio
 
 from harness.report.result_keys import SystemKeys
-from harness.run.built_in_workloads import KEYS, WORKLOADS
+from harness.run.built_in_workloads import KEYS, WORKLOADS, ListAppend, Mix
 from harness.run.checker_process import HistoryCheck, check_history
 from harness.run.keyed_workload import KeyedWorkload
+from harness.run.recorded_calls import Completion
 from harness.run.verdict import Findings
 from harness.run.workload import Request, Workload
+from harness.shape import KeyPool
 from harness.systems.checks.check import Check, Found
 from harness.systems.checks.merge import Comment
 from harness.systems.history_calls import contradiction_lines
@@ -44,6 +47,9 @@ SETTLE_S = 0.5
 
 MAX_FAILURES = 5
 """Consecutive unsuccessful calls that end a round. The workload will report their error."""
+
+PROBES = 3
+"""If this many acknowledged updates do not change a key, the system may have only the workload's keys."""
 
 MISSED_ADDS = ("lost-write", "stale-read", "undercount")
 """The anomalies as which an add shows that takes effect after its reply."""
@@ -130,6 +136,8 @@ class LoneClient:
         client = self._lane.client
         self._is_strict = round.is_strict
         self._until_s = trio.current_time() + round.longest_s
+        if not self._keys and await self._ignores_other_keys():
+            client.pool = self._clients._lanes[0].client.pool  # a wrong route fails on these keys too
         for _ in range(round.operations):
             if self._has_stopped:
                 return
@@ -143,6 +151,43 @@ class LoneClient:
             await self._call(request)
             choices = keys if client.rng.random() < round.own_key_share else self._keys[-KEYS:]
             await self._call(self._workload.read_request(client.rng.choice(choices)))
+
+    async def _ignores_other_keys(self) -> bool:
+        """Return whether updates of a key beside the control's are acknowledged, but do not show.
+
+        An UPDATE does that in a table with a row for each key of the workload. It is no violation, so these calls then
+        stay out of the history. Otherwise they belong there, since a system that confuses keys will show their values.
+        """
+        if not isinstance(self._workload, Mix | ListAppend):  # a bank's accounts are the user's
+            return False
+        lane = self._lane
+        [key] = KeyPool(first_generation=lane.client.pool.first_generation - 1).first_keys(1)
+        calls: list[tuple[Request, Completion]] = []
+
+        async def call(request: Request) -> Completion:
+            lane.client.operations += 1
+            timeout_s = self._clients.timeout_s
+            done = await lane.caller.call_unrecorded(request.f, request.recorded, node=self._node, timeout_s=timeout_s)
+            done = deepcopy(done)  # an adapter may return a collection that it changes later
+            calls.append((request, done))
+            lane.is_unknown = done.outcome == "info"
+            self._failures = 0 if done.outcome == "ok" else self._failures + 1
+            return done
+
+        read = self._workload.read_request(key)
+        before = await call(read)
+        for _ in range(PROBES):
+            if lane.is_unknown or (await call(self._workload.update_request(lane.client, key))).outcome != "ok":
+                break
+            after = await call(read)
+            if after.outcome == "ok" and after.reply != before.reply:
+                break
+        else:
+            return True
+
+        for request, done in calls:
+            lane.caller.record(request.f, request.recorded, done)
+        return False
 
     async def read_all_keys(self) -> None:
         self._until_s = trio.current_time() + EVIDENCE.longest_s

@@ -14,7 +14,7 @@ from harness.run.tests.conclusion import idle_run
 from harness.run.verdict import sanity_rows
 from harness.systems import NotDone
 from harness.systems.adapter_calls import SystemCaller
-from harness.systems.checks.control import Control
+from harness.systems.checks.control import PROBES, Control
 from harness.systems.checks.read_values import WrittenValues
 from harness.systems.checks.registry import checks_of
 from harness.systems.checks.tests.support import (
@@ -63,6 +63,29 @@ async def test_eventual_workload_has_no_control(tmp_path, autojump_clock, model)
     assert (check.system.asked, check.context.ends_early) == ([], False)
 
 
+def only_prepared_keys(apply, f, key, value):
+    """Like an UPDATE on a table that has a row for each of the workload's first keys."""
+    if f == "txn":
+        return [apply(f, key, [step])[0] if len(step[1]) < 6 else step for step in value]
+    return apply(f, key, value) if len(key) < 6 or f in ("read", "get", "dequeue") else None
+
+
+@pytest.mark.parametrize("model", ["register", "set", "counter", "unordered-queue", "list-append"])
+async def test_store_that_ignores_unknown_keys_passes_on_those_of_the_workload(tmp_path, autojump_clock, model):
+    check, history = await controlled(tmp_path, MemoryStore(model, only_prepared_keys, delay_s=0.1))
+    assert (check.context.ends_early, history.verdict) == (False, "valid")
+
+
+@pytest.mark.parametrize("lost", [1, 2])
+async def test_lost_first_updates_count_if_a_later_one_shows(tmp_path, autojump_clock, lost):
+    def lose_first(apply, *call):
+        return apply(*call) if len(system.asked) > 2 * lost else None
+
+    system = MemoryStore(flaw=lose_first, delay_s=0.25)
+    check, _ = await controlled(tmp_path, system)
+    assert check.context.ends_early
+
+
 MISTAKES = {
     "wrong route": ("register", lambda apply, f, key, value: apply(f, f + key, value), "invalid writes-never-read"),
     "wrong reply": ("register", lambda apply, *call: "ok", "invalid writes-never-read"),
@@ -106,7 +129,7 @@ async def test_late_worker_fails_with_both_causes_and_its_adds_are_read_in_the_e
     assert all(words in reason for words in ("No fault and no concurrency", "node 2", "the adapter", "a real bug"))
     assert reason.endswith("use the model eventual-set")
     last_reads = check.run.folder.history.read_text().splitlines()[-7::2]
-    assert sum(len(json.loads(line)["value"]["reply"]) for line in last_reads) == len(jobs)
+    assert sum(len(json.loads(line)["value"]["reply"]) for line in last_reads) == len(jobs) - PROBES
 
 
 class Racing(MemoryStore):
@@ -138,7 +161,7 @@ async def test_no_call_follows_an_update_of_unknown_outcome(tmp_path, autojump_c
     assert (check.context.ends_early, calls[calls.index("write") :]) == (False, ["write"])
 
 
-@pytest.mark.parametrize(("failures", "calls"), [(4, 124), (5, 5)])
+@pytest.mark.parametrize(("failures", "calls"), [(4, 126), (5, 5)])
 async def test_five_failures_in_a_row_end_the_control_but_not_the_run(tmp_path, autojump_clock, failures, calls):
     def refuse(apply, *call):
         if len(system.asked) % 100 in range(1, failures + 1):
