@@ -206,3 +206,11 @@ def coverage(outcome: CrashOutcome) -> str:
     if outcome.unsteady:
         text += f" ({outcome.unsteady:,} more gave no steady image)"
     return text if losses else f"{text}; power loss was not tried, and needs --lose-unsynced"
+
+
+def shows_anywhere(state: str, anomaly: str) -> bool:
+    """Return whether failures with the same error are one bug, whatever their places.
+
+    Only an unsynced file causes its error anywhere. After kills, two files that are rewritten in place may share one.
+    """
+    return state != "kill" and anomaly == FAILED_RESTART

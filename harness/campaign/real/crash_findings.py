@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from harness.campaign.real.processes import RunOutcome
-from harness.report.crash_findings import ShownFinding, findings_of, shown_findings
+from harness.report.crash_findings import ShownFinding, findings_of, shown_findings, shows_anywhere
 from harness.report.result import FAILED_RESTART
 from harness.report.result_keys import CrashFinding
 
@@ -27,6 +27,8 @@ def add_findings(known: dict[str, list[ShownFinding]], outcome: RunOutcome, seed
 
 
 def _kind(finding: CrashFinding) -> str:
-    """An error names its bug. An anomaly needs its place too."""
-    signs = [finding.reason] if finding.anomaly == FAILED_RESTART else [*finding.calls[-1:], finding.next_call]
+    """Return what the findings of one bug have in common."""
+    signs = [finding.reason] if finding.anomaly == FAILED_RESTART else []
+    if not shows_anywhere(finding.state, finding.anomaly):
+        signs += [*finding.calls[-1:], finding.next_call]
     return repr([finding.state == "kill", finding.anomaly, *(_PARTICULARS.sub("", sign) for sign in signs)])

@@ -4,10 +4,12 @@ import html
 import io
 import json
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from rich.console import Console
 
+from harness.campaign.real.crash_findings import add_findings
 from harness.campaign.real.processes import RunOutcome, pack_images
 from harness.campaign.tests import fake_system
 from harness.campaign.tests.test_run_evidence import LOST, outputs
@@ -115,3 +117,12 @@ def test_proof_names_only_an_absent_element(tmp_path, added):
     add, read = contradiction_lines(tmp_path / "history", [0, 1], {})
     assert add.endswith("acknowledged")
     assert read.endswith(f"50 elements, without {added}") == (added == 50)
+
+
+@pytest.mark.parametrize(("state", "seeds"), [("kill", [[1, 3], [2]]), ("ext4", [[1, 2, 3]])])
+def test_one_error_is_a_finding_for_each_place_of_a_kill(tmp_path, state, seeds):
+    known = {}
+    for seed, file in enumerate(["log-1", "index", "log-2"], 1):
+        finding = UNREADABLE | {"state": state, "calls": [f"openat {file}"], "next_call": f"write {file}"}
+        add_findings(known, SimpleNamespace(result=Result(verdict="invalid", **keys(finding)), folder=tmp_path), seed)
+    assert [finding.seeds for alike in known.values() for finding in alike] == seeds

@@ -8,6 +8,7 @@ from typing import TypeAlias, get_args
 
 from harness.cluster.tracer.aimed_calls import SYNCS
 from harness.cluster.tracer.messages import CrashState
+from harness.report.crash_findings import shows_anywhere
 from harness.report.result import FAILED_RESTART
 from harness.systems.crashes.evidence import signature
 from harness.systems.crashes.search import Failure
@@ -32,8 +33,7 @@ def group(failures: Sequence[Failure]) -> list[list[Failure]]:
     A power loss is tried only where a kill has passed, so it shows another bug, even with the same symptom. But it may
     just return to the last sync, after which a kill fails too.
 
-    The places of one bug are neighbors, since two files that are rewritten in place may well give the same error. Only
-    an unsynced file can cause its error anywhere.
+    The places of one bug are neighbors, unless it ``shows_anywhere``.
     """
     failed_kills = {(failure.take.place[0], _symptom(failure)) for failure in failures if failure.state == "kill"}
     alike: defaultdict[tuple[bool, str, str], list[Located]] = defaultdict(list)
@@ -46,7 +46,8 @@ def group(failures: Sequence[Failure]) -> list[list[Failure]]:
         elif last_sync and (last_sync, (anomaly, error)) in failed_kills:
             alike[True, anomaly, error].append((failure, {last_sync}))
         else:  # an unsynced update stays at risk for many calls, at some of which another bug may hide its loss
-            alike[False, anomaly, error].append((failure, {ANYWHERE} if error else {*take.place, *take.recent}))
+            near = {ANYWHERE} if shows_anywhere(failure.state, anomaly) else {*take.place, *take.recent}
+            alike[False, anomaly, error].append((failure, near))
 
     groups = [part for same in alike.values() for part in _neighbors(same)]
     groups = [_best_first(part) for part in groups if any(failure.outcome.is_confirmed for failure in part)]
