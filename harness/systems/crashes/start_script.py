@@ -5,7 +5,9 @@ from __future__ import annotations
 import os
 import re
 import shlex
+import shutil
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -14,6 +16,9 @@ from harness.systems.service.adapter import DescribedService
 from harness.systems.system import Site, System
 
 SCRIPT = "start.sh"
+
+WORD = re.compile(r"[\w./+-]+")
+SCRIPT_BYTES = 16 * 1024
 
 
 @dataclass
@@ -79,7 +84,9 @@ class Launch:
         yield from ((f'"$image/file-{number}"', path) for number, path in enumerate(self.files, 1))
 
     def _on_host(self) -> Iterator[str]:
-        yield f'export PATH={shlex.quote(os.environ.get("PATH", os.defpath))}:"$PATH"'
+        texts = [*(word for command in self.commands for word in command), *self.files.values()]
+        if folders := _program_folders(texts):
+            yield f'export PATH={shlex.quote(os.pathsep.join(folders))}:"$PATH"'
         mounts = [f"mount --bind {source} {shlex.quote(str(target))}" for source, target in self._mounts()]
         prefix = ["env", *self._assignments()] if self.variables else []
         if mounts or self.user:
@@ -118,6 +125,29 @@ class Launch:
 
     def _local(self, text: str) -> str:
         return re.sub(rf"\b{re.escape(self.address)}\b", HOST, text) if self.address else text
+
+
+def _program_folders(texts: Sequence[str]) -> list[str]:
+    """Return the folders of PATH with a program that is named in these texts, or in a script that they name.
+
+    Users send the start script to others, so it must not list what else they have installed.
+    """
+    words = {word for text in texts for word in (text, *WORD.findall(text))}
+    scripts = [_script_text(shutil.which(word) or word) for word in words]
+    words.update(word for script in scripts for word in WORD.findall(script))
+    used = {Path(program).parent for program in map(shutil.which, words) if program}
+    return [folder for folder in dict.fromkeys(os.get_exec_path()) if Path(folder) in used]
+
+
+def _script_text(path: str) -> str:
+    """Return the beginning of a script, or "" for anything else."""
+    if not os.path.isfile(path) or not (path.endswith(".sh") or os.access(path, os.X_OK)):
+        return ""
+    with suppress(OSError), open(path, "rb") as file:
+        head = file.read(SCRIPT_BYTES)
+        if head.startswith(b"#!") or path.endswith(".sh"):
+            return os.fsdecode(head)
+    return ""
 
 
 def launch_of(system: System, site: Site, node: SupervisedNode) -> Launch:

@@ -1,5 +1,6 @@
 """The script that starts a node on a crash image."""
 
+import os
 import subprocess
 
 import pytest
@@ -33,3 +34,17 @@ def test_second_start_leaves_the_files_of_a_running_node(tmp_path):
         second = subprocess.run(command, input=b"", capture_output=True, check=False)
     assert file.is_file()
     assert b"Stop it first" in second.stderr
+
+
+@pytest.mark.parametrize("command", [["serve"], ["sh", "-c", "true;serve"]])
+def test_path_has_only_the_folders_of_the_programs(tmp_path, monkeypatch, command):
+    for folder, name, text in [("tools", "serve", "interpret"), ("runtime", "interpret", "echo up")]:
+        program = tmp_path / folder / name
+        program.parent.mkdir()
+        program.write_text(f"#!/bin/sh\n{text}\n")
+        program.chmod(0o755)
+    (tmp_path / "data").mkdir()
+    monkeypatch.setenv("PATH", f"/private:{tmp_path}/tools:{tmp_path}/runtime:{os.defpath}")
+    Launch(tmp_path / "node", [command]).write(tmp_path)
+    assert "/private" not in (tmp_path / SCRIPT).read_text()
+    assert subprocess.check_output(["sh", tmp_path / SCRIPT], env={"PATH": os.defpath}, timeout=60) == b"up\n"
