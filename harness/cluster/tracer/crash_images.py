@@ -66,7 +66,7 @@ class CrashImages:
         self._status = status
         self._power = power
         self._outside = outside
-        self._files = LiveFiles(settings.directory, power.after_loss("posix").contents)
+        self._files = LiveFiles(settings.directory, power.synced)
         self._is_taking = True
         outside.follow_names()
 

@@ -574,6 +574,11 @@ class PowerLoss:
 
     # --- for crash images ---
 
+    @property
+    def synced(self) -> Mapping[FileId, Content]:
+        """The copies that are in memory anyway, whose blocks an image can share."""
+        return self._synced
+
     def current_names(self) -> Layout:
         self._follow_names()
         return self._layout("kill")

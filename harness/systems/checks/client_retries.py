@@ -10,8 +10,10 @@ import math
 import time
 from collections.abc import Collection
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Any
 
+from harness.cluster.network.proxy import Link
 from harness.cluster.node import SupervisedNode
 from harness.report.warnings import SentAgainSuspected
 from harness.run.checker_process import HistoryCheck
@@ -40,11 +42,15 @@ class ClientRetries(Check):
         if node.state == "down":
             self._down_s[node.node_id] = time.monotonic()
 
+    @cached_property
+    def _links(self) -> list[Link]:
+        return [link for _, link in self.cluster.links.from_clients()]
+
     @property
     def last_break_s(self) -> float:
         """A reply may arrive just after its node was killed, so a kill counts only once the node has restarted."""
         cluster = self.cluster
-        times_s = [link.reset_s for _, link in cluster.links.from_clients()]
+        times_s = [link.reset_s for link in self._links]
         times_s += [at_s for n, at_s in self._down_s.items() if n in cluster.sites and cluster.nodes[n].state != "down"]
         return max(times_s, default=-math.inf)
 

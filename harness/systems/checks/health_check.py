@@ -24,11 +24,10 @@ class HealthCheck(Check):
         if self.run.liveness or not await self._keys.reader.has_lost_first_keys(self.context.first_generation):
             return
         system = self.system
+        sites = self.cluster.sites
         for _ in range(DELETION_TRIALS):
-            if (
-                await data_survives(system, system.is_healthy, self.cluster.sites, self.run.machine.move_on_after)
-                != "no"
-            ):
+            survives = await data_survives(system, system.is_healthy, sites, self.run.machine.move_on_after)
+            if survives != "no":
                 return
         self._deletes = True
 

@@ -130,9 +130,8 @@ class WrittenValues(Check):
             yield Excuse(doubts.AmountIgnored(), from_start=from_start)
 
         for node in self.params.topology.names:
-            if not reads.kinds["written"] and (
-                crash := self.cluster.nodes[node].crashed
-            ):  # a worker may never have run
+            crash = self.cluster.nodes[node].crashed
+            if crash and not reads.kinds["written"]:  # a worker may never have run
                 yield Excuse(doubts.NodeCrashed(node=node, detail=crash))
 
         if reads.miss_all_writes:

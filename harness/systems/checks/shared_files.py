@@ -144,6 +144,8 @@ class DataFiles(Check):
             self._shared.setdefault(path, _SharedFile())
 
     async def during_workload(self) -> None:
+        if len(self.cluster.nodes) == 1 and not self.params.user_file:  # a user's node may share files with other runs
+            return
         try:
             reads = Inotify()
         except OSError as error:

@@ -2,6 +2,7 @@
 
 import math
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -95,3 +96,12 @@ async def test_clients_of_the_harness_are_not_suspected(tmp_path):
     for check in (watcher(adapter="etcd"), watcher(adapter="store.toml", system=with_http)):
         await call(check)
         assert not check.suspects
+
+
+async def test_links_are_listed_once_and_their_later_resets_count():
+    check = watcher()
+    link = SimpleNamespace(reset_s=0)
+    listed = check.cluster.links.from_clients = Mock(return_value=[(1, link)])
+    await call(check)
+    link.reset_s = 5
+    assert (check.last_break_s, listed.call_count) == (5, 1)

@@ -4,6 +4,7 @@ import subprocess
 import sys
 from contextlib import ExitStack, asynccontextmanager, closing
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -259,3 +260,13 @@ def test_planned_faults_count_only_if_the_control_has_ended_the_run(ends_early, 
     check.run.schedule = SimpleNamespace(faults=[SimpleNamespace(family="partition")])
     check.context.ends_early = ends_early
     assert outcome(check, invalid()) == expected
+
+
+@pytest.mark.parametrize(("nodes", "adapter", "scans"), [(1, "etcd", False), (1, "store.py", True), (2, "etcd", True)])
+async def test_untraced_node_is_scanned_only_if_it_may_share_files(autojump_clock, monkeypatch, nodes, adapter, scans):
+    cluster = SimpleNamespace(nodes={number: SimpleNamespace(traced_disk=None, starts=1) for number in range(nodes)})
+    check = check_of(DataFiles, cluster, adapter=adapter)
+    monkeypatch.setattr(trio.to_thread, "run_sync", in_thread := AsyncMock())
+    with trio.move_on_after(1):
+        await check.during_workload()
+    assert any(call.args == (check.scan,) for call in in_thread.call_args_list) == scans
